@@ -21,8 +21,9 @@ import { KvMachine } from "./machine/KvMachine.ts"
 import * as KvLocal from "./KvLocal.ts"
 import * as KvMemory from "./KvMemory.ts"
 import type { RangeAnswer, RangeQuery } from "./machine/KvQuery.ts"
+import { isNoLimit } from "./machine/RangeRequest.ts"
 import * as TxnCommand from "./machine/TxnCommand.ts"
-import { type Entry, isRevision, type Revision } from "./store/Entry.ts"
+import { type Entry, isRevision, isStateRevision, type Revision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 import * as KvKey from "./store/KvKey.ts"
 import * as Txn from "./Txn.ts"
@@ -215,7 +216,7 @@ export const fromAccess = (access: Access): Kv["Service"] => {
     const condition = conditionOf(options)
     const lease = options?.lease
     const wrong = [options?.ifMatch, lease].find(isNoRevision)
-    if (wrong !== undefined) return noRevision(wrong)
+    if (wrong !== undefined) return KvError.noRevision(wrong)
     const command: KvWrite =
       condition === undefined ? { _tag: "Put", key, value } : { _tag: "Put", key, value, condition }
     return write(lease === undefined ? command : { ...command, lease }, written)
@@ -225,7 +226,9 @@ export const fromAccess = (access: Access): Kv["Service"] => {
     const request = Txn.requestOf(range, options)
     const problem = KeyRange.mistakeIn(range)
     if (problem !== undefined) return invalidKey(problem)
-    const { consistency = "linearizable", revision } = options
+    const { consistency = "linearizable", limit, revision } = options
+    if (isNoLimit(limit)) return Effect.fail(KvError.because(new KvError.LimitInvalid({ limit })))
+    if (revision !== undefined && !isStateRevision(revision)) return KvError.noRevision(revision)
     const query: RangeQuery = { _tag: "Range", ...request }
     return Effect.flatMap(
       access.range(revision === undefined ? query : { ...query, revision }, consistency),
@@ -275,7 +278,7 @@ export const fromAccess = (access: Access): Kv["Service"] => {
         const problem = KvKey.problemWith(key)
         if (problem !== undefined) return invalidKey(problem)
         const revision = options?.ifMatch
-        if (isNoRevision(revision)) return noRevision(revision)
+        if (isNoRevision(revision)) return KvError.noRevision(revision)
         return write(
           revision === undefined
             ? { _tag: "Delete", key }
@@ -312,9 +315,6 @@ const invalidKey = (detail: string) => Effect.fail(KvError.because(new KvError.K
 
 const isNoRevision = (revision: number | undefined): revision is number =>
   revision !== undefined && !isRevision(revision)
-
-const noRevision = (revision: number) =>
-  Effect.fail(KvError.because(new KvError.RevisionInvalid({ revision })))
 
 const tooLarge = (bytes: number, maxBytes: number) =>
   Effect.fail(KvError.because(new KvError.ValueTooLarge({ bytes, maxBytes })))

@@ -26,19 +26,28 @@ export class ConditionFailed extends Schema.TaggedError<ConditionFailed>()("Cond
   }
 }
 
-/** The key is invalid. Nothing was changed. */
+/** The key, or a bound of a range, is invalid. Nothing was changed. */
 export class KeyInvalid extends Schema.TaggedError<KeyInvalid>()("KeyInvalid", { detail: Schema.String }) {
   override get message() {
     return `Invalid key: ${this.detail}`
   }
 }
 
-/** No value and no lease can have this revision. Nothing was changed. */
+/** No value, no state and no lease can have this revision. Nothing was changed. */
 export class RevisionInvalid extends Schema.TaggedError<RevisionInvalid>()("RevisionInvalid", {
   revision: Schema.Number
 }) {
   override get message() {
-    return `${this.revision} is no revision: expected a whole number from 1 on. For a key that does not exist, use ifAbsent, or compare with 0 in a transaction`
+    return `${this.revision} is no revision and no id of a lease: expected a whole number from 1 on, or 0 to read or watch from before the first write. For a key that does not exist, use ifAbsent, or compare with 0 in a transaction`
+  }
+}
+
+/** The limit of a range is not a number of entries. Nothing was changed. */
+export class LimitInvalid extends Schema.TaggedError<LimitInvalid>()("LimitInvalid", {
+  limit: Schema.Number
+}) {
+  override get message() {
+    return `${this.limit} is no limit: expected a whole number from 0 on. Leave it out for as many entries as an answer can have`
   }
 }
 
@@ -68,12 +77,15 @@ export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
   }
 }
 
-/** The duration of a lease is too short or too long. Nothing was changed. */
+/** The duration of a lease is too short, too long or not a duration. Nothing was changed. */
 export class LeaseInvalid extends Schema.TaggedError<LeaseInvalid>()("LeaseInvalid", {
+  /** `NaN` if it is not a duration. */
   ttlMillis: Schema.Number
 }) {
   override get message() {
-    return `A lease lasts from a second to a year, not ${this.ttlMillis} ms`
+    return Number.isNaN(this.ttlMillis)
+      ? 'The ttl of a lease is not a duration: expected one such as "10 seconds", from a second to a year'
+      : `A lease lasts from a second to a year, not ${this.ttlMillis} ms`
   }
 }
 
@@ -195,6 +207,7 @@ export const KvErrorReason = Schema.Union([
   ConditionFailed,
   KeyInvalid,
   RevisionInvalid,
+  LimitInvalid,
   ValueTooLarge,
   Compacted,
   LeaseInvalid,
@@ -229,6 +242,10 @@ export class KvError extends Schema.TaggedError<KvError>()("KvError", { reason: 
 
 /** A `KvError` with this reason. */
 export const because = (reason: KvErrorReason): KvError => new KvError({ reason })
+
+/** Fails because a number that the caller has given is no revision. */
+export const noRevision = (revision: number): Effect.Effect<never, KvError> =>
+  Effect.fail(because(new RevisionInvalid({ revision })))
 
 /** Whether the same call can succeed later. `outcome` says whether a write may have taken effect already. */
 export const isTransient = ({ reason }: KvError): boolean =>
@@ -296,6 +313,8 @@ export const fromProblem = (problem: TxnProblem): KvError => {
       return because(new KeyInvalid({ detail: problem.message }))
     case "RevisionInvalid":
       return because(new RevisionInvalid({ revision: problem.revision }))
+    case "LimitInvalid":
+      return because(new LimitInvalid({ limit: problem.limit }))
     case "DuplicateKey":
       return because(new DuplicateKey({ key: problem.key }))
     case "TooManyOperations":

@@ -14,12 +14,13 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
+import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import type { Access } from "./Access.ts"
 import * as KvError from "./KvError.ts"
 import type { LeaseCommand } from "./machine/LeaseCommand.ts"
-import type { Revision } from "./store/Entry.ts"
+import { isRevision, type Revision } from "./store/Entry.ts"
 import { maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
 
 /** A lease that is renewed in the background. */
@@ -71,15 +72,25 @@ const revokeTimeoutMillis = 5000
 /** A call without an answer is interrupted after this time, so that a client over HTTP asks another node. */
 const attemptTimeoutMillis = 1000
 
+/** `NaN` if it is not a duration. The type allows texts that `Duration` refuses, and `Duration` takes `NaN` as 0. */
+const millisOf = (ttl: Duration.Input): number =>
+  typeof ttl === "number"
+    ? ttl
+    : Option.match(Duration.fromInput(ttl), { onNone: () => NaN, onSome: Duration.toMillis })
+
 /** The operations of a store that takes these commands. */
-export const operations = (write: Access["write"]): LeaseOperations => {
+export const operations = (send: Access["write"]): LeaseOperations => {
+  const write: Access["write"] = (command, toResult) =>
+    "lease" in command && !isRevision(command.lease)
+      ? KvError.noRevision(command.lease)
+      : send(command, toResult)
   const call = (command: LeaseCommand) =>
     write(command, (reply) =>
       reply._tag === "LeaseDone" ? Effect.succeed(reply.lease) : KvError.fromReply(reply, command)
     )
   return {
     grant: (ttl) => {
-      const ttlMillis = Math.ceil(Duration.toMillis(ttl))
+      const ttlMillis = Math.ceil(millisOf(ttl))
       return ttlMillis >= minTtlMillis && ttlMillis <= maxTtlMillis
         ? call({ _tag: "LeaseGrant", ttlMillis })
         : Effect.fail(KvError.because(new KvError.LeaseInvalid({ ttlMillis })))
@@ -103,7 +114,7 @@ export const hold = Effect.fnUntraced(function* (
   { grant, renew, revoke }: LeaseOperations,
   ttl: Duration.Input
 ): Effect.fn.Return<Lease, KvError.KvError, Scope.Scope> {
-  const ttlMillis = Duration.toMillis(ttl)
+  const ttlMillis = millisOf(ttl)
   const clock = yield* Clock.Clock
   const nowMillis = () => Monotonic.millisOf(clock)
   const lost = Deferred.makeUnsafe<never, KvError.KvError>()

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { Access } from "./Access.ts"
 import * as KvError from "./KvError.ts"
-import type { Entry } from "./store/Entry.ts"
+import { type Entry, isStateRevision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 import type { Changes, Reset } from "./Changes.ts"
 import * as WatchCodec from "./watch/WatchCodec.ts"
@@ -31,7 +31,7 @@ export const watch = (
   range: KeyRange.KeyRange,
   { after, previous = false, progress = false }: WatchOptions & { readonly after?: number } = {}
 ): Stream.Stream<Changes, KvError.KvError> =>
-  beginning(range, after === undefined ? access.revision : Effect.succeed(after), (first) => {
+  beginning(range, after === undefined ? access.revision : checked(after), (first) => {
     let last = first
     return items(
       access,
@@ -110,6 +110,9 @@ export const entries = (
       Stream.flattenIterable
     )
   })
+
+const checked = (revision: number): Effect.Effect<number, KvError.KvError> =>
+  isStateRevision(revision) ? Effect.succeed(revision) : KvError.noRevision(revision)
 
 const beginning = <A>(
   range: KeyRange.KeyRange,

@@ -79,6 +79,7 @@ const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
   ConditionFailed: ExitCode.failed,
   KeyInvalid: ExitCode.usage,
   RevisionInvalid: ExitCode.usage,
+  LimitInvalid: ExitCode.usage,
   ValueTooLarge: ExitCode.usage,
   Compacted: ExitCode.failed,
   LeaseInvalid: ExitCode.usage,

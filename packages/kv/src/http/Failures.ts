@@ -54,6 +54,7 @@ export const ofWrite = (error: KvError.KvError): typeof ApiError.WriteFailure.Ty
       return { error: "ConditionFailed", message: error.message, revision: reason.revision }
     case "ValueTooLarge":
       return valueTooLarge(reason.bytes, reason.maxBytes)
+    case "LimitInvalid":
     case "LeaseInvalid":
       return badRequest("body", error.message)
     case "LeaseNotFound":

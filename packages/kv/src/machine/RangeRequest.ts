@@ -27,6 +27,10 @@ export const RangeRequest = Schema.Struct({
 })
 export type RangeRequest = typeof RangeRequest.Type
 
+/** Whether a caller has given a limit that is not a number of entries. */
+export const isNoLimit = (limit: number | undefined): limit is number =>
+  limit !== undefined && !(Number.isSafeInteger(limit) && limit >= 0)
+
 export const RangeResult = Schema.Struct({
   /** The revision of the state. */
   revision: Schema.Natural,

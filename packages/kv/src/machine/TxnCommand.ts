@@ -8,7 +8,7 @@ import * as Schema from "effect/Schema"
 import { isRevision, Key, Revision } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as KvKey from "../store/KvKey.ts"
-import { Range, RangeRequest, RangeResult } from "./RangeRequest.ts"
+import { isNoLimit, Range, RangeRequest, RangeResult } from "./RangeRequest.ts"
 
 /** The most operations of a transaction, with those of nested ones, and the most comparisons. */
 export const maxOperations = 128
@@ -130,11 +130,12 @@ export type TxnReply = typeof TxnReply.Type
 export type TxnProblem =
   | { readonly _tag: "KeyInvalid"; readonly message: string }
   | { readonly _tag: "RevisionInvalid"; readonly revision: number; readonly message: string }
+  | { readonly _tag: "LimitInvalid"; readonly limit: number; readonly message: string }
   | { readonly _tag: "TooManyOperations"; readonly message: string }
   | { readonly _tag: "DuplicateKey"; readonly key: string; readonly message: string }
 
 export const problemWith = (txn: Txn): TxnProblem | undefined => {
-  if (depthOf(txn) > maxDepth) return tooMany(`transactions can be nested ${maxDepth} deep`)
+  if (isDeeperThan(txn, maxDepth)) return tooMany(`transactions can be nested ${maxDepth} deep`)
   if (countOf(txn, ({ then, else: otherwise }) => then.length + otherwise.length) > maxOperations)
     return tooMany(`a transaction can have ${maxOperations} operations, with those of nested ones`)
   if (countOf(txn, ({ if: comparisons }) => comparisons.length) > maxOperations)
@@ -144,6 +145,8 @@ export const problemWith = (txn: Txn): TxnProblem | undefined => {
   const revision = invalidRevisionIn(txn)
   if (revision !== undefined)
     return { _tag: "RevisionInvalid", revision, message: `${revision} is no revision` }
+  const limit = limitsIn(txn).find(isNoLimit)
+  if (limit !== undefined) return { _tag: "LimitInvalid", limit, message: `${limit} is no limit` }
   const key = writtenTwice(txn.then, noWrites()) ?? writtenTwice(txn.else, noWrites())
   return key === undefined
     ? undefined
@@ -179,12 +182,19 @@ const invalidRevisionIn = (txn: Txn): number | undefined => {
   )
 }
 
+const limitsIn = (txn: Txn): ReadonlyArray<number | undefined> =>
+  [...txn.then, ...txn.else].flatMap((operation) =>
+    operation._tag === "Txn" ? limitsIn(operation) : operation._tag === "Range" ? [operation.limit] : []
+  )
+
 const tooMany = (message: string): TxnProblem => ({ _tag: "TooManyOperations", message })
 
 const nestedIn = (txn: Txn): ReadonlyArray<Txn> =>
   [...txn.then, ...txn.else].filter((operation) => operation._tag === "Txn")
 
-const depthOf = (txn: Txn): number => 1 + Math.max(0, ...nestedIn(txn).map(depthOf))
+/** Looks no deeper than `depth`, because the stack may be too small for the rest. */
+const isDeeperThan = (txn: Txn, depth: number): boolean =>
+  depth === 0 || nestedIn(txn).some((nested) => isDeeperThan(nested, depth - 1))
 
 const countOf = (txn: Txn, count: (txn: Txn) => number): number =>
   nestedIn(txn).reduce((total, nested) => total + countOf(nested, count), count(txn))

@@ -9,6 +9,9 @@ export type Revision = typeof Revision.Type
 /** Whether a number can be a revision. */
 export const isRevision = (number: number): boolean => Number.isSafeInteger(number) && number > 0
 
+/** Whether a number can be the revision of a state, which is 0 before the first write. */
+export const isStateRevision = (number: number): boolean => number === 0 || isRevision(number)
+
 /** A key; see `KvKey`. */
 export const Key = Schema.String.check(Schema.makeFilter((key: string) => KvKey.problemWith(key)))
 

@@ -24,7 +24,25 @@ export const from = (range: KeyRange): Bounds => {
 
 /** Why a range that a caller has given is invalid; `undefined` if it is valid. */
 export const mistakeIn = (range: KeyRange): string | undefined =>
-  typeof range === "string" ? KvKey.problemWith(range) : problemWith(from(range))
+  typeof range === "string" ? KvKey.problemWith(range) : mistakeInBounds(from(range))
+
+/** A bound can be a key with more characters after it. A much longer one would not fit into a request. */
+const maxBoundBytes = 2 * KvKey.maxKeyBytes
+
+const encoder = new TextEncoder()
+
+/** The length is not part of `problemWith`, which also decides whether a command in the log can be read. */
+const mistakeInBounds = (bounds: Bounds): string | undefined =>
+  problemWith(bounds) ?? tooLong(bounds.from) ?? tooLong(bounds.to ?? "")
+
+const tooLong = (bound: string): string | undefined => {
+  // A UTF-16 code unit takes at most 3 bytes.
+  if (3 * bound.length <= maxBoundBytes) return undefined
+  const { byteLength } = encoder.encode(bound)
+  return byteLength > maxBoundBytes
+    ? `the bound of a range takes ${byteLength} bytes; at most ${maxBoundBytes} are allowed`
+    : undefined
+}
 
 /** Why the bounds of a range are invalid; `undefined` if they are valid. */
 export const problemWith = ({ from, to }: Bounds): string | undefined =>

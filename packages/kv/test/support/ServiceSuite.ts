@@ -24,6 +24,21 @@ const failureOf = (call: Effect.Effect<unknown, KvError>) =>
     onSuccess: () => ["None", "the call has succeeded"] as const
   })
 
+/** Each call fails with this reason, and with a message that has this text. */
+const assertRefused = Effect.fnUntraced(function* (
+  reason: string,
+  text: string,
+  calls: ReadonlyArray<Effect.Effect<unknown, KvError>>
+) {
+  for (const call of calls) {
+    const [tag, message] = yield* failureOf(call)
+    assert.strictEqual(tag, reason)
+    assert.include(message, text)
+  }
+})
+
+const invalidNumbers = [-1, 1.5, NaN, Infinity, 2 ** 53]
+
 const putAll = (kv: Store, texts: Readonly<Record<string, string>>) =>
   kv.txn({ then: Object.entries(texts).map(([key, text]) => Txn.put(key, bytes(text))) })
 
@@ -323,6 +338,89 @@ const cases: ReadonlyArray<Case> = [
         for (const [reason, call] of refused) assert.strictEqual((yield* failureOf(call))[0], reason)
         assert.strictEqual((yield* kv.range({})).count, 0)
       })
+  },
+  {
+    name: "a limit that is not a whole number from 0 on is refused, also in a transaction",
+    program: (kv) =>
+      Effect.forEach(
+        invalidNumbers,
+        (limit) =>
+          assertRefused("LimitInvalid", `${limit} is no limit: expected a whole number from 0 on`, [
+            kv.range({}, { limit }),
+            kv.txn({ then: [Txn.range({}, { limit })] }),
+            kv.txn({ else: [Txn.txn({ then: [Txn.range({}, { limit })] })] })
+          ]),
+        { discard: true }
+      )
+  },
+  {
+    name: "a range or a watch at a number that is no revision is refused, and 0 is the state before the first write",
+    program: (kv) =>
+      Effect.gen(function* () {
+        const first = yield* kv.put("a", bytes("1"))
+        for (const revision of invalidNumbers)
+          yield* assertRefused("RevisionInvalid", `${revision} is no revision`, [
+            kv.range({}, { revision }),
+            Stream.runHead(kv.watch({}, { after: revision }))
+          ])
+        assert.strictEqual((yield* kv.range({}, { revision: 0 })).count, 0)
+        assert.strictEqual(
+          Option.getOrThrow(yield* Stream.runHead(kv.watch({}, { after: 0 }))).revision,
+          first
+        )
+      })
+  },
+  {
+    name: "a number that cannot be the id of a lease is refused",
+    program: ({ leases }) =>
+      Effect.forEach(
+        [0, ...invalidNumbers],
+        (id) =>
+          assertRefused("RevisionInvalid", `${id} is no revision and no id of a lease`, [
+            leases.renew(id),
+            leases.revoke(id),
+            leases.get(id)
+          ]),
+        { discard: true }
+      )
+  },
+  {
+    name: "a ttl that is no duration is refused",
+    program: (kv) =>
+      Effect.forEach(
+        ["1e3 seconds", NaN] as const,
+        (ttl) =>
+          assertRefused("LeaseInvalid", 'expected one such as "10 seconds"', [
+            kv.leases.grant(ttl),
+            Effect.scoped(kv.lease(ttl))
+          ]),
+        { discard: true }
+      )
+  },
+  {
+    name: "a bound that is much longer than a key is refused, and one after the longest key is not",
+    program: (kv) =>
+      Effect.gen(function* () {
+        for (const long of ["x".repeat(2_000_000), "ü".repeat(1025)])
+          yield* assertRefused("KeyInvalid", "at most 2048 are allowed", [
+            kv.range({ prefix: long }),
+            kv.deleteAll({ from: long }),
+            Stream.runHead(kv.entries({ to: long })),
+            Stream.runHead(kv.follow({ prefix: long })),
+            Stream.runHead(kv.watch({ prefix: long }))
+          ])
+        const key = "x".repeat(1024)
+        yield* kv.put(key, bytes("1"))
+        assert.strictEqual(yield* kv.deleteAll({ from: key, to: `${key}\u{10ffff}` }), 1)
+      })
+  },
+  {
+    name: "a transaction that is nested deeper than the stack allows is refused",
+    program: (kv) => {
+      let nested: Txn.NestedTxn = Txn.txn({})
+      for (let depth = 0; depth < 20_000; depth++) nested = Txn.txn({ then: [nested] })
+      return assertRefused("TooManyOperations", "can be nested 8 deep", [kv.txn(nested)])
+    }
   }
 ]
 
