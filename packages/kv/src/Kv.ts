@@ -16,7 +16,12 @@ import type { Access, ToResult } from "./Access.ts"
 import * as KvError from "./KvError.ts"
 import * as Lease from "./Lease.ts"
 import * as LeaseExpiry from "./LeaseExpiry.ts"
-import { type Condition, type KvWrite, maxOverheadBytes } from "./machine/KvCommand.ts"
+import {
+  type Condition,
+  defaultMaxCommandBytes,
+  type KvWrite,
+  maxOverheadBytes
+} from "./machine/KvCommand.ts"
 import { KvMachine } from "./machine/KvMachine.ts"
 import * as KvLocal from "./KvLocal.ts"
 import * as KvMemory from "./KvMemory.ts"
@@ -50,7 +55,7 @@ export const maxValueBytesFor = (maxCommandBytes: number): number =>
   Math.max(0, maxCommandBytes - maxOverheadBytes)
 
 /** With the default of `RaftConfig.maxCommandBytes`: 1 MiB, less the size of key and header. */
-export const defaultMaxValueBytes = maxValueBytesFor(1024 * 1024)
+export const defaultMaxValueBytes = maxValueBytesFor(defaultMaxCommandBytes)
 
 export class Kv extends Context.Service<
   Kv,

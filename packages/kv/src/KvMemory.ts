@@ -1,11 +1,13 @@
 /** One copy of the state machine without a cluster and without a log, for `Kv.layerMemory`. */
 import type { LogIndex } from "@effect-raft/core/model/LogIndex"
 import type { Term } from "@effect-raft/core/model/Term"
+import { CommandTooLarge, RaftError } from "@effect-raft/core/RaftError"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Stream from "effect/Stream"
 import type { LocalNode } from "./KvLocal.ts"
+import { defaultMaxCommandBytes } from "./machine/KvCommand.ts"
 import { KvMachine } from "./machine/KvMachine.ts"
 
 export const make: Effect.Effect<LocalNode> = Effect.gen(function* () {
@@ -18,9 +20,13 @@ export const make: Effect.Effect<LocalNode> = Effect.gen(function* () {
       const { epochMilliseconds } = yield* DateTime.now
       // A clock may be set back, but not the log's time.
       const timestampMillis = Math.max(epochMilliseconds, termStartMillis)
-      applied += 1
       // The codecs also copy what the caller may change later.
       const bytes = machine.command.encode(command)
+      if (bytes.byteLength > defaultMaxCommandBytes) {
+        const reason = new CommandTooLarge({ bytes: bytes.byteLength, maxBytes: defaultMaxCommandBytes })
+        return yield* new RaftError({ reason })
+      }
+      applied += 1
       const meta = {
         index: applied as LogIndex,
         term: 1 as Term,

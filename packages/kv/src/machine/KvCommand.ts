@@ -89,6 +89,9 @@ const leaseBytes = 8
 /** The most that a put takes beyond its value, in bytes. */
 export const maxOverheadBytes = headerBytes + leaseBytes + KvKey.maxKeyBytes
 
+/** The default of `RaftConfig.maxCommandBytes`. */
+export const defaultMaxCommandBytes = 1024 * 1024
+
 const conditionCodes = { IfAbsent: 1, IfMatch: 2 } as const
 const withLease = 4
 

@@ -421,6 +421,15 @@ const cases: ReadonlyArray<Case> = [
       for (let depth = 0; depth < 20_000; depth++) nested = Txn.txn({ then: [nested] })
       return assertRefused("TooManyOperations", "can be nested 8 deep", [kv.txn(nested)])
     }
+  },
+  {
+    name: "a transaction that is larger than a command is refused",
+    program: (kv) => {
+      const value = new Uint8Array(kv.maxValueBytes)
+      return assertRefused("ValueTooLarge", "are allowed", [
+        kv.txn({ then: [Txn.put("a", value), Txn.put("b", value)] })
+      ])
+    }
   }
 ]
 
