@@ -275,6 +275,33 @@ describe("the machine", () => {
     assert.deepStrictEqual([encodeSmall(8, 128 * 1024 - 40), encodeSmall(8, 128 * 1024 - 39)], [5, undefined])
   })
 
+  describe("a snapshot with the keys a and b", () => {
+    // The header takes 24 bytes, a record 39, and a key 3.
+    const [secondRecord, firstKey] = [24 + 39, 24 + 2 * 39]
+    const whole = () => {
+      const original = machine.make()
+      for (const [at, key] of ["a", "b"].entries())
+        original.apply({ _tag: "Put", key, value: bytes("") }, StateMachineContract.metaAt(at))
+      return Buffer.concat(Array.from(original.snapshot()))
+    }
+    const assertRefused = (pieces: ReadonlyArray<Uint8Array>, reason: RegExp) =>
+      assert.throws(() => Machine.restoreFrom(machine.make(), pieces), Schema.SchemaError, reason)
+
+    it("is refused if a key has two records", () => {
+      assertRefused([whole().copyWithin(secondRecord, 24, secondRecord)], /the key "[ab]" has two records/)
+    })
+
+    it("is refused if a third key follows", () => {
+      assertRefused([Buffer.concat([whole(), Uint8Array.of(1, 0), bytes("c")])], /goes on after its end/)
+    })
+
+    it("is refused if a key is larger than a leaf of the key order", () => {
+      const snapshot = Buffer.concat([whole(), new Uint8Array(5000)])
+      snapshot.writeUInt16LE(5000, firstKey)
+      assertRefused([snapshot], /this one takes 5000/)
+    })
+  })
+
   it("a snapshot that is truncated or has additional bytes is refused, and the state does not change", () => {
     const original = machine.make()
     original.apply({ _tag: "Put", key: "a", value: bytes("value") }, StateMachineContract.metaAt(0))

@@ -110,16 +110,15 @@ export class Reading {
   /** The beginning of an item (the header with the leases, a record, or a key), in one or more parts. */
   private begun: ReadonlyArray<Uint8Array> = []
   private begunBytes = 0
-  private hasHeader = false
-  /** The numbers of records and keys that are still missing. */
-  private records = 0
-  private keys = 0
+  /** The number of keys that the header announces; `undefined` before the header. */
+  private size: number | undefined
 
   /** What comes next. */
   private get next(): "header" | "records" | "keys" | "end" {
-    if (!this.hasHeader) return "header"
-    if (this.records > 0) return "records"
-    return this.keys > 0 ? "keys" : "end"
+    const { present } = this.read
+    if (this.size === undefined) return "header"
+    if (present.size < this.size) return "records"
+    return present.keys.size < this.size ? "keys" : "end"
   }
 
   /** Adds the next piece, which must not be changed after that. */
@@ -134,10 +133,8 @@ export class Reading {
   finish(): KvStore {
     const { begunBytes, next, read } = this
     if (next !== "end") return reject("the snapshot is incomplete")
-    if (begunBytes > 0) return reject("the snapshot goes on after its end")
-    const { present } = read
-    if (present.size !== present.keys.size)
-      return reject(`the snapshot has ${present.size} records, but ${present.keys.size} keys`)
+    if (begunBytes > 0 || read.present.keys.size > read.present.size)
+      return reject("the snapshot goes on after its end")
     return read
   }
 
@@ -173,36 +170,22 @@ export class Reading {
 
   /** Adds the complete items in `bytes` from `start`, and returns their end. */
   private keep(bytes: Uint8Array, start: number): number {
-    const view = viewOf(bytes)
-    const records = this.hasHeader ? start : this.keepHeader(bytes, view, start)
-    const keys = this.endOf(view, records, "records")
-    if (keys > records) this.read.addRecords(bytes, records, keys)
-    const end = this.endOf(view, keys, "keys")
-    if (end > keys) this.read.present.keys.addPacked(bytes.subarray(keys, end))
+    const { read } = this
+    let end = start
+    if (this.next === "header") end = this.keepHeader(bytes, end)
+    if (this.next === "records") end = read.addRecords(bytes, end, this.size! - read.present.size)
+    if (this.next === "keys") end = read.present.keys.addPacked(bytes, end)
     return end
   }
 
-  private keepHeader(bytes: Uint8Array, view: DataView, start: number): number {
+  private keepHeader(bytes: Uint8Array, start: number): number {
+    const view = viewOf(bytes)
     const length = this.lengthAt(view, start)
     if (length === undefined || start + length > bytes.byteLength) return start
-    this.hasHeader = true
-    this.records = view.getFloat64(start, true)
-    this.keys = this.records
+    this.size = view.getFloat64(start, true)
     this.read.present.revision = view.getFloat64(start + 8, true)
     this.read.leases.restore(bytes.subarray(start + headerBytes, start + length))
     return start + length
-  }
-
-  /** The end of the complete records or keys from `start`. They are no longer missing. */
-  private endOf(view: DataView, start: number, items: "records" | "keys"): number {
-    let at = start
-    while (this.next === items) {
-      const length = this.lengthAt(view, at)
-      if (length === undefined || at + length > view.byteLength) break
-      at += length
-      this[items] -= 1
-    }
-    return at
   }
 
   /** The length of the item at `at`; `undefined` if too few bytes are there. */

@@ -80,6 +80,19 @@ export class KeyLeaf {
     for (let i = 0; i < lengthBytes + length; i++) this.bytes[offset + i] = bytes[start + i]!
   }
 
+  /** As `push`, for as many complete keys from `start` as fit. Returns their end. */
+  fill(bytes: Uint8Array, start: number): number {
+    const offset = this.filledBytes
+    let end = start
+    while (isComplete(bytes, end) && this.hasRoomFor(lengthAt(bytes, end))) {
+      const length = lengthAt(bytes, end)
+      this.take(this.size, length)
+      end += lengthBytes + length
+    }
+    this.bytes.set(bytes.subarray(start, end), offset)
+    return end
+  }
+
   /** A copy of the keys from one place to another. */
   copy(owner: object, from = 0, to = this.size): KeyLeaf {
     const copy =
@@ -114,6 +127,10 @@ export class KeyLeaf {
 
 /** The length of the key that is at `start`. */
 export const lengthAt = (bytes: Uint8Array, start: number): number => bytes[start]! + 256 * bytes[start + 1]!
+
+/** Whether all of the key at `start` is in `bytes`. */
+export const isComplete = (bytes: Uint8Array, start: number): boolean =>
+  start + lengthBytes <= bytes.length && start + lengthBytes + lengthAt(bytes, start) <= bytes.length
 
 const textOf = (bytes: Uint8Array, start: number): string =>
   decoder.decode(bytes.subarray(start + lengthBytes, start + lengthBytes + lengthAt(bytes, start)))

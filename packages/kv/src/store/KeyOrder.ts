@@ -3,9 +3,10 @@
  *
  * The keys are in leaves, as in a B+ tree. `fork` shares them, and the next change of a shared leaf copies it.
  */
-import { KeyLeaf, lengthAt, lengthBytes } from "./KeyLeaf.ts"
+import { reject } from "./Invalid.ts"
+import { isComplete, KeyLeaf, lengthAt } from "./KeyLeaf.ts"
 import type { Bounds } from "./KeyRange.ts"
-import { KeyProbe, toSortable } from "./KvKey.ts"
+import { KeyProbe, tooLong, toSortable } from "./KvKey.ts"
 
 /** The place of a key, or the end of a range. */
 interface Place {
@@ -89,17 +90,23 @@ export class KeyOrder {
     for (const leaf of this.leaves) yield leaf.copy(this.owner).pushed
   }
 
-  /** Adds keys of `packed`, which must be after all others. */
-  addPacked(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.byteLength; at += lengthBytes + lengthAt(bytes, at)) {
-      let leaf = this.leaves.at(-1)!
-      if (!leaf.hasRoomFor(lengthAt(bytes, at))) {
-        leaf = KeyLeaf.beginningWith(this.owner, bytes, at)
-        this.leaves.push(leaf)
-      }
-      leaf.push(bytes, at)
-      this.size += 1
+  /**
+   * Adds the complete keys of `packed` from `start`, which must be after all others, and returns their end. Throws a `SchemaError` if a key is
+   * larger than a leaf.
+   */
+  addPacked(bytes: Uint8Array, start: number): number {
+    let end = start
+    while (isComplete(bytes, end)) {
+      const length = lengthAt(bytes, end)
+      if (!this.leaves.at(-1)!.hasRoomFor(length))
+        this.leaves.push(KeyLeaf.beginningWith(this.owner, bytes, end))
+      const leaf = this.leaves.at(-1)!
+      const { size } = leaf
+      end = leaf.fill(bytes, end)
+      if (leaf.size === size) return reject(tooLong(length))
+      this.size += leaf.size - size
     }
+    return end
   }
 
   private endsOf({ from, to }: Bounds): readonly [Place, Place] {

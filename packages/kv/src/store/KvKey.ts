@@ -99,7 +99,8 @@ const shifted = (unit: string, border: number, up: number, down: number): string
 
 const isDots = (key: string): boolean => key === "." || key === ".."
 
-const tooLong = (bytes: number): string =>
+/** Why a key of this size is invalid. */
+export const tooLong = (bytes: number): string =>
   `a key takes at most ${maxKeyBytes} bytes of UTF-8; this one takes ${bytes}`
 
 /** V8 stores integers of this size without an object. */

@@ -78,16 +78,10 @@ export class KvStore {
   }
 
   /**
-   * Adds the records from `start` to `end`, whose bytes must not change after that, but not their keys to `present.keys`. Their leases must be
-   * there. Throws a `SchemaError` if a record is invalid.
+   * Adds the complete records from `start`, at most `maxRecords`, and returns their end. Their keys are not added to `present.keys`. The bytes
+   * must not change after that, and the leases must be there. Throws a `SchemaError` if a record is invalid.
    */
-  addRecords(bytes: Uint8Array, start: number, end: number): void {
-    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-    for (let at = start; at < end; at += RecordFormat.lengthOf(view, at)) {
-      const lease = RecordFormat.leaseOf(view, at)
-      if (lease !== null) this.leases.restoreKey(RecordFormat.keyOf(bytes, view, at), lease)
-      else RecordFormat.checkKey(bytes, view, at)
-    }
-    this.heap.addPieces(bytes, start, end)
+  addRecords(bytes: Uint8Array, start: number, maxRecords: number): number {
+    return this.heap.addPiece(bytes, start, maxRecords, (key, lease) => this.leases.restoreKey(key, lease))
   }
 }

@@ -27,13 +27,16 @@ export class Page {
     this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   }
 
-  /** A page of existing records from `start` to `end`. Others may use the buffer too. */
-  static lent(bytes: Uint8Array, start: number, end: number): Page {
+  /** A page of existing records from `start`, up to the offset given to `endAt`. Others may use the buffer too. */
+  static lent(bytes: Uint8Array, start: number): Page {
     const page = new Page(bytes)
     page.isShown = true
     page.firstStart = start
-    page.filledBytes = end
     return page
+  }
+
+  endAt(end: number): void {
+    this.filledBytes = end
   }
 
   /** Prepares an empty page for new records. */

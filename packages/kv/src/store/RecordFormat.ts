@@ -76,6 +76,10 @@ export const valueOf = (bytes: Uint8Array, view: DataView, start: number): Uint8
 export const lengthOf = (view: DataView, start: number): number =>
   headerBytes + keyLengthOf(view, start) + valueLengthOf(view, start)
 
+/** Whether all of the record at `start` is in `view`. */
+export const isComplete = (view: DataView, start: number): boolean =>
+  start + headerBytes <= view.byteLength && start + lengthOf(view, start) <= view.byteLength
+
 /** The numbers of a record. */
 export interface Header {
   readonly keyLength: number

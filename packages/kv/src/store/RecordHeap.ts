@@ -9,6 +9,7 @@
  * restored snapshot become pages without a copy.
  */
 import { HashIndex, type Position } from "./HashIndex.ts"
+import { reject } from "./Invalid.ts"
 import { KeyProbe } from "./KvKey.ts"
 import { Page } from "./Page.ts"
 import * as RecordFormat from "./RecordFormat.ts"
@@ -33,6 +34,9 @@ export type OnChange = (
   record: Uint8Array | undefined,
   former: Uint8Array | undefined
 ) => void
+
+/** Called with each restored key that has a lease. */
+type OnLeased = (key: string, lease: number) => void
 
 export class RecordHeap {
   onChange: OnChange | undefined
@@ -110,13 +114,32 @@ export class RecordHeap {
     for (const page of this.known.splice(0)) if (!this.isKnown(page)) keep(page, this.spare)
   }
 
-  /** Adds the records from `start` to `end` without a copy. The bytes must not change after that. */
-  addPieces(bytes: Uint8Array, start: number, end: number): void {
-    const page = Page.lent(bytes, start, end)
+  /**
+   * Adds the complete records from `start`, at most `maxRecords`, without a copy. Returns their end. The bytes must not change after that.
+   * Throws a `SchemaError` if a key is invalid or exists.
+   */
+  addPiece(bytes: Uint8Array, start: number, maxRecords: number, onLeased: OnLeased): number {
+    const page = Page.lent(bytes, start)
     this.index.addPage(page)
-    for (let at = start; at < end; at += page.lengthOf(at))
-      this.drop(this.index.set(page.seekKeyOf(at, this.probe), page, at)?.page)
+    const end = this.indexRecords(page, start, maxRecords, onLeased)
+    page.endAt(end)
     this.close(page)
+    return end
+  }
+
+  /** It is one loop, because V8 compiles it again within each caller that has a loop too, and that takes longer than 100,000 records. */
+  private indexRecords(page: Page, start: number, maxRecords: number, onLeased: OnLeased): number {
+    const { bytes, view } = page
+    let end = start
+    for (let left = maxRecords; left > 0 && RecordFormat.isComplete(view, end); left--) {
+      const lease = RecordFormat.leaseOf(view, end)
+      if (lease === null) RecordFormat.checkKey(bytes, view, end)
+      else onLeased(RecordFormat.keyOf(bytes, view, end), lease)
+      if (this.index.set(page.seekKeyOf(end, this.probe), page, end) !== undefined)
+        reject(`the key ${JSON.stringify(RecordFormat.keyOf(bytes, view, end))} has two records`)
+      end += page.lengthOf(end)
+    }
+    return end
   }
 
   /** A record of this page, if there is one, is no longer used. */
