@@ -78,8 +78,17 @@ const OtherReply = Schema.Union([TxnReply, LeaseReply])
 export const KvReply = Schema.Union([WriteReply, OtherReply])
 export type KvReply = typeof KvReply.Type
 
-const otherCommands = verified(binaryCodec(OtherCommand))
-const otherReplies = binaryCodec(OtherReply)
+/** A codec that is made at its first use. Making those of transactions and ranges is a twentieth of the start of a process. */
+export const lazily = <A>(make: () => BinaryCodec<A>): BinaryCodec<A> => {
+  let codec: BinaryCodec<A> | undefined
+  return {
+    encode: (value) => (codec ??= make()).encode(value),
+    decode: (bytes) => (codec ??= make()).decode(bytes)
+  }
+}
+
+const otherCommands = lazily(() => verified(binaryCodec(OtherCommand)))
+const otherReplies = lazily(() => binaryCodec(OtherReply))
 const otherCommand = 2
 const otherReply = 3
 

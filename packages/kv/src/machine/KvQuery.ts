@@ -11,7 +11,7 @@ import { Entry, isRevision, Key } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"
 import * as KvKey from "../store/KvKey.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
-import { behind } from "./KvCommand.ts"
+import { behind, lazily } from "./KvCommand.ts"
 import { RangeRequest, RangeResult } from "./RangeRequest.ts"
 
 /** Reads a value. */
@@ -56,8 +56,8 @@ const OtherAnswer = Schema.Union([StateRevision, RangeAnswer])
 export const KvAnswer = Schema.Union([Schema.NullOr(Entry), OtherAnswer])
 export type KvAnswer = typeof KvAnswer.Type
 
-const otherQueries = binaryCodec(OtherQuery)
-const otherAnswers = binaryCodec(OtherAnswer)
+const otherQueries = lazily(() => binaryCodec(OtherQuery))
+const otherAnswers = lazily(() => binaryCodec(OtherAnswer))
 const otherQuery = 1
 const otherAnswer = 2
 
