@@ -4,7 +4,6 @@
 import * as NodeCrypto from "node:crypto"
 import * as Backup from "@effect-raft/core/Backup"
 import { type BackupError, BackupHeader } from "@effect-raft/core/Backup"
-import * as FileErrors from "@effect-raft/storage-file/fs/FileErrors"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FileSystem from "effect/FileSystem"
@@ -14,7 +13,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import * as Hex from "effect/encoding/Hex"
-import { type CommandFailed, fail } from "./ExitCode.ts"
+import { type CommandFailed, fail, fileErrorText } from "./ExitCode.ts"
 import * as MembersText from "./MembersText.ts"
 
 /** The contents of a backup that was checked completely. */
@@ -56,7 +55,7 @@ export const refuseOverwriting = Effect.fnUntraced(
   },
   (checked, file) =>
     Effect.catchTag(checked, "PlatformError", (error) =>
-      Effect.fail(fail(`${file} cannot be written: ${describe(error)}`))
+      Effect.fail(fail(`${file} cannot be written: ${fileErrorText(error)}`))
     )
 )
 
@@ -87,7 +86,7 @@ export const write = <R>(file: string, bytes: Stream.Stream<Uint8Array, CommandF
     Effect.catchTags({
       BackupError: (error) =>
         Effect.fail(fail(`The node sent an invalid backup: ${error.message}. Nothing was written`)),
-      PlatformError: (error) => Effect.fail(fail(`${file} cannot be written: ${describe(error)}`))
+      PlatformError: (error) => Effect.fail(fail(`${file} cannot be written: ${fileErrorText(error)}`))
     })
   )
 
@@ -127,7 +126,9 @@ export const use = <A, E, R>(
 
 const unreadable = (file: string, error: BackupError | PlatformError.PlatformError): CommandFailed =>
   fail(
-    error._tag === "BackupError" ? `${file}: ${error.message}` : `${file} cannot be read: ${describe(error)}`
+    error._tag === "BackupError"
+      ? `${file}: ${error.message}`
+      : `${file} cannot be read: ${fileErrorText(error)}`
   )
 
 /** A report as JSON. */
@@ -144,7 +145,3 @@ export const of = ({ contentsBytes, digest, file, header }: BackupReport): strin
     `sha-256: ${digest}`
   ].join("\n")
 }
-
-/** The reason of a file error, in the same words as in a node's log. */
-export const describe = (error: PlatformError.PlatformError): string =>
-  FileErrors.errnoMessage(error.reason.cause ?? error)

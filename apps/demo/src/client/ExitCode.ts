@@ -1,9 +1,11 @@
 /**
  * The exit codes of the `effect-raft` command. Errors for the user are {@link CommandFailed}, with a message and an exit code.
  */
+import * as FileErrors from "@effect-raft/storage-file/fs/FileErrors"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import type * as PlatformError from "effect/PlatformError"
 import * as Runtime from "effect/Runtime"
 import * as Schema from "effect/Schema"
 import * as CliError from "effect/cli/CliError"
@@ -63,3 +65,7 @@ export const untilStopped = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.E
 export const writerCodesHelp =
   "Exit codes: 0 done; 1 the key does not exist, or the condition did not hold; 2 wrong usage; " +
   "3 no node could do it, and nothing was written; 4 the write may or may not have taken effect."
+
+/** The reason of a file error, in the same words as in a node's log. */
+export const fileErrorText = (error: PlatformError.PlatformError): string =>
+  FileErrors.errnoMessage(error.reason.cause ?? error)

@@ -5,7 +5,6 @@ import { messageOf } from "@effect-raft/core/RaftError"
 import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/model/NodeId"
 import type { KeyRange } from "@effect-raft/kv/store/KeyRange"
 import * as KvKey from "@effect-raft/kv/store/KvKey"
-import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as Option from "effect/Option"
@@ -16,9 +15,7 @@ import * as CliError from "effect/cli/CliError"
 import * as Flag from "effect/cli/Flag"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
-import * as BackupFile from "./BackupFile.ts"
-import * as ClientEndpoint from "./ClientEndpoint.ts"
-import * as TlsFlags from "./TlsFlags.ts"
+import { fileErrorText } from "./ExitCode.ts"
 
 const parseAddress = (text: string): Host.HostPort => {
   const address = Host.hostPortFromString(text)
@@ -88,7 +85,7 @@ const troubleWithDirectory = (path: string) =>
   FileSystem.FileSystem.use((fs) => fs.stat(path)).pipe(
     Effect.map(({ type }) => (type === "Directory" ? undefined : "there is a file")),
     Effect.catch((error) =>
-      Effect.succeed(error.reason._tag === "NotFound" ? undefined : BackupFile.describe(error))
+      Effect.succeed(error.reason._tag === "NotFound" ? undefined : fileErrorText(error))
     )
   )
 
@@ -111,58 +108,9 @@ const parseDuration = (text: string): number => {
 export const duration = (flag: string) =>
   Flag.String(flag).pipe(Flag.withMetavar("TIME"), Flag.mapTryCatch(parseDuration, messageOf))
 
-/** The first node of `effect-raft up`. */
-const defaultEndpoint = "http://127.0.0.1:7101"
-
-const endpointsHelp = `By default those in EFFECT_RAFT_ENDPOINT, or ${defaultEndpoint}, the first node of \`effect-raft up\``
-
-const endpointsText = Flag.String("endpoint").pipe(
-  Flag.withAlias("e"),
-  Flag.withMetavar("URL[,URL]"),
-  Flag.withFallbackConfig(Config.String("EFFECT_RAFT_ENDPOINT")),
-  Flag.withDefault(defaultEndpoint)
-)
-
-/** `--endpoint URL[,URL]`, in the order in which they are to be tried. */
-export const endpoints = endpointsText.pipe(
-  Flag.withDescription(`The HTTP URL of any node, or of several, separated by commas. ${endpointsHelp}`),
-  Flag.mapTryCatch((text) => parseEndpoints(text), messageOf)
-)
-
-/** The same, for what can be done over the native protocol too. */
-const anyEndpoints = endpointsText.pipe(
-  Flag.withDescription(
-    "The URL of any node, or of several, separated by commas: http://HOST:PORT, or raft://HOST:PORT for the native protocol " +
-      `(raft://HOST:PORT/CLUSTER if the cluster's name is not effect-raft). ${endpointsHelp}`
-  ),
-  Flag.mapTryCatch((text) => parseAnyEndpoints(text), messageOf)
-)
-
 /** `--json`, with what it prints. */
 export const json = (description: string) =>
   Flag.Boolean("json").pipe(Flag.withDescription(description), Flag.withDefault(false))
-
-type Endpoints = readonly [string, ...Array<string>]
-
-const parseEndpoints = (text: string): Endpoints =>
-  parseAll(text, isHttpUrl, "HTTP addresses, such as http://127.0.0.1:7101")
-
-const parseAnyEndpoints = (text: string): Endpoints =>
-  parseAll(
-    text,
-    text.trimStart().startsWith("raft:") ? ClientEndpoint.is : isHttpUrl,
-    "addresses of one kind, such as http://127.0.0.1:7101 or raft://127.0.0.1:7201"
-  )
-
-const parseAll = (text: string, isGood: (url: string) => boolean, wanted: string): Endpoints => {
-  const urls = text.split(",").map((part) => part.trim())
-  const wrong = urls.find((url) => !isGood(url))
-  const [first, ...rest] = urls
-  if (first === undefined || wrong !== undefined) {
-    throw new Error(rest.length === 0 ? wanted : `${wanted}, not "${wrong}"`)
-  }
-  return [first, ...rest]
-}
 
 const parseHostName = (text: string): string => {
   const name = Host.domainNameFromString(text)
@@ -184,21 +132,8 @@ export const httpUrl = (flag: string) =>
     )
   )
 
-const isHttpUrl = (text: string): boolean => URL.canParse(text) && /^https?:$/.test(new URL(text).protocol)
-
-/** The nodes to ask and the time limit, for commands that need HTTP. */
-export const httpNodes = {
-  endpoints,
-  timeoutMillis: intAtLeast("timeout", 1).pipe(
-    Flag.withMetavar("MILLIS"),
-    Flag.withDescription("How long to retry, for all endpoints together; 10000 by default"),
-    Flag.withDefault(10_000)
-  ),
-  tls: TlsFlags.flags("This client's")
-}
-
-/** As {@link httpNodes}, for commands that read or write a key. */
-export const store = { ...httpNodes, endpoints: anyEndpoints }
+export const isHttpUrl = (text: string): boolean =>
+  URL.canParse(text) && /^https?:$/.test(new URL(text).protocol)
 
 /** The key of a command that talks to a cluster. */
 export const key = Argument.String("key").pipe(

@@ -14,8 +14,7 @@ import * as Path from "effect/Path"
 import type * as PlatformError from "effect/PlatformError"
 import * as Schema from "effect/Schema"
 import type * as Host from "effect/net/Host"
-import * as BackupFile from "../client/BackupFile.ts"
-import { type CommandFailed, fail, misuse } from "../client/ExitCode.ts"
+import { type CommandFailed, fail, fileErrorText, misuse } from "../client/ExitCode.ts"
 import * as Ports from "./Ports.ts"
 
 /** A node with its addresses for other nodes, HTTP and native clients, and its directory. */
@@ -143,7 +142,7 @@ export const keep = Effect.fnUntraced(
 )
 
 const unusable = (directory: string) => (error: PlatformError.PlatformError) =>
-  Effect.fail(unusableAs(directory, BackupFile.describe(error)))
+  Effect.fail(unusableAs(directory, fileErrorText(error)))
 
 const unusableAs = (directory: string, detail: string) =>
   fail(`${directory} cannot be used for a cluster: ${detail}`)

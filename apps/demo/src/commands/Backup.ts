@@ -4,13 +4,14 @@ import * as Effect from "effect/Effect"
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as BackupFile from "../client/BackupFile.ts"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
 
 export const backup = Command.make(
   "backup",
   {
-    ...Flags.httpNodes,
+    ...EndpointFlags.httpNodes,
     json: Flags.json("Print one JSON object, as `effect-raft inspect --json` does for a backup"),
     file: Argument.String("file").pipe(Argument.withDescription("The new file; it must not exist"))
   },

@@ -15,9 +15,9 @@ import * as Argument from "effect/cli/Argument"
 import * as CliError from "effect/cli/CliError"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
-import * as BackupFile from "../client/BackupFile.ts"
 import * as EntryText from "../client/EntryText.ts"
-import { type CommandFailed, fail, misuse, writerCodesHelp } from "../client/ExitCode.ts"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
+import { type CommandFailed, fail, fileErrorText, misuse, writerCodesHelp } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
 
@@ -85,7 +85,7 @@ const collect = (
   name: string
 ): Effect.Effect<Uint8Array, CommandFailed> =>
   source.pipe(
-    Stream.mapError((error) => misuse(`${name} cannot be read: ${BackupFile.describe(error)}`)),
+    Stream.mapError((error) => misuse(`${name} cannot be read: ${fileErrorText(error)}`)),
     Stream.limitBytes(defaultMaxValueBytes, () => Stream.fail(tooLarge(name))),
     Stream.runCollect,
     Effect.map((chunks) => Buffer.concat(chunks))
@@ -104,7 +104,7 @@ const printRevision = (revision: number, json: boolean) =>
 export const cas = Command.make(
   "cas",
   {
-    ...Flags.store,
+    ...EndpointFlags.store,
     key: Flags.key,
     revision: Flags.intAtLeast("revision", 1).pipe(
       Flag.withMetavar("N"),
@@ -155,7 +155,7 @@ export const cas = Command.make(
 export const remove = Command.make(
   "delete",
   {
-    ...Flags.store,
+    ...EndpointFlags.store,
     ...Flags.keyOrPrefix,
     all: Flag.Boolean("all").pipe(
       Flag.withDescription('Needed with --prefix "", which removes all keys'),
@@ -195,7 +195,7 @@ export const remove = Command.make(
 export const get = Command.make(
   "get",
   {
-    ...Flags.store,
+    ...EndpointFlags.store,
     ...Flags.keyOrPrefix,
     consistency: Flag.Literals("consistency", ["linearizable", "stale"]).pipe(
       Flag.withDescription(
@@ -258,7 +258,7 @@ const printBytes = (bytes: Uint8Array) =>
 export const put = Command.make(
   "put",
   {
-    ...Flags.store,
+    ...EndpointFlags.store,
     key: Flags.key,
     lease: Flags.intAtLeast("lease", 1).pipe(
       Flag.withMetavar("ID"),

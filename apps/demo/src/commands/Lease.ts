@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as EntryText from "../client/EntryText.ts"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
 
@@ -18,7 +19,7 @@ const printId = (lease: number, json: boolean) =>
 const grant = Command.make(
   "grant",
   {
-    ...Flags.store,
+    ...EndpointFlags.store,
     json,
     seconds: Argument.Int("seconds").pipe(
       Argument.withDescription(
@@ -44,7 +45,7 @@ const id = Argument.Int("id").pipe(
   )
 )
 
-const renew = Command.make("renew", { ...Flags.store, json, id }, ({ id, json, ...nodes }) =>
+const renew = Command.make("renew", { ...EndpointFlags.store, json, id }, ({ id, json, ...nodes }) =>
   Effect.andThen(
     Store.use(nodes, (kv) => kv.leases.renew(id)),
     printId(id, json)
@@ -54,7 +55,7 @@ const renew = Command.make("renew", { ...Flags.store, json, id }, ({ id, json, .
   Command.withShortDescription("Renew a lease")
 )
 
-const revoke = Command.make("revoke", { ...Flags.store, json, id }, ({ id, json, ...nodes }) =>
+const revoke = Command.make("revoke", { ...EndpointFlags.store, json, id }, ({ id, json, ...nodes }) =>
   Effect.andThen(
     Store.use(nodes, (kv) => kv.leases.revoke(id)),
     printId(id, json)
@@ -66,7 +67,7 @@ const revoke = Command.make("revoke", { ...Flags.store, json, id }, ({ id, json,
 
 const list = Command.make(
   "list",
-  { ...Flags.store, json: Flags.json('Print {"leases":[ID,...]}') },
+  { ...EndpointFlags.store, json: Flags.json('Print {"leases":[ID,...]}') },
   Effect.fnUntraced(function* ({ json, ...nodes }) {
     const leases = yield* Store.use(nodes, (kv) => kv.leases.list)
     if (json) return yield* Console.log(JSON.stringify({ leases }))
@@ -80,7 +81,7 @@ const list = Command.make(
 const show = Command.make(
   "show",
   {
-    ...Flags.store,
+    ...EndpointFlags.store,
     json: Flags.json('Print {"lease":ID,"ttlMillis":N,"remainingMillis":N,"keys":[KEY,...]}'),
     id
   },

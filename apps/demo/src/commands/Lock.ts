@@ -11,13 +11,14 @@ import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as Child from "../client/Child.ts"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { untilStopped } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
 
 /** The flags and arguments of both commands. `of` is what the name names. */
 const parametersOf = (of: string) => ({
-  ...Flags.store,
+  ...EndpointFlags.store,
   ttlSeconds: Flags.intAtLeast("ttl", 1).pipe(
     Flag.withMetavar("SECONDS"),
     Flag.withDescription(

@@ -8,6 +8,7 @@ import * as Option from "effect/Option"
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { fail } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Operator from "../client/Operator.ts"
@@ -17,7 +18,7 @@ import * as Table from "../client/Table.ts"
 type Nodes = Required<Store.Nodes>
 
 const nodes = {
-  ...Flags.httpNodes,
+  ...EndpointFlags.httpNodes,
   timeoutMillis: Flags.intAtLeast("timeout", 1).pipe(
     Flag.withMetavar("MILLIS"),
     Flag.withDescription(
@@ -222,7 +223,7 @@ export const member = Command.make("member").pipe(
 export const transfer = Command.make(
   "transfer",
   {
-    ...Flags.httpNodes,
+    ...EndpointFlags.httpNodes,
     to: Flags.nodeIdFlag("to").pipe(
       Flag.withDescription("The new leader; by default the voter with the longest log"),
       Flag.optional

@@ -5,6 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"
 import * as ClientEndpoint from "../client/ClientEndpoint.ts"
 import * as Colours from "../client/Colours.ts"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { CommandFailed, misuse, unavailable } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
@@ -24,8 +25,8 @@ interface Answer {
 export const status = Command.make(
   "status",
   {
-    endpoints: Flags.endpoints,
-    tls: Flags.httpNodes.tls,
+    endpoints: EndpointFlags.endpoints,
+    tls: EndpointFlags.httpNodes.tls,
     json: Flags.json(
       "Print JSON: an array with endpoint and status of each node. If a node does not answer, status is null and problem " +
         "has the reason. Nodes that were found through another node also have member"

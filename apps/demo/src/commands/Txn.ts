@@ -3,6 +3,7 @@ import * as JsonTxn from "@effect-raft/kv/http/JsonTxn"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { fail, misuse } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
@@ -10,7 +11,7 @@ import * as Keys from "./Keys.ts"
 
 export const txn = Command.make(
   "txn",
-  { ...Flags.store, json: Flags.json("Print the outcome on one line"), ...Keys.parameters },
+  { ...EndpointFlags.store, json: Flags.json("Print the outcome on one line"), ...Keys.parameters },
   Effect.fnUntraced(function* (input) {
     const bytes = yield* Keys.read(input)
     const text = yield* Effect.try({

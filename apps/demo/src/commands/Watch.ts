@@ -8,6 +8,7 @@ import * as Stream from "effect/Stream"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as EntryText from "../client/EntryText.ts"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { untilStopped } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
@@ -20,7 +21,7 @@ const linesOf = ({ changes, revision }: Changes, json: boolean): string =>
 export const watch = Command.make(
   "watch",
   {
-    ...Flags.store,
+    ...EndpointFlags.store,
     ...Flags.keyOrPrefix,
     after: Flags.intAtLeast("after", 0).pipe(
       Flag.withMetavar("REVISION"),

@@ -27,7 +27,6 @@ import { readyPrefix } from "../cluster/NodeProcess.ts"
 import * as Ports from "../cluster/Ports.ts"
 import * as ClientMemory from "./ClientMemory.ts"
 import * as HttpServer from "./HttpServer.ts"
-import * as TraceFile from "./TraceFile.ts"
 
 export interface NodeOptions {
   readonly clusterName: string
@@ -147,8 +146,12 @@ const raftOf = (options: NodeOptions) =>
         ...(options.tls === undefined ? {} : { tls: options.tls })
       })
     ),
-    Layer.provide(Option.match(options.trace, { onNone: () => Layer.empty, onSome: TraceFile.layer }))
+    Layer.provide(Option.match(options.trace, { onNone: () => Layer.empty, onSome: traceOf }))
   )
+
+/** A node without a trace does not load its schemas. */
+const traceOf = (path: string) =>
+  Layer.unwrap(Effect.promise(async () => (await import("./TraceFile.ts")).layer(path)))
 
 /** What the HTTP server of a node serves. */
 export const routes = (

@@ -11,8 +11,7 @@ import * as Option from "effect/Option"
 import * as Pull from "effect/Pull"
 import * as Stdio from "effect/Stdio"
 import * as Stream from "effect/Stream"
-import * as BackupFile from "../client/BackupFile.ts"
-import { type CommandFailed, fail, misuse } from "../client/ExitCode.ts"
+import { type CommandFailed, fail, fileErrorText, misuse } from "../client/ExitCode.ts"
 
 export interface KeyValue {
   readonly key: string
@@ -72,7 +71,7 @@ const readAll = Effect.fnUntraced(
     return Buffer.concat(chunks)
   },
   Effect.scoped,
-  Effect.mapError((error) => fail(`Standard input cannot be read: ${BackupFile.describe(error)}`))
+  Effect.mapError((error) => fail(`Standard input cannot be read: ${fileErrorText(error)}`))
 )
 
 const lineFeed = 0x0a

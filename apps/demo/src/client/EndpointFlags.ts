@@ -1,0 +1,73 @@
+/**
+ * The flags of commands that ask a cluster: its endpoints, the time limit and the client's certificate. They are not in `Flags`, so that
+ * the process of a node does not load the clients.
+ */
+import { messageOf } from "@effect-raft/core/RaftError"
+import * as Config from "effect/Config"
+import * as Flag from "effect/cli/Flag"
+import * as ClientEndpoint from "./ClientEndpoint.ts"
+import { intAtLeast, isHttpUrl } from "./Flags.ts"
+import * as TlsFlags from "./TlsFlags.ts"
+
+/** The first node of `effect-raft up`. */
+const defaultEndpoint = "http://127.0.0.1:7101"
+
+const endpointsHelp = `By default those in EFFECT_RAFT_ENDPOINT, or ${defaultEndpoint}, the first node of \`effect-raft up\``
+
+const endpointsText = Flag.String("endpoint").pipe(
+  Flag.withAlias("e"),
+  Flag.withMetavar("URL[,URL]"),
+  Flag.withFallbackConfig(Config.String("EFFECT_RAFT_ENDPOINT")),
+  Flag.withDefault(defaultEndpoint)
+)
+
+/** `--endpoint URL[,URL]`, in the order in which they are to be tried. */
+export const endpoints = endpointsText.pipe(
+  Flag.withDescription(`The HTTP URL of any node, or of several, separated by commas. ${endpointsHelp}`),
+  Flag.mapTryCatch((text) => parseEndpoints(text), messageOf)
+)
+
+/** The same, for what can be done over the native protocol too. */
+const anyEndpoints = endpointsText.pipe(
+  Flag.withDescription(
+    "The URL of any node, or of several, separated by commas: http://HOST:PORT, or raft://HOST:PORT for the native protocol " +
+      `(raft://HOST:PORT/CLUSTER if the cluster's name is not effect-raft). ${endpointsHelp}`
+  ),
+  Flag.mapTryCatch((text) => parseAnyEndpoints(text), messageOf)
+)
+
+type Endpoints = readonly [string, ...Array<string>]
+
+const parseEndpoints = (text: string): Endpoints =>
+  parseAll(text, isHttpUrl, "HTTP addresses, such as http://127.0.0.1:7101")
+
+const parseAnyEndpoints = (text: string): Endpoints =>
+  parseAll(
+    text,
+    text.trimStart().startsWith("raft:") ? ClientEndpoint.is : isHttpUrl,
+    "addresses of one kind, such as http://127.0.0.1:7101 or raft://127.0.0.1:7201"
+  )
+
+const parseAll = (text: string, isGood: (url: string) => boolean, wanted: string): Endpoints => {
+  const urls = text.split(",").map((part) => part.trim())
+  const wrong = urls.find((url) => !isGood(url))
+  const [first, ...rest] = urls
+  if (first === undefined || wrong !== undefined) {
+    throw new Error(rest.length === 0 ? wanted : `${wanted}, not "${wrong}"`)
+  }
+  return [first, ...rest]
+}
+
+/** The nodes to ask and the time limit, for commands that need HTTP. */
+export const httpNodes = {
+  endpoints,
+  timeoutMillis: intAtLeast("timeout", 1).pipe(
+    Flag.withMetavar("MILLIS"),
+    Flag.withDescription("How long to retry, for all endpoints together; 10000 by default"),
+    Flag.withDefault(10_000)
+  ),
+  tls: TlsFlags.flags("This client's")
+}
+
+/** As {@link httpNodes}, for commands that read or write a key. */
+export const store = { ...httpNodes, endpoints: anyEndpoints }
