@@ -44,7 +44,7 @@ export const restart: Scenario = {
         variantOf(bench, system, "an empty server, 175 MB", emptyServer(43_000 * scale))
       ])
       const chosen = variants.filter(({ case: { what } }) => String(what).includes(bench.only))
-      yield* inTurns({ ...bench, rounds: Math.min(bench.rounds, 3) }, chosen)
+      yield* inTurns(bench, chosen)
     })
 }
 

@@ -30,8 +30,7 @@ export const scale: Scenario = {
       ...keyCounts.map((keys) => variantOf(bench, { keys }, { keys })),
       ...[1, 100, 1000, 5000].map((connections) => variantOf(bench, { connections }, { connections }))
     ].filter(({ case: grown }) => Object.keys(grown).some((name) => name.includes(bench.only)))
-    const rounds = Math.min(bench.rounds, 3)
-    return Effect.andThen(inTurns({ ...bench, rounds }, variants), growLog(bench))
+    return Effect.andThen(inTurns(bench, variants), growLog(bench))
   }
 }
 
