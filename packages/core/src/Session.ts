@@ -46,8 +46,8 @@ export interface Session<Command, Reply> {
    * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried. If the call
    * fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
    *
-   * Interruption abandons the command: it may have been applied, or may still be applied later. That ends with the next
-   * command that succeeds when no earlier one is pending.
+   * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
+   * applied once a later command has succeeded that was sent while no earlier one was pending.
    */
   readonly propose: (command: Command, options?: ProposeOptions) => Effect.Effect<Reply, RaftError>
 

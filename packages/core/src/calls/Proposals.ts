@@ -274,7 +274,10 @@ export class AppendedProposals implements TimedCalls {
     })
   }
 
-  /** Removes and returns the proposal of an entry that is being applied. */
+  /**
+   * Removes and returns the proposal of an entry that is being applied. If another leader's entry has replaced it, the
+   * proposal fails with `OutcomeUnknown`, and the result is `undefined`.
+   */
   take(position: EntryId): PendingProposal | undefined {
     if (this.byIndex.size === 0) return undefined
     const appended = this.byIndex.take(position.index)

@@ -52,10 +52,11 @@ const campaign = (state: NodeState, context: StepContext): NodeState =>
 /**
  * This node has refused its vote. If it is a learner with a newer log than the candidate, it becomes a candidate
  * itself. Candidates ask only voters, so this node is a voter in the candidate's configuration. For example, the
- * candidate's log still has a promotion that was never committed. Perhaps no node can win without this vote. After its
- * first commit as the leader, this node transfers its leadership to a voter.
+ * candidate's log still has a promotion that was never committed. The candidate may need this vote, and never gets it,
+ * so otherwise the cluster could stay without a leader. After its first commit as the leader, this node transfers its
+ * leadership to a voter.
  */
-const campaignIfNewerLearner = (
+const campaignIfLearnerWithNewerLog = (
   state: NodeState,
   candidate: PreVote | RequestVote,
   context: StepContext
@@ -70,7 +71,7 @@ const campaignIfNewerLearner = (
 
 /**
  * Whether this node may become a candidate after its election timeout. Learners may not; the only exception is
- * `campaignIfNewerLearner`. Removed members may not either. A voter whose removal is in its log but not committed may,
+ * `campaignIfLearnerWithNewerLog`. Removed members may not either. A voter whose removal is in its log but not committed may,
  * because it may have entries without which the others cannot elect a leader (thesis, section 4.2.2 and figure 4.6); it
  * does not count its own vote. A restarted node may not know the commit index, so the check uses the configuration before
  * the latest one, not the one at the commit index.
@@ -88,7 +89,8 @@ export const mayCampaign = (state: NodeState): boolean => {
 
 /**
  * A node that joined an existing cluster must not vote until its log reaches the configuration that was the last committed
- * one when it joined. It may have been a voter before it lost its data, and lack entries that it had acknowledged.
+ * one when it joined. It may have been a voter before it lost its data, and lack entries that it had acknowledged. Such
+ * a voter is removed before it joins again, so those of them that were committed are before that configuration.
  */
 const hasReachedJoinedIndex = ({ joinedIndex, log }: NodeState): boolean => log.lastIndex >= joinedIndex
 
@@ -103,7 +105,8 @@ const hasReachedJoinedIndex = ({ joinedIndex, log }: NodeState): boolean => log.
  */
 export const onPeerLost = (state: NodeState, peer: NodeId, context: StepContext): NodeState => {
   const { role } = state
-  if (role._tag !== "Follower" || role.leader !== peer || Lease.isPromised(state, context)) return state
+  if (role._tag !== "Follower" || role.leader !== peer || Lease.hasPromisedNotToVote(state, context))
+    return state
   const soon = context.nowMillis + ElectionTimeout.delayAfter(state, peer)
   // Only the role's `leaderContactMillis` is reset. Leases need `lastLeaderContactMillis`.
   const leaderless: NodeState = {
@@ -187,10 +190,10 @@ export const voteRequestFor = (state: NodeState, peer: NodeId): RaftMessage | un
 /**
  * Whether this node protects a leader from elections: with `checkQuorum`, it follows a leader that sent a message within
  * the last election timeout, and the connection has not broken since; or it leads, and a quorum answered within that time.
- * Also while a lease binds it.
+ * With `leaseReads`, also while it has promised not to vote.
  */
 export const protectsLeader = (state: NodeState, context: Readings): boolean => {
-  if (Lease.isPromised(state, context)) return true
+  if (Lease.hasPromisedNotToVote(state, context)) return true
   if (!state.config.checkQuorum) return false
   const since = context.nowMillis - state.config.electionTimeoutMillis
   switch (state.role._tag) {
@@ -223,7 +226,7 @@ export const onPreVote = (
     context.emit
   )
   const { role } = state
-  if (!granted) return campaignIfNewerLearner(state, message, context)
+  if (!granted) return campaignIfLearnerWithNewerLog(state, message, context)
   if (role._tag !== "Follower") return state
   const electionDeadlineMillis = ElectionTimeout.deadlineAfterPreVote(
     state,
@@ -259,9 +262,9 @@ export const onRequestVote = (
   context: StepContext
 ): NodeState => {
   // `Transition` checks the lease only for requests of a higher term, and this node may already be in the term of the request.
-  const isBoundByLease = !message.leadershipTransfer && Lease.isPromised(state, context)
+  const mustNotVote = !message.leadershipTransfer && Lease.hasPromisedNotToVote(state, context)
   const granted =
-    !isBoundByLease &&
+    !mustNotVote &&
     hasReachedJoinedIndex(state) &&
     (state.votedFor === null || state.votedFor === from) &&
     RaftLog.isCandidateUpToDate(state.log, message)
@@ -272,7 +275,7 @@ export const onRequestVote = (
     { _tag: "RequestVoteReply", term: voted.currentTerm, granted },
     context.emit
   )
-  return granted ? voted : campaignIfNewerLearner(voted, message, context)
+  return granted ? voted : campaignIfLearnerWithNewerLog(voted, message, context)
 }
 
 /** After granting a vote, the node waits a full election timeout before it starts its own election (section 5.2). */

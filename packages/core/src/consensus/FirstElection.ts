@@ -30,7 +30,7 @@ export const atStart = (state: NodeState, context: Readings): NodeState =>
   isQuorum(state, new Set([state.self])) &&
   state.commitIndex > 0 &&
   state.commitIndex >= Configurations.latest(state.configurations).index &&
-  !Lease.isPromised(state, context)
+  !Lease.hasPromisedNotToVote(state, context)
     ? startsElectionBy(state, context.nowMillis)
     : state
 
@@ -72,7 +72,7 @@ const isNew = ({ durability, lastLeaderContactMillis }: NodeState): boolean =>
 const mayStartEarly = (state: NodeState, context: Readings): boolean =>
   state.config.preVote &&
   state.config.checkQuorum &&
-  !Lease.isPromised(state, context) &&
+  !Lease.hasPromisedNotToVote(state, context) &&
   Election.mayCampaign(state)
 
 const isQuorum = ({ membership }: NodeState, found: ReadonlySet<NodeId>): boolean =>

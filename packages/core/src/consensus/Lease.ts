@@ -1,11 +1,11 @@
 /**
  * Leases, with which a leader confirms reads without a round of messages (thesis, section 6.4.1).
  *
- * A node that receives messages of a leader votes for no other candidate for an election timeout. So for that long after
- * the beginning of a confirmed round (see ReadIndex) no other leader can be elected. The lease is shorter by
- * `maxClockDriftPercent`, because clocks may run at different rates. A follower keeps its promise when its role changes,
- * and for an election timeout after a restart, because it may have made one before. A leader that has sent `TimeoutNow`
- * has no lease for the rest of its term, because that message may arrive at any time.
+ * With `leaseReads`, a node that receives messages of a leader promises to vote for no other candidate for an election
+ * timeout. So for that long after the beginning of a confirmed round (see ReadIndex) no other leader can be elected. The
+ * lease is shorter by `maxClockDriftPercent`, because clocks may run at different rates. A follower keeps its promise
+ * when its role changes, and for an election timeout after a restart, because it may have made one before. A leader that
+ * has sent `TimeoutNow` has no lease for the rest of its term, because that message may arrive at any time.
  */
 import * as Membership from "../model/Membership.ts"
 import type { Leader, NodeState, Readings } from "./NodeState.ts"
@@ -13,10 +13,10 @@ import * as Progress from "./Progress.ts"
 import * as Quorum from "./Quorum.ts"
 
 /**
- * Whether this node must not vote for any candidate yet, except in a leadership transfer: it received a message of a
- * leader within the last election timeout, or started within it and may have received one before.
+ * Whether `leaseReads` is on, and this node received a message of a leader within the last election timeout, or started
+ * within it and may have received one before. Then it votes for no candidate, except in a leadership transfer.
  */
-export const isPromised = (state: NodeState, context: Readings): boolean =>
+export const hasPromisedNotToVote = (state: NodeState, context: Readings): boolean =>
   state.config.leaseReads &&
   context.nowMillis - Math.max(state.lastLeaderContactMillis, state.startMillis) <
     state.config.electionTimeoutMillis

@@ -162,8 +162,8 @@ export interface NodeState {
   readonly hasCluster: boolean
   /**
    * The index of the leader's last committed configuration when this node joined; 0 for a founding member. The node may
-   * have been a voter before it lost its data. So it neither votes nor starts elections before its log reaches this index,
-   * and with it all entries that it may have acknowledged then.
+   * have been a voter before it lost its data. So it neither votes nor starts elections before its log reaches this index:
+   * see `hasReachedJoinedIndex` in Election.
    */
   readonly joinedIndex: LogIndex.LogIndex
   /** The latest configuration in the log. */

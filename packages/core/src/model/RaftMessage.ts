@@ -85,7 +85,10 @@ export const RequestVote = Schema.TaggedStruct("RequestVote", {
   term: Term,
   lastLogIndex: LogIndex,
   lastLogTerm: Term,
-  /** The current leader asked for this election, so voters do not protect it (thesis, section 3.10). */
+  /**
+   * The leader asked for this election, so voters consider the request even if they have just heard from that leader
+   * (thesis, section 3.10).
+   */
   leadershipTransfer: Schema.Boolean,
   configuration
 })

@@ -116,8 +116,8 @@ export interface Actor {
   readonly work: () => Effect.Effect<void> | undefined
   /**
    * The node stops: answers the proposals that the current turn has taken from the mailbox but not registered yet. Their
-   * entries may already be in the log, so the outcome must be `"unknown"`. It is: until they are registered, only an
-   * exception in the turn can stop the node, and `reason` is then `InvariantBroken`.
+   * entries may already be in the log, so the outcome must be `"unknown"`. That holds, because only an exception in the
+   * turn can stop the node before they are registered, and `reason` is then `InvariantBroken`.
    */
   readonly failAll: (reason: RaftErrorReason) => void
 }
@@ -168,8 +168,8 @@ export const make = <View>(node: StateCell, dependencies: Dependencies<View>): A
     // From here on, a caller that is answered may stop the node at once. `failAll` must not answer these proposals again.
     unregistered = []
     registerAppended(proposed, actions, readings.nowMillis)
-    // This begins the write, and ends it if the disk is fast. If it fails, the node has stopped here, and Shutdown has
-    // answered all callers.
+    // This begins the write, and ends it if the store flushes on the event loop. If it fails, the node has stopped
+    // here, and Shutdown has answered all callers.
     logWriter.enqueue(unwritten)
     if (isStopped()) return undefined
     if (hasStatusChanged(before, state)) dependencies.onStatusChange(before, state)

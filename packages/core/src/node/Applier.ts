@@ -113,7 +113,7 @@ export const make = <Command, Reply, View>(options: {
             const reply = applyEntry(replica, entry, proposals, appliedProposals)
             const failure = failureIn(entry, reply)
             if (failure !== undefined) failures.push(failure)
-            if (!hasCommandApplied(entry, reply)) notApplied.add(entry.index)
+            if (!hasAppliedCommand(entry, reply)) notApplied.add(entry.index)
             applied = entry.index
             lastEntry = entry
             tracer.onApplied?.(entry, reply)
@@ -218,9 +218,9 @@ const failureIn = ({ kind }: LogEntry.LogEntry, reply: unknown): CommandFailed |
   return answer._tag === "Failed" && !answer.isRepeated ? answer.reason : undefined
 }
 
-const hasCommandApplied = ({ kind }: LogEntry.LogEntry, reply: unknown): boolean =>
+const hasAppliedCommand = ({ kind }: LogEntry.LogEntry, reply: unknown): boolean =>
   kind === "Session"
-    ? SessionRecord.isFirst(reply as SessionRecord.SessionAnswer)
+    ? SessionRecord.hasAppliedCommand(reply as SessionRecord.SessionAnswer)
     : !(reply instanceof CommandFailed)
 
 /** Every node logs failed commands, not only the leader, because their callers may have disconnected. */

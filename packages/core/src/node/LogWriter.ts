@@ -1,10 +1,11 @@
 /**
  * Writes the log to storage.
  *
- * The actor enqueues writes and does not wait for them, except for small flushes while the disk is fast. While a write is
- * in progress, all later ones wait and are then written together (group commit). After each write the actor receives the
- * ticket up to which everything is durable. A failed write stops the node and is never retried. A store in memory is
- * written while the rules are applied, and its `Persisted` is handled in the same turn.
+ * The actor enqueues writes, and learns of their end in a later turn. (A store in files may do a small flush on the event
+ * loop, so the actor waits for that one: see `FsyncPolicy` in storage-file.) While a write is in progress, all later
+ * ones wait and are then written together (group commit). After each write the actor receives the ticket up to which
+ * everything is durable. A failed write stops the node and is never retried. A store in memory is written while the
+ * rules are applied, and its `Persisted` is handled in the same turn.
  */
 import * as Effect from "effect/Effect"
 import type { LogStore, StorageError, WriteBatch } from "../ports/RaftStorage.ts"
@@ -17,8 +18,8 @@ import * as WorkLoop from "./WorkLoop.ts"
 
 export interface LogWriter {
   /**
-   * Adds writes, which are done in this order. If the log writer is idle, the write starts within this call; while the
-   * disk is fast, its flush ends there too.
+   * Adds writes, which are done in this order. If the log writer is idle, the write starts within this call, and
+   * it also ends there if the store flushes on the event loop.
    *
    * The queue is bounded: on a follower by the leader's limits for entries in flight; on a leader because it steps down
    * when its disk makes no progress for an election timeout (see StepDown); on a single voter, which does not step down,
@@ -86,8 +87,9 @@ export const merge = (first: WriteBatch, second: WriteBatch): WriteBatch => {
   const hardState = second.hardState ?? first.hardState
   const { truncateFrom: cut } = second
   const kept = cut === undefined ? first.blocks : first.blocks.flatMap((block) => before(block, cut))
-  const reachesDisk = cut !== undefined && kept.length === 0
-  const truncateFrom = reachesDisk && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom
+  const mayCutStoredEntries = cut !== undefined && kept.length === 0
+  const truncateFrom =
+    mayCutStoredEntries && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom
   const base = laterBase(first.base, second.base)
   const committed = laterIndex(first.committed, second.committed)
   const above = base === undefined ? kept : kept.flatMap((block) => after(block, base.index))

@@ -3,7 +3,7 @@
  *
  * A turn takes events first, and requests only if it has room for more. Both queues are bounded: a message beyond the
  * limit is dropped, as a network might do, and a request beyond the limit is refused. The node's own events are never
- * dropped: there are few of them, at most one of each kind, or one for each peer whose connection changes.
+ * dropped: only a few arise between two turns.
  */
 import type { RaftConfig } from "../RaftConfig.ts"
 import type { PendingProposal } from "../calls/Proposals.ts"

@@ -197,10 +197,11 @@ export const make = <Command, Reply, View>(
       stopped() ?? (mailbox.offerRequest(request) ? undefined : Reasons.tooManyRequests(config))
 
     /**
-     * Whether this leader's state machine is slower than the group commits. The entries that wait for it are in memory.
+     * Whether this leader's state machine is slower than the group commits. The entries that wait for it are in memory,
+     * so they have the same limit and the same error as uncommitted ones.
      * `false` on a follower: there the rules refuse proposals with `NotLeader`.
      */
-    const isBehind = (): boolean => {
+    const isApplierBehind = (): boolean => {
       const { commitIndex, config, log, role } = node.state
       const applied = applier.appliedIndex()
       return (
@@ -215,7 +216,7 @@ export const make = <Command, Reply, View>(
       const proposal = withSpan(untraced, caller)
       const reason =
         stopped() ??
-        (isBehind()
+        (isApplierBehind()
           ? Reasons.refusal("TooMuchUncommitted", node.state)
           : enqueue({ _tag: "Propose", proposal }))
       if (reason !== undefined) proposals.refuse([proposal], reason)

@@ -35,8 +35,8 @@ export interface Request<Command> {
   /** The client's number for the command: the same for every attempt, and different for every command. */
   readonly sequence: number
   /**
-   * The client has received the replies to all commands with lower numbers, and will not send them again. Their
-   * replies are removed, and delayed copies of these commands are not applied.
+   * The client no longer waits for any command with a lower number: each was answered, has failed or was interrupted,
+   * and is not sent again. Their replies are removed, and delayed copies of these commands are not applied.
    */
   readonly acknowledgedBelow: number
   /** A fencing token: the command is applied only in this term. Default: in any. */
@@ -129,7 +129,7 @@ export const makeWith = <Command, Reply>({
   }
 }
 
-/** A record with token 0 has none, so this command would be applied in any term. */
+/** Refuses 0, because a record encodes "no token" as 0, and the command would be applied in any term. */
 const checkToken = (token: number | undefined): Effect.Effect<void, InvalidCommand> =>
   token === undefined || (Number.isSafeInteger(token) && token > 0)
     ? Effect.void

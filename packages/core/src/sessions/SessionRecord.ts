@@ -174,7 +174,7 @@ export const SessionAnswer = Schema.TaggedUnion({
 export type SessionAnswer = typeof SessionAnswer.Type
 
 /** Whether the state machine applied a command because of the entry with this answer. */
-export const isFirst = (answer: SessionAnswer): boolean =>
+export const hasAppliedCommand = (answer: SessionAnswer): boolean =>
   (answer._tag === "Applied" || (answer._tag === "Failed" && answer.reason.isApplied)) && !answer.isRepeated
 
 /** Encodes an answer, for a node that has forwarded the entry, or for a remote client. */

@@ -39,7 +39,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "two writes made one lose a truncation",
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
     file: "node/LogWriter.ts",
-    find: "reachesDisk && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom",
+    find: "mayCutStoredEntries && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom",
     replace: "first.truncateFrom"
   },
   {
