@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { expectAll } from "./Acknowledged.ts"
-import { scenario, temporaryDirectory } from "./Command.ts"
+import { scenario, temporaryDirectory, until } from "./Command.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
 import { run } from "./InProcess.ts"
@@ -111,6 +111,57 @@ describe("a restore", () => {
         expectRefused(yield* run(restoreArgs(`${file}.none`, other!)), 1, /cannot be read/)
         expect(NodeFs.existsSync(other!.directory)).toBe(false)
       })
+  )
+
+  // etcd #16028
+  scenario(
+    "of the same backup with a higher --bump-revision continues after the revisions of the first",
+    () =>
+      Effect.gen(function* () {
+        const { file } = yield* smallBackup
+        const firstRevision = Effect.fnUntraced(function* (flags: ReadonlyArray<string>) {
+          const [place] = yield* Serving.places(1)
+          const { code, errorLines } = yield* run([...restoreArgs(file, place!), ...flags])
+          expect(code, errorLines.join()).toBe(0)
+          yield* InProcess.serve(place!)
+          return yield* Http.put(place!.url, "key", "new")
+        })
+        expect(Math.floor((yield* firstRevision([])) / 1e9)).toBe(1)
+        expect(Math.floor((yield* firstRevision(["--bump-revision", String(1e15)])) / 1e9)).toBe(1e6)
+        const [place] = yield* Serving.places(1)
+        for (const wrong of ["0", String(1e15 + 1)])
+          expectRefused(
+            yield* run([...restoreArgs(file, place!), "--bump-revision", wrong]),
+            2,
+            /a whole number from 1 to/
+          )
+      })
+  )
+
+  scenario("with different --bump-revision on two members gives nodes that refuse each other", () =>
+    Effect.gen(function* () {
+      const { file } = yield* smallBackup
+      const places = yield* Serving.places(2)
+      const members = places.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
+      for (const [at, { directory, id }] of places.entries())
+        yield* run([
+          "restore",
+          file,
+          "--directory",
+          directory,
+          "--node-id",
+          id,
+          ...members,
+          "--bump-revision",
+          `${at + 1}000`
+        ])
+      const nodes = yield* Effect.forEach(places, (place) => InProcess.serve(place))
+      yield* until(
+        Effect.map(nodes[0]!.errorLines, (lines) =>
+          /at index 100\d.*Restore the same backup/.test(lines.join("\n"))
+        )
+      )
+    })
   )
 
   scenario("uses the given cluster name, and a node with the old cluster name is refused", () =>

@@ -72,6 +72,20 @@ describe("a restored store", () => {
 })
 
 describe("a restore", () => {
+  it.effect("refuses a bumpRevision that is no whole number from 1 on, and changes nothing", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      for (const bumpRevision of [0, 1.5, NaN, 2 ** 53]) {
+        const restoring = Restore.restore({ ...options, owner, meta, contents, bumpRevision })
+        assert.strictEqual(
+          (yield* Effect.flip(Effect.provide(restoring, files.layer)))._tag,
+          "BumpRevisionInvalid"
+        )
+      }
+      assert.strictEqual(files.operations(), 0)
+    })
+  )
+
   it.effect("refuses a directory that is not empty, and changes nothing", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()

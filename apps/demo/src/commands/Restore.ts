@@ -30,6 +30,18 @@ const flags = {
     ),
     Flag.optional
   ),
+  bumpRevision: Flag.Int("bump-revision").pipe(
+    Flag.filter(
+      RestoreStore.isBumpRevision,
+      () => `a whole number from 1 to ${RestoreStore.maxBumpRevision}`
+    ),
+    Flag.withMetavar("N"),
+    Flag.withDescription(
+      `Revisions continue N after that of the backup; ${RestoreStore.defaultBumpRevision} by default, and the same on every node. If this backup ` +
+        "was restored before and clients have used that cluster, give a higher N, or revisions and fencing tokens are given twice"
+    ),
+    Flag.withDefault(RestoreStore.defaultBumpRevision)
+  ),
   json: Flags.json(
     'Print {"directory":DIRECTORY,"owner":{"clusterName":NAME,"groupId":NAME,"nodeId":NAME},"lastIndex":N,"lastTerm":N}'
   )
@@ -38,7 +50,7 @@ const flags = {
 export const restore = Command.make(
   "restore",
   flags,
-  Effect.fnUntraced(function* ({ clusterName, directory, file, json, members, nodeId }) {
+  Effect.fnUntraced(function* ({ bumpRevision, clusterName, directory, file, json, members, nodeId }) {
     // All of it is checked before anything is written.
     const { header } = yield* BackupFile.check(file)
     const owner = {
@@ -51,7 +63,8 @@ export const restore = Command.make(
         directory,
         owner,
         meta: { ...header.snapshot, membership: Membership.ofVoters(members) },
-        contents
+        contents,
+        bumpRevision
       })
     ).pipe(
       Effect.provide(NodeLogFileSystem.layer),
@@ -63,6 +76,7 @@ export const restore = Command.make(
       [
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
         `owner: node ${nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
+        `revisions: continue after ${lastIndex + bumpRevision}; if clients have seen a later one, restore again with a higher --bump-revision`,
         ...(header.machine === KvMachine.machine.name
           ? [
               "next: restore the same file for every other --member, and start all of them:",
@@ -87,7 +101,7 @@ export const restore = Command.make(
   }),
   Command.withDescription(
     "Create the directory of a node of a new cluster from a backup. Do this for every member, with the same file and " +
-      "the same --member flags. The new cluster can have the old name; nodes of the old cluster are refused. " +
+      "the same --member and --bump-revision flags. The new cluster can have the old name; nodes of the old cluster are refused. " +
       "Exit codes: 0 done; 1 the file or the directory cannot be used; 2 wrong usage."
   ),
   Command.withShortDescription("Create a node's directory from a backup")

@@ -59,7 +59,7 @@ export const Introduction = Schema.Struct({
   cluster: Schema.NullOr(Schema.Struct({ id: ClusterId, isCreated: Schema.Boolean })),
   /** The founding members that this node expects, sorted by id; empty if it joins an existing cluster. */
   founders: Schema.Array(NodeId),
-  /** The id of the snapshot from which the node was restored; `null` for an empty one. */
+  /** Id and index of the snapshot from which the node was restored; `null` for an empty one. */
   restoredFrom: Schema.NullOr(Schema.String),
   /** What the receiver is in the membership that this node knows. */
   peerIs: Schema.Literals(["Voter", "Learner", "Unknown"]),

@@ -17,6 +17,7 @@ import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftStatus } from "../model/RaftStatus.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
 import { DuplicateNode } from "../RaftError.ts"
 import type { LogStore, StorageError } from "../ports/RaftStorage.ts"
 import type { Endpoint, HandshakeRefusal } from "../ports/RaftTransport.ts"
@@ -110,7 +111,7 @@ export const make = (options: Options): Handshakes => {
     machineName: options.machineName,
     cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
     founders: ClusterCreation.foundersOf(membership),
-    restoredFrom: identity.cluster?.isCreated === true ? null : (state().snapshot?.id ?? null),
+    restoredFrom: identity.cluster?.isCreated === true ? null : originOf(state().snapshot),
     peerIs: relationOf(state(), peer),
     isLeader: state().role._tag === "Leader",
     admits: newcomers.get(peer)?.isAdmitted === true ? newcomers.get(peer)!.storeId : null,
@@ -321,3 +322,7 @@ const relationOf = (state: NodeState, peer: NodeId): Introduction["peerIs"] => {
 const describe = (missing: ReadonlyArray<NodeId>, refusalOf: (peer: NodeId) => string | undefined): string =>
   "The cluster is created when all founding members have answered; missing: " +
   missing.map((nodeId) => `${nodeId} (${refusalOf(nodeId) ?? "not connected"})`).join(", ")
+
+/** With the index, because members can be restored from one backup to different indexes. */
+const originOf = (snapshot: SnapshotMeta | undefined): string | null =>
+  snapshot === undefined ? null : `${snapshot.id} at index ${snapshot.lastIndex}`

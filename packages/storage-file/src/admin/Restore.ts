@@ -30,6 +30,24 @@ export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("
   }
 }
 
+export const defaultBumpRevision = 1_000_000_000
+
+/** It leaves room for more restores below the largest exact number. */
+export const maxBumpRevision = 1e15
+
+/** Whether a number can be `bumpRevision`. */
+export const isBumpRevision = (count: number): boolean =>
+  Number.isInteger(count) && count >= 1 && count <= maxBumpRevision
+
+/** `bumpRevision` is out of its range. Nothing was changed. */
+export class BumpRevisionInvalid extends Schema.TaggedError<BumpRevisionInvalid>()("BumpRevisionInvalid", {
+  bumpRevision: Schema.Number
+}) {
+  override get message() {
+    return `bumpRevision is ${this.bumpRevision}: expected a whole number from 1 to ${maxBumpRevision}; nothing was changed`
+  }
+}
+
 /** The node that the new store is for, and what it contains. */
 export interface RestoreOptions<E, R> {
   /** Created if it does not exist. */
@@ -40,6 +58,12 @@ export interface RestoreOptions<E, R> {
   readonly meta: SnapshotMeta
   /** The snapshot of the state machine. If it fails, no node can start on the directory. */
   readonly contents: Stream.Stream<Uint8Array, E, R>
+  /**
+   * The new log continues this many indexes after the backup; the same number on all members. It must then be after every index that a
+   * program has seen, or that program would miss changes, and fencing tokens would be given twice. So a second restore of the same backup
+   * needs a higher number than the first. Default: {@link defaultBumpRevision}, a billion.
+   */
+  readonly bumpRevision?: number
   /** As in {@link FileStorage.FileStorageOptions}. */
   readonly segmentBytes?: number
   readonly snapshotChunkBytes?: number
@@ -48,8 +72,11 @@ export interface RestoreOptions<E, R> {
 /** Creates the store durably. */
 export const restore = <E, R>(
   options: RestoreOptions<E, R>
-): Effect.Effect<void, StorageError | DirectoryNotEmpty | E, LogFileSystem | R> =>
+): Effect.Effect<void, StorageError | DirectoryNotEmpty | BumpRevisionInvalid | E, LogFileSystem | R> =>
   Effect.gen(function* () {
+    const { bumpRevision } = options
+    if (bumpRevision !== undefined && !isBumpRevision(bumpRevision))
+      return yield* new BumpRevisionInvalid({ bumpRevision })
     const files = yield* LogFileSystem
     const root = yield* files.openDirectory(options.directory)
     const directory = yield* GroupDirectory.open(root, options.owner.groupId)
@@ -77,19 +104,13 @@ const begin = Effect.fnUntraced(function* (directory: LogDirectory) {
   yield* directory.sync
 })
 
-/**
- * The new log continues so far behind the backup that no program has seen a change of the old cluster with a later index.
- * Otherwise one that continues after the last change that it has seen would miss the first changes of the new cluster.
- */
-const skippedIndexes = 1_000_000_000
-
 const write = <E, R>(
   directory: LogDirectory,
   options: RestoreOptions<E, R>
 ): Effect.Effect<void, StorageError | E, R | Scope.Scope> =>
   Effect.gen(function* () {
-    const { contents, owner } = options
-    const meta = { ...options.meta, lastIndex: LogIndex.plus(options.meta.lastIndex, skippedIndexes) }
+    const { bumpRevision = defaultBumpRevision, contents, owner } = options
+    const meta = { ...options.meta, lastIndex: LogIndex.plus(options.meta.lastIndex, bumpRevision) }
     const {
       segmentBytes = FileStorage.defaultSegmentBytes,
       snapshotChunkBytes = FileStorage.defaultSnapshotChunkBytes
