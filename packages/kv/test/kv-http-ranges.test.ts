@@ -77,6 +77,19 @@ describe("GET /kv", () => {
     )
   )
 
+  it.live("refuses a number of entries or bytes below 0, and does not call it a revision", () =>
+    serving(({ ask }) =>
+      Effect.gen(function* () {
+        for (const name of ["limit", "maxValueBytes"]) {
+          const { status, text } = yield* ask("GET", `/kv?${name}=-1`)
+          assert.strictEqual(status, 400)
+          assert.include(text, "a whole number from 0 on")
+          assert.notInclude(text, "revision")
+        }
+      })
+    )
+  )
+
   it.live("reads an older revision, or answers 410 if the node does not have it any more", () =>
     serving(
       (node) =>

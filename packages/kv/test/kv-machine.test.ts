@@ -291,6 +291,21 @@ describe("the machine", () => {
       assertRefused([whole().copyWithin(secondRecord, 24, secondRecord)], /the key "[ab]" has two records/)
     })
 
+    it.each([1.5, -1, NaN])("is refused if its header announces %d keys", (size) => {
+      const snapshot = whole()
+      snapshot.writeDoubleLE(size)
+      assertRefused([snapshot], /is no number of keys/)
+    })
+
+    it("is restored with empty pieces between its parts and at its end, and keeps none of them", () => {
+      const [snapshot, reading] = [whole(), new KvSnapshot.Reading()]
+      const empty = new Uint8Array()
+      for (const piece of [snapshot.subarray(0, 24), empty, snapshot.subarray(24), empty]) reading.add(piece)
+      const { present } = reading.finish()
+      assert.strictEqual(present.size, 2)
+      for (const { bytes } of present.index.keptPages) assert.isAbove(bytes.byteLength, 0)
+    })
+
     it("is refused if a third key follows", () => {
       assertRefused([Buffer.concat([whole(), Uint8Array.of(1, 0), bytes("c")])], /goes on after its end/)
     })

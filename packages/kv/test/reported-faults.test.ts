@@ -107,6 +107,21 @@ describe("a lease", () => {
     restored.at(7, { _tag: "LeaseRevoke", lease: 2 })
     assert.deepStrictEqual(keys(), ["leaves"])
   })
+
+  // etcd #6558
+  it("that ends deletes its keys in the same order on a node that has restored a snapshot", () => {
+    const [node, restored] = [start(), start()]
+    node.at(1, { _tag: "LeaseGrant", ttlMillis: 1000 })
+    for (const key of "abcdefgh") node.at(2, { _tag: "Put", key, value, lease: 1 })
+    Machine.restoreFrom(restored, node.snapshot(), { index: 2, version: 0 })
+    const [changes, others] = [node, restored].map(({ at, watch }) => {
+      const next = watch(2)
+      at(3, { _tag: "LeaseRevoke", lease: 1 })
+      return next()
+    })
+    assert.deepInclude(changes, { _tag: "Changes", revision: 3 })
+    assert.deepStrictEqual(others, changes)
+  })
 })
 
 describe("a snapshot", () => {

@@ -8,10 +8,16 @@ export const RevisionFromText = Schema.String.check(
   Schema.isPattern(/^[1-9][0-9]{0,15}$/, { expected: "a revision (a positive whole number)" })
 ).pipe(Schema.decodeTo(Revision, SchemaTransformation.numberFromString))
 
+const naturalFromText = (expected: string) =>
+  Schema.String.check(Schema.isPattern(/^(0|[1-9][0-9]{0,15})$/, { expected })).pipe(
+    Schema.decodeTo(Schema.Natural, SchemaTransformation.numberFromString)
+  )
+
 /** The revision of a state, which is 0 before the first write. */
-export const StateRevisionFromText = Schema.String.check(
-  Schema.isPattern(/^(0|[1-9][0-9]{0,15})$/, { expected: "a revision (a whole number)" })
-).pipe(Schema.decodeTo(Schema.Natural, SchemaTransformation.numberFromString))
+export const StateRevisionFromText = naturalFromText("a revision (a whole number)")
+
+/** A number of entries or bytes. */
+export const CountFromText = naturalFromText("a whole number from 0 on")
 
 const text = (description: string) => Schema.optionalKey(Schema.String.annotate({ description }))
 

@@ -15,7 +15,7 @@ const list = HttpApiEndpoint.get("list", "/kv", {
   query: Schema.Struct({
     ...Parameters.range,
     limit: Schema.optionalKey(
-      Parameters.StateRevisionFromText.annotate({
+      Parameters.CountFromText.annotate({
         description: "The most entries; 10000 by default and at most"
       })
     ),
@@ -25,7 +25,7 @@ const list = HttpApiEndpoint.get("list", "/kv", {
       })
     ),
     maxValueBytes: Schema.optionalKey(
-      Parameters.StateRevisionFromText.annotate({
+      Parameters.CountFromText.annotate({
         description: "Leave out what follows the first bytes of a value; text is cut between two characters"
       })
     ),

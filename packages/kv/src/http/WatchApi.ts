@@ -6,6 +6,7 @@ import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as OpenApi from "effect/http-api/OpenApi"
 import { Key } from "../store/Entry.ts"
+import * as KeyRange from "../store/KeyRange.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Parameters from "./Parameters.ts"
 
@@ -23,7 +24,7 @@ const watch = HttpApiEndpoint.get("watch", "/watch", {
     Schema.makeFilter(({ key, ...range }) =>
       key !== undefined && (range.prefix ?? range.from ?? range.to) !== undefined
         ? "key cannot be used together with prefix, from and to"
-        : Parameters.rangeMistake(range)
+        : (Parameters.rangeMistake(range) ?? KeyRange.mistakeIn(Parameters.rangeOf(range)))
     )
   ),
   headers: {

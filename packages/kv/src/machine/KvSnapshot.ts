@@ -123,6 +123,7 @@ export class Reading {
 
   /** Adds the next piece, which must not be changed after that. */
   add(piece: Uint8Array): void {
+    if (piece.byteLength === 0) return
     if (this.next === "end") return reject("the snapshot goes on after its end")
     const start = this.goOn(piece)
     const end = this.keep(piece, start)
@@ -183,6 +184,8 @@ export class Reading {
     const length = this.lengthAt(view, start)
     if (length === undefined || start + length > bytes.byteLength) return start
     this.size = view.getFloat64(start, true)
+    if (!Number.isSafeInteger(this.size) || this.size < 0)
+      return reject(`${this.size} in the header of the snapshot is no number of keys`)
     this.read.present.revision = view.getFloat64(start + 8, true)
     this.read.leases.restore(bytes.subarray(start + headerBytes, start + length))
     return start + length

@@ -63,7 +63,8 @@ export class KvStore {
 
   /** Removes a lease and its keys. */
   endLease({ id, keys }: Lease, revision: number): void {
-    for (const key of keys) this.delete(key, revision)
+    // Sorted, so that watches get the same on every node: after a restore the set has another order.
+    for (const key of Array.from(keys).toSorted()) this.delete(key, revision)
     this.leases.remove(id)
   }
 
