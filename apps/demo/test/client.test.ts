@@ -116,7 +116,7 @@ describe("the commands of a client", () => {
         3,
         [
           expect.stringMatching(`^effect-raft: ${gone.url} does not answer: .*ECONNREFUSED`),
-          "effect-raft: no node answers"
+          "effect-raft: no node answers at these endpoints; name other nodes with --endpoint"
         ]
       ])
       const write = yield* InProcess.run(["put", "k", "v", "--endpoint", gone.url, "--timeout", "1000"])

@@ -46,7 +46,10 @@ export const status = Command.make(
       if (problem !== undefined) yield* Console.error(`effect-raft: ${node} does not answer: ${problem}`)
     }
     if (answers.every(({ status }) => status === null)) {
-      return yield* new CommandFailed({ message: "no node answers", exitCode: unavailable })
+      return yield* new CommandFailed({
+        message: "no node answers at these endpoints; name other nodes with --endpoint",
+        exitCode: unavailable
+      })
     }
   })
 ).pipe(
