@@ -127,7 +127,10 @@ export class RecordHeap {
     return end
   }
 
-  /** It is one loop, because V8 compiles it again within each caller that has a loop too, and that takes longer than 100,000 records. */
+  /**
+   * Finds, checks and indexes the records in one loop. If its callers had loops over the records too, V8 would compile this code into each of
+   * them, which makes a restore of 100,000 keys a third slower.
+   */
   private indexRecords(page: Page, start: number, maxRecords: number, onLeased: OnLeased): number {
     const { bytes, view } = page
     let end = start
