@@ -129,7 +129,7 @@ export class RecordHeap {
 
   /**
    * Finds, checks and indexes the records in one loop. If its callers had loops over the records too, V8 would compile this code into each of
-   * them, which makes a restore of 100,000 keys a third slower.
+   * them. That cost a node with 100,000 keys about 7 % of the processor time of its start.
    */
   private indexRecords(page: Page, start: number, maxRecords: number, onLeased: OnLeased): number {
     const { bytes, view } = page
