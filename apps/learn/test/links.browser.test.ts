@@ -24,6 +24,15 @@ const digestInNode = (link: string): string => {
   return digestOf(JSON.stringify(run.recording))
 }
 
+/** Ends when the page has opened its new address. A navigation ends earlier, because the browser sends the event in a later task. */
+const navigate = async (page: Page, go: () => Promise<unknown>): Promise<void> => {
+  const change = await page.evaluateHandle(() => ({
+    seen: new Promise<unknown>((resolve) => addEventListener("hashchange", resolve, { once: true }))
+  }))
+  await go()
+  await change.evaluate(async ({ seen }) => void (await seen))
+}
+
 const nodes = Array.from({ length: 5 }, (_, at) => NodeId.make(`n${at + 1}`))
 
 /** A run in which every node is written to, cut off, crashed and restarted, each time another one first. */
@@ -64,6 +73,7 @@ describe("a link", () => {
     // To a whole millisecond, as in a link.
     await press("One step on")
     await press("Copy link")
+    await page.getByText("Copied").waitFor()
     const link = await page.evaluate(() => navigator.clipboard.readText())
 
     const other = await open(new URL(link).hash)
@@ -76,7 +86,7 @@ describe("a link", () => {
     const digests = new Set<string>()
     for (let seed = 1; seed <= 20; seed++) {
       const link = new URL(Address.format({ _tag: "Run", run: eventful(seed), atMillis: 7_000 }), page.url())
-      await page.goto(link.href)
+      await navigate(page, () => page.goto(link.href))
       const digest = await digestInBrowser(page)
       assert.strictEqual(digest, digestInNode(link.href), `seed ${seed}`)
       digests.add(digest)
@@ -109,12 +119,12 @@ it("the browser's back button leads to the moment that the reader has left", asy
   const state = await stateOf(page)
   const momentOf = () => state.evaluate(({ atMillis, title }) => [title.value, atMillis.value])
   await page.getByRole("button", { name: "Try it yourself" }).click()
-  await page.goBack()
+  await navigate(page, () => page.goBack())
   assert.deepStrictEqual(await momentOf(), ["Two leaders at once", 1_500])
   await page.getByRole("button", { name: "Break it from here" }).click()
   await page.getByRole("button", { name: "Crash n1" }).click()
   await page.getByRole("button", { name: "Crash n2" }).click()
-  await page.goBack()
+  await navigate(page, () => page.goBack())
   assert.deepStrictEqual(await momentOf(), ["Two leaders at once", 1_500])
   await page.getByText("Two of five is not a majority").waitFor()
 })

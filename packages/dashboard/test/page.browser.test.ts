@@ -226,13 +226,16 @@ it("a question stays open when a change is answered whose dialog was closed", as
 it("a link of the picture can be cut and healed with the mouse", async ({ open }) => {
   const server = await serve()
   const page = await open(server.url)
-  await page.getByText("Cut the link between n1 and n3").locator("..").click({ force: true })
+  // A click ends before its request has arrived.
+  const press = (title: string) =>
+    Promise.all([page.waitForResponse(/faults/), page.getByText(title).locator("..").click({ force: true })])
+  await press("Cut the link between n1 and n3")
   const links = [
     ["n1", "n3"],
     ["n3", "n1"]
   ] as const
   server.frame({ ...last, atMillis: last.atMillis + 500, cut: links })
-  await page.getByText("Heal the link between n1 and n3").locator("..").click({ force: true })
+  await press("Heal the link between n1 and n3")
   assert.deepStrictEqual(server.changes, [
     ["/faults", { _tag: "Cut", links }],
     ["/faults", { _tag: "Heal", links }]
