@@ -10,6 +10,6 @@ COPY build/effect-raft /opt/effect-raft
 # Any user can run the image. An engine that does not know the user gives it the group 0, which may write here.
 RUN ln -s /opt/effect-raft/effect-raft /usr/local/bin/ \
  && install --directory --owner 12345 --group 0 --mode 0770 /var/lib/effect-raft
-ENV MALLOC_ARENA_MAX=1
+ENV MALLOC_ARENA_MAX=1 NODE_OPTIONS=--max-semi-space-size=8
 USER 12345
 ENTRYPOINT ["effect-raft"]

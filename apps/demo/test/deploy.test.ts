@@ -12,6 +12,7 @@ import * as Metric from "effect/Metric"
 import * as HttpClient from "effect/http/HttpClient"
 import manifest from "../package.json" with { type: "json" }
 import * as ClientEndpoint from "../src/client/ClientEndpoint.ts"
+import * as NodeProcess from "../src/cluster/NodeProcess.ts"
 import * as Node from "../src/node/Node.ts"
 import { scenario, temporaryDirectory } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
@@ -65,7 +66,10 @@ describe("the files in deploy", () => {
 
   scenario("give only flags that the command has", () =>
     Effect.gen(function* () {
-      const given = found("{compose.yaml,systemd/*,kubernetes/*/*}", /(?<=[\s"[=])--[a-z-]+/g)
+      const given = found(
+        "{compose.yaml,systemd/*,kubernetes/*/*}",
+        /(?<=[\s"[=])(?<!NODE_OPTIONS=)--[a-z-]+/g
+      )
       expect(given.size).toBeGreaterThan(10)
       const helps = yield* Effect.forEach(["serve", "backup"], (command) =>
         InProcess.run([command, "--help"])
@@ -74,6 +78,11 @@ describe("the files in deploy", () => {
       expect([...given].filter((flag) => !new RegExp(`${flag}(?![a-z-])`).test(help))).toEqual([])
     })
   )
+
+  it.for(["Dockerfile", "systemd/effect-raft.service"])("set the variables that `up` sets: %s", (file) => {
+    const wanted = Object.entries(NodeProcess.environmentWith({})).map(([name, value]) => `${name}=${value}`)
+    expect([...found(file, /(?<=^(ENV |Environment=)).+/g)]).toEqual([wanted.join(" ")])
+  })
 
   it("run the image of this version, and not whichever is the latest when a pod starts", () => {
     expect(found("kubernetes/*/*", /(?<=newTag: )[^ ]+/)).toEqual(new Set([manifest.version]))

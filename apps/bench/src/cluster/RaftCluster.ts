@@ -62,10 +62,10 @@ export const make = Effect.fnUntraced(function* (options: {
         "--stop-with-stdin",
         ...timing
       ],
-      env: {
-        ...NodeProcess.environment,
+      env: NodeProcess.environmentWith({
+        ...process.env,
         ...(hasProbe && { NODE_OPTIONS: `--import=${ProbeModule.address()}` })
-      },
+      }),
       logFile: NodePath.join(options.directory, `${id}.log`),
       clientAddress: http,
       hasProbe

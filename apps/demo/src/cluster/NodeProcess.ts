@@ -133,7 +133,7 @@ const commandOf = ({ cluster, cut, flags, join = false, node }: StartOptions) =>
       ...flags
     ],
     {
-      env: environment,
+      env: environmentWith(process.env),
       extendEnv: true,
       stdin: Stream.encodeText(Stream.map(cut, (nodes) => `${JSON.stringify(nodes)}\n`)),
       stdout: "pipe",
@@ -175,7 +175,11 @@ export const describe = ({ by, lastWords }: Ending): string => {
 }
 
 /**
- * The environment of a node's process. With one heap for all threads a node starts faster
- * (docs/decisions/0040-start-and-memory.md). An existing value is kept.
+ * The variables that a node's process gets in addition to `given`. With one heap for all threads a node starts faster, and with a
+ * smaller young generation a busy one takes less memory (docs/decisions/0040-start-and-memory.md). Settings in `given` have priority.
  */
-export const environment = { MALLOC_ARENA_MAX: process.env["MALLOC_ARENA_MAX"] ?? "1" }
+export const environmentWith = (given: Readonly<Record<string, string | undefined>>) => ({
+  MALLOC_ARENA_MAX: given["MALLOC_ARENA_MAX"] ?? "1",
+  // If an option is there twice, the last one counts.
+  NODE_OPTIONS: `--max-semi-space-size=8 ${given["NODE_OPTIONS"] ?? ""}`.trimEnd()
+})
