@@ -114,7 +114,7 @@ export const open = <Command, Reply>(
       })
     }
 
-    // Usually the first attempt succeeds. Then nothing else is needed than to end the sequence number.
+    // The retries are set up only after the first attempt has failed, which is rare.
     const proposeAt = (
       command: Command,
       options?: ProposeOptions

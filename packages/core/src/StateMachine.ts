@@ -255,7 +255,7 @@ const makeClass = (name: string, definition: Implementation.AnyDefinition) => {
       keepAlive: (request) => call(({ sessions }) => sessions.keepAlive(request)),
       close: (session) => call(({ sessions }) => sessions.close(session))
     }
-    // The reply of another node is already encoded. Encoding that of this node makes the call fail if it does not match its schema, too.
+    // A forwarded reply arrives encoded. A local one is encoded too, so that a reply that violates its schema fails the call on every node.
     const proposeWithoutSession = (command: Tagged) =>
       Effect.flatMap(
         call(({ proposeAt }) => proposeAt(command)),

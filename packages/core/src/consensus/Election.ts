@@ -90,7 +90,7 @@ export const mayCampaign = (state: NodeState): boolean => {
 /**
  * A node that joined an existing cluster must not vote until its log reaches the configuration that was the last committed
  * one when it joined. It may have been a voter before it lost its data, and lack entries that it had acknowledged. Such
- * a voter is removed before it joins again, so those of them that were committed are before that configuration.
+ * a voter is removed before it joins again, so every committed entry that it has acknowledged is before `joinedIndex`.
  */
 const hasReachedJoinedIndex = ({ joinedIndex, log }: NodeState): boolean => log.lastIndex >= joinedIndex
 
@@ -261,7 +261,7 @@ export const onRequestVote = (
   message: RequestVote,
   context: StepContext
 ): NodeState => {
-  // `Transition` checks the lease only for requests of a higher term, and this node may already be in the term of the request.
+  // `protectsLeader` includes the lease, but is called only for a higher term. This node may already be in the term of the request.
   const mustNotVote = !message.leadershipTransfer && Lease.hasPromisedNotToVote(state, context)
   const granted =
     !mustNotVote &&

@@ -3,9 +3,8 @@
  * 5.3: "when the entry has been safely replicated, the leader applies the entry").
  *
  * When the node starts, and after a leader's snapshot was installed, the state machine is restored from the newest
- * snapshot on disk. Entries are applied in batches of 512, and other fibers run in between. A state machine that needs
- * longer than 0.1 ms for a command delays heartbeats and votes. Callers are answered after the batch, because answering runs
- * their code.
+ * snapshot on disk. Entries are applied in batches of 512, and other fibers run in between. Heartbeats and votes wait
+ * for a batch: 50 ms if a command takes 0.1 ms. Callers are answered after the batch, because answering runs their code.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"

@@ -32,7 +32,7 @@ export const make = <E>(work: Work<E>): Effect.Effect<WorkLoop<E>> =>
     let wake: ((effect: Effect.Effect<void, E>) => void) | undefined
     let isScheduled = false
     let isWorking = false
-    /** Whether `schedule` or `runNow` was called after the fiber's last work. Others may run before the fiber sleeps. */
+    /** Whether another fiber has added work between the last call of `work` and `sleep`. Then `sleep` returns at once. */
     let hasMissedCall = false
 
     const sleep: Effect.Effect<void, E> = Effect.callback((resume) => {

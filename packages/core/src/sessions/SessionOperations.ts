@@ -121,6 +121,7 @@ export const makeWith = <Command, Reply>({
         Effect.flatMap((bytes) =>
           ask({ _tag: "Command", session, sequence, acknowledgedBelow, token, command: bytes }, "Applied")
         ),
+        // For a `StateMachine`, `decode` only copies the bytes; `resultOf` decodes them.
         Effect.map(({ index, reply, term }) => ({ index, term, reply: decode(reply) }))
       ),
     keepAlive: ({ acknowledgedBelow, session }) =>

@@ -1,7 +1,7 @@
 /**
  * Decides whether a flush runs on the event loop or in the thread pool.
  *
- * On a fast disk, a small flush takes less time than handing it to another thread. A slow or large flush must not delay
+ * On a fast disk, handing a small flush to another thread and back only makes it slower. A slow or large flush must not delay
  * heartbeats and votes. So after a slow flush on the event loop, the next ones run in the pool until enough of them in a row were
  * fast. This number doubles each time the event loop has a slow flush again, and halves while its flushes are fast, because a busy
  * processor also makes a disk look slow.

@@ -207,12 +207,12 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
 }
 
 /**
- * A removed file can still be written to, and is lost when the process ends. So the log checks that its file has a name, but not
- * after every flush, because reading a file's status makes its next flush take 1.5 times as long (docs/PERFORMANCE.md).
+ * A removed file can still be written to, and is lost when the process ends. So the log checks that its file was not removed, but
+ * only this often, because reading a file's status makes its next flush take 1.5 times as long (docs/PERFORMANCE.md).
  */
 const nameCheckMillis = 100
 
-/** Run it after each flush of the file. */
+/** Run it after each flush of the file. It always checks the lock, and every `nameCheckMillis` that the file was not removed. */
 const makeExpectLockAndName = (path: string, descriptor: number, expectLock: () => void) => {
   let lookedMillis = Number.NEGATIVE_INFINITY
   return attempt("flush", path, () => {
