@@ -27,10 +27,10 @@ const digestInNode = (link: string): string => {
 /** Ends when the page has opened its new address. A navigation ends earlier, because the browser sends the event in a later task. */
 const navigate = async (page: Page, go: () => Promise<unknown>): Promise<void> => {
   const change = await page.evaluateHandle(() => ({
-    seen: new Promise<unknown>((resolve) => addEventListener("hashchange", resolve, { once: true }))
+    seen: new Promise<void>((resolve) => addEventListener("hashchange", () => resolve(), { once: true }))
   }))
   await go()
-  await change.evaluate(async ({ seen }) => void (await seen))
+  await change.evaluate(({ seen }) => seen)
 }
 
 const nodes = Array.from({ length: 5 }, (_, at) => NodeId.make(`n${at + 1}`))
