@@ -172,7 +172,9 @@ describe("a restore", () => {
       expectRefused(yield* run(wrong), 2, /--member does not list this node: --node-id is n9/)
       const named = yield* run([...restoreArgs(file, place!), "--cluster-name", "second", "--json"])
       expect(named.code, named.errorLines.join()).toBe(0)
-      expect(JSON.parse(String(named.outputLines))).toMatchObject({
+      const printed = JSON.parse(String(named.outputLines)) as { lastIndex: number }
+      expect(printed).toMatchObject({
+        continuesAfter: printed.lastIndex + 1e9,
         directory: place!.directory,
         owner: { clusterName: "second", nodeId: place!.id }
       })

@@ -86,6 +86,20 @@ describe("a restore", () => {
     })
   )
 
+  it.effect("refuses a bumpRevision that leaves too few exact numbers, but never the default", () =>
+    Effect.gen(function* () {
+      const restoreAt = (index: number, bumpRevision: number) => {
+        const late = { ...meta, lastIndex: LogIndex.LogIndex.make(index) }
+        const restoring = Restore.restore({ ...options, owner, meta: late, contents, bumpRevision })
+        return Effect.provide(restoring, MemoryLogFileSystem.make().layer)
+      }
+      yield* restoreAt(7.5e15, 5e14)
+      const refused = yield* Effect.flip(restoreAt(7.5e15, 5e14 + 1))
+      assert.match(refused.message, /expected a whole number from 1 to 500000000000000; nothing was changed/)
+      yield* restoreAt(8.1e15, Restore.defaultBumpRevision)
+    })
+  )
+
   it.effect("refuses a directory that is not empty, and changes nothing", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()

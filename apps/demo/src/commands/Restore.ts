@@ -37,13 +37,14 @@ const flags = {
     ),
     Flag.withMetavar("N"),
     Flag.withDescription(
-      `Revisions continue N after that of the backup; ${RestoreStore.defaultBumpRevision} by default, and the same on every node. If this backup ` +
-        "was restored before and clients have used that cluster, give a higher N, or revisions and fencing tokens are given twice"
+      `Revisions continue N after that of the backup; ${RestoreStore.defaultBumpRevision} by default, at most 1e15, and the same on every node. ` +
+        "They must continue after all that clients have seen, or revisions and fencing tokens are given twice. So add a billion to N for " +
+        "each earlier restore of this or another backup of the same cluster"
     ),
     Flag.withDefault(RestoreStore.defaultBumpRevision)
   ),
   json: Flags.json(
-    'Print {"directory":DIRECTORY,"owner":{"clusterName":NAME,"groupId":NAME,"nodeId":NAME},"lastIndex":N,"lastTerm":N}'
+    'Print {"directory":DIRECTORY,"owner":{"clusterName":NAME,"groupId":NAME,"nodeId":NAME},"lastIndex":N,"lastTerm":N,"continuesAfter":N}'
   )
 }
 
@@ -71,15 +72,17 @@ export const restore = Command.make(
       Effect.mapError((error) => (error._tag === "CommandFailed" ? error : fail(error.message)))
     )
     const { lastIndex, lastTerm } = header.snapshot
-    if (json) return yield* Console.log(JSON.stringify({ directory, owner, lastIndex, lastTerm }))
+    const continuesAfter = lastIndex + bumpRevision
+    if (json)
+      return yield* Console.log(JSON.stringify({ directory, owner, lastIndex, lastTerm, continuesAfter }))
     yield* Console.log(
       [
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
         `owner: node ${nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
-        `revisions: continue after ${lastIndex + bumpRevision}; if clients have seen a later one, restore again with a higher --bump-revision`,
+        `revisions: continue after ${continuesAfter}; if clients have seen a later one, empty the directory and restore again with a higher --bump-revision`,
         ...(header.machine === KvMachine.machine.name
           ? [
-              "next: restore the same file for every other --member, and start all of them:",
+              "next: restore the same file with the same flags for every other --member, and start all of them:",
               `  effect-raft serve --cluster-name ${owner.clusterName} --node-id ${nodeId} --directory ${directory} ` +
                 `--listen ${members[nodeId]} --http HOST:PORT ` +
                 Object.entries(members)
@@ -87,7 +90,7 @@ export const restore = Command.make(
                   .join(" ")
             ]
           : [
-              `next: restore the same file for every other --member, and start the program with ${header.machine} on all of them`
+              `next: restore the same file with the same flags for every other --member, and start the program with ${header.machine} on all of them`
             ])
       ].join("\n")
     )

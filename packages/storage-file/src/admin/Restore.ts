@@ -39,12 +39,20 @@ export const maxBumpRevision = 1e15
 export const isBumpRevision = (count: number): boolean =>
   Number.isInteger(count) && count >= 1 && count <= maxBumpRevision
 
+/** Indexes are exact up to 2^53, about 9e15. The rest is for the entries of the new cluster, and for restores with the default. */
+const maxBumpedIndex = 8e15
+
+const maxBumpAfter = (lastIndex: number): number =>
+  Math.max(defaultBumpRevision, Math.min(maxBumpRevision, maxBumpedIndex - lastIndex))
+
 /** `bumpRevision` is out of its range. Nothing was changed. */
 export class BumpRevisionInvalid extends Schema.TaggedError<BumpRevisionInvalid>()("BumpRevisionInvalid", {
-  bumpRevision: Schema.Number
+  bumpRevision: Schema.Number,
+  /** The largest number for this backup. */
+  max: Schema.Natural
 }) {
   override get message() {
-    return `bumpRevision is ${this.bumpRevision}: expected a whole number from 1 to ${maxBumpRevision}; nothing was changed`
+    return `bumpRevision is ${this.bumpRevision}: expected a whole number from 1 to ${this.max}; nothing was changed`
   }
 }
 
@@ -60,8 +68,8 @@ export interface RestoreOptions<E, R> {
   readonly contents: Stream.Stream<Uint8Array, E, R>
   /**
    * The new log continues this many indexes after the backup; the same number on all members. It must then be after every index that a
-   * program has seen, or that program would miss changes, and fencing tokens would be given twice. So a second restore of the same backup
-   * needs a higher number than the first. Default: {@link defaultBumpRevision}, a billion.
+   * program has seen, or that program would miss changes, and fencing tokens would be given twice. So if a backup of the same cluster, this
+   * or another one, was restored before, the number must exceed the earlier one by more than all entries since. Default: {@link defaultBumpRevision}, a billion.
    */
   readonly bumpRevision?: number
   /** As in {@link FileStorage.FileStorageOptions}. */
@@ -74,9 +82,10 @@ export const restore = <E, R>(
   options: RestoreOptions<E, R>
 ): Effect.Effect<void, StorageError | DirectoryNotEmpty | BumpRevisionInvalid | E, LogFileSystem | R> =>
   Effect.gen(function* () {
-    const { bumpRevision } = options
-    if (bumpRevision !== undefined && !isBumpRevision(bumpRevision))
-      return yield* new BumpRevisionInvalid({ bumpRevision })
+    const { bumpRevision = defaultBumpRevision } = options
+    const max = maxBumpAfter(options.meta.lastIndex)
+    if (!isBumpRevision(bumpRevision) || bumpRevision > max)
+      return yield* new BumpRevisionInvalid({ bumpRevision, max })
     const files = yield* LogFileSystem
     const root = yield* files.openDirectory(options.directory)
     const directory = yield* GroupDirectory.open(root, options.owner.groupId)
