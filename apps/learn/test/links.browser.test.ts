@@ -4,7 +4,7 @@ import { NodeId } from "@effect-raft/core/model/NodeId"
 import * as SimulatedRun from "@effect-raft/core/testing/recording/SimulatedRun"
 import { it } from "@effect-raft/dashboard/test/browser/Browser"
 import type { Page } from "playwright-core"
-import { assert, describe } from "vitest"
+import { assert, describe, expect } from "vitest"
 import * as Address from "../src/Address.ts"
 import { stateOf } from "./browser/stateOf.ts"
 
@@ -73,7 +73,8 @@ describe("a link", () => {
     // To a whole millisecond, as in a link.
     await press("One step on")
     await press("Copy link")
-    await page.getByText("Copied").waitFor()
+    const isCopied = () => page.evaluate(async () => (await navigator.clipboard.readText()) === location.href)
+    await expect.poll(isCopied, { timeout: 120_000 }).toBe(true)
     const link = await page.evaluate(() => navigator.clipboard.readText())
 
     const other = await open(new URL(link).hash)

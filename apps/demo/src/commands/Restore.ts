@@ -82,7 +82,7 @@ export const restore = Command.make(
         `revisions: continue after ${continuesAfter}; if clients have seen a later one, empty the directory and restore again with a higher --bump-revision`,
         ...(header.machine === KvMachine.machine.name
           ? [
-              "next: restore the same file with the same flags for every other --member, and start all of them:",
+              "next: restore the same file with the same --bump-revision for every other --member, and start all of them:",
               `  effect-raft serve --cluster-name ${owner.clusterName} --node-id ${nodeId} --directory ${directory} ` +
                 `--listen ${members[nodeId]} --http HOST:PORT ` +
                 Object.entries(members)
@@ -90,7 +90,7 @@ export const restore = Command.make(
                   .join(" ")
             ]
           : [
-              `next: restore the same file with the same flags for every other --member, and start the program with ${header.machine} on all of them`
+              `next: restore the same file with the same --bump-revision for every other --member, and start the program with ${header.machine} on all of them`
             ])
       ].join("\n")
     )
