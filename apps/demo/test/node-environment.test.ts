@@ -3,7 +3,10 @@ import { execFileSync } from "node:child_process"
 import { expect, it } from "@effect/vitest"
 import * as NodeProcess from "../src/cluster/NodeProcess.ts"
 
-/** The limit of the young generation in MiB, in a process of Node with these variables. It consists of three semi-spaces. */
+/**
+ * The limit of the young generation in MiB, in a process of Node with these variables. V8 counts three semi-spaces for it: the two halves, and
+ * one for large objects.
+ */
 const youngLimitWith = (given: Record<string, string>): number => {
   const oldLimit = 100
   const args = [`--max-old-space-size=${oldLimit}`, "--print", "v8.getHeapStatistics().heap_size_limit"]

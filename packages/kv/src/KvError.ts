@@ -73,7 +73,7 @@ export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
     const { newest, oldest } = this
     const history =
       newest === undefined ? `begins at revision ${oldest}` : `has the revisions ${oldest} to ${newest}`
-    return `The history ${history}. It has a gap if the cluster was restored from a backup. Read the present entries, and continue after the revision of the answer`
+    return `The history ${history}. After the restore of a backup, it lacks the revisions that the restore has skipped. Read the present entries, and continue after the revision of the answer`
   }
 }
 

@@ -261,7 +261,8 @@ export const onRequestVote = (
   message: RequestVote,
   context: StepContext
 ): NodeState => {
-  // `protectsLeader` includes the lease, but is called only for a higher term. This node may already be in the term of the request.
+  // `Transition` calls `protectsLeader`, which includes the lease, only for a request of a higher term. This node may already be in
+  // the term of the request.
   const mustNotVote = !message.leadershipTransfer && Lease.hasPromisedNotToVote(state, context)
   const granted =
     !mustNotVote &&

@@ -69,7 +69,8 @@ export interface RestoreOptions<E, R> {
   /**
    * The new log continues this many indexes after the backup; the same number on all members. It must then be after every index that a
    * program has seen, or that program would miss changes, and fencing tokens would be given twice. So if a backup of the same cluster, this
-   * or another one, was restored before, the number must exceed the earlier one by more than all entries since. Default: {@link defaultBumpRevision}, a billion.
+   * or another one, was restored before, the backup's index plus this number must be above the last index of that restored cluster.
+   * Default: {@link defaultBumpRevision}, a billion.
    */
   readonly bumpRevision?: number
   /** As in {@link FileStorage.FileStorageOptions}. */
