@@ -9,8 +9,7 @@ import type { RaftError } from "../RaftError.ts"
 import type { ApplyMeta, BinaryCodec, Restoration } from "../model/Machine.ts"
 
 /** A schema without services, because handlers and codecs are synchronous. */
-// oxlint-disable-next-line typescript/no-explicit-any -- a schema of any type, also for inference
-export type PlainSchema = Schema.ConstraintCodec<any, any>
+export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
 
 // --- the state ----------------------------------------------------------------------------------------
 
@@ -30,7 +29,7 @@ export interface StructureRestoration<State> extends Pick<Restoration, "add"> {
   readonly finish: () => State
 }
 
-// oxlint-disable-next-line typescript/no-explicit-any -- a structure of any type, also for inference
+// oxlint-disable-next-line typescript/no-explicit-any -- `snapshot` takes a state, so no other structure is a Structure<unknown>
 export type AnyStructure = Structure<any>
 
 export type StateOf<S> = S extends PlainSchema ? S["Type"] : S extends Structure<infer State> ? State : never
