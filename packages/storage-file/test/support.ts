@@ -15,6 +15,7 @@ import * as StorageModel from "@effect-raft/core/testing/contracts/StorageModel"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import { checksum } from "@effect-raft/storage-file/fs/Checksum"
 import type { LogFileSystem, ReadableFile } from "@effect-raft/storage-file/fs/LogFileSystem"
+import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
 import type { MemoryLogFileSystem } from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
 import { offsetOf, sectorBytes } from "@effect-raft/storage-file/log/SectorFormat"
 import * as SegmentHeader from "@effect-raft/storage-file/log/SegmentHeader"
@@ -164,3 +165,7 @@ export const isInReusedFile = (files: MemoryLogFileSystem): boolean => {
   const offset = offsetOf(endOf(name, bytes))
   return bytes.subarray(Math.ceil(offset / sectorBytes) * sectorBytes).some((byte) => byte !== 0)
 }
+
+/** Opens the store on real files and returns the error. */
+export const openFailure = (directory: string) =>
+  Effect.flip(withStore(NodeLogFileSystem.layer, () => Effect.void, { directory, segmentBytes }))
