@@ -13,6 +13,7 @@ import * as Measurement from "./Measurement.ts"
 import { BenchFailed } from "./Scenario.ts"
 import type { Bench, Finding, Scenario } from "./Scenario.ts"
 import * as Summary from "./Summary.ts"
+import { budget } from "./scenarios/BudgetRun.ts"
 import { core } from "./scenarios/Core.ts"
 import { disk } from "./scenarios/Disk.ts"
 import { simulation } from "./scenarios/Simulation.ts"
@@ -28,6 +29,7 @@ import { versus } from "./scenarios/Versus.ts"
 import { watches } from "./scenarios/Watches.ts"
 
 const scenarios: ReadonlyArray<Scenario> = [
+  budget,
   disk,
   versus,
   failover,
@@ -57,7 +59,7 @@ const flags = {
       (rounds) => rounds >= 1,
       () => "a whole number of at least 1"
     ),
-    Flag.withDescription("Repetitions of each measurement; 5 by default, 1 with --quick"),
+    Flag.withDescription("Repetitions of each measurement; 5 by default, 3 for `budget`, 1 with --quick"),
     Flag.optional
   ),
   seconds: Flag.Finite("seconds").pipe(
@@ -65,7 +67,7 @@ const flags = {
       (seconds) => seconds > 0,
       () => "a number above 0"
     ),
-    Flag.withDescription("How long one measurement takes; 4 by default, 1 with --quick"),
+    Flag.withDescription("How long one measurement takes; 4 by default, 3 for `budget`, 1 with --quick"),
     Flag.optional
   ),
   minutes: Flag.Finite("minutes").pipe(
@@ -120,13 +122,14 @@ const bench = Command.make(
             directory: input.directory,
             prefix: ".bench-"
           })
+          const { rounds, seconds } = scenario.defaults ?? { rounds: 5, seconds: 4 }
           return yield* runOne(scenario, {
             directory,
             isQuick: input.quick,
             only: input.only,
             generators: input.generators,
-            rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : 5)),
-            seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : 4)),
+            rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : rounds)),
+            seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : seconds)),
             minutes: Option.getOrElse(input.minutes, () => (input.quick ? 0.5 : 20)),
             file: input.json
           })
@@ -162,10 +165,12 @@ const runOne = Effect.fnUntraced(function* (
       yield* Effect.orDie(fs.writeFileString(options.file.value, `${line}\n`, { flag: "a" }))
     }
   })
-  yield* scenario.run({ ...options, report })
+  const caption = yield* scenario.run({ ...options, report })
   if (found.length > 0) {
-    const table = Summary.table(found, scenario.layout)
-    yield* Console.log(`\n${scenario.name}: ${scenario.summary}\n${table}\n`)
+    const { layout } = scenario
+    const table = typeof layout === "function" ? layout(found) : Summary.table(found, layout)
+    const heading = `${scenario.name}: ${scenario.summary}\n${caption === undefined ? "" : `\n${caption}\n\n`}`
+    yield* Console.log(`\n${heading}${table}\n`)
   }
   return found.length
 })

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import type * as FileSystem from "effect/FileSystem"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
-import type { Case } from "./Measurement.ts"
+import type { Case, Measurement } from "./Measurement.ts"
 import type { Layout } from "./Summary.ts"
 
 /** A measurement that could not be made, in words for the person who asked for it. */
@@ -53,8 +53,12 @@ export type Needs = Scope.Scope | FileSystem.FileSystem
 export interface Scenario {
   readonly name: string
   readonly summary: string
-  readonly layout: Layout
-  readonly run: (bench: Bench) => Effect.Effect<void, BenchFailed, Needs>
+  /** Replaces the usual 5 rounds of 4 seconds. */
+  readonly defaults?: Pick<Bench, "rounds" | "seconds">
+  /** The columns of the usual table, or a function that prints another. */
+  readonly layout: Layout | ((measurements: ReadonlyArray<Measurement>) => string)
+  /** May return a caption for the table. */
+  readonly run: (bench: Bench) => Effect.Effect<string | void, BenchFailed, Needs>
 }
 
 /** Something to be measured in every round. */

@@ -46,7 +46,7 @@ export const table = (
 }
 
 /** The median of a figure over the rounds of one subject in one case; NaN where it was not measured. */
-const medianOf = (measurements: ReadonlyArray<Measurement.Measurement>, figure: string): number =>
+export const medianOf = (measurements: ReadonlyArray<Measurement.Measurement>, figure: string): number =>
   Statistics.median(valuesOf(measurements, figure))
 
 const valuesOf = (
@@ -89,7 +89,7 @@ const cell = (group: Group, base: Group | undefined, { decimals, figure, ratio }
 
 const percent = (part: number): string => `${Math.round(part * 100)}%`
 
-const grouped = (value: number, decimals: number): string =>
+export const grouped = (value: number, decimals: number): string =>
   value.toLocaleString("en-GB", { minimumFractionDigits: decimals, maximumFractionDigits: decimals })
 
 const format = (rows: ReadonlyArray<ReadonlyArray<string>>): string => {

@@ -4,7 +4,6 @@
  */
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
-import * as NodeChildProcess from "node:child_process"
 import * as NodePath from "node:path"
 import * as EtcdClient from "../etcd/EtcdClient.ts"
 import * as Cluster from "./Cluster.ts"
@@ -14,13 +13,6 @@ export interface Timing {
   readonly heartbeatMillis: number
   readonly electionMillis: number
 }
-
-/** Whether there is an etcd to be measured. */
-export const isInstalled: Effect.Effect<boolean> = Effect.callback((resume) => {
-  const child = NodeChildProcess.spawn("etcd", ["--version"], { stdio: "ignore" })
-  child.once("error", () => resume(Effect.succeed(false)))
-  child.once("exit", (code) => resume(Effect.succeed(code === 0)))
-})
 
 /** The cluster, not started yet. */
 export const make = Effect.fnUntraced(function* (options: {

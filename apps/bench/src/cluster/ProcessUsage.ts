@@ -1,5 +1,5 @@
 /**
- * What a process has used so far, as the system counts it (Linux, /proc): processor time and memory; and
+ * What a process has used so far, as the system counts it (Linux, /proc): CPU time and memory; and
  * what all processes together made the disks and the loopback interface do.
  *
  * Bytes are counted at the disk and not at the process: for a process the system counts the whole folio,

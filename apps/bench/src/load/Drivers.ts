@@ -24,7 +24,7 @@ export interface Driver {
   readonly isNothing: (answer: unknown) => boolean
 }
 
-/** Connects as the spec says, until the scope closes. */
+/** One instance of the client library for `spec.clients` callers, until the scope closes. */
 export const make = (spec: LoadSpec): Effect.Effect<Driver, BenchFailed, Scope.Scope> => {
   switch (spec.protocol) {
     case "etcd":
@@ -65,34 +65,15 @@ const http = ({ endpoints }: LoadSpec) =>
     )
   )
 
-const native = ({ connections = 1, endpoints, queryAt }: LoadSpec) =>
-  Effect.map(
-    Effect.all(
-      Array.from({ length: connections }, () =>
-        Effect.tap(
-          overKv(KvRemote.layer({ endpoints, queryAt }).pipe(Layer.provide(TcpClientTransport.layer()))),
-          connected
-        )
-      ),
-      { concurrency: 64 }
-    ),
-    inRotation
+const native = ({ endpoints, queryAt }: LoadSpec) =>
+  Effect.tap(
+    overKv(KvRemote.layer({ endpoints, queryAt }).pipe(Layer.provide(TcpClientTransport.layer()))),
+    connected
   )
 
 /** A client connects when it is first asked. That thousands do so at once, from one process, is not what is measured. */
 const connected = (driver: Driver) =>
   Effect.mapError(driver.get("any", "stale"), ({ message }) => new BenchFailed({ message }))
-
-const inRotation = (drivers: ReadonlyArray<Driver>): Driver => {
-  if (drivers.length === 1) return drivers[0]!
-  let count = 0
-  const next = () => drivers[count++ % drivers.length]!
-  return {
-    put: (key, value) => next().put(key, value),
-    get: (key, consistency) => next().get(key, consistency),
-    isNothing: next().isNothing
-  }
-}
 
 const overKv = (layer: Layer.Layer<Kv, { readonly message: string }>) =>
   Layer.build(layer).pipe(

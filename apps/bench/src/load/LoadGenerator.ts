@@ -24,14 +24,17 @@ new NodePerfHooks.PerformanceObserver((list) => {
 const keyOf = (number: number): string => `key-${String(number).padStart(8, "0")}`
 
 const load = Effect.fnUntraced(function* (spec: LoadSpec) {
-  const driver = yield* Drivers.make(spec)
+  const { connections = 1 } = spec
+  const connect = Drivers.make({ ...spec, clients: Math.ceil(spec.clients / connections) })
+  const drivers = yield* Effect.replicateEffect(connect, connections, { concurrency: 64 })
+  const driver = drivers[0]!
   const value = new Uint8Array(spec.valueBytes).map((_, at) => (at * 131) % 251)
   if (spec.operation !== "put") yield* writeKeys(driver, spec, value)
   if (spec.operation === "fill") return { operations: spec.keys }
   let startedAt = usage()
   const result = yield* ClosedLoop.run({
     ...spec,
-    operation: operationOf(driver, spec, value),
+    operation: operationOf(drivers, spec, value),
     problemWith: (answer) => Drivers.problemWith(driver, answer),
     onBegin: () => {
       startedAt = usage()
@@ -65,24 +68,30 @@ const writeKeys = (driver: Drivers.Driver, { keys }: LoadSpec, value: Uint8Array
     }
   )
 
-const operationOf = (driver: Drivers.Driver, { keys, operation }: LoadSpec, value: Uint8Array) => {
+const operationOf = (
+  drivers: ReadonlyArray<Drivers.Driver>,
+  { keys, operation }: LoadSpec,
+  value: Uint8Array
+) => {
   let count = 0
   // Spread over the keys, the same way for every system; made before, for it is the clients that are measured.
   const sequence = Array.from({ length: keys }, (_, at) => keyOf((at * 7919) % keys))
   const nextKey = () => sequence[count++ % keys]!
-  const put = () => driver.put(nextKey(), value)
-  const get = (consistency: "linearizable" | "stale") => driver.get(nextKey(), consistency)
+  const driverOf = (client: number) => drivers[client % drivers.length]!
+  const put = (client: number) => driverOf(client).put(nextKey(), value)
+  const get = (client: number, consistency: "linearizable" | "stale") =>
+    driverOf(client).get(nextKey(), consistency)
   switch (operation) {
     case "put":
     case "fill":
       return put
     case "linearizable get":
-      return () => get("linearizable")
+      return (client: number) => get(client, "linearizable")
     case "stale get":
-      return () => get("stale")
+      return (client: number) => get(client, "stale")
     case "mix 90:10":
-      return (): Effect.Effect<unknown, { readonly message: string }> =>
-        count % 10 === 0 ? put() : get("linearizable")
+      return (client: number): Effect.Effect<unknown, { readonly message: string }> =>
+        count % 10 === 0 ? put(client) : get(client, "linearizable")
   }
 }
 

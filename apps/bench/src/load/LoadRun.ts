@@ -56,7 +56,8 @@ const generateTogether = (
   onBegun: () => void
 ): Effect.Effect<LoadProgress & { readonly _tag: "Done" }, BenchFailed> => {
   const shares = Array.from({ length: generators }, (_, at) => Math.floor((spec.clients + at) / generators))
-  const specs = shares.filter((clients) => clients > 0).map((clients) => ({ ...spec, clients }))
+  const connections = Math.ceil((spec.connections ?? 1) / generators)
+  const specs = shares.filter((clients) => clients > 0).map((clients) => ({ ...spec, clients, connections }))
   let begun = 0
   const onOneBegun = () => {
     begun += 1

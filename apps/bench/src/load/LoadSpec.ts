@@ -1,6 +1,6 @@
 /**
  * What the load generator is told, and what it answers: one line of JSON each way. It is a process of its
- * own, so that its processor time, its memory and its garbage are told apart from the bench's.
+ * own, so that its CPU time, its memory and its garbage are told apart from the bench's.
  */
 import * as Schema from "effect/Schema"
 
@@ -17,7 +17,10 @@ export const LoadSpec = Schema.Struct({
   queryAt: Schema.Literals(["leader", "any"]),
   operation: Operation,
   clients: Schema.Int,
-  /** Connections that native clients share; 1 where it is left out. */
+  /**
+   * The clients are divided among this many instances of the client library; 1 by default. An instance of ours has one
+   * connection. One of etcd has a connection for every 32 of its clients, at most 8.
+   */
   connections: Schema.optionalKey(Schema.Int),
   /** Beside the clients one more operation begins this often. */
   paceMillis: Schema.optionalKey(Schema.Finite),

@@ -85,7 +85,7 @@ const profile = Command.make(
   }, Effect.scoped)
 ).pipe(
   Command.withDescription(
-    "Profile three servers and a native client under load, and show where the processor time of an operation goes. " +
+    "Profile three servers and a native client under load, and show where the CPU time of an operation goes. " +
       "The profiler itself makes everything slower; the parts are to be compared with each other."
   )
 )

@@ -37,9 +37,15 @@ export const core: Scenario = {
     )
 }
 
+export const byHand = (bench: Bench, inFlight: number): Variant<BenchFailed, never> => ({
+  subject: "codec by hand",
+  case: { inFlight },
+  measure: commits(bench, inFlight, ByHand)
+})
+
 const variantsOf = (bench: Bench, inFlight: number): ReadonlyArray<Variant<BenchFailed, never>> =>
   [
-    { subject: "codec by hand", case: { inFlight }, measure: commits(bench, inFlight, ByHand) },
+    byHand(bench, inFlight),
     { subject: "codec of the Schema", case: { inFlight }, measure: commits(bench, inFlight, BySchema) },
     { subject: "service, sent once", case: { inFlight }, measure: calls(bench, inFlight, false) },
     { subject: "service, exactly once", case: { inFlight }, measure: calls(bench, inFlight, true) }

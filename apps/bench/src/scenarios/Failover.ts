@@ -12,6 +12,7 @@ import { startAll } from "../cluster/Cluster.ts"
 import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import type { Member } from "../cluster/Member.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
+import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import * as Measurement from "../Measurement.ts"
 import { BenchFailed, inTurns } from "../Scenario.ts"
@@ -64,7 +65,8 @@ export const failover: Scenario = {
   })
 }
 
-const startClusters = Effect.fnUntraced(function* (
+/** Our cluster and etcd's, if it is installed, running. */
+export const startClusters = Effect.fnUntraced(function* (
   directory: string,
   options: { readonly timing?: EtcdCluster.Timing }
 ) {
@@ -74,7 +76,7 @@ const startClusters = Effect.fnUntraced(function* (
     hasProbe: false,
     ...options
   })
-  const etcd = (yield* EtcdCluster.isInstalled)
+  const etcd = (yield* EtcdVersion.isInstalled)
     ? [yield* EtcdCluster.make({ directory: NodePath.join(directory, "etcd"), size: 3, ...options })]
     : []
   const clusters: ReadonlyArray<Cluster> = [...etcd, ours.native]
@@ -82,7 +84,7 @@ const startClusters = Effect.fnUntraced(function* (
   return clusters
 })
 
-const variantOf = (
+export const variantOf = (
   cluster: Cluster,
   { blow, timing }: { readonly blow: Blow; readonly timing: string }
 ): Variant<BenchFailed, never> => ({

@@ -1,5 +1,5 @@
 /**
- * What three servers use without clients: processor time of each, and memory.
+ * What three servers use without clients: CPU time of each, and memory.
  */
 import * as Effect from "effect/Effect"
 import * as NodePath from "node:path"
@@ -8,8 +8,9 @@ import { startAll } from "../cluster/Cluster.ts"
 import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import * as ProcessUsage from "../cluster/ProcessUsage.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
+import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import { inTurns } from "../Scenario.ts"
-import type { Scenario } from "../Scenario.ts"
+import type { Bench, Scenario } from "../Scenario.ts"
 
 /** The first seconds of a process are those of its compiler, and of a collector that tidies up after it. */
 const settleMillis = 20_000
@@ -31,30 +32,35 @@ export const idle: Scenario = {
       size: 3,
       hasProbe: false
     })
-    const etcd = (yield* EtcdCluster.isInstalled)
+    const etcd = (yield* EtcdVersion.isInstalled)
       ? [yield* EtcdCluster.make({ directory: NodePath.join(bench.directory, "etcd"), size: 3 })]
       : []
     const clusters: ReadonlyArray<Cluster> = [...etcd, ours.native]
     yield* Effect.forEach(clusters, startAll, { discard: true })
-    yield* Effect.sleep(settleMillis)
-    yield* inTurns(
-      bench,
-      clusters.map(({ members, subject }) => ({
-        subject,
-        case: { servers: members.length },
-        measure: Effect.gen(function* () {
-          const pids = members.map(({ pid }) => pid())
-          const before = ProcessUsage.ofAll(pids)
-          yield* Effect.sleep(bench.seconds * 1000)
-          const after = ProcessUsage.ofAll(pids)
-          const micros = (after.cpuMicros - before.cpuMicros) / members.length
-          return {
-            cpuPercentOfACore: micros / (bench.seconds * 10_000),
-            serverResidentMb: after.residentBytes / 1_000_000,
-            serverProportionalMb: after.proportionalBytes / 1_000_000
-          }
-        })
-      }))
-    )
+    yield* measure(bench, clusters)
   })
 }
+
+/** Measures clusters that have just started. */
+export const measure = Effect.fnUntraced(function* (bench: Bench, clusters: ReadonlyArray<Cluster>) {
+  yield* Effect.sleep(bench.isQuick ? 1000 : settleMillis)
+  yield* inTurns(
+    bench,
+    clusters.map(({ members, subject }) => ({
+      subject,
+      case: { servers: members.length },
+      measure: Effect.gen(function* () {
+        const pids = members.map(({ pid }) => pid())
+        const before = ProcessUsage.ofAll(pids)
+        yield* Effect.sleep(bench.seconds * 1000)
+        const after = ProcessUsage.ofAll(pids)
+        const micros = (after.cpuMicros - before.cpuMicros) / members.length
+        return {
+          cpuPercentOfACore: micros / (bench.seconds * 10_000),
+          serverResidentMb: after.residentBytes / 1_000_000,
+          serverProportionalMb: after.proportionalBytes / 1_000_000
+        }
+      })
+    }))
+  )
+})

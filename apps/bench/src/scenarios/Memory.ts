@@ -14,6 +14,7 @@ import { startAll } from "../cluster/Cluster.ts"
 import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import * as ProcessUsage from "../cluster/ProcessUsage.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
+import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import type { Bench, Scenario } from "../Scenario.ts"
 
@@ -39,7 +40,7 @@ export const memory: Scenario = {
   },
   run: Effect.fnUntraced(function* (bench) {
     const chosen = systems.filter(({ name }) => name.includes(bench.only))
-    const hasEtcd = yield* EtcdCluster.isInstalled
+    const hasEtcd = yield* EtcdVersion.isInstalled
     for (const { isEtcd, make, name } of chosen) {
       if (isEtcd && !hasEtcd) continue
       const minutes = isEtcd ? Math.min(etcdMinutes, bench.minutes) : bench.minutes

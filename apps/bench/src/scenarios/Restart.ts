@@ -14,6 +14,7 @@ import { startAll } from "../cluster/Cluster.ts"
 import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import type { Member } from "../cluster/Member.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
+import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as Drivers from "../load/Drivers.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import type { LoadSpec } from "../load/LoadSpec.ts"
@@ -35,7 +36,7 @@ export const restart: Scenario = {
   },
   run: (bench) =>
     Effect.gen(function* () {
-      const systems = (yield* EtcdCluster.isInstalled) ? [etcd, ours] : [ours]
+      const systems = (yield* EtcdVersion.isInstalled) ? [etcd, ours] : [ours]
       const scale = bench.isQuick ? 0.1 : 1
       const variants = systems.flatMap((system) => [
         variantOf(bench, system, "one server with 100 MB", oneServer(25_000 * scale)),

@@ -135,7 +135,7 @@ const nap = Effect.gen(function* () {
   return yield* Option.getOrThrow(result).exit
 })
 
-/** The share of the runners' processor time that our files take, with what they call. The rest is that of Effect's cluster, fibers and Node. */
+/** The share of the runners' CPU time that our files take, with what they call. The rest is that of Effect's cluster, fibers and Node. */
 const profiled = (bench: Bench): Measured => ({
   subject: "effect-raft",
   case: { operation: "persisted request", clients: 64, profiler: "on" },

@@ -2,7 +2,7 @@
  * What a node needs for the items of its subscribers: one node in this process, on storage in memory, and 1,000
  * subscribers on 10 connections in another process. Either each command is an item for all of them, or for one.
  *
- * The processor time is that of the whole node, with the commands.
+ * The CPU time is that of the whole node, with the commands.
  */
 import * as Raft from "@effect-raft/core/Raft"
 import * as MemoryStorage from "@effect-raft/core/memory/MemoryStorage"

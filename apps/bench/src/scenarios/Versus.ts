@@ -8,10 +8,11 @@ import type { Cluster } from "../cluster/Cluster.ts"
 import { startAll } from "../cluster/Cluster.ts"
 import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
+import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import type { LoadSpec, Operation } from "../load/LoadSpec.ts"
-import { BenchFailed, inTurns } from "../Scenario.ts"
-import type { Bench, Scenario, Variant } from "../Scenario.ts"
+import { inTurns } from "../Scenario.ts"
+import type { Bench, BenchFailed, Scenario, Variant } from "../Scenario.ts"
 import type { Layout } from "../Summary.ts"
 
 /** The columns of everything that is measured by load on servers. */
@@ -62,6 +63,7 @@ export const versus: Scenario = {
   summary: "three servers beside three etcd servers: puts and reads from 1 to 1,024 clients",
   layout,
   run: Effect.fnUntraced(function* (bench) {
+    yield* EtcdVersion.requireAny
     const clusters = yield* startClusters(bench)
     yield* inTurns(
       bench,
@@ -71,12 +73,7 @@ export const versus: Scenario = {
 }
 
 /** Every system that can be measured here, running. */
-const startClusters = Effect.fnUntraced(function* (bench: Bench) {
-  if (!(yield* EtcdCluster.isInstalled)) {
-    return yield* new BenchFailed({
-      message: "There is no etcd on the PATH to be measured against; Debian's package is etcd-server"
-    })
-  }
+export const startClusters = Effect.fnUntraced(function* (bench: Bench) {
   const etcd = yield* EtcdCluster.make({ directory: NodePath.join(bench.directory, "etcd"), size: 3 })
   const ours = yield* RaftCluster.make({ directory: NodePath.join(bench.directory, "ours"), size: 3 })
   yield* Effect.forEach([etcd, ours.native], startAll, { discard: true })
@@ -101,8 +98,19 @@ const settle = (bench: Bench, cluster: Cluster) =>
     })
   )
 
-interface VersusCase extends Question {
+export interface Load {
+  readonly operation: Operation
   readonly clients: number
+  /** See `LoadSpec`. */
+  readonly connections?: number
+  /** The leader by default. */
+  readonly at?: "leader" | "follower"
+  /** 256 by default. */
+  readonly valueBytes?: number
+}
+
+interface VersusCase extends Load {
+  readonly name: string
   readonly valueBytes: number
 }
 
@@ -111,37 +119,47 @@ const casesOf = (bench: Bench): ReadonlyArray<VersusCase> => {
     clientCounts.map((clients) => ({ ...question, clients, valueBytes: usualBytes }))
   )
   const others = otherBytes.map((valueBytes) => ({ ...questions[0]!, clients: 256, valueBytes }))
-  const all = [...usual, ...others]
+  const connectionEach = { ...questions[0]!, clients: 64, connections: 64, valueBytes: usualBytes }
+  const all: ReadonlyArray<VersusCase> = [...usual, connectionEach, ...others]
   return (bench.isQuick ? all.filter(({ clients }) => clients === 64) : all).filter((one) =>
     nameOf(one).includes(bench.only)
   )
 }
 
-const nameOf = ({ clients, name, valueBytes }: VersusCase): string =>
-  `${name}, clients ${clients}, ${valueBytes} bytes`
+const nameOf = ({ clients, connections, name, valueBytes }: VersusCase): string =>
+  `${name}, clients ${clients}, ${connections === undefined ? "" : `connections ${connections}, `}${valueBytes} bytes`
 
 const variantOf = (bench: Bench, one: VersusCase, cluster: Cluster): Variant<BenchFailed, never> => ({
   subject: cluster.subject,
   case: {
     operation: one.name,
     clients: one.clients,
+    ...(one.connections === undefined ? {} : { connections: one.connections }),
     valueBytes: one.valueBytes,
     ...(bench.generators === 1 ? {} : { generators: bench.generators })
   },
-  measure: Effect.gen(function* () {
-    const leader = yield* cluster.leader
-    const target = one.at === "leader" ? leader : cluster.members.find((member) => member !== leader)!
-    const spec: LoadSpec = {
-      protocol: cluster.protocol,
-      endpoints: [cluster.addressOf(target)],
-      queryAt: one.at === "leader" ? "leader" : "any",
-      operation: one.operation,
-      clients: one.clients,
-      valueBytes: one.valueBytes,
-      keys,
-      seconds: bench.seconds,
-      warmUpSeconds
-    }
-    return yield* LoadRun.measure(cluster, spec, bench)
-  })
+  measure: measure(bench, cluster, one)
+})
+
+/** One round of a load on a cluster. */
+export const measure = Effect.fnUntraced(function* (
+  bench: Bench,
+  cluster: Cluster,
+  { at = "leader", clients, connections = 1, operation, valueBytes = usualBytes }: Load
+) {
+  const leader = yield* cluster.leader
+  const target = at === "leader" ? leader : cluster.members.find((member) => member !== leader)!
+  const spec: LoadSpec = {
+    protocol: cluster.protocol,
+    endpoints: [cluster.addressOf(target)],
+    queryAt: at === "leader" ? "leader" : "any",
+    operation,
+    clients,
+    connections,
+    valueBytes,
+    keys,
+    seconds: bench.seconds,
+    warmUpSeconds
+  }
+  return yield* LoadRun.measure(cluster, spec, bench)
 })

@@ -2,7 +2,7 @@
  * What watches of the key-value store cost the writes: one node in this process, on storage in memory, 10,000 writes of 256 bytes a second, and
  * 10,000 watches on 100 connections in another process, each of a prefix of its own.
  *
- * The processor time is that of the whole node, with the writes. `stopped` clients do not read from their connections; the node's memory is
+ * The CPU time is that of the whole node, with the writes. `stopped` clients do not read from their connections; the node's memory is
  * measured before and after.
  */
 import * as Raft from "@effect-raft/core/Raft"

@@ -1,0 +1,56 @@
+import { describe, expect, it } from "@effect/vitest"
+import * as Budget from "../src/Budget.ts"
+import * as EtcdVersion from "../src/etcd/EtcdVersion.ts"
+import type { Case, Measurement } from "../src/Measurement.ts"
+
+const rounds = (subject: string, measured: Case, ...all: ReadonlyArray<Measurement["figures"]>) =>
+  all.map((figures, at): Measurement => ({
+    scenario: "budget",
+    subject,
+    case: measured,
+    round: at + 1,
+    figures,
+    machineLoad: 0
+  }))
+
+describe("the table of the budget", () => {
+  const { failover, put1, put64, put64Connections } = Budget.cases
+  const lines = Budget.table([
+    ...rounds("etcd", put64, { perSecond: 1000, p99Millis: 10 }),
+    ...rounds("effect-raft", put64, ...[9000, 3500, 100].map((perSecond) => ({ perSecond, p99Millis: 9 }))),
+    ...rounds("etcd", put64Connections, { perSecond: 1000 }),
+    ...rounds("effect-raft", put64Connections, { perSecond: 2700, failed: 2 }),
+    ...rounds("effect-raft", put1, { perSecond: 500 }),
+    ...rounds("etcd", failover, { longestGapMillis: 1000, failed: 300 }),
+    ...rounds("effect-raft", failover, { longestGapMillis: 50 })
+  ]).split("\n")
+
+  it.each([
+    "| puts/s, 64 callers on one connection | 3,500 | 1,000 | 3.50 | at least 3.5 | met |",
+    "| puts/s, 64 clients with a connection each | 2,700 | 1,000 | 2.70 | at least 3 | **missed by 10 %** |",
+    "| p99 of a put, 64 callers, ms | 9.0 | 10.0 | 0.90 | at most 0.6 | **missed by 50 %** |",
+    "| `kill -9` of the leader to the next write, ms | 50 | 1,000 | 0.05 | at most 0.15 | met |",
+    "| puts/s, 1 client | 500 | | | at least 1 | not measured |"
+  ])("compares the ratio of the medians with the limit: %s", (line) => expect(lines).toContain(line))
+
+  it("reports failed operations, except those of a failover", () => {
+    expect(lines.filter((line) => line.includes("failed"))).toEqual([
+      "2 operations failed: effect-raft, operation put, clients 64, connections 64, round 1."
+    ])
+  })
+})
+
+describe("the version of etcd", () => {
+  const said = (output: string) => EtcdVersion.describe(EtcdVersion.parse(output))
+
+  it("is named without advice if it is 3.5", () => {
+    expect(said("etcd Version: 3.5.30\nGo Version: go1.24.0\n")).toBe("Found etcd 3.5.30")
+  })
+
+  it("comes with how to get 3.5 if it is another or missing", () => {
+    expect(said("etcd Version: 3.4.23\n")).toMatch(
+      /^Found etcd 3\.4\.23, expected 3\.5\. Put etcd 3\.5 first/
+    )
+    expect(said("")).toMatch(/^Found no etcd on the PATH\. Put etcd 3\.5 first/)
+  })
+})
