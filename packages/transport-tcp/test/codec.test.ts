@@ -16,6 +16,16 @@ import { decode, encode, show, vote } from "./support/Frames.ts"
 const messages = Arbitrary.array(raftMessage, { maxLength: 20 })
 const cuts = Arbitrary.array(Arbitrary.schema(Schema.Natural), { maxLength: 20 })
 
+const heartbeat: RaftMessage = {
+  _tag: "AppendEntries",
+  term: Term.make(1),
+  prevLogIndex: LogIndex.make(0),
+  prevLogTerm: Term.make(0),
+  blocks: [],
+  leaderCommit: LogIndex.make(0),
+  round: 0
+}
+
 describe("MessageCodec", () => {
   it.prop(
     "messages are the same after encoding and decoding, in chunks of any size",
@@ -39,7 +49,7 @@ describe("MessageCodec", () => {
       )
       short.writeUInt32LE(short.byteLength - frameHeaderBytes)
       const [first] = decode(short)
-      assert.match(first instanceof MalformedFrame ? first.message : "", /too short|longer than/)
+      assert.match(first instanceof MalformedFrame ? first.message : "", /too short|longer than|an invalid/)
     }
   )
 
@@ -64,8 +74,8 @@ describe("MessageCodec", () => {
   )
 
   it("the error describes what is wrong", () => {
-    const detailOf = (change: (bytes: Buffer) => void) => {
-      const bytes = encode([vote])
+    const detailOf = (change: (bytes: Buffer) => void, message: RaftMessage = heartbeat) => {
+      const bytes = encode([message])
       change(bytes)
       const [first] = decode(bytes)
       return first instanceof MalformedFrame ? first.message : "a message"
@@ -91,8 +101,26 @@ describe("MessageCodec", () => {
       /NaN is not a natural number/
     )
     assert.match(
-      detailOf((bytes) => bytes.writeUInt8(2, 16)),
+      detailOf((bytes) => bytes.writeUInt8(2, 48)),
       /neither 0 nor 1/
+    )
+    assert.match(
+      detailOf((bytes) => bytes.fill(0xff, frameHeaderBytes), vote),
+      /^an invalid message: [ -~]+$/
+    )
+  })
+
+  it("a rare message above 1 MiB is refused before it is decoded", () => {
+    const frame = Buffer.alloc(frameHeaderBytes + 2_000_000)
+    encode([vote]).copy(frame)
+    frame.writeUInt32LE(2_000_000)
+    const reader = new FrameReader(frame.byteLength)
+    reader.feed(frame)
+    assert.isTrue(reader.next())
+    assert.propertyVal(
+      MessageCodec.decode(reader),
+      "detail",
+      "a message of 2000000 bytes; at most 1048576 are accepted"
     )
   })
 })

@@ -11,8 +11,8 @@
  * Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and
  * the receiver.
  *
- * Over TCP, `MessageCodec` of `transport-tcp` encodes and checks messages by hand. The Schemas serve the trace, the
- * tests, and transports that send JSON.
+ * Over TCP, `MessageCodec` of `transport-tcp` encodes the frequent messages by hand, and the others from these Schemas.
+ * They also serve the trace, the tests, and transports that send JSON.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"

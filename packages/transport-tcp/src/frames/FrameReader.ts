@@ -204,9 +204,13 @@ export class FrameReader {
     }
   }
 
-  /** A view of the frame. It stays valid if {@link keep} is called before the next {@link feed}. */
+  /** Bytes after their length, as {@link raw} returns them. */
   bytestring(): Uint8Array {
-    const byteLength = this.uint32()
+    return this.raw(this.uint32())
+  }
+
+  /** A view of the frame. It stays valid if {@link keep} is called before the next {@link feed}. */
+  raw(byteLength: number): Uint8Array {
     const start = this.advance(byteLength)
     return new Uint8Array(this.bytes.buffer, this.bytes.byteOffset + start, byteLength)
   }

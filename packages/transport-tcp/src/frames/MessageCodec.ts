@@ -1,8 +1,9 @@
 /**
  * Encodes Raft messages as frames.
  *
- * The code is written by hand because there are few messages, and every entry passes through it for each follower. It
- * does not use the messages' Schemas, so the range of a value needs a check in the decoder.
+ * Messages that are sent for each command or read are encoded by hand, without their Schemas, so the range of a value
+ * needs a check in the decoder. The others, such as votes and snapshots, are encoded from their Schemas.
+ *
  * Entries are not encoded here: the leader has already encoded their blocks. A block is copied into the frame, and the
  * receiver's block is a view of its receive buffer.
  */
@@ -10,20 +11,18 @@ import * as LogEntry from "@effect-raft/core/model/LogEntry"
 import * as LogIndex from "@effect-raft/core/model/LogIndex"
 import * as Membership from "@effect-raft/core/model/Membership"
 import type { Configuration } from "@effect-raft/core/model/Membership"
+import * as Message from "@effect-raft/core/model/RaftMessage"
 import type { RaftMessage } from "@effect-raft/core/model/RaftMessage"
-import * as Snapshot from "@effect-raft/core/model/Snapshot"
-import type { SnapshotMeta } from "@effect-raft/core/model/Snapshot"
-import type { Term } from "@effect-raft/core/model/Term"
+import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import * as ForwardingCodec from "./ForwardingCodec.ts"
 import { type FrameReader, MalformedFrame } from "./FrameReader.ts"
-import { frameHeaderBytes, type FrameWriter, textBytes } from "./FrameWriter.ts"
+import { frameHeaderBytes, type FrameWriter } from "./FrameWriter.ts"
+import * as SchemaFrame from "./SchemaFrame.ts"
 
 /** The frame types of messages. A number is never reused. */
-const typeOf: Readonly<Record<RaftMessage["_tag"], number>> = {
-  PreVote: 1,
-  PreVoteReply: 2,
-  RequestVote: 3,
-  RequestVoteReply: 4,
+const types = {
+  Rare: 1,
   AppendEntries: 5,
   AppendEntriesAccepted: 6,
   AppendEntriesRejected: 7,
@@ -32,62 +31,61 @@ const typeOf: Readonly<Record<RaftMessage["_tag"], number>> = {
   ForwardProposal: 10,
   ForwardReply: 11,
   InstallSnapshot: 12,
-  InstallSnapshotReply: 13,
-  TimeoutNow: 14,
-  StaleTerm: 15,
-  CommitNotice: 16,
-  StateDigest: 17
-}
+  CommitNotice: 16
+} as const
 
-const tagOf = new Map(Object.entries(typeOf).map(([tag, type]) => [type, tag as RaftMessage["_tag"]]))
+const rare = SchemaFrame.body(
+  "message",
+  Schema.Union([
+    Message.PreVote,
+    Message.PreVoteReply,
+    Message.RequestVote,
+    Message.RequestVoteReply,
+    Message.StaleTerm,
+    Message.TimeoutNow,
+    Message.InstallSnapshotReply,
+    Message.StateDigest
+  ])
+)
+
+/** The data comes before it in the frame, so that the receiver need not copy it. */
+const snapshotHeader = SchemaFrame.body(
+  "piece of a snapshot",
+  Message.InstallSnapshot.mapFields(Struct.omit(["data"]))
+)
 
 // --- sizes --------------------------------------------------------------------------------------------
 
 /** The encoded size of `message`, with the header of its frame. */
 export const encodedBytes = (message: RaftMessage): number => frameHeaderBytes + bodyBytes(message)
 
-/** The size without the frame's header: 8 bytes for each number, including the term, 4 for a length or a count, 2 for the length of a text, 1 for a flag. */
+/** The size without the frame's header: 8 bytes for each number, including the term, and 4 for a length or a count. */
 const bodyBytes = (message: RaftMessage): number => {
   switch (message._tag) {
-    case "PreVote":
-      return 24 + configurationBytes(message)
-    case "PreVoteReply":
-      return 17
-    case "RequestVote":
-      return 25 + configurationBytes(message)
-    case "RequestVoteReply":
-      return 9
-    case "StaleTerm":
-    case "TimeoutNow":
-      return 8
     case "AppendEntries": {
       let bytes = 44 + configurationBytes(message)
       for (const block of message.blocks) bytes += 4 + block.bytes.byteLength
       return bytes
     }
     case "CommitNotice":
+    case "ReadIndex":
       return 16
     case "AppendEntriesAccepted":
+    case "ReadIndexReply":
       return 24
     case "AppendEntriesRejected":
       return 40
-    case "ReadIndex":
-      return 16
-    case "ReadIndexReply":
-    case "StateDigest":
-      return 24
-    case "InstallSnapshot":
-      return 32 + Snapshot.toPayload(message.snapshot).byteLength + message.data.byteLength
-    case "InstallSnapshotReply":
-      return 24 + textBytes(message.snapshotId)
     case "ForwardProposal":
       return 8 + ForwardingCodec.proposalBytes(message)
     case "ForwardReply":
       return 8 + ForwardingCodec.replyBytes(message)
+    case "InstallSnapshot":
+      return 4 + message.data.byteLength + snapshotHeader.encode(message).byteLength
+    default:
+      return rare.encode(message).byteLength
   }
 }
 
-/** Messages that may contain a configuration. */
 interface WithConfiguration {
   readonly configuration?: Configuration
 }
@@ -102,26 +100,17 @@ export const encode = (writer: FrameWriter, message: RaftMessage): void => {
   const bytes = bodyBytes(message)
   // All blocks are copied into one range, so that the socket gets one buffer.
   if (message._tag === "AppendEntries") writer.reserve(frameHeaderBytes + bytes)
-  writer.begin(typeOf[message._tag], bytes)
+  if (!hasOwnType(message)) {
+    writer.begin(types.Rare, bytes)
+    return writer.raw(rare.encode(message))
+  }
+  writer.begin(types[message._tag], bytes)
+  if (message._tag === "InstallSnapshot") {
+    writer.bytestring(message.data)
+    return writer.raw(snapshotHeader.encode(message))
+  }
   writer.natural(message.term)
   switch (message._tag) {
-    case "PreVote":
-      writer.natural(message.lastLogIndex)
-      writer.natural(message.lastLogTerm)
-      return encodeConfiguration(writer, message)
-    case "PreVoteReply":
-      writer.natural(message.requestedTerm)
-      return writer.byte(message.granted ? 1 : 0)
-    case "RequestVote":
-      writer.natural(message.lastLogIndex)
-      writer.natural(message.lastLogTerm)
-      writer.byte(message.leadershipTransfer ? 1 : 0)
-      return encodeConfiguration(writer, message)
-    case "RequestVoteReply":
-      return writer.byte(message.granted ? 1 : 0)
-    case "StaleTerm":
-    case "TimeoutNow":
-      return
     case "AppendEntries":
       writer.natural(message.prevLogIndex)
       writer.natural(message.prevLogTerm)
@@ -149,24 +138,15 @@ export const encode = (writer: FrameWriter, message: RaftMessage): void => {
     case "ReadIndexReply":
       writer.natural(message.requestId)
       return writer.natural(message.readIndex)
-    case "StateDigest":
-      writer.natural(message.index)
-      return writer.natural(message.digest)
-    case "InstallSnapshot":
-      writer.natural(message.sizeBytes)
-      writer.natural(message.offset)
-      writer.bytestring(Snapshot.toPayload(message.snapshot))
-      return writer.bytestring(message.data)
-    case "InstallSnapshotReply":
-      writer.natural(message.offset)
-      writer.natural(message.matchIndex)
-      return writer.text(message.snapshotId)
     case "ForwardProposal":
       return ForwardingCodec.encodeProposal(writer, message)
     case "ForwardReply":
       return ForwardingCodec.encodeReply(writer, message)
   }
 }
+
+const hasOwnType = (message: RaftMessage): message is Extract<RaftMessage, { _tag: keyof typeof types }> =>
+  message._tag in types
 
 const encodeConfiguration = (writer: FrameWriter, { configuration }: WithConfiguration): void => {
   writer.byte(configuration === undefined ? 0 : 1)
@@ -198,80 +178,53 @@ export const holdsViews = (message: RaftMessage): boolean =>
       message._tag === "InstallSnapshot"
 
 const decodeBody = (reader: FrameReader): RaftMessage => {
-  const tag = tagOf.get(reader.type)
-  if (tag === undefined) throw new MalformedFrame({ detail: `a frame of unknown type ${reader.type}` })
-  const term = reader.term()
-  switch (tag) {
-    case "PreVote":
+  switch (reader.type) {
+    case types.AppendEntries:
+      return decodeAppendEntries(reader)
+    case types.CommitNotice:
+      return { _tag: "CommitNotice", term: reader.term(), leaderCommit: reader.logIndex() }
+    case types.AppendEntriesAccepted:
       return {
-        _tag: tag,
-        term,
-        lastLogIndex: reader.logIndex(),
-        lastLogTerm: reader.term(),
-        ...decodeConfiguration(reader)
+        _tag: "AppendEntriesAccepted",
+        term: reader.term(),
+        matchIndex: reader.logIndex(),
+        round: reader.natural()
       }
-    case "PreVoteReply":
-      return { _tag: tag, term, requestedTerm: reader.term(), granted: reader.flag() }
-    case "RequestVote":
+    case types.AppendEntriesRejected:
       return {
-        _tag: tag,
-        term,
-        lastLogIndex: reader.logIndex(),
-        lastLogTerm: reader.term(),
-        leadershipTransfer: reader.flag(),
-        ...decodeConfiguration(reader)
-      }
-    case "RequestVoteReply":
-      return { _tag: tag, term, granted: reader.flag() }
-    case "StaleTerm":
-    case "TimeoutNow":
-      return { _tag: tag, term }
-    case "AppendEntries":
-      return decodeAppendEntries(reader, term)
-    case "CommitNotice":
-      return { _tag: tag, term, leaderCommit: reader.logIndex() }
-    case "AppendEntriesAccepted":
-      return { _tag: tag, term, matchIndex: reader.logIndex(), round: reader.natural() }
-    case "AppendEntriesRejected":
-      return {
-        _tag: tag,
-        term,
+        _tag: "AppendEntriesRejected",
+        term: reader.term(),
         prevLogIndex: reader.logIndex(),
         conflictTerm: reader.term(),
         conflictIndex: reader.logIndex(),
         round: reader.natural()
       }
-    case "ReadIndex":
-      return { _tag: tag, term, requestId: reader.natural() }
-    case "ReadIndexReply":
-      return { _tag: tag, term, requestId: reader.natural(), readIndex: reader.logIndex() }
-    case "StateDigest":
-      return { _tag: tag, term, index: reader.logIndex(), digest: reader.natural() }
-    case "InstallSnapshot":
+    case types.ReadIndex:
+      return { _tag: "ReadIndex", term: reader.term(), requestId: reader.natural() }
+    case types.ReadIndexReply:
       return {
-        _tag: tag,
-        term,
-        sizeBytes: reader.natural(),
-        offset: reader.natural(),
-        snapshot: decodeSnapshotMeta(reader),
-        data: reader.bytestring()
+        _tag: "ReadIndexReply",
+        term: reader.term(),
+        requestId: reader.natural(),
+        readIndex: reader.logIndex()
       }
-    case "InstallSnapshotReply":
-      return {
-        _tag: tag,
-        term,
-        offset: reader.natural(),
-        matchIndex: reader.logIndex(),
-        snapshotId: reader.text()
-      }
-    case "ForwardProposal":
-      return { _tag: tag, term, ...ForwardingCodec.decodeProposal(reader) }
-    case "ForwardReply":
-      return { _tag: tag, term, ...ForwardingCodec.decodeReply(reader) }
+    case types.ForwardProposal:
+      return { _tag: "ForwardProposal", term: reader.term(), ...ForwardingCodec.decodeProposal(reader) }
+    case types.ForwardReply:
+      return { _tag: "ForwardReply", term: reader.term(), ...ForwardingCodec.decodeReply(reader) }
+    case types.InstallSnapshot: {
+      const data = reader.bytestring()
+      return { ...snapshotHeader.decode(reader), data }
+    }
+    case types.Rare:
+      return rare.decode(reader)
+    default:
+      throw new MalformedFrame({ detail: `a frame of unknown type ${reader.type}` })
   }
 }
 
-const decodeAppendEntries = (reader: FrameReader, term: Term): RaftMessage => {
+const decodeAppendEntries = (reader: FrameReader): RaftMessage => {
+  const term = reader.term()
   const prevLogIndex = reader.logIndex()
   const prevLogTerm = reader.term()
   const leaderCommit = reader.logIndex()
@@ -297,14 +250,5 @@ const decodeConfiguration = (reader: FrameReader): WithConfiguration => {
     return { configuration: { index, membership: Membership.fromPayload(payload) } }
   } catch {
     throw new MalformedFrame({ detail: "a configuration that cannot be read" })
-  }
-}
-
-const decodeSnapshotMeta = (reader: FrameReader): SnapshotMeta => {
-  const payload = reader.bytestring()
-  try {
-    return Snapshot.fromPayload(payload)
-  } catch {
-    throw new MalformedFrame({ detail: "a snapshot whose metadata cannot be read" })
   }
 }

@@ -56,11 +56,17 @@ const toAppend = ({ blocks, head }: typeof Append.Type): RaftMessage.AppendEntri
   return { ...head, blocks: encoded }
 }
 
+/** UTF-8 cannot encode half a surrogate pair, which JSON writes as an escape. No real address has one. */
+const hasWellFormedTexts = (message: RaftMessage.RaftMessage): boolean =>
+  !/\\ud[89a-f]/.test(fingerprint(message))
+
 /** Messages of every kind. */
 export const raftMessage: Arbitrary.Arbitrary<RaftMessage.RaftMessage> = Arbitrary.flatMap(
   Arbitrary.schema(Schema.Literals(["Plain", "Append"])),
   (kind): Arbitrary.Arbitrary<RaftMessage.RaftMessage> =>
-    kind === "Plain" ? Arbitrary.schema(Plain) : Arbitrary.map(Arbitrary.schema(Append), toAppend)
+    kind === "Plain"
+      ? Arbitrary.filter(Arbitrary.schema(Plain), hasWellFormedTexts)
+      : Arbitrary.map(Arbitrary.schema(Append), toAppend)
 )
 
 /** Returns the same text for two messages exactly if they are equal. */

@@ -1,0 +1,35 @@
+/** Frames that are too rare to deserve a codec of their own. Their body is a value in Effect's `SchemaBinary` format. */
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as SchemaBinary from "effect/encoding/SchemaBinary"
+import { type FrameReader, MalformedFrame, printable } from "./FrameReader.ts"
+
+/** A decoded value can take a hundred times the memory of its bytes, so it has a lower limit than a frame. */
+const maxValueBytes = 1024 * 1024
+
+export interface Body<A> {
+  readonly encode: (value: A) => Uint8Array
+  /** Reads the rest of the current frame; throws `MalformedFrame`. Unknown fields are skipped. */
+  readonly decode: (reader: FrameReader) => A
+}
+
+/** The codec of a frame's body. `name` is for error messages. */
+export const body = <A>(name: string, schema: Schema.Codec<A, unknown>): Body<A> => {
+  const codec = SchemaBinary.toCodec(schema)
+  const encode = Schema.encodeSync(codec)
+  const decode = Schema.decodeUnknownResult(codec)
+  return {
+    encode: (value) => encode(value),
+    decode: (reader) => {
+      const bytes = reader.remaining()
+      if (bytes > maxValueBytes)
+        throw new MalformedFrame({
+          detail: `a ${name} of ${bytes} bytes; at most ${maxValueBytes} are accepted`
+        })
+      const decoded = decode(reader.raw(bytes))
+      if (Result.isSuccess(decoded)) return decoded.success
+      const problem = printable(decoded.failure.message.replace(/\s+/g, " "))
+      throw new MalformedFrame({ detail: `an invalid ${name}: ${problem}` })
+    }
+  }
+}
