@@ -63,7 +63,7 @@ const fromGo = (): string =>
   pageOf(
     "go.html",
     "From Go to Effect",
-    `<p class="lead">Ten habits of Go programs for Raft, as in the labs of MIT 6.5840, and what replaces them in Effect. The
+    `<p class="lead">Habits of Go programs for Raft, as in the labs of MIT 6.5840, and what replaces them in Effect. The
 programs on the right are files of effect-raft, and its tests run them.</p>
 ${fs
   .readdirSync(patterns)

@@ -2,6 +2,7 @@
  * The patterns of the lecture, each asserted: what the wrong version shows, what the right one does, and in
  * which (virtual) time.
  */
+import * as RaftTest from "@effect-raft/core/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -19,6 +20,10 @@ import * as Producers from "../examples/patterns/07-producers-and-consumer.ts"
 import * as NoDeadlock from "../examples/patterns/08-no-deadlock.ts"
 import * as StaleReplies from "../examples/patterns/09-stale-replies.ts"
 import * as Kill from "../examples/patterns/10-kill.ts"
+import * as CondAsLatch from "../examples/patterns/11-cond-as-latch.ts"
+import * as CondAsDeferred from "../examples/patterns/12-cond-as-deferred.ts"
+import * as Start from "../examples/patterns/13-start-and-apply.ts"
+import * as HappensBefore from "../examples/patterns/14-happens-before.ts"
 
 /**
  * Runs a program while the virtual clock jumps from timer to timer; answers its value and its duration. The
@@ -233,6 +238,101 @@ describe("10 kill", () => {
       const waiting = Effect.onInterrupt(Effect.never, () => Deferred.succeed(interrupted, undefined))
       yield* Effect.scoped(Effect.forkScoped(waiting, { startImmediately: true }))
       assert.isTrue(yield* Deferred.isDone(interrupted))
+    })
+  )
+})
+
+describe("11 sync.Cond as a Latch", () => {
+  it.effect("a release is lost if the waiter is preempted between its check and its wait", () =>
+    Effect.gen(function* () {
+      const { value } = yield* timed(CondAsLatch.lostWakeUps(CondAsLatch.released))
+      assert.lengthOf(value, 1)
+    })
+  )
+
+  it.effect("a latch that stays open loses no wake-up, wherever the waiter is preempted", () =>
+    Effect.gen(function* () {
+      const { value } = yield* timed(CondAsLatch.lostWakeUps(CondAsLatch.staysOpen))
+      assert.deepEqual(value, [])
+    })
+  )
+})
+
+describe("12 sync.Cond as a Deferred", () => {
+  it.effect("each caller gets the result of its own command", () =>
+    Effect.gen(function* () {
+      const { millis, value } = yield* timed(CondAsDeferred.threeCallers)
+      assert.deepEqual(value, [1, 11, 111])
+      assert.strictEqual(millis, 30)
+    })
+  )
+
+  it.effect("callers that still wait fail when the Scope closes", () =>
+    Effect.gen(function* () {
+      const stopAfterOne = Effect.gen(function* () {
+        const add = yield* CondAsDeferred.startCounter
+        const callers = yield* Effect.forEach([1, 10, 100], (by) =>
+          Effect.forkChild(Effect.catch(add(by), ({ _tag }) => Effect.succeed(_tag)))
+        )
+        yield* Effect.sleep("15 millis")
+        return callers
+      })
+      const { value } = yield* timed(Effect.flatMap(Effect.scoped(stopAfterOne), Fiber.joinAll))
+      assert.deepEqual(value, [1, "Stopped", "Stopped"])
+    })
+  )
+
+  it.effect("a call after the Scope has closed fails", () =>
+    Effect.gen(function* () {
+      const add = yield* Effect.scoped(CondAsDeferred.startCounter)
+      assert.instanceOf(yield* Effect.flip(add(1)), CondAsDeferred.Stopped)
+    })
+  )
+})
+
+describe("13 Start and applyCh", () => {
+  it.effect("a started command is committed on every node", () =>
+    Effect.gen(function* () {
+      const { value } = yield* timed(Start.program)
+      assert.deepEqual(value, [true, true, true])
+    })
+  )
+
+  it.effect("a command that an isolated leader started is replaced", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Start.Register, { size: 3, seed: "1" })
+      const deposed = yield* cluster.awaitLeader()
+      const others = cluster.nodeIds.filter((nodeId) => nodeId !== deposed)
+      cluster.network.isolate(deposed)
+      // The second command gets the index at which the next leader puts its first, after its no-op.
+      const lost = yield* cluster.drive(
+        Effect.forEach(["a", "b"], (command) => Start.start([cluster.raft(deposed)], command))
+      )
+      const leader = cluster.raft(yield* cluster.awaitLeader({ among: others }))
+      const kept = yield* cluster.drive(Start.start([leader], "c"))
+      assert.strictEqual(kept.index, lost[1]!.index)
+      const outcomes = Effect.forEach([...lost, kept], (started) => Start.isCommitted(leader, started))
+      assert.deepEqual(yield* cluster.drive(outcomes), [false, false, true])
+    })
+  )
+})
+
+describe("14 happens before", () => {
+  it.effect("a read that nothing orders after the write misses it", () =>
+    Effect.gen(function* () {
+      assert.strictEqual(yield* HappensBefore.unordered, 0)
+    })
+  )
+
+  it.effect("a join and a Queue order the write before the read", () =>
+    Effect.gen(function* () {
+      assert.deepEqual(yield* Effect.all([HappensBefore.joined, HappensBefore.sent]), [1, 1])
+    })
+  )
+
+  it.effect("the waiter of a Deferred misses a write that follows the completion", () =>
+    Effect.gen(function* () {
+      assert.strictEqual(yield* HappensBefore.signalledTooEarly, 1)
     })
   )
 })

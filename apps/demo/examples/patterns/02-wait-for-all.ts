@@ -1,5 +1,5 @@
 /**
- * Start several tasks, and go on when all have ended.
+ * Start several tasks, and continue when all have finished.
  *
  * Go: a `sync.WaitGroup` counts the goroutines. Each needs `Add` before it starts and `Done` at its end. If one is
  * missing, the program waits for ever or continues too early.
