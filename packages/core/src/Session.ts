@@ -21,7 +21,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schedule from "effect/Schedule"
-import * as Scope from "effect/Scope"
+import type * as Scope from "effect/Scope"
 import * as Monotonic from "./Monotonic.ts"
 import {
   fromReason,
@@ -29,9 +29,9 @@ import {
   OutcomeUnknown,
   Overloaded,
   type RaftError,
-  SessionExpired,
-  ShuttingDown
+  SessionExpired
 } from "./RaftError.ts"
+import * as Shared from "./client/Shared.ts"
 import type { SessionId, SessionLimits } from "./model/SessionId.ts"
 import type { Applied, SessionOperations } from "./sessions/SessionOperations.ts"
 
@@ -158,10 +158,12 @@ export const open = <Command, Reply>(
       const send = Effect.suspend(() =>
         operations.keepAlive({ session: id, acknowledgedBelow: sequences.acknowledgedBelow })
       )
-      return Effect.exit(Effect.onExit(retry(send, periodMillis), observe))
+      // After an error, the next period tries again.
+      return Effect.ignore(Effect.onExit(retry(send, periodMillis), observe))
     })
     yield* Effect.sleep(periodMillis).pipe(
       Effect.andThen(keepAlive),
+      Effect.catchDefect((defect) => Effect.logError("A session could not be kept alive", Cause.die(defect))),
       Effect.repeat({ until: () => Deferred.isDoneUnsafe(expiry) }),
       Effect.annotateLogs({ fiber: "sessionKeepAlive" }),
       Effect.forkScoped
@@ -176,12 +178,9 @@ export const open = <Command, Reply>(
     }
   })
 
-/** How often {@link proposer} checks whether its session was used. */
-const idleMillis = 60_000
-
 /**
  * Returns a function that proposes exactly-once commands without an explicit session. The session is opened with the
- * first command, closed one to two minutes after the last one or with the Scope, and replaced when it has expired. A
+ * first command, closed a minute after the last one or with the Scope, and replaced when it has expired. A
  * command that certainly was not applied in an expired session is retried in the next one.
  */
 export const proposer = <Command, Reply>(
@@ -189,82 +188,30 @@ export const proposer = <Command, Reply>(
   options?: Options
 ): Effect.Effect<Session<Command, Reply>["propose"], never, Scope.Scope> =>
   Effect.gen(function* () {
-    const scope = yield* Effect.scope
-    /** The outcome of the present attempt to open a session. All commands that need one wait for it. */
-    let opening: Deferred.Deferred<Session<Command, Reply>, RaftError> | undefined
-    let current: Session<Command, Reply> | undefined
-    let isUsed = false
-    let pending = 0
+    const shared = yield* Shared.make(open(operations, options), "1 minute")
+    const retryForMillis = options?.retryForMillis ?? defaultRetryMillis
 
-    /** Closes the session after a minute in which no command began or was pending. */
-    const closeWhenIdle = (session: Session<Command, Reply>, sessionScope: Scope.Closeable) =>
-      Effect.sync(() => {
-        const wasUsed = isUsed || pending > 0
-        isUsed = false
-        if (!wasUsed && current === session) current = undefined
-        return current !== session
-      }).pipe(
-        Effect.delay(idleMillis),
-        Effect.repeat({ until: (isOver) => isOver }),
-        Effect.andThen(Scope.close(sessionScope, Exit.void)),
-        Effect.forkIn(scope)
-      )
-
-    const openNext = Effect.gen(function* () {
-      const sessionScope = yield* Scope.fork(scope)
-      const session = yield* open(operations, options).pipe(
-        Scope.provide(sessionScope),
-        Effect.onError(() => Scope.close(sessionScope, Exit.void))
-      )
-      current = session
-      yield* closeWhenIdle(session, sessionScope)
-      return session
+    /** Commands share the attempt to open a session. If it fails, those that have time left wait for the next one. */
+    const session = Effect.flatMap(Monotonic.within(retryForMillis), (isWithin) => {
+      const mayRetry = (error: RaftError) => isTransient(error) && isWithin()
+      return Effect.catchIf(shared, mayRetry, () => Effect.retry(shared, { while: mayRetry }))
     })
-
-    const openedTogether = Effect.uninterruptibleMask((restore) => {
-      if (current !== undefined) return Effect.succeed(current)
-      if (opening !== undefined) return restore(Deferred.await(opening))
-      const attempt = Deferred.makeUnsafe<Session<Command, Reply>, RaftError>()
-      opening = attempt
-      return Effect.flatMap(Effect.forkIn(openNext, scope), (fiber) => {
-        fiber.addObserver((exit) => {
-          opening = undefined
-          const isClosing = Exit.isFailure(exit) && Cause.hasInterruptsOnly(exit.cause)
-          Deferred.doneUnsafe(attempt, isClosing ? Exit.fail(fromReason(new ShuttingDown())) : exit)
-        })
-        return restore(Deferred.await(attempt))
-      })
-    })
-
-    /** If opening fails, a command that has not waited its full time waits for the next attempt. */
-    const opened = Effect.flatMap(
-      Monotonic.within(options?.retryForMillis ?? defaultRetryMillis),
-      (isWithin) => Effect.retry(openedTogether, { while: (error) => isTransient(error) && isWithin() })
-    )
-
-    const ended = () => {
-      pending -= 1
-      return Effect.void
-    }
 
     const propose: Session<Command, Reply>["propose"] = (command, options) =>
-      Effect.uninterruptibleMask((restore) => {
-        isUsed = true
-        pending += 1
-        const session = current
-        const proposed =
-          session === undefined
-            ? Effect.flatMap(opened, (next) => next.propose(command, options))
-            : session.propose(command, options)
-        return Effect.onExit(restore(proposed), ended)
-      })
+      Effect.scoped(
+        Effect.flatMap(session, ({ invalidate, value }) =>
+          Effect.tapError(value.propose(command, options), (error) =>
+            isExpired(error) ? invalidate : Effect.void
+          )
+        )
+      )
 
     return (command, options) =>
-      Effect.catch(propose(command, options), (error) => {
-        if (error.reason._tag !== "SessionExpired") return Effect.fail(error)
-        if (current?.id.index === error.reason.session.index) current = undefined
-        return error.outcome === "none" ? propose(command, options) : Effect.fail(error)
-      })
+      Effect.catchIf(
+        propose(command, options),
+        (error) => isExpired(error) && error.outcome === "none",
+        () => propose(command, options)
+      )
   })
 
 /**
@@ -395,8 +342,10 @@ const unknownOutcome = (error: RaftError): RaftError => {
 
 const expired = (session: SessionId, outcome: Outcome) => fromReason(new SessionExpired({ session, outcome }))
 
+const isExpired = ({ reason }: RaftError): boolean => reason._tag === "SessionExpired"
+
 const hasExpired = (cause: Cause.Cause<RaftError>): boolean =>
-  cause.reasons.some((reason) => Cause.isFailReason(reason) && reason.error.reason._tag === "SessionExpired")
+  cause.reasons.some((reason) => Cause.isFailReason(reason) && isExpired(reason.error))
 
 /** The timeout for closing the session when its Scope closes. */
 const closeTimeoutMillis = 1_000
