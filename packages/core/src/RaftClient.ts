@@ -26,20 +26,13 @@ import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { MachineClass } from "./Raft.ts"
 import { type QueryConsistency, RaftClientTransport } from "./ports/RaftClientTransport.ts"
-import { fromReason, InvalidCommand, InvalidQuery, type RaftError } from "./RaftError.ts"
+import type { RaftError } from "./RaftError.ts"
 import * as Requests from "./client/Requests.ts"
-import type { Router } from "./client/Router.ts"
-import * as RouterFibers from "./client/RouterFibers.ts"
+import * as Router from "./client/Router.ts"
 import * as Subscriptions from "./client/Subscriptions.ts"
 import type { RemoteMachine } from "./model/Machine.ts"
 import { ClusterName, GroupId } from "./model/NodeId.ts"
 import type { SessionOperations } from "./sessions/SessionOperations.ts"
-
-/**
- * Converts the outcome of a call to other values than the machine's reply or a `RaftError`. An additional effect around
- * each call would cost about as much as sending the request. Both functions must be fast and must not throw.
- */
-export type ResponseHandlers<Input, Output, A, E> = Requests.ResponseHandlers<Input, Output, A, E>
 
 /** A remote client of a group. */
 export interface RaftClient<Command, Reply, Query, Answer> {
@@ -54,19 +47,6 @@ export interface RaftClient<Command, Reply, Query, Answer> {
     query: Query,
     options?: { readonly consistency?: QueryConsistency }
   ) => Effect.Effect<Answer, RaftError>
-
-  /** Like `propose`, with the caller's own conversion of the outcome. For libraries on top of a client. */
-  readonly proposeWith: <A, E>(
-    command: Command,
-    handlers: ResponseHandlers<Command, Reply, A, E>
-  ) => Effect.Effect<A, E>
-
-  /** Like `query`, with the caller's own conversion of the outcome. */
-  readonly queryWith: <A, E>(
-    query: Query,
-    handlers: ResponseHandlers<Query, Answer, A, E>,
-    options?: { readonly consistency?: QueryConsistency }
-  ) => Effect.Effect<A, E>
 
   /**
    * Subscribes to items of the state machine, at any node. `request` returns the bytes for the machine's `subscribe`. It
@@ -159,13 +139,17 @@ export const make = <Command, Reply, View, Query, Answer>(
 > =>
   Effect.gen(function* () {
     const transport = yield* RaftClientTransport
-    const checked = { ...(yield* check(options, transport)), machineName: machine.name }
-    const leader = yield* RouterFibers.make({ ...checked, transport, seeksLeader: true })
-    const reader =
-      options.queryAt === "any"
-        ? yield* RouterFibers.make({ ...checked, transport, seeksLeader: false })
-        : leader
-    return withTypes(machine, leader, reader, yield* Subscriptions.make({ ...checked, transport }))
+    const settings = { ...(yield* check(options, transport)), machineName: machine.name, transport }
+    const leader = yield* Router.make(settings, "leader")
+    const reader = options.queryAt === "any" ? yield* Router.make(settings, "any") : leader
+    return {
+      propose: (command) => Requests.propose(leader, machine, command),
+      query: (query, options) =>
+        Requests.query(reader, machine, query, options?.consistency ?? "linearizable"),
+      subscribe: yield* Subscriptions.make(settings),
+      sessions: Requests.makeSessions(leader, machine),
+      callsUnderWay: Effect.sync(() => (leader === reader ? leader.size : leader.size + reader.size))
+    }
   })
 
 const check = Effect.fnUntraced(function* (options: Options, transport: RaftClientTransport["Service"]) {
@@ -202,55 +186,6 @@ const decodeName = <A>(option: string, schema: Schema.ConstraintDecoder<A>, valu
     Schema.decodeUnknownEffect(schema)(value),
     (error) => new InvalidClientOptions({ option, detail: `invalid value "${value}": ${error.message}` })
   )
-
-/** Adds the types of the state machine to the routers, which only handle bytes. */
-const withTypes = <Command, Reply, View, Query, Answer>(
-  machine: RemoteMachine<Command, Reply, View, Query, Answer>,
-  leader: Router,
-  reader: Router,
-  subscribe: Subscriptions.Subscribe
-): RaftClient<Command, Reply, Query, Answer> => {
-  const proposeKind: Requests.RequestKind<Command, Reply> = {
-    input: machine.command,
-    output: machine.reply,
-    request: (id, command) => ({ _tag: "Propose", id, command }),
-    isQuery: false,
-    refuse: (detail) => new InvalidCommand({ detail })
-  }
-  const queryKinds = queryKindsOf(machine)
-  const queryWith: RaftClient<Command, Reply, Query, Answer>["queryWith"] = (query, handlers, options) =>
-    queryKinds === undefined
-      ? Effect.fail(handlers.onFailed(fromReason(noQueries(machine)), query))
-      : Requests.run(reader, queryKinds[options?.consistency ?? "linearizable"], query, handlers)
-  const plainReply = Requests.plain<Command, Reply>()
-  const plainAnswer = Requests.plain<Query, Answer>()
-  return {
-    propose: (command) => Requests.run(leader, proposeKind, command, plainReply),
-    proposeWith: (command, handlers) => Requests.run(leader, proposeKind, command, handlers),
-    query: (query, options) => queryWith(query, plainAnswer, options),
-    queryWith,
-    subscribe,
-    sessions: Requests.makeSessions(leader, machine),
-    callsUnderWay: Effect.sync(() => (leader === reader ? leader.size : leader.size + reader.size))
-  }
-}
-
-const noQueries = ({ name }: { readonly name: string }) =>
-  new InvalidQuery({ detail: `${name} does not support queries` })
-
-const queryKindsOf = <Command, Reply, View, Query, Answer>({
-  queries
-}: RemoteMachine<Command, Reply, View, Query, Answer>) => {
-  if (queries === undefined) return undefined
-  const queryKinds = (consistency: QueryConsistency): Requests.RequestKind<Query, Answer> => ({
-    input: queries.query,
-    output: queries.answer,
-    request: (id, query) => ({ _tag: "Query", id, consistency, query }),
-    isQuery: true,
-    refuse: (detail) => new InvalidQuery({ detail })
-  })
-  return { linearizable: queryKinds("linearizable"), stale: queryKinds("stale") }
-}
 
 /** Represents the {@link RaftClient} of a state machine in the requirements of an effect. */
 export interface ClientOf<Self> {

@@ -1,6 +1,7 @@
 /**
  * The key-value service over the native protocol: `Kv` on top of a `RaftClient`.
  */
+import type { Consistency } from "@effect-raft/core/Raft"
 import * as RaftClient from "@effect-raft/core/RaftClient"
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as Session from "@effect-raft/core/Session"
@@ -34,33 +35,27 @@ export const layer = (
 const make = Effect.fnUntraced(function* (options: Options) {
   const { exactlyOnce = false, maxValueBytes = defaultMaxValueBytes } = options
   const client = yield* RaftClient.make(KvMachine.machine, options)
-  const inSession = exactlyOnce ? yield* Session.proposer(client.sessions) : undefined
+  const propose = exactlyOnce ? yield* Session.proposer(client.sessions) : client.propose
+  const ask = <A>(query: KvQuery, from: (answer: KvAnswer) => Effect.Effect<A>, consistency?: Consistency) =>
+    Effect.matchEffect(client.query(query, consistency === "stale" ? stale : linearizable), {
+      onSuccess: from,
+      onFailure: (error) => Effect.fail(KvError.fromRead(error))
+    })
   return fromAccess({
     maxValueBytes,
-    range: (query, consistency) =>
-      client.queryWith(query, entries, consistency === "stale" ? stale : linearizable),
-    read: (key, consistency) =>
-      client.queryWith({ _tag: "Get", key }, found, consistency === "stale" ? stale : linearizable),
-    revision: client.queryWith({ _tag: "GetRevision" }, revision, linearizable),
+    range: (query, consistency) => ask(query, entriesIn, consistency),
+    read: (key, consistency) => ask({ _tag: "Get", key }, entryIn, consistency),
+    revision: ask({ _tag: "GetRevision" }, revisionIn),
     subscribe: (request) => Stream.mapError(client.subscribe({ request }), KvError.fromRead),
-    write:
-      inSession === undefined
-        ? (command, toResult) =>
-            client.proposeWith(command, { onDone: toResult, onFailed: KvError.fromWrite })
-        : writeWith(inSession)
+    write: writeWith(propose)
   })
 })
 
 const stale = { consistency: "stale" } as const
 const linearizable = { consistency: "linearizable" } as const
 
-type Handlers<A> = RaftClient.ResponseHandlers<KvQuery, KvAnswer, A, KvError.KvError>
-
-const found: Handlers<Option.Option<Entry>> = {
-  onDone: (answer) =>
-    answer === null || !("_tag" in answer) ? Effect.succeed(Option.fromNullOr(answer)) : unexpected(answer),
-  onFailed: KvError.fromRead
-}
+const entryIn = (answer: KvAnswer): Effect.Effect<Option.Option<Entry>> =>
+  answer === null || !("_tag" in answer) ? Effect.succeed(Option.fromNullOr(answer)) : unexpected(answer)
 
 /** The answer to a range query. */
 export const entriesIn = (answer: KvAnswer): Effect.Effect<RangeAnswer> =>
@@ -68,13 +63,9 @@ export const entriesIn = (answer: KvAnswer): Effect.Effect<RangeAnswer> =>
     ? Effect.succeed(answer)
     : unexpected(answer)
 
-const entries: Handlers<RangeAnswer> = { onDone: entriesIn, onFailed: KvError.fromRead }
-
 /** The revision of the state, from the answer to `GetRevision`. */
 export const revisionIn = (answer: KvAnswer): Effect.Effect<number> =>
   answer !== null && "_tag" in answer ? Effect.succeed(answer.revision) : unexpected(answer)
-
-const revision: Handlers<number> = { onDone: revisionIn, onFailed: KvError.fromRead }
 
 const unexpected = (answer: KvAnswer) =>
   Effect.die(new Error(`The machine answered another query: ${JSON.stringify(answer)}`))

@@ -1,0 +1,77 @@
+/**
+ * Opens connections to the nodes of one cluster.
+ */
+import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Random from "effect/Random"
+import {
+  type ClientConnection,
+  ConnectFailed,
+  type ConnectionHandler,
+  type RaftClientTransport
+} from "../ports/RaftClientTransport.ts"
+import type { ClusterId } from "../model/ClusterIdentity.ts"
+import type { ClusterName, GroupId } from "../model/NodeId.ts"
+import { Endpoints } from "./Endpoints.ts"
+
+/** The checked `RaftClient.Options`. */
+export interface Settings {
+  readonly transport: RaftClientTransport["Service"]
+  readonly endpoints: ReadonlyArray<string>
+  readonly clusterName: ClusterName
+  readonly groupId: GroupId
+  readonly machineName: string
+  readonly timeoutMillis: number
+  readonly connectTimeoutMillis: number
+  readonly stallTimeoutMillis: number
+  readonly firstPauseMillis: number
+  readonly maxPauseMillis: number
+  readonly maxCalls: number
+}
+
+export type Dialer = ReturnType<typeof make>
+
+export const make = (settings: Settings) => {
+  const { clusterName, connectTimeoutMillis, groupId, machineName, transport } = settings
+  const endpoints = new Endpoints(settings.endpoints)
+  /** The cluster to which the client connected first. It refuses all others. */
+  let clusterId: ClusterId | null = null
+
+  /** Pauses if all nodes have failed, and returns the endpoint to try next. */
+  const nextEndpoint = Effect.gen(function* () {
+    const millis = endpoints.pauseMillis(settings.firstPauseMillis, settings.maxPauseMillis)
+    // Random, so that clients that failed together do not retry together.
+    if (millis > 0) yield* Effect.sleep(yield* Random.nextBetween(millis / 2, millis))
+    return endpoints.next()
+  })
+
+  /** Connects within the timeout. A fiber holds the connection until `closed` completes or the Scope closes. */
+  const connect = Effect.fnUntraced(function* (
+    endpoint: string,
+    handler: ConnectionHandler,
+    closed: Deferred.Deferred<void>
+  ) {
+    const opened = yield* Deferred.make<ClientConnection, ConnectFailed>()
+    const detail = `no reply within ${connectTimeoutMillis} ms`
+    yield* transport.connect({ endpoint, clusterName, clusterId, groupId, machineName, handler }).pipe(
+      Effect.timeoutOrElse({
+        duration: connectTimeoutMillis,
+        orElse: () => Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
+      }),
+      Effect.tap((connection) => Deferred.succeed(opened, connection)),
+      Effect.andThen(Deferred.await(closed)),
+      Effect.scoped,
+      Effect.onError((cause) => Deferred.failCause(opened, cause)),
+      Effect.tapCauseIf(Cause.hasDies, (cause) =>
+        Effect.logError(`The connection with ${endpoint} failed`, cause)
+      ),
+      Effect.forkScoped({ startImmediately: true })
+    )
+    const connection = yield* Deferred.await(opened)
+    clusterId ??= connection.handshake.clusterId
+    return connection
+  })
+
+  return { endpoints, nextEndpoint, connect }
+}
