@@ -12,6 +12,9 @@ catalogs:
     '@effect/platform-node':
       specifier: 4.2.1
       version: 4.2.1
+    '@effect/platform-node-shared':
+      specifier: 4.2.1
+      version: 4.2.1
     '@effect/sql-pg':
       specifier: 4.2.1
       version: 4.2.1
@@ -401,6 +404,9 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
+      '@effect/platform-node-shared':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)
     devDependencies:
       '@effect-raft/test-certificates':
         specifier: workspace:*

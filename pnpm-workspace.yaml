@@ -10,11 +10,12 @@ ignoreWorkspaceCycles: true
 allowBuilds:
   node: true
 
-# One place for versions. `effect` and its platform package are pinned: socket, http, cli and
+# One place for versions. `effect` and its platform packages are pinned: socket, http, cli and
 # encoding are marked unstable there and may change in a minor release.
 catalog:
   "@changesets/cli": 3.2.0
   "@effect/platform-node": 4.2.1
+  "@effect/platform-node-shared": 4.2.1
   "@effect/sql-pg": 4.2.1
   "@effect/sql-sqlite-node": 4.2.1
   "@effect/tsgo": 0.67.5

@@ -71,6 +71,12 @@ scenario(
         const installed = NodePath.resolve(import.meta.dirname, "../node_modules", library)
         NodeFs.symlinkSync(NodeFs.realpathSync(installed), NodePath.join(modules, library))
       }
+      // A dependency of the transport, which npm would install.
+      const sockets = "node_modules/@effect/platform-node-shared"
+      NodeFs.symlinkSync(
+        NodeFs.realpathSync(NodePath.join(root, "packages/transport-tcp", sockets)),
+        NodePath.join(directory, sockets)
+      )
       const archives = NodeFs.globSync(`*-${manifest.version}.tgz`, { cwd: NodePath.join(root, "packed") })
       const names = archives.map((archive) => /^effect-raft-(?:([a-z-]+)-)?\d/.exec(archive)![1])
       const places = names.map((name) =>

@@ -7,7 +7,7 @@
  * )
  * ```
  *
- * One fiber closes the connections of clients that do not complete the handshake, send nothing, or do not read.
+ * The connections of clients that do not complete the handshake, send nothing, or do not read are closed.
  */
 import { type ClientListener, RaftClientListener } from "@effect-raft/core/RaftClientTransport"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
@@ -20,7 +20,7 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
-import { ClientConnections } from "./clients/ClientConnections.ts"
+import * as ClientConnections from "./clients/ClientConnections.ts"
 import * as ConnectionLimit from "./net/ConnectionLimit.ts"
 import * as Listener from "./net/Listener.ts"
 import * as RateLimitedWarning from "./net/RateLimitedWarning.ts"
@@ -92,10 +92,10 @@ export const make: (options: Options) => Effect.Effect<TcpClientServer, Transpor
   Effect.fnUntraced(function* (options) {
     const settings = { ...defaults, maxConnections: ConnectionLimit.maxConnections("clients"), ...options }
     const warn = RateLimitedWarning.make()
-    const connections = new ClientConnections({ ...settings, warn, groups: new Set() })
+    const connections = ClientConnections.make({ ...settings, warn })
     const { address, security } = yield* Listener.make(
       { ...settings, connectionsFrom: "clients", warn },
-      (socket, security) => connections.accept(socket, security)
+      (socket, security) => ClientConnections.accept(connections, socket, security)
     )
     const reportCertificate = (nodeId: NodeId): Effect.Effect<void> => {
       const problem = security._tag === "Tls" ? security.credentials.requireNode(nodeId) : undefined
@@ -103,10 +103,17 @@ export const make: (options: Options) => Effect.Effect<TcpClientServer, Transpor
         ? Effect.void
         : Effect.logError(`Clients will refuse this node: ${problem}`)
     }
-    yield* connections.watch.pipe(Effect.annotateLogs({ fiber: "client listener" }), Effect.forkScoped)
+    yield* ClientConnections.watchdog(connections).pipe(
+      Effect.annotateLogs({ fiber: "client listener" }),
+      Effect.forkScoped
+    )
     const listener: ClientListener = {
       address: options.address ?? (isEveryAddress(address) ? null : address),
-      serve: (group) => Effect.andThen(reportCertificate(group.handshake().nodeId), connections.serve(group))
+      serve: (group) =>
+        Effect.andThen(
+          reportCertificate(group.handshake().nodeId),
+          ClientConnections.serve(connections, group)
+        )
     }
     return { listener, address }
   })

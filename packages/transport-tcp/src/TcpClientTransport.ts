@@ -13,7 +13,6 @@
 import {
   type ClientAnswer,
   type ClientConnection,
-  type ClientRequest,
   ConnectFailed,
   type ConnectOptions,
   RaftClientTransport
@@ -22,15 +21,15 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
-import { QueryBatches } from "./clients/ClientConnections.ts"
 import * as ClientFrame from "./clients/ClientFrame.ts"
-import * as Address from "./net/Address.ts"
 import * as ClientHandshake from "./clients/ClientHandshake.ts"
-import * as ClientSocket from "./clients/ClientSocket.ts"
-import { type FrameReader, MalformedFrame } from "./frames/FrameReader.ts"
-import * as Preamble from "./frames/Preamble.ts"
+import type { FrameReader } from "./frames/FrameReader.ts"
+import * as Address from "./net/Address.ts"
+import * as Connection from "./net/Connection.ts"
+import * as Outbox from "./net/Outbox.ts"
 import type { CredentialsInvalid, TlsFiles } from "./tls/Credentials.ts"
 import * as Credentials from "./tls/Credentials.ts"
+import { ConnectionLost, DialFailed } from "./tls/PeerError.ts"
 import * as SecureSocket from "./tls/SecureSocket.ts"
 
 /** Settings of a client's transport; all have a default. */
@@ -81,135 +80,69 @@ export const make = (
   })
 }
 
+/** The caller limits its time. */
 const connect: (
   options: ConnectOptions,
   settings: Settings
 ) => Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope> = Effect.fnUntraced(
   function* (options, settings) {
-    const { endpoint } = options
-    const failed = (detail: string, isRefusal: boolean) => new ConnectFailed({ endpoint, detail, isRefusal })
-    const target = yield* Effect.fromResult(Address.parse(endpoint)).pipe(
-      Effect.mapError((detail) => failed(detail, false))
+    const { endpoint, handler } = options
+    const { connection, welcome } = yield* Effect.fromResult(Address.parse(endpoint)).pipe(
+      Effect.mapError((detail) => new DialFailed({ detail, isPortClosed: false })),
+      Effect.flatMap((target) => SecureSocket.dial(target, settings.security)),
+      Effect.flatMap((socket) => ClientHandshake.sendHello(socket, options)),
+      Effect.mapError(
+        ({ _tag, detail }) => new ConnectFailed({ endpoint, detail, isRefusal: _tag === "Refused" })
+      )
     )
-    const { proof, socket: raw } = yield* SecureSocket.dial(target, settings.security).pipe(
-      Effect.mapError(({ detail }) => failed(detail, false))
+    const { maxAnswerBytes, ...handshake } = welcome
+    connection.reader.limit(ClientFrame.maxBodyBytes(maxAnswerBytes))
+    // The node refuses frames with more items, and requests of streams are not limited otherwise.
+    const outbox = yield* Outbox.make(
+      ClientFrame.format(ClientFrame.frameTypes.Requests, handshake.maxClientRequests)
     )
-    if (proof.distrust !== undefined) return yield* failed(proof.distrust, false)
-    const pending = new PendingConnection(options)
-    const socket = new ClientSocket.ClientSocket(raw, {
-      frameType: ClientHandshake.frameTypes.Requests,
-      maxHandshakeBytes: ClientHandshake.maxHandshakeBytes,
-      onLost: (detail) => pending.lost(detail)
-    })
-    yield* Effect.addFinalizer(() => Effect.sync(() => socket.close()))
-    const { maxAnswerBytes, ...handshake } = yield* pending.handshake(socket)
-    const mismatch = proof.mismatchWith(handshake.nodeId)
-    if (mismatch !== undefined) return yield* failed(mismatch, false)
-    // The node refuses larger frames, and messages of streams are not limited otherwise.
-    socket.maxFrameItems = handshake.maxClientRequests
-    const batches = new QueryBatches()
-    socket.read(answersTo(options, socket, batches), ClientFrame.maxBodyBytes(maxAnswerBytes))
-    yield* watch(socket, settings).pipe(
+
+    yield* Connection.run(connection, {
+      onFrame: (reader) =>
+        reader.type === ClientFrame.frameTypes.Answers
+          ? handler.onAnswers(answersIn(reader))
+          : ClientFrame.handlePing(reader, outbox),
+      outbox,
+      watchdog: watchdog(connection, outbox, settings)
+    }).pipe(
+      Effect.catch(({ detail }) => Effect.sync(() => handler.onLost(detail))),
+      Connection.reportDefects,
       Effect.annotateLogs({ fiber: `client connection with ${endpoint}` }),
       Effect.forkScoped
     )
-    const send = (request: ClientRequest): boolean => {
-      if (!socket.post(ClientFrame.requestToItem(request))) return false
-      if (batches.onQueued(request, socket.queued)) socket.flush()
-      return true
+    return {
+      handshake,
+      send: (request) => connection.isOpen() && outbox.offer(ClientFrame.requestToItem(request))
     }
-    return { handshake, send }
   }
 )
 
-/**
- * The handshake of a connection. If the connection ends during it, `connect` fails; after it, `onLost` of the handler
- * is called.
- */
-class PendingConnection {
-  private readonly options: ConnectOptions
-  private fail: ((error: ConnectFailed) => void) | undefined
-
-  constructor(options: ConnectOptions) {
-    this.options = options
-  }
-
-  lost(detail: string): void {
-    const fail = this.fail
-    if (fail === undefined) return this.options.handler.onLost(detail)
-    fail(this.failed(detail, false))
-  }
-
-  /** Sends the hello and waits for the answer. */
-  handshake(socket: ClientSocket.ClientSocket): Effect.Effect<ClientHandshake.Welcome, ConnectFailed> {
-    return Effect.callback((resume) => {
-      this.fail = (error) => resume(Effect.fail(error))
-      socket.write((writer) => {
-        writer.raw(Preamble.encode(Preamble.clientProtocol))
-        ClientHandshake.encodeHello(writer, this.options)
-      })
-      let version: number | undefined
-      socket.read((reader) => {
-        version ??= Preamble.take(reader, Preamble.clientProtocol)
-        if (version === undefined || !reader.next()) return
-        const answer = ClientHandshake.decodeAnswer(reader)
-        if (answer._tag === "Welcome") {
-          this.fail = undefined
-          resume(Effect.succeed(answer.welcome))
-        } else {
-          resume(Effect.fail(this.failed(answer.reason, true)))
-        }
-      })
-    })
-  }
-
-  private failed(detail: string, isRefusal: boolean): ConnectFailed {
-    return new ConnectFailed({ endpoint: this.options.endpoint, detail, isRefusal })
-  }
+const answersIn = (reader: FrameReader): Array<ClientAnswer> => {
+  const answers: Array<ClientAnswer> = []
+  ClientFrame.decode(reader, (id, kind, bytes) => answers.push(ClientFrame.answerOf(id, kind, bytes)))
+  return answers
 }
-
-const answersTo =
-  ({ handler }: ConnectOptions, socket: ClientSocket.ClientSocket, batches: QueryBatches) =>
-  (reader: FrameReader) => {
-    while (reader.next()) {
-      switch (reader.type) {
-        case ClientHandshake.frameTypes.Answers: {
-          const answers: Array<ClientAnswer> = []
-          let answered = 0
-          ClientFrame.decode(reader, (id, kind, bytes) => {
-            answers.push(ClientFrame.answerOf(id, kind, bytes))
-            if (kind !== ClientFrame.answerKinds.Item && kind !== ClientFrame.answerKinds.End) answered += 1
-          })
-          reader.keep()
-          batches.onAnswered(answered)
-          handler.onAnswers(answers)
-          break
-        }
-        case ClientHandshake.frameTypes.Ping:
-          socket.write(ClientSocket.pong)
-          break
-        case ClientHandshake.frameTypes.Pong:
-          break
-        default:
-          throw new MalformedFrame({ detail: `a frame of type ${reader.type}, which is not defined` })
-      }
-    }
-  }
 
 /** Checks once per `keepAliveMillis`, which is cheaper than reading the clock for each answer. */
-const watch = (
-  socket: ClientSocket.ClientSocket,
+const watchdog = Effect.fnUntraced(function* (
+  { activity }: Connection.Connection,
+  outbox: Outbox.Outbox<ClientFrame.Outgoing>,
   { keepAliveMillis, silenceMillis }: Settings
-): Effect.Effect<never> => {
+) {
   let silentMillis = 0
-  const check = Effect.sync(() => {
-    silentMillis = socket.hasReceived ? 0 : silentMillis + keepAliveMillis
-    socket.hasReceived = false
-    const hasSent = socket.hasWritten
-    socket.hasWritten = false
-    if (silentMillis >= silenceMillis) socket.lose(`nothing was received for ${silentMillis} ms`)
+  while (true) {
+    yield* Effect.sleep(keepAliveMillis)
+    silentMillis = activity.hasReceived ? 0 : silentMillis + keepAliveMillis
+    if (silentMillis >= silenceMillis)
+      return yield* new ConnectionLost({ detail: `nothing was received for ${silentMillis} ms` })
     // Also without silence: a node closes the connection of a client that only receives items.
-    else if (silentMillis > 0 || !hasSent) socket.write(ClientSocket.ping)
-  })
-  return Effect.forever(Effect.andThen(Effect.sleep(keepAliveMillis), check))
-}
+    if (silentMillis > 0 || !activity.hasWritten) outbox.offer(ClientFrame.ping)
+    activity.hasReceived = false
+    activity.hasWritten = false
+  }
+})

@@ -25,6 +25,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import * as ConnectionLimit from "./net/ConnectionLimit.ts"
+import * as Handshake from "./net/Handshake.ts"
 import * as Listener from "./net/Listener.ts"
 import * as RateLimitedWarning from "./net/RateLimitedWarning.ts"
 import * as HandshakeFrames from "./peers/HandshakeFrames.ts"
@@ -105,9 +106,9 @@ const problemOf = (
   { attributes, clusterName, groupId, nodeId }: EndpointOptions,
   endpoints: ReadonlySet<TcpEndpoint.TcpEndpoint>
 ): string | undefined => {
-  const bytes = HandshakeFrames.attributesBytes(attributes ?? {})
-  if (bytes > HandshakeFrames.maxHandshakeBytes / 2) {
-    return `the attributes of ${nodeId} take ${bytes} bytes; at most ${HandshakeFrames.maxHandshakeBytes / 2} can be sent to peers`
+  const bytes = HandshakeFrames.Accept.encode({ attributes: attributes ?? {}, introduction: "" }).byteLength
+  if (bytes > Handshake.maxBytes / 2) {
+    return `the attributes of ${nodeId} take ${bytes} bytes; at most ${Handshake.maxBytes / 2} can be sent to peers`
   }
   return endpointOf({ clusterName, groupId, nodeId }, endpoints) === undefined
     ? undefined

@@ -4,12 +4,12 @@ import { RaftErrorReason } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/model/NodeId"
 import { TraceParent } from "@effect-raft/core/model/Spans"
 import * as ClientFrame from "@effect-raft/transport-tcp/clients/ClientFrame"
-import * as ClientHandshake from "@effect-raft/transport-tcp/clients/ClientHandshake"
 import { FrameReader, MalformedFrame } from "@effect-raft/transport-tcp/frames/FrameReader"
+import { FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 
-const { Answers, Requests } = ClientHandshake.frameTypes
+const { Answers, Requests } = ClientFrame.frameTypes
 
 const Id = Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 0xffffffff }))
 
@@ -38,13 +38,9 @@ const Answer = Schema.Union([
 ])
 
 const frameOf = (type: number, frames: ReadonlyArray<ClientFrame.FrameItem>): Uint8Array => {
-  const bytes = frames.reduce((sum, item) => sum + ClientFrame.itemBytes(item), ClientFrame.batchHeaderBytes)
-  const target = new Uint8Array(bytes)
-  assert.strictEqual(
-    ClientFrame.encode(target, new DataView(target.buffer), type, frames, frames.length),
-    bytes
-  )
-  return target
+  const writer = new FrameWriter()
+  ClientFrame.encode(writer, type, frames)
+  return Uint8Array.from(writer.take())
 }
 
 /** What a reader decodes from bytes that arrive in chunks of `pieceBytes`. */
@@ -59,7 +55,6 @@ const read = <A>(
     reader.feed(bytes.slice(at, at + pieceBytes))
     while (reader.next()) {
       ClientFrame.decode(reader, (id, kind, bytes) => found.push(of(id, kind, bytes)))
-      reader.keep()
     }
   }
   return found

@@ -3,31 +3,26 @@ import * as Net from "node:net"
 import type { AcceptOptions, Room } from "@effect-raft/core/RaftClientTransport"
 import { defaultGroup } from "@effect-raft/core/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import type * as TcpClientServer from "../src/TcpClientServer.ts"
+import * as ClientFrame from "../src/clients/ClientFrame.ts"
 import * as ClientHandshake from "../src/clients/ClientHandshake.ts"
-import * as ClientSocket from "../src/clients/ClientSocket.ts"
-import { FrameWriter } from "../src/frames/FrameWriter.ts"
+import { frame, frameHeaderBytes } from "../src/frames/FrameWriter.ts"
 import * as Preamble from "../src/frames/Preamble.ts"
 import { clientService, listen, welcome } from "./support/SilentNode.ts"
 
-const written = (encode: (writer: FrameWriter) => void): Uint8Array => {
-  const writer = new FrameWriter()
-  encode(writer)
-  return Buffer.concat(writer.take())
-}
-
-const hello = written((writer) => {
-  writer.raw(Preamble.encode(Preamble.clientProtocol))
-  ClientHandshake.encodeHello(writer, {
+const hello = Buffer.concat([
+  Preamble.encode(Preamble.clientProtocol),
+  ClientHandshake.Hello.encode({
     clusterName: welcome.clusterName,
     clusterId: null,
     groupId: defaultGroup,
     machineName: welcome.machineName
   })
-})
+])
 
 const answerBytes = 64 * 1024
 
@@ -86,7 +81,7 @@ describe("a client that does not read", () => {
         const { port, connection } = yield* serve({ silenceMillis: 100 })
         const socket = yield* connect(port)
         const flooded = yield* connection
-        yield* Effect.sync(() => socket.write(written(ClientSocket.ping))).pipe(
+        yield* Effect.sync(() => socket.write(ClientFrame.ping)).pipe(
           Effect.delay(10),
           Effect.forever,
           Effect.forkScoped
@@ -105,7 +100,7 @@ describe("a client that does not read", () => {
       const logger = Logger.make(({ message }) => void Queue.offerUnsafe(lines, String(message)))
       const line = yield* Effect.gen(function* () {
         // A check every 100 ms.
-        const { port } = yield* serve({ maxTotalUnsentBytes: 4 * answerBytes, handshakeTimeoutMillis: 400 })
+        const { port } = yield* serve({ maxTotalUnsentBytes: answerBytes, handshakeTimeoutMillis: 400 })
         yield* connect(port)
         return yield* Queue.take(lines)
       }).pipe(Effect.provide(Logger.layer([logger])))
@@ -134,6 +129,37 @@ describe("a client that does not read", () => {
     })
   )
 
+  it.live("and dies gets no further answers made for it", () =>
+    Effect.gen(function* () {
+      const ended = yield* Deferred.make<void>()
+      const waiting = yield* Deferred.make<void>()
+      const bytes = new Uint8Array(16 * answerBytes)
+      const asked = 2000
+      let answered = 0
+      const address = yield* listen(
+        {},
+        {
+          ...clientService,
+          accept: ({ answer, room }) => {
+            const resume = () => {
+              while (answered < asked && room!() === "Now") answer({ _tag: "Done", id: answered++, bytes })
+              // More than the first answer: the node has begun to write.
+              if (answered > 1) Deferred.doneUnsafe(waiting, Effect.void)
+            }
+            queueMicrotask(resume)
+            return { take: () => undefined, resume, end: () => void Deferred.doneUnsafe(ended, Effect.void) }
+          }
+        }
+      )
+      const socket = yield* connect(Number(address.slice(address.lastIndexOf(":") + 1)))
+      socket.resume()
+      yield* Deferred.await(waiting)
+      socket.resetAndDestroy()
+      yield* Deferred.await(ended)
+      assert.isBelow(answered, 100, "no more than the system's buffers hold")
+    }).pipe(Effect.provide(Logger.layer([])))
+  )
+
   it.live("is refused when the unsent answers of all clients exceed the limit", () =>
     Effect.gen(function* () {
       const { port, connection } = yield* serve({ maxTotalUnsentBytes: 4 * answerBytes })
@@ -157,7 +183,10 @@ describe("clients that send incomplete requests", () => {
         // A limit below the size of one request is raised to that size: 1 MiB here.
         const address = yield* listen({ maxUnfinishedBytes: 5 * answerBytes })
         const port = Number(address.slice(address.lastIndexOf(":") + 1))
-        const begun = written((writer) => writer.begin(ClientHandshake.frameTypes.Requests, 16 * answerBytes))
+        const begun = frame(ClientFrame.frameTypes.Requests, new Uint8Array(16 * answerBytes)).subarray(
+          0,
+          frameHeaderBytes
+        )
         const [less, most] = [yield* connect(port), yield* connect(port)]
         less.write(begun)
         less.write(new Uint8Array(6 * answerBytes))

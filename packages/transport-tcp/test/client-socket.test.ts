@@ -3,10 +3,13 @@ import * as NodeEvents from "node:events"
 import * as NodeNet from "node:net"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type * as Scope from "effect/Scope"
 import * as ClientFrame from "../src/clients/ClientFrame.ts"
-import { frameTypes } from "../src/clients/ClientHandshake.ts"
-import { ClientSocket, ping } from "../src/clients/ClientSocket.ts"
+import { FrameReader } from "../src/frames/FrameReader.ts"
+import * as Connection from "../src/net/Connection.ts"
+import * as Outbox from "../src/net/Outbox.ts"
+import { notRequired } from "../src/tls/Credentials.ts"
+
+const { frameTypes } = ClientFrame
 
 /** What arrives at one end: the ids of each frame, and the first byte and the size of each item. */
 interface Arrived {
@@ -14,11 +17,8 @@ interface Arrived {
   readonly contents: Array<readonly [id: number, first: number | undefined, bytes: number]>
 }
 
-const pair: Effect.Effect<
-  { readonly sender: ClientSocket; readonly receiver: NodeNet.Socket },
-  never,
-  Scope.Scope
-> = Effect.gen(function* () {
+/** A connection whose writer fiber runs, and the raw socket at its other end. */
+const pair = Effect.fnUntraced(function* (maxFrameItems?: number) {
   const server = NodeNet.createServer()
   yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
   server.listen(0, "127.0.0.1")
@@ -27,27 +27,21 @@ const pair: Effect.Effect<
   const accepted = NodeEvents.once(server, "connection")
   const raw = NodeNet.connect({ port, host: "127.0.0.1", noDelay: true })
   const [receiver] = (yield* Effect.promise(() => accepted)) as [NodeNet.Socket]
-  const sender = new ClientSocket(raw, optionsFor(frameTypes.Requests))
-  yield* Effect.addFinalizer(() =>
-    Effect.sync(() => {
-      sender.close()
-      receiver.destroy()
-    })
-  )
-  return { sender, receiver }
-})
-
-const optionsFor = (frameType: number) => ({
-  frameType,
-  maxHandshakeBytes: 16 * 1024 * 1024,
-  onLost: () => {}
+  yield* Effect.addFinalizer(() => Effect.sync(() => receiver.destroy()))
+  raw.on("error", () => undefined)
+  const connection = yield* Connection.open({ socket: raw, proof: notRequired }, new FrameReader(0))
+  const outbox = yield* Outbox.make(ClientFrame.format(frameTypes.Requests, maxFrameItems))
+  yield* Effect.forkScoped(Connection.run(connection, { onFrame: () => undefined, outbox }))
+  return { connection, outbox, receiver }
 })
 
 /** Reads until `count` frames have arrived. */
 const arrivals = (receiver: NodeNet.Socket, count: number): Effect.Effect<Arrived> =>
   Effect.callback((resume) => {
     const arrived: Arrived = { frames: [], contents: [] }
-    new ClientSocket(receiver, optionsFor(frameTypes.Answers)).read((reader) => {
+    const reader = new FrameReader(16 * 1024 * 1024)
+    receiver.on("data", (chunk: Uint8Array) => {
+      reader.feed(chunk)
       while (reader.next()) {
         if (reader.type === frameTypes.Ping) continue
         const ids: Array<number> = []
@@ -68,19 +62,16 @@ const itemOf = (id: number, bytes = 8): ClientFrame.FrameItem => ({
   bytes: new Uint8Array(bytes).fill(id % 251)
 })
 
-it.live("items posted in one turn are sent in one frame, unless flush is called", () =>
+it.live("items offered in one turn are sent in one frame", () =>
   Effect.gen(function* () {
-    const { receiver, sender } = yield* pair
-    for (let id = 0; id < 150; id++) sender.post(itemOf(id))
-    yield* Effect.yieldNow
-    for (let id = 150; id < 300; id++) {
-      sender.post(itemOf(id))
-      if (sender.queued === 64) sender.flush()
-    }
+    const { outbox, receiver } = yield* pair()
+    for (let id = 0; id < 150; id++) outbox.offer(itemOf(id))
+    yield* outbox.drained.await
+    for (let id = 150; id < 300; id++) outbox.offer(itemOf(id))
     const { contents, frames } = yield* arrivals(receiver, 300)
     assert.deepStrictEqual(
       frames.map(({ length }) => length),
-      [150, 64, 64, 22]
+      [150, 150]
     )
     assert.deepStrictEqual(
       contents.map(([id]) => id),
@@ -91,9 +82,8 @@ it.live("items posted in one turn are sent in one frame, unless flush is called"
 
 it.live("a frame has no more items than the other end accepts", () =>
   Effect.gen(function* () {
-    const { receiver, sender } = yield* pair
-    sender.maxFrameItems = 100
-    for (let id = 0; id < 250; id++) sender.post(itemOf(id))
+    const { outbox, receiver } = yield* pair(100)
+    for (let id = 0; id < 250; id++) outbox.offer(itemOf(id))
     const { frames } = yield* arrivals(receiver, 250)
     assert.deepStrictEqual(
       frames.map(({ length }) => length),
@@ -104,8 +94,8 @@ it.live("a frame has no more items than the other end accepts", () =>
 
 it.live("a large item is sent in a frame of its own", () =>
   Effect.gen(function* () {
-    const { receiver, sender } = yield* pair
-    for (const bytes of [8, 8, 1024 * 1024, 8]) sender.post(itemOf(1, bytes))
+    const { outbox, receiver } = yield* pair()
+    for (const bytes of [8, 8, 1024 * 1024, 8]) outbox.offer(itemOf(1, bytes))
     const { frames } = yield* arrivals(receiver, 4)
     assert.deepStrictEqual(
       frames.map(({ length }) => length),
@@ -116,10 +106,10 @@ it.live("a large item is sent in a frame of its own", () =>
 
 it.live("a reader that has received a part of a large frame counts as reading", () =>
   Effect.gen(function* () {
-    const { receiver, sender } = yield* pair
+    const { connection, outbox, receiver } = yield* pair()
     const mebibyte = 1024 * 1024
     // More than the buffers of the system.
-    sender.post(itemOf(1, 64 * mebibyte))
+    outbox.offer(itemOf(1, 64 * mebibyte))
     yield* Effect.callback<void>((resume) => {
       receiver.on("data", () => {
         if (receiver.bytesRead < 8 * mebibyte) return
@@ -127,30 +117,30 @@ it.live("a reader that has received a part of a large frame counts as reading", 
         resume(Effect.void)
       })
     })
-    assert.isTrue(sender.hasWritten)
-    assert.isTrue(sender.hasUnwritten)
+    assert.isTrue(connection.activity.hasWritten)
+    assert.strictEqual(outbox.length, 1)
   })
 )
 
 it.live("unsent bytes are not overwritten", () =>
   Effect.gen(function* () {
-    const { receiver, sender } = yield* pair
+    const { outbox, receiver } = yield* pair()
     receiver.pause()
     const count = 600
-    const bytes = 32 * 1024
+    const bytes = 24 * 1024
     for (let id = 0; id < count; id++) {
-      sender.post(itemOf(id, bytes))
-      if (sender.queued === 64) sender.flush()
+      outbox.offer(itemOf(id, bytes))
       // Pings are written between them.
-      if (id % 100 === 0) sender.write(ping)
-      if (id % 400 === 399) yield* Effect.yieldNow
+      if (id % 100 === 0) outbox.offer(ClientFrame.ping)
+      yield* Effect.yieldNow
     }
-    assert.isAbove(sender.queued, 0, "the other end is behind")
+    assert.isAbove(outbox.length, 0, "the other end is behind")
     const { contents } = yield* arrivals(receiver, count)
     assert.deepStrictEqual(
       contents,
       Array.from({ length: count }, (_, id) => [id, id % 251, bytes] as const)
     )
-    assert.strictEqual(sender.queued, 0)
+    yield* outbox.drained.await
+    assert.strictEqual(outbox.bytes, 0)
   })
 )

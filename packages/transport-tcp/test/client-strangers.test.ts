@@ -5,14 +5,17 @@
 import * as Net from "node:net"
 import { ClusterName, defaultGroup } from "@effect-raft/core/model/NodeId"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import { frameTypes } from "@effect-raft/transport-tcp/clients/ClientFrame"
 import * as ClientHandshake from "@effect-raft/transport-tcp/clients/ClientHandshake"
-import { FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
+import { frame, FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
 import * as Preamble from "@effect-raft/transport-tcp/frames/Preamble"
+import * as SchemaFrame from "@effect-raft/transport-tcp/frames/SchemaFrame"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
-import { listen as serve, welcome } from "./support/SilentNode.ts"
+import * as Schema from "effect/Schema"
+import { clientService, listen as serve, welcome } from "./support/SilentNode.ts"
 
 const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1))
 
@@ -31,25 +34,43 @@ const send = (address: string, bytes: Uint8Array | string): Effect.Effect<Buffer
 const written = (encode: (writer: FrameWriter) => void): Uint8Array => {
   const writer = new FrameWriter()
   encode(writer)
-  return Buffer.concat(writer.take())
+  return writer.take()
 }
 
-const hello = written((writer) => {
-  writer.raw(Preamble.encode(Preamble.clientProtocol))
-  ClientHandshake.encodeHello(writer, {
-    clusterName: ClusterName.make("test"),
-    clusterId: null,
-    groupId: defaultGroup,
-    machineName: welcome.machineName
+const preamble = Preamble.encode(Preamble.clientProtocol)
+
+const wanted = {
+  clusterName: ClusterName.make("test"),
+  clusterId: null,
+  groupId: defaultGroup,
+  machineName: welcome.machineName
+}
+
+const hello = Buffer.concat([preamble, ClientHandshake.Hello.encode(wanted)])
+
+/** The fields of a later version, which has added one. */
+const laterFields = {
+  clusterName: Schema.String,
+  groupId: Schema.String,
+  clusterId: Schema.NullOr(Schema.String),
+  machineName: Schema.String,
+  added: Schema.String
+}
+
+const LaterHello = SchemaFrame.make(frameTypes, "Hello", Schema.Struct(laterFields))
+
+const LaterWelcome = SchemaFrame.make(
+  frameTypes,
+  "Welcome",
+  Schema.Struct({
+    ...laterFields,
+    nodeId: Schema.String,
+    leaderAt: Schema.NullOr(Schema.String),
+    maxClientRequests: Schema.Natural,
+    maxCommandBytes: Schema.Natural,
+    maxAnswerBytes: Schema.Natural
   })
-})
-
-/** A frame with another field at its end. */
-const longer = (frame: Uint8Array): Uint8Array => {
-  const bytes = Buffer.concat([frame, Uint8Array.of(1, 2, 3)])
-  bytes.writeUInt32LE(bytes.readUInt32LE() + 3)
-  return bytes
-}
+)
 
 /** Runs an effect and queues its log lines. */
 const logging = <A, E, R>(body: (lines: Queue.Queue<string>) => Effect.Effect<A, E, R>) =>
@@ -79,6 +100,11 @@ const strangers: ReadonlyArray<readonly [name: string, bytes: Uint8Array | strin
     "a client that sends requests before the handshake",
     Buffer.concat([Preamble.encode(Preamble.clientProtocol), written((writer) => writer.begin(99, 0))]),
     /Closed.*a frame of type 99 during the handshake/
+  ],
+  [
+    "a client whose hello is not one",
+    Buffer.concat([preamble, frame(frameTypes.Hello, Buffer.alloc(64, 0xff))]),
+    /Closed.*it sent an invalid Hello: /
   ],
   [
     "a client that announces a frame beyond the limit",
@@ -132,14 +158,29 @@ describe("unknown programs at the port", () => {
 
   it.live("a client with a new field in its hello is accepted", () =>
     Effect.gen(function* () {
-      const preamble = Preamble.encode(Preamble.clientProtocol)
       const address = yield* serve({ silenceMillis: 20 })
       const answer = yield* send(
         address,
-        Buffer.concat([preamble, longer(hello.subarray(preamble.byteLength))])
+        Buffer.concat([preamble, LaterHello.encode({ ...wanted, added: "new" })])
       )
-      assert.strictEqual(answer[preamble.byteLength + 4], ClientHandshake.frameTypes.Welcome)
+      assert.strictEqual(answer[preamble.byteLength + 4], frameTypes.Welcome)
     })
+  )
+
+  it.live("a defect while a request is handled is logged as an error, and closes the connection", () =>
+    logging((lines) =>
+      Effect.gen(function* () {
+        const take = () => assert.fail("a bug")
+        const address = yield* serve(
+          {},
+          { ...clientService, accept: (options) => ({ ...clientService.accept(options), take }) }
+        )
+        const { lost, send } = yield* connect(address)
+        send({ _tag: "OpenSession", id: 1 })
+        assert.strictEqual(yield* lost, "the other end closed the connection")
+        assert.strictEqual(yield* Queue.take(lines), "Error: A connection failed because of a bug")
+      })
+    )
   )
 
   it.live("a caller that sends nothing is disconnected after the handshake timeout", () =>
@@ -224,10 +265,10 @@ const connect = (address: string, options: TcpClientTransport.Options = {}) =>
     return { ...connection, lost: Queue.take(lost) }
   })
 
-const welcomed = written((writer) => {
-  writer.raw(Preamble.encode(Preamble.clientProtocol))
-  ClientHandshake.encodeWelcome(writer, { ...welcome, maxAnswerBytes: 1024 })
-})
+const welcomed = Buffer.concat([
+  preamble,
+  ClientHandshake.Welcome.encode({ ...welcome, maxAnswerBytes: 1024 })
+])
 
 describe("a client that reaches", () => {
   it.live("another program reports that it is not a node", () =>
@@ -243,7 +284,9 @@ describe("a client that reaches", () => {
       const { clientProtocol } = Preamble
       const later = Preamble.encode({ ...clientProtocol, version: clientProtocol.version + 1 })
       const { address } = yield* listenRaw((socket) =>
-        socket.write(Buffer.concat([later, longer(welcomed.subarray(later.byteLength))]))
+        socket.write(
+          Buffer.concat([later, LaterWelcome.encode({ ...welcome, maxAnswerBytes: 1024, added: "new" })])
+        )
       )
       const { handshake } = yield* connect(address)
       assert.deepInclude(handshake, welcome)

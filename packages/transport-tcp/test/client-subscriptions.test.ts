@@ -179,7 +179,7 @@ const openStreams = (address: string, count: number) =>
       const writer = new FrameWriter()
       writer.raw(Preamble.encode(Preamble.clientProtocol))
       const clusterName = ClusterName.make("effect-raft")
-      ClientHandshake.encodeHello(writer, {
+      const hello = ClientHandshake.Hello.encode({
         clusterName,
         clusterId: null,
         groupId: defaultGroup,
@@ -193,13 +193,10 @@ const openStreams = (address: string, count: number) =>
           request: Feed.requestFrom(0)
         })
       )
-      const frame = new Uint8Array(
-        items.reduce((sum, item) => sum + ClientFrame.itemBytes(item), ClientFrame.batchHeaderBytes)
-      )
-      const { Requests } = ClientHandshake.frameTypes
-      ClientFrame.encode(frame, new DataView(frame.buffer), Requests, items, count)
+      writer.raw(hello)
+      ClientFrame.encode(writer, ClientFrame.frameTypes.Requests, items)
       socket.on("error", () => undefined).pause()
-      socket.write(Buffer.concat([...writer.take(), frame]))
+      socket.write(writer.take())
       return socket
     }),
     (socket) => Effect.sync(() => socket.destroy())

@@ -7,7 +7,6 @@ import { FrameReader, MalformedFrame } from "@effect-raft/transport-tcp/frames/F
 import { frameHeaderBytes, FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
 import * as MessageCodec from "@effect-raft/transport-tcp/frames/MessageCodec"
 import * as Preamble from "@effect-raft/transport-tcp/frames/Preamble"
-import { SendQueue } from "@effect-raft/transport-tcp/peers/LinkConnection"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
@@ -149,37 +148,12 @@ describe("Handshake", () => {
   })
 })
 
-describe("SendQueue", () => {
-  it("drops the newest message above its limits, and accepts one message of any size when empty", () => {
-    const queue = new SendQueue({ maxMessages: 3, maxBytes: 100 })
-    const message = (round: number): RaftMessage => ({
-      _tag: "AppendEntriesAccepted",
-      term: Term.make(1),
-      matchIndex: LogIndex.make(1),
-      round
-    })
-    const group = { channel: 0, isClosed: false }
-    const offer = (round: number, bytes: number) => queue.offer({ message: message(round), bytes, group })
-    assert.isTrue(offer(1, 32))
-    assert.isTrue(offer(2, 32))
-    assert.isFalse(offer(3, 40), "too many bytes")
-    assert.isTrue(offer(4, 32))
-    assert.isFalse(offer(5, 1), "too many messages")
-    const taken = [queue.take(), queue.take(), queue.take(), queue.take()]
-    assert.deepStrictEqual(
-      taken.map((next) => next?.message),
-      [message(1), message(2), message(4), undefined]
-    )
-    assert.isTrue(offer(6, 1000))
-  })
-})
-
 describe("FrameWriter", () => {
-  it("reuses its slab only when the system has taken everything", () => {
+  it("reuses its buffer only when the system has taken everything", () => {
     const writer = new FrameWriter()
     const next = () => {
       MessageCodec.encode(writer, { _tag: "ReadIndex", term: Term.make(1), requestId: 7 })
-      return writer.take()[0]!
+      return writer.take()
     }
     const first = next()
     const second = next()

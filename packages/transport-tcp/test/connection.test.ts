@@ -1,85 +1,99 @@
 /** Keep-alive and batching of a connection, without sockets: two ends joined in memory, under a test's clock. */
-import { LogIndex } from "@effect-raft/core/model/LogIndex"
 import type { RaftMessage } from "@effect-raft/core/model/RaftMessage"
-import { Term } from "@effect-raft/core/model/Term"
 import { FrameReader } from "@effect-raft/transport-tcp/frames/FrameReader"
-import { FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
 import * as MessageCodec from "@effect-raft/transport-tcp/frames/MessageCodec"
-import { LinkConnection } from "@effect-raft/transport-tcp/peers/LinkConnection"
-import type { Receiver, Sender, PeerSocket } from "@effect-raft/transport-tcp/peers/PeerSocket"
+import type { Connection } from "@effect-raft/transport-tcp/net/Connection"
+import { ping } from "@effect-raft/transport-tcp/peers/HandshakeFrames"
+import * as LinkConnection from "@effect-raft/transport-tcp/peers/LinkConnection"
 import { notRequired } from "@effect-raft/transport-tcp/tls/Credentials"
-import type { ConnectionLost } from "@effect-raft/transport-tcp/tls/PeerError"
+import { ConnectionLost } from "@effect-raft/transport-tcp/tls/PeerError"
 import { assert, describe, it } from "@effect/vitest"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
+import * as Queue from "effect/Queue"
 import * as TestClock from "effect/testing/TestClock"
+import { frameOf, message } from "./support/Peers.ts"
 
-const message = (round: number): RaftMessage => ({
-  _tag: "AppendEntriesAccepted",
-  term: Term.make(1),
-  matchIndex: LogIndex.make(0),
-  round
-})
+/** One direction: what was written, one item for each write, and what was not read yet. Writes wait while `room` is closed. */
+const makePipe = Effect.map(Queue.unbounded<Uint8Array>(), (unread) => ({
+  written: [] as Array<Uint8Array>,
+  unread,
+  room: Latch.makeUnsafe(true)
+}))
 
-/** What was written at one end, one item for each write, and the receiver at the other end. */
-class Pipe {
-  readonly written: Array<Uint8Array> = []
-  receiver: Receiver | undefined
-  isFull = false
+type Pipe = Effect.Success<typeof makePipe>
 
-  readonly send: Sender = (ranges) => {
-    const chunk = Buffer.concat(ranges)
-    this.written.push(chunk)
-    this.receiver?.onBytes(chunk)
-    return this.isFull ? "Behind" : "Taken"
+const connectionOver = (incoming: Pipe, outgoing: Pipe): Connection => {
+  const reader = new FrameReader(1024)
+  const activity = { hasReceived: false, hasWritten: false }
+  const closed = Deferred.makeUnsafe<never, ConnectionLost>()
+  const write = (bytes: Uint8Array) =>
+    Effect.suspend(() => {
+      outgoing.written.push(Uint8Array.from(bytes))
+      return Effect.andThen(Queue.offer(outgoing.unread, Uint8Array.from(bytes)), outgoing.room.await)
+    })
+  return {
+    proof: notRequired,
+    reader,
+    activity,
+    pull: Effect.map(Queue.take(incoming.unread), (chunk) => {
+      activity.hasReceived = true
+      reader.feed(chunk)
+    }),
+    write,
+    writeLast: write,
+    close: (detail) => void Deferred.doneUnsafe(closed, Effect.fail(new ConnectionLost({ detail }))),
+    closed: Deferred.await(closed),
+    isOpen: () => !Deferred.isDoneUnsafe(closed),
+    isCongested: () => !Latch.isOpen(outgoing.room),
+    isFlushed: () => true
   }
 }
 
+const defaults = {
+  keepAliveMillis: 1000,
+  silenceMillis: 5000,
+  maxUnsentMessages: 4096,
+  maxUnsentBytes: 1024 * 1024
+}
+
 /** One end: it reads from `incoming` and writes to `outgoing`. */
-const openEnd = Effect.fnUntraced(function* (incoming: Pipe, outgoing: Pipe) {
-  const outbox: Array<RaftMessage> = []
+const openEnd = Effect.fnUntraced(function* (
+  incoming: Pipe,
+  outgoing: Pipe,
+  settings: Partial<LinkConnection.Settings> = {}
+) {
   const received: Array<RaftMessage> = []
-  const peerSocket: PeerSocket = {
-    proof: notRequired,
-    pull: Effect.never,
-    write: () => Effect.void,
-    flow: (receiver) => {
-      incoming.receiver = receiver
-      return outgoing.send
-    },
-    finish: Effect.void,
-    destroy: Effect.void
-  }
-  const connection = new LinkConnection({
-    peerSocket,
-    reader: new FrameReader(1024),
-    keepAliveMillis: 1000,
-    silenceMillis: 5000,
-    channel: 0,
-    nextMessage: () => {
-      const message = outbox.shift()
-      return message && { message, group: { channel: 0 } }
-    },
-    onMessage: (_channel, message) => received.push(message),
-    onIntroduced: () => undefined,
-    onClosed: () => undefined,
-    onCheck: Effect.void
+  const connection = yield* LinkConnection.make(connectionOver(incoming, outgoing), {
+    ...defaults,
+    ...settings
   })
-  const fiber: Fiber.Fiber<never, ConnectionLost> = yield* Effect.forkScoped(connection.run, {
-    startImmediately: true
-  })
-  return { connection, fiber, outbox, received }
+  const fiber = yield* connection
+    .run({
+      onMessage: (_channel, message) => received.push(message),
+      onIntroduced: () => undefined,
+      onClosed: () => undefined,
+      onCheck: Effect.void
+    })
+    .pipe(Effect.forkScoped({ startImmediately: true }))
+  const send = (round: number, byteLength = MessageCodec.encodedBytes(message(round))) =>
+    connection.send({ message: message(round), byteLength, group: { channel: 0, isClosed: false } })
+  return { send, fiber, received }
 })
+
+const framesOf = (...rounds: ReadonlyArray<number>) =>
+  Uint8Array.from(Buffer.concat(rounds.map((round) => frameOf(message(round)))))
 
 describe("Connection", () => {
   it.effect("stays open while idle, as long as both ends run", () =>
     Effect.gen(function* () {
-      const [there, back] = [new Pipe(), new Pipe()]
+      const [there, back] = [yield* makePipe, yield* makePipe]
       const one = yield* openEnd(back, there)
       const other = yield* openEnd(there, back)
       yield* TestClock.adjust("1 hour")
-      one.outbox.push(message(1))
-      one.connection.scheduleFlush()
+      one.send(1)
       yield* TestClock.adjust(1)
       assert.deepStrictEqual(other.received, [message(1)])
       assert.isUndefined(one.fiber.pollUnsafe())
@@ -89,7 +103,7 @@ describe("Connection", () => {
 
   it.effect("ends when nothing was received for the configured time, and reports it", () =>
     Effect.gen(function* () {
-      const { fiber } = yield* openEnd(new Pipe(), new Pipe())
+      const { fiber } = yield* openEnd(yield* makePipe, yield* makePipe)
       yield* TestClock.adjust(4999)
       assert.isUndefined(fiber.pollUnsafe())
       yield* TestClock.adjust(1)
@@ -100,10 +114,10 @@ describe("Connection", () => {
 
   it.effect("checks at the same time as all others, regardless of when it was opened", () =>
     Effect.gen(function* () {
-      const pipes = [new Pipe(), new Pipe(), new Pipe()]
+      const pipes = [yield* makePipe, yield* makePipe, yield* makePipe]
       const writes = () => pipes.map(({ written }) => written.length)
       for (const there of pipes) {
-        yield* openEnd(new Pipe(), there)
+        yield* openEnd(yield* makePipe, there)
         yield* TestClock.adjust(300)
       }
       // 900 ms: the third one has not been open for half a period.
@@ -120,82 +134,66 @@ describe("Connection", () => {
 
   it.effect("sends the messages of one turn in one write", () =>
     Effect.gen(function* () {
-      const there = new Pipe()
-      const { connection, outbox } = yield* openEnd(new Pipe(), there)
-      for (let round = 0; round < 100; round++) {
-        outbox.push(message(round))
-        connection.scheduleFlush()
+      const there = yield* makePipe
+      const { send } = yield* openEnd(yield* makePipe, there)
+      const rounds = Array.from({ length: 100 }, (_, round) => round)
+      for (const round of rounds) send(round)
+      assert.strictEqual(there.written.length, 0, "nothing is written inside `send`")
+      assert.deepStrictEqual(yield* Queue.take(there.unread), framesOf(...rounds))
+    })
+  )
+
+  it.effect("sends nothing while the peer is behind, and the waiting messages together afterwards", () =>
+    Effect.gen(function* () {
+      const there = yield* makePipe
+      const { send } = yield* openEnd(yield* makePipe, there)
+      yield* there.room.close
+      for (const round of [1, 2, 3]) {
+        send(round)
+        yield* TestClock.adjust(1)
       }
-      assert.strictEqual(there.written.length, 0, "nothing is written inside `scheduleFlush`")
-      yield* Effect.yieldNow
-      assert.strictEqual(there.written.length, 1)
+      assert.deepStrictEqual(yield* Queue.takeAll(there.unread), [framesOf(1)])
+      yield* there.room.open
+      assert.deepStrictEqual(yield* Queue.take(there.unread), framesOf(2, 3))
     })
   )
 
-  it.effect("flushNow sends all waiting messages immediately", () =>
+  it.effect("drops the newest message above its limits, and accepts one message of any size when empty", () =>
     Effect.gen(function* () {
-      const there = new Pipe()
-      const { connection, outbox } = yield* openEnd(new Pipe(), there)
-      outbox.push(message(1))
-      connection.scheduleFlush()
-      outbox.push(message(2))
-      connection.flushNow()
-      assert.strictEqual(there.written.length, 1)
-      assert.strictEqual(outbox.length, 0)
-      yield* Effect.yieldNow
-      assert.strictEqual(there.written.length, 1, "nothing is left for the microtask")
+      const there = yield* makePipe
+      const { send } = yield* openEnd(yield* makePipe, there, { maxUnsentMessages: 3, maxUnsentBytes: 100 })
+      assert.isTrue(send(1, 32))
+      assert.isTrue(send(2, 32))
+      assert.isFalse(send(3, 40), "too many bytes")
+      assert.isTrue(send(4, 32))
+      assert.isFalse(send(5, 1), "too many messages")
+      assert.deepStrictEqual(yield* Queue.take(there.unread), framesOf(1, 2, 4))
+      assert.isTrue(send(6, 1000))
     })
   )
 
-  it.effect("writes after the other microtasks of the same turn", () =>
+  it.effect("ends when the peer sends pings and reads no pongs", () =>
     Effect.gen(function* () {
-      const there = new Pipe()
-      const { connection, outbox } = yield* openEnd(new Pipe(), there)
-      outbox.push(message(1))
-      connection.scheduleFlush()
-      let before = -1
-      queueMicrotask(() => {
-        before = there.written.length
-      })
-      yield* Effect.yieldNow
-      assert.deepStrictEqual([before, there.written.length], [0, 1])
-    })
-  )
-
-  it.effect("sends nothing while the peer is behind, and the waiting messages afterwards", () =>
-    Effect.gen(function* () {
-      const [there, back] = [new Pipe(), new Pipe()]
-      const { connection, outbox } = yield* openEnd(back, there)
-      const sendMessage = (round: number) => {
-        outbox.push(message(round))
-        connection.scheduleFlush()
-        return Effect.yieldNow
-      }
-      there.isFull = true
-      yield* sendMessage(1)
-      yield* sendMessage(2)
-      yield* sendMessage(3)
-      assert.deepStrictEqual([there.written.length, outbox.length], [1, 2])
-      there.isFull = false
-      back.receiver?.onDrained()
-      yield* Effect.yieldNow
-      assert.deepStrictEqual([there.written.length, outbox.length], [2, 0])
+      const [there, back] = [yield* makePipe, yield* makePipe]
+      const { fiber } = yield* openEnd(back, there)
+      yield* there.room.close
+      yield* Queue.offerAll(
+        back.unread,
+        Array.from({ length: 3000 }, () => ping)
+      )
+      assert.strictEqual((yield* Effect.flip(Fiber.join(fiber))).message, "it does not read")
     })
   )
 
   it.effect("ends when the peer sends an invalid message, and delivers nothing after it", () =>
     Effect.gen(function* () {
-      const back = new Pipe()
-      const { fiber, received } = yield* openEnd(back, new Pipe())
-      const good = new FrameWriter()
-      MessageCodec.encode(good, message(1))
-      const bytes = Buffer.concat(good.take())
-      back.send([bytes])
-      back.send([Uint8Array.of(0, 0, 0, 0, 99, 0, 0, 0)])
-      back.send([bytes])
+      const back = yield* makePipe
+      const { fiber, received, send } = yield* openEnd(back, yield* makePipe)
+      yield* Queue.offerAll(back.unread, [framesOf(1), Uint8Array.of(0, 0, 0, 0, 99, 0, 0, 0), framesOf(1)])
       const lost = yield* Effect.flip(Fiber.join(fiber))
       assert.include(lost.message, "unknown type 99")
       assert.deepStrictEqual(received, [message(1)])
+      assert.isFalse(send(2))
     })
   )
 })

@@ -2,7 +2,7 @@
 import type { NodeId } from "@effect-raft/core/model/NodeId"
 import { Term } from "@effect-raft/core/model/Term"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import { FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
+import { frame } from "@effect-raft/transport-tcp/frames/FrameWriter"
 import * as HandshakeFrames from "@effect-raft/transport-tcp/peers/HandshakeFrames"
 import * as Preamble from "@effect-raft/transport-tcp/frames/Preamble"
 import { assert, describe, it } from "@effect/vitest"
@@ -190,11 +190,6 @@ describe("a node's introduction", () => {
 })
 
 describe("two processes with the id of one peer", () => {
-  const frame = (type: number): Buffer => {
-    const writer = new FrameWriter()
-    writer.begin(type, 0)
-    return Buffer.concat(writer.take())
-  }
   const { Ping, Pong } = HandshakeFrames.frameTypes
 
   /** A node that refuses a second process while another one is connected, and the first process. */

@@ -11,7 +11,7 @@ import * as ClientFrame from "@effect-raft/transport-tcp/clients/ClientFrame"
 import * as ClientHandshake from "@effect-raft/transport-tcp/clients/ClientHandshake"
 import { FrameReader } from "@effect-raft/transport-tcp/frames/FrameReader"
 import { clientProtocol } from "@effect-raft/transport-tcp/frames/Preamble"
-import { empty, frame, preamble } from "./PeerFormats.ts"
+import { empty, frame, preamble, refuse, written } from "./PeerFormats.ts"
 import { type Format, format } from "./Recorded.ts"
 
 const bytes = Uint8Array.of(0, 1, 2, 254, 255)
@@ -33,12 +33,7 @@ const item = <A>(
   ofItem: (id: number, kind: number, bytes: Uint8Array) => A
 ): Format =>
   format(example, {
-    encode: (value) => {
-      const one = toItem(value)
-      const target = new Uint8Array(ClientFrame.batchHeaderBytes + ClientFrame.itemBytes(one))
-      ClientFrame.encode(target, new DataView(target.buffer), type, [one], 1)
-      return target
-    },
+    encode: (value) => written((writer) => ClientFrame.encode(writer, type, [toItem(value)])),
     decode: (encoded) => {
       const reader = new FrameReader(1024 * 1024)
       reader.feed(encoded)
@@ -50,10 +45,10 @@ const item = <A>(
   })
 
 const request = (example: ClientRequest): Format =>
-  item(example, ClientHandshake.frameTypes.Requests, ClientFrame.requestToItem, ClientFrame.requestOf)
+  item(example, ClientFrame.frameTypes.Requests, ClientFrame.requestToItem, ClientFrame.requestOf)
 
 const answer = (example: ClientAnswer): Format =>
-  item(example, ClientHandshake.frameTypes.Answers, ClientFrame.answerToItem, ClientFrame.answerOf)
+  item(example, ClientFrame.frameTypes.Answers, ClientFrame.answerToItem, ClientFrame.answerOf)
 
 /** An example with each tag, and further ones. */
 type Each<A extends { readonly _tag: string }> = Readonly<Record<A["_tag"], A>> & Readonly<Record<string, A>>
@@ -129,7 +124,7 @@ const all = <A>(
 
 export const formats: Readonly<Record<string, Format>> = {
   preamble: preamble(clientProtocol),
-  Hello: frame(cluster, ClientHandshake.encodeHello, ClientHandshake.decodeHello),
+  Hello: frame(cluster, ClientHandshake.Hello),
   Welcome: frame(
     {
       ...cluster,
@@ -139,16 +134,11 @@ export const formats: Readonly<Record<string, Format>> = {
       maxAnswerBytes: 16_777_216,
       leaderAt: "10.0.0.2:7201"
     },
-    ClientHandshake.encodeWelcome,
-    (reader) => {
-      const decoded = ClientHandshake.decodeAnswer(reader)
-      if (decoded._tag !== "Welcome") throw new Error(decoded.reason)
-      return decoded.welcome
-    }
+    ClientHandshake.Welcome
   ),
-  Refuse: frame("another cluster", ClientHandshake.encodeRefuse, (reader) => reader.text()),
-  Ping: empty((writer) => writer.begin(ClientHandshake.frameTypes.Ping, 0)),
-  Pong: empty((writer) => writer.begin(ClientHandshake.frameTypes.Pong, 0)),
+  Refuse: refuse("another cluster", clientProtocol),
+  Ping: empty(ClientFrame.ping),
+  Pong: empty(ClientFrame.pong),
   ...all("request", requests, request),
   ...all("answer", answers, answer),
   ...all("session record", records, (record) => format(record, SessionRecord)),

@@ -13,22 +13,15 @@ import { FrameReader, MalformedFrame } from "@effect-raft/transport-tcp/frames/F
 import { FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
 import * as MessageCodec from "@effect-raft/transport-tcp/frames/MessageCodec"
 import * as Preamble from "@effect-raft/transport-tcp/frames/Preamble"
+import type { SchemaFrame } from "@effect-raft/transport-tcp/frames/SchemaFrame"
 import * as HandshakeFrames from "@effect-raft/transport-tcp/peers/HandshakeFrames"
 import * as Option from "effect/Option"
 import { type Format, format } from "./Recorded.ts"
 
 /** A frame that `encode` writes and `decode` reads. */
-export const frame = <A>(
-  example: A,
-  encode: (writer: FrameWriter, value: A) => void,
-  decode: (reader: FrameReader) => A
-): Format =>
+export const frame = <A>(example: A, { decode, encode }: SchemaFrame<A>): Format =>
   format(example, {
-    encode: (value) => {
-      const writer = new FrameWriter()
-      encode(writer, value)
-      return Buffer.concat(writer.take())
-    },
+    encode,
     decode: (bytes) => {
       const reader = new FrameReader(1024 * 1024)
       reader.feed(bytes)
@@ -37,8 +30,18 @@ export const frame = <A>(
     }
   })
 
+/** What `write` appends to a writer. */
+export const written = (write: (writer: FrameWriter) => void): Uint8Array => {
+  const writer = new FrameWriter()
+  write(writer)
+  return writer.take()
+}
+
 /** A frame without a body. */
-export const empty = (encode: (writer: FrameWriter) => void): Format => frame(null, encode, () => null)
+export const empty = (bytes: Uint8Array): Format => frame(null, { encode: () => bytes, decode: () => null })
+
+export const refuse = (reason: string, protocol: Preamble.Protocol): Format =>
+  frame(reason, { encode: (text) => Preamble.encodeRefuse(protocol, text), decode: Preamble.decodeRefuse })
 
 /** The first bytes of a connection. */
 export const preamble = (protocol: Preamble.Protocol): Format =>
@@ -135,10 +138,13 @@ const examples: Examples = {
 }
 
 const message = (example: RaftMessage): Format =>
-  frame(example, MessageCodec.encode, (reader) => {
-    const decoded = MessageCodec.decode(reader)
-    if (decoded instanceof MalformedFrame) throw decoded
-    return decoded
+  frame(example, {
+    encode: (value) => written((writer) => MessageCodec.encode(writer, value)),
+    decode: (reader) => {
+      const decoded = MessageCodec.decode(reader)
+      if (decoded instanceof MalformedFrame) throw decoded
+      return decoded
+    }
   })
 
 const introduction: ClusterIdentity.Introduction = {
@@ -163,32 +169,19 @@ export const formats: Readonly<Record<string, Format>> = {
   preamble: preamble(Preamble.peerProtocol),
   Hello: frame(
     { ...accept, clusterName: ClusterName.make("shop"), groupId: defaultGroup, from: n1, to: n2 },
-    HandshakeFrames.encodeHello,
-    HandshakeFrames.decodeHello
+    HandshakeFrames.Hello
   ),
   introduction: format(introduction, {
     encode: (value) => new TextEncoder().encode(ClusterIdentity.encodeIntroduction(value)),
     decode: (json) => Option.getOrThrow(ClusterIdentity.decodeIntroduction(new TextDecoder().decode(json)))
   }),
-  Accept: frame<HandshakeFrames.Accept>(accept, HandshakeFrames.encodeAccept, (reader) => {
-    const answer = HandshakeFrames.decodeAnswer(reader)
-    if (answer._tag !== "Accept") throw new Error(`this is the answer ${answer._tag}`)
-    return answer
-  }),
-  Refuse: frame("two nodes have the id n1", HandshakeFrames.encodeRefuse, (reader) => reader.text()),
-  Introduce: frame(
-    { ...accept, groupId: defaultGroup, expectsAnswer: true },
-    HandshakeFrames.encodeIntroduce,
-    HandshakeFrames.decodeIntroduce
-  ),
-  Close: frame(
-    { groupId: defaultGroup, refusal: "" },
-    HandshakeFrames.encodeClose,
-    HandshakeFrames.decodeClose
-  ),
-  KeepAlive: empty(HandshakeFrames.encodeKeepAlive),
-  Ping: empty(HandshakeFrames.encodePing),
-  Pong: empty(HandshakeFrames.encodePong),
+  Accept: frame(accept, HandshakeFrames.Accept),
+  Refuse: refuse("two nodes have the id n1", Preamble.peerProtocol),
+  Introduce: frame({ ...accept, groupId: defaultGroup, expectsAnswer: true }, HandshakeFrames.Introduce),
+  Close: frame({ groupId: defaultGroup, refusal: "" }, HandshakeFrames.Close),
+  KeepAlive: empty(HandshakeFrames.keepAlive),
+  Ping: empty(HandshakeFrames.ping),
+  Pong: empty(HandshakeFrames.pong),
   ...Object.fromEntries(
     Object.entries(examples).map(([tag, example]) => [tag, message({ _tag: tag, ...example } as RaftMessage)])
   ),

@@ -17,7 +17,18 @@ import { traceParentBytes } from "@effect-raft/core/model/Spans"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { type FrameReader, MalformedFrame } from "../frames/FrameReader.ts"
-import { frameHeaderBytes } from "../frames/FrameWriter.ts"
+import { frame, type FrameWriter } from "../frames/FrameWriter.ts"
+import type { Format, Outbox } from "../net/Outbox.ts"
+
+/** Frame types of both directions. A number is never reused. 98 is `Refuse`. */
+export const frameTypes = {
+  Hello: 96,
+  Welcome: 97,
+  Ping: 99,
+  Pong: 100,
+  Requests: 101,
+  Answers: 102
+} as const
 
 /** The kinds of requests. A number is never reused. */
 export const requestKinds = {
@@ -210,14 +221,10 @@ const checksumBytes = 4
 const bodyHeaderBytes = 8
 const itemHeaderBytes = 9
 
-/** The bytes of a frame before its first item. */
-export const batchHeaderBytes = frameHeaderBytes + bodyHeaderBytes
-
-/** The size of an item in its frame. */
-export const itemBytes = (item: FrameItem): number => itemHeaderBytes + item.bytes.byteLength
+const itemBytes = (item: FrameItem): number => itemHeaderBytes + item.bytes.byteLength
 
 /** A larger frame has only one item. */
-export const maxBatchBytes = 256 * 1024
+const maxBatchBytes = 256 * 1024
 
 /** The headers of a frame with one item, and what the protocol adds to a command: the caller's span and the session. */
 const maxOverheadBytes = 1024
@@ -225,32 +232,22 @@ const maxOverheadBytes = 1024
 /** The largest body of a frame with commands or answers of at most `maxBytes`. */
 export const maxBodyBytes = (maxBytes: number): number => Math.max(maxBatchBytes, maxBytes + maxOverheadBytes)
 
-/** Writes the first `count` of `items` as one frame to the beginning of `target`. Returns the frame's size. */
-export const encode = (
-  target: Uint8Array,
-  view: DataView,
-  type: number,
-  items: ReadonlyArray<FrameItem>,
-  count: number
-): number => {
-  let at = batchHeaderBytes
-  for (let position = 0; position < count; position++) {
-    const item = items[position]!
-    view.setUint32(at, item.id, true)
-    view.setUint8(at + 4, item.kind)
-    view.setUint32(at + 5, item.bytes.byteLength, true)
-    target.set(item.bytes, at + itemHeaderBytes)
-    at += itemHeaderBytes + item.bytes.byteLength
+/** Appends the items as one frame. */
+export const encode = (writer: FrameWriter, type: number, items: ReadonlyArray<FrameItem>): void => {
+  const bodyBytes = items.reduce((sum, item) => sum + itemBytes(item), bodyHeaderBytes)
+  writer.begin(type, bodyBytes)
+  writer.uint32(0)
+  writer.uint32(items.length)
+  for (const { bytes, id, kind } of items) {
+    writer.uint32(id >>> 0)
+    writer.byte(kind)
+    writer.bytestring(bytes)
   }
-  view.setUint32(0, at - frameHeaderBytes, true)
-  view.setUint32(4, type, true)
-  view.setUint32(frameHeaderBytes + checksumBytes, count, true)
-  const checked = target.subarray(frameHeaderBytes + checksumBytes, at)
-  view.setUint32(frameHeaderBytes, Zlib.crc32(checked), true)
-  return at
+  const body = writer.last(bodyBytes)
+  body.writeUInt32LE(Zlib.crc32(body.subarray(checksumBytes)))
 }
 
-/** Reads the current frame; throws `MalformedFrame`. The bytes are views of the reader's buffer. */
+/** Reads the current frame; throws `MalformedFrame`. The bytes are views of the reader's buffer, and may be kept. */
 export const decode = (
   reader: FrameReader,
   onItem: (id: number, kind: number, bytes: Uint8Array) => void
@@ -264,4 +261,35 @@ export const decode = (
     onItem(id, kind, reader.bytestring())
   }
   reader.finish()
+  reader.keep()
+}
+
+/** What waits in the outbox of either end: an item, or a whole frame such as a ping. */
+export type Outgoing = FrameItem | Uint8Array
+
+/** Asks the other end whether it still runs; `pong` is the reply. */
+export const ping = frame(frameTypes.Ping)
+export const pong = frame(frameTypes.Pong)
+
+/** Writes the items of a batch as one frame of this type. */
+export const format = (type: number, maxBatchItems = Number.POSITIVE_INFINITY): Format<Outgoing> => ({
+  sizeOf: (item) => (item instanceof Uint8Array ? item.byteLength : itemBytes(item)),
+  encode: (writer, batch) => {
+    const items: Array<FrameItem> = []
+    for (const item of batch) {
+      if (item instanceof Uint8Array) writer.raw(item)
+      else items.push(item)
+    }
+    if (items.length > 0) encode(writer, type, items)
+  },
+  maxBatchBytes: maxBatchBytes - bodyHeaderBytes,
+  maxBatchItems,
+  maxKeptBytes: 2 * maxBatchBytes
+})
+
+/** Handles a frame that has no items: only pings and pongs are allowed. */
+export const handlePing = ({ type }: FrameReader, outbox: Outbox<Outgoing>): void => {
+  if (type === frameTypes.Ping) outbox.offer(pong)
+  else if (type !== frameTypes.Pong)
+    throw new MalformedFrame({ detail: `a frame of type ${type}, which is not defined` })
 }

@@ -1,116 +1,94 @@
 /**
- * The frames of the handshake between a client and a node. docs/client-protocol.md has the bytes.
+ * The handshake between a client and a node, from either end. docs/client-protocol.md has the bytes.
  *
  * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine that it
  * expects. The node answers `Welcome`, or `Refuse` with the reason as text.
  */
-import type { ServerHandshake } from "@effect-raft/core/RaftClientTransport"
+import { type RaftClientService, refusalOf } from "@effect-raft/core/RaftClientTransport"
 import { ClusterId } from "@effect-raft/core/model/ClusterIdentity"
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/model/NodeId"
+import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { type FrameReader, MalformedFrame, nameIn, printable } from "../frames/FrameReader.ts"
-import { type FrameWriter, textBytes } from "../frames/FrameWriter.ts"
+import { FrameReader } from "../frames/FrameReader.ts"
+import * as Preamble from "../frames/Preamble.ts"
+import * as SchemaFrame from "../frames/SchemaFrame.ts"
+import * as Connection from "../net/Connection.ts"
+import * as Handshake from "../net/Handshake.ts"
+import { CertificateRejected, NotOpenYet } from "../tls/PeerError.ts"
+import type { CheckedSocket } from "../tls/SecureSocket.ts"
+import { frameTypes } from "./ClientFrame.ts"
 
-/** Frame types of both directions. A number is never reused. */
-export const frameTypes = {
-  Hello: 96,
-  Welcome: 97,
-  Refuse: 98,
-  Ping: 99,
-  Pong: 100,
-  Requests: 101,
-  Answers: 102
-} as const
+const protocol = Preamble.clientProtocol
 
-/** Largest body of a frame during the handshake. */
-export const maxHandshakeBytes = 16 * 1024
-
-/** What the client expects. */
-export interface Hello {
-  readonly clusterName: ClusterName
-  readonly groupId: GroupId
-  /** The cluster to which the client was connected before. */
-  readonly clusterId: ClusterId | null
-  readonly machineName: string
+const identity = {
+  clusterName: ClusterName,
+  clusterId: Schema.NullOr(ClusterId),
+  groupId: GroupId,
+  machineName: Schema.String
 }
 
-export const encodeHello = (writer: FrameWriter, hello: Hello): void => {
-  const texts = [hello.clusterName, hello.groupId, hello.clusterId ?? "", hello.machineName]
-  writer.begin(
-    frameTypes.Hello,
-    texts.reduce((sum, text) => sum + textBytes(text), 0)
-  )
-  for (const text of texts) writer.text(text)
-}
+/** What the client expects. `clusterId` is the cluster to which it was connected before. */
+export const Hello = SchemaFrame.make(frameTypes, "Hello", Schema.Struct(identity))
+export type Hello = SchemaFrame.Value<typeof Hello>
 
-/** Reads a hello; throws `MalformedFrame`. */
-export const decodeHello = (reader: FrameReader): Hello => {
-  expectType(reader, frameTypes.Hello)
-  const clusterName = nameIn(reader, ClusterName)
-  const groupId = nameIn(reader, GroupId)
-  return { clusterName, groupId, clusterId: clusterIdIn(reader), machineName: reader.text() }
-}
+/** What a node sends to a client that it accepts: its `ServerHandshake`, and the size of the largest answer. */
+export const Welcome = SchemaFrame.make(
+  frameTypes,
+  "Welcome",
+  Schema.Struct({
+    ...identity,
+    nodeId: NodeId,
+    maxClientRequests: Schema.Natural,
+    maxCommandBytes: Schema.Natural,
+    maxAnswerBytes: Schema.Natural,
+    leaderAt: Schema.NullOr(Schema.String)
+  })
+)
 
-/** A cluster's id; `null` if the text is empty. */
-const clusterIdIn = (reader: FrameReader): ClusterId | null => {
-  const text = reader.text()
-  if (text === "") return null
-  if (Schema.is(ClusterId)(text)) return text
-  throw new MalformedFrame({ detail: `"${printable(text)}" as the id of a cluster` })
-}
+/** The system does not reuse its chunks, so they may be kept, and only a frame in two pieces is copied. */
+const buffers = { slabBytes: 4 * 1024, useInPlaceFromBytes: 1 }
 
-/** What a node sends to a client that it accepts. */
-export interface Welcome extends ServerHandshake {
-  /** The size of the largest answer. */
-  readonly maxAnswerBytes: number
-}
+const open = (socket: CheckedSocket) => Connection.open(socket, new FrameReader(Handshake.maxBytes, buffers))
 
-export const encodeWelcome = (writer: FrameWriter, welcome: Welcome): void => {
-  const { clusterName, groupId, machineName, maxAnswerBytes, maxClientRequests, maxCommandBytes, nodeId } =
-    welcome
-  const leaderAt = welcome.leaderAt ?? ""
-  const texts = [clusterName, groupId, nodeId, leaderAt, welcome.clusterId ?? "", machineName]
-  writer.begin(
-    frameTypes.Welcome,
-    texts.reduce((sum, text) => sum + textBytes(text), 12)
-  )
-  writer.uint32(maxClientRequests)
-  writer.uint32(maxCommandBytes)
-  writer.uint32(maxAnswerBytes)
-  for (const text of texts) writer.text(text)
-}
+/** The client's part. It sends nothing to a node that it does not trust. */
+export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hello: Hello) {
+  const { distrust, mismatchWith } = socket.proof
+  if (distrust !== undefined) return yield* new CertificateRejected({ detail: distrust })
+  const connection = yield* open(socket)
+  yield* connection.write(Buffer.concat([Preamble.encode(protocol), Hello.encode(hello)]))
+  yield* Handshake.receiveVersion(connection, protocol)
+  const welcome = yield* Handshake.receive(connection, protocol, Welcome.decode)
+  const mismatch = mismatchWith(welcome.nodeId)
+  if (mismatch !== undefined) return yield* new CertificateRejected({ detail: mismatch })
+  return { connection, welcome }
+})
 
-export const encodeRefuse = (writer: FrameWriter, reason: string): void => {
-  writer.begin(frameTypes.Refuse, textBytes(reason))
-  writer.text(reason)
-}
+/** The node's part. Returns the group that the client has asked for. */
+export const answerHello = Effect.fnUntraced(function* (
+  socket: CheckedSocket,
+  groups: ReadonlySet<RaftClientService["Service"]>,
+  maxAnswerBytes: number
+) {
+  const connection = yield* open(socket)
+  const refuse = (reason: string) => Handshake.refuse(connection, protocol, reason)
+  yield* connection.write(Preamble.encode(protocol))
+  const otherVersion = Preamble.refusalOf(yield* Handshake.receiveVersion(connection, protocol), protocol)
+  if (otherVersion !== undefined) return yield* refuse(otherVersion)
+  const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
+  if (socket.proof.distrust !== undefined) return yield* refuse(socket.proof.distrust)
 
-/** The node's answer. */
-export type Answer =
-  | { readonly _tag: "Welcome"; readonly welcome: Welcome }
-  | { readonly _tag: "Refuse"; readonly reason: string }
-
-/** Reads the answer to a hello; throws `MalformedFrame`. */
-export const decodeAnswer = (reader: FrameReader): Answer => {
-  if (reader.type === frameTypes.Refuse) return { _tag: "Refuse", reason: printable(reader.text()) }
-  expectType(reader, frameTypes.Welcome)
-  const maxClientRequests = reader.uint32()
-  const maxCommandBytes = reader.uint32()
-  const maxAnswerBytes = reader.uint32()
-  const clusterName = nameIn(reader, ClusterName)
-  const groupId = nameIn(reader, GroupId)
-  const nodeId = nameIn(reader, NodeId)
-  const leaderAt = reader.text() || null
-  const clusterId = clusterIdIn(reader)
-  const machineName = reader.text()
-  const limits = { maxClientRequests, maxCommandBytes, maxAnswerBytes }
-  return {
-    _tag: "Welcome",
-    welcome: { clusterName, clusterId, groupId, machineName, nodeId, ...limits, leaderAt }
+  const served = Array.from(groups, (group) => ({ group, handshake: group.handshake() }))
+  // Not a refusal, because the client would not try again.
+  if (served[0] === undefined) return yield* new NotOpenYet({ detail: "no group is open here yet" })
+  const wanted = served.find(({ handshake }) => handshake.groupId === hello.groupId)
+  if (wanted === undefined) {
+    const names = served.map(({ handshake }) => handshake.groupId).join(", ")
+    return yield* refuse(
+      `the client expects group ${hello.groupId}, but node ${served[0].handshake.nodeId} serves only ${names}`
+    )
   }
-}
-
-const expectType = (reader: FrameReader, type: number): void => {
-  if (reader.type !== type)
-    throw new MalformedFrame({ detail: `a frame of type ${reader.type} during the handshake` })
-}
+  const refusal = refusalOf(hello, wanted.handshake)
+  if (refusal !== undefined) return yield* refuse(refusal)
+  yield* connection.write(Welcome.encode({ ...wanted.handshake, maxAnswerBytes }))
+  return { connection, ...wanted }
+})

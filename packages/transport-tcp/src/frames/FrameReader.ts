@@ -156,10 +156,6 @@ export class FrameReader {
     return this.view.getUint8(this.advance(1))
   }
 
-  uint16(): number {
-    return this.view.getUint16(this.advance(2), true)
-  }
-
   uint32(): number {
     return this.view.getUint32(this.advance(4), true)
   }
@@ -195,10 +191,9 @@ export class FrameReader {
   }
 
   text(): string {
-    const byteLength = this.uint16()
-    const start = this.advance(byteLength)
+    const bytes = this.bytestring()
     try {
-      return utf8.decode(this.bytes.subarray(start, start + byteLength))
+      return utf8.decode(bytes)
     } catch {
       throw new MalformedFrame({ detail: "a text that is not UTF-8" })
     }
@@ -307,12 +302,4 @@ export class FrameReader {
     this.frameEnd = start
     this.end = end
   }
-}
-
-/** Reads a name that the schema accepts; throws `MalformedFrame`. */
-export const nameIn = <S extends Schema.Decoder<string>>(reader: FrameReader, schema: S): S["Type"] => {
-  const text = reader.text()
-  if (!Schema.is(schema)(text))
-    throw new MalformedFrame({ detail: `"${printable(text)}" is not a valid name` })
-  return text
 }

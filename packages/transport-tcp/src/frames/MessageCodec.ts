@@ -96,15 +96,13 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
 // --- encoding -----------------------------------------------------------------------------------------
 
 /** Appends `message` to `writer` as one frame. */
-export const encode = (writer: FrameWriter, message: RaftMessage): void => {
+export const encode = (writer: FrameWriter, message: RaftMessage, channel = 0): void => {
   const bytes = bodyBytes(message)
-  // All blocks are copied into one range, so that the socket gets one buffer.
-  if (message._tag === "AppendEntries") writer.reserve(frameHeaderBytes + bytes)
   if (!hasOwnType(message)) {
-    writer.begin(types.Rare, bytes)
+    writer.begin(types.Rare, bytes, channel)
     return writer.raw(rare.encode(message))
   }
-  writer.begin(types[message._tag], bytes)
+  writer.begin(types[message._tag], bytes, channel)
   if (message._tag === "InstallSnapshot") {
     writer.bytestring(message.data)
     return writer.raw(snapshotHeader.encode(message))
@@ -118,10 +116,7 @@ export const encode = (writer: FrameWriter, message: RaftMessage): void => {
       writer.natural(message.round)
       encodeConfiguration(writer, message)
       writer.uint32(message.blocks.length)
-      for (const block of message.blocks) {
-        writer.uint32(block.bytes.byteLength)
-        writer.copied(block.bytes)
-      }
+      for (const block of message.blocks) writer.bytestring(block.bytes)
       return
     case "CommitNotice":
       return writer.natural(message.leaderCommit)

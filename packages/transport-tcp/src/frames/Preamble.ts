@@ -6,16 +6,24 @@
  * preamble and that frame must stay the same in all versions.
  */
 import { type FrameReader, MalformedFrame, printable } from "./FrameReader.ts"
+import { frame } from "./FrameWriter.ts"
 
 export interface Protocol {
   /** Used in error messages. */
   readonly name: string
   readonly magic: string
   readonly version: number
+  /** The type of the frame `Refuse`. */
+  readonly refuseType: number
 }
 
-export const peerProtocol: Protocol = { name: "peer protocol", magic: "ERAFT\0", version: 1 }
-export const clientProtocol: Protocol = { name: "client protocol", magic: "ERAFC\0", version: 1 }
+export const peerProtocol: Protocol = { name: "peer protocol", magic: "ERAFT\0", version: 1, refuseType: 66 }
+export const clientProtocol: Protocol = {
+  name: "client protocol",
+  magic: "ERAFC\0",
+  version: 1,
+  refuseType: 98
+}
 
 /** The first byte of a TLS handshake. */
 export const tlsClientHello = 0x16
@@ -55,3 +63,9 @@ export const refusalOf = (theirs: number, { name, version }: Protocol): string |
   theirs === version
     ? undefined
     : `this node uses version ${version} of the ${name}, the other end uses version ${theirs}; run the same release on both`
+
+/** The frame `Refuse`. Its body is the reason in UTF-8, so that every version can read it. */
+export const encodeRefuse = ({ refuseType }: Protocol, reason: string): Uint8Array =>
+  frame(refuseType, Buffer.from(reason))
+
+export const decodeRefuse = (reader: FrameReader): string => printable(Buffer.from(reader.rest()).toString())

@@ -3,6 +3,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import { type FrameReader, MalformedFrame, printable } from "./FrameReader.ts"
+import { frame } from "./FrameWriter.ts"
 
 /** A decoded value can take a hundred times the memory of its bytes, so it has a lower limit than a frame. */
 const maxValueBytes = 1024 * 1024
@@ -30,6 +31,31 @@ export const body = <A>(name: string, schema: Schema.Codec<A, unknown>): Body<A>
       if (Result.isSuccess(decoded)) return decoded.success
       const problem = printable(decoded.failure.message.replace(/\s+/g, " "))
       throw new MalformedFrame({ detail: `an invalid ${name}: ${problem}` })
+    }
+  }
+}
+
+export interface SchemaFrame<A> {
+  /** The whole frame. */
+  readonly encode: (value: A, channel?: number) => Uint8Array
+  /** Reads the current frame; throws `MalformedFrame`, also if it has another type. */
+  readonly decode: (reader: FrameReader) => A
+}
+
+export type Value<F> = F extends SchemaFrame<infer A> ? A : never
+
+/** The frame of type `types[name]`. */
+export const make = <Name extends string, A>(
+  types: Readonly<Record<NoInfer<Name>, number>>,
+  name: Name,
+  schema: Schema.Codec<A, unknown>
+): SchemaFrame<A> => {
+  const { decode, encode } = body(name, schema)
+  return {
+    encode: (value, channel) => frame(types[name], encode(value), channel),
+    decode: (reader) => {
+      if (reader.type === types[name]) return decode(reader)
+      throw new MalformedFrame({ detail: `a frame of type ${reader.type} during the handshake` })
     }
   }
 }

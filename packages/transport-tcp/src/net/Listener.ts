@@ -7,6 +7,7 @@ import * as FiberSet from "effect/FiberSet"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as Address from "./Address.ts"
+import * as Connection from "./Connection.ts"
 import * as Credentials from "../tls/Credentials.ts"
 
 export interface ListenerOptions extends Credentials.Options {
@@ -23,7 +24,7 @@ export interface Listener {
   readonly security: Credentials.Security
 }
 
-/** Handles a connection. It is interrupted when the listener closes. The socket is closed when it ends. */
+/** Handles a connection. It is interrupted when the listener closes. The socket is destroyed when it ends. */
 export type Handler = (socket: Net.Socket, security: Credentials.Security) => Effect.Effect<void>
 
 /** Listens until the scope closes. Closing waits for all connections to end. */
@@ -46,8 +47,8 @@ export const make: (
     socket.on("error", () => {})
     fork(
       Effect.ensuring(
-        handle(socket, security),
-        Effect.sync(() => socket.destroySoon())
+        Effect.ignore(Connection.reportDefects(handle(socket, security))),
+        Effect.sync(() => socket.destroy())
       )
     )
   })

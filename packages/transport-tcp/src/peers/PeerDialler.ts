@@ -9,13 +9,13 @@ import type * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import type * as Host from "effect/net/Host"
+import * as Connection from "../net/Connection.ts"
 import type { Security } from "../tls/Credentials.ts"
 import { ConnectionLost, DialFailed, NotOpenYet, type PeerError, Refused } from "../tls/PeerError.ts"
 import * as SecureSocket from "../tls/SecureSocket.ts"
 import type { GroupLink } from "./GroupLink.ts"
 import type { Accept, Hello } from "./HandshakeFrames.ts"
 import * as PeerHandshake from "./PeerHandshake.ts"
-import * as PeerSocket from "./PeerSocket.ts"
 import type { TcpSettings } from "./TcpSettings.ts"
 
 export interface DiallerOptions {
@@ -153,7 +153,7 @@ export class PeerDialler {
           nowMillis - sinceMillis < tcp.redialMaxMillis ? Effect.fail(lost) : Effect.void
         )
       )
-    }).pipe(Effect.scoped)
+    }).pipe(Effect.scoped, Connection.reportDefects)
   }
 
   /** Logs why there is no connection, and drops the messages that waited for it. */
@@ -218,7 +218,7 @@ const connect: (
           Effect.fail(new DialFailed({ detail: `no answer within ${duration} ms`, isPortClosed: false }))
       })
     )
-    return yield* PeerHandshake.sendHello(PeerSocket.make(connected), hello, channel).pipe(
+    return yield* PeerHandshake.sendHello(connected, hello, channel).pipe(
       Effect.timeoutOrElse({
         duration,
         orElse: () =>

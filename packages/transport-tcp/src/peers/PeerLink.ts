@@ -4,7 +4,8 @@
  *
  * One connection serves both directions. A node dials a peer while there is no connection between them, no matter which
  * side opened the last one. If both dial at the same time there are two connections. Each side keeps sending on the one
- * that it had first, so that its messages stay in order, and uses the other if that one breaks.
+ * that it had first, so that its messages stay in order, and uses the other if that one breaks. Messages that
+ * were queued for a broken connection are lost, like those on the wire.
  *
  * Replies travel on the connection of the request, also to a node that is not in this node's configuration: a node that
  * was partitioned away must be able to learn of new members from those members (thesis, section 4.1).
@@ -19,15 +20,16 @@ import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { HandshakeRefusal } from "@effect-raft/core/RaftTransport"
 import type { GroupId, NodeId } from "@effect-raft/core/model/NodeId"
 import type { RaftMessage } from "@effect-raft/core/model/RaftMessage"
-import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Host from "effect/net/Host"
+import { printable } from "../frames/FrameReader.ts"
 import * as MessageCodec from "../frames/MessageCodec.ts"
-import { ConnectionLost } from "../tls/PeerError.ts"
+import * as Connection from "../net/Connection.ts"
+import type { ConnectionLost } from "../tls/PeerError.ts"
 import { ConnectionGroups, GroupLink, type GroupLinkOptions } from "./GroupLink.ts"
 import type { Close, Introduce } from "./HandshakeFrames.ts"
-import { LinkConnection, SendQueue } from "./LinkConnection.ts"
+import * as LinkConnection from "./LinkConnection.ts"
 import { type DialledLink, type DiallerOptions, type FirstGroup, PeerDialler } from "./PeerDialler.ts"
 import type { CompletedHandshake } from "./PeerHandshake.ts"
 import { maxFrameBytes } from "./TcpSettings.ts"
@@ -41,10 +43,9 @@ export interface PeerLinkOptions extends DiallerOptions {
 }
 
 /** One of the connections of a link: at most one opened by this node and one opened by the peer. */
-interface OpenConnection {
+interface OpenConnection
+  extends LinkConnection.LinkConnection, Pick<Connection.Connection, "close" | "isCongested"> {
   readonly dialled: boolean
-  readonly connection: LinkConnection
-  readonly end: Deferred.Deferred<never, ConnectionLost>
   readonly groups: ConnectionGroups
   /** This node has closed the last of them. */
   isAbandoned: boolean
@@ -67,7 +68,9 @@ export class PeerLink implements DialledLink {
   readonly dialler: PeerDialler
   private readonly options: PeerLinkOptions
   private readonly groups = new Map<GroupId, GroupLink>()
-  private readonly sendQueue: SendQueue
+  /** The messages that wait while there is no connection, and their size. */
+  private waiting: Array<LinkConnection.OutgoingMessage> = []
+  private waitingBytes = 0
   private connections: ReadonlyArray<OpenConnection> = []
   /** Open while there is no connection. */
   readonly noConnection = Latch.makeUnsafe(true)
@@ -76,10 +79,6 @@ export class PeerLink implements DialledLink {
     this.options = options
     this.peer = options.peer
     this.dialler = new PeerDialler(this, options)
-    this.sendQueue = new SendQueue({
-      maxMessages: options.tcp.maxUnsentMessages,
-      maxBytes: options.tcp.maxUnsentBytes
-    })
   }
 
   get isConnected(): boolean {
@@ -106,8 +105,7 @@ export class PeerLink implements DialledLink {
     group.address = address
     this.dialler.next = group
     for (const connection of this.connections) {
-      if (!connection.groups.has(group))
-        connection.connection.introduce(group.channel, group.introduction(true))
+      if (!connection.groups.has(group)) connection.introduce(group.channel, group.introduction(true))
     }
   }
 
@@ -124,20 +122,20 @@ export class PeerLink implements DialledLink {
   /** Sends the group's changed introduction to the peer. */
   reintroduce(group: GroupLink): void {
     for (const connection of this.connections) {
-      if (connection.groups.has(group))
-        connection.connection.introduce(group.channel, group.introduction(false))
+      if (connection.groups.has(group)) connection.introduce(group.channel, group.introduction(false))
     }
   }
 
   send(group: GroupLink, message: RaftMessage): boolean {
-    const bytes = MessageCodec.encodedBytes(message)
-    if (group.isClosed || group.isMissing || bytes > maxFrameBytes) return false
+    const outgoing = { group, message, byteLength: MessageCodec.encodedBytes(message) }
+    if (group.isClosed || group.isMissing || outgoing.byteLength > maxFrameBytes) return false
+    if (this.connections[0] !== undefined) return this.connections[0].send(outgoing)
     // If it were dropped later, its sender would not know whether it had an effect.
-    if (message._tag === "ForwardProposal" && !this.isConnected) return false
-    if (!this.sendQueue.offer({ group, message, bytes })) return false
-    const connection = this.connections[0]?.connection
-    if (message._tag === "AppendEntries" && message.blocks.length > 0) connection?.flushNow()
-    else connection?.scheduleFlush()
+    if (message._tag === "ForwardProposal") return false
+    const queued = { length: this.waiting.length, bytes: this.waitingBytes }
+    if (!LinkConnection.hasRoom(queued, outgoing, this.options.tcp)) return false
+    this.waiting.push(outgoing)
+    this.waitingBytes += outgoing.byteLength
     return true
   }
 
@@ -152,7 +150,7 @@ export class PeerLink implements DialledLink {
       return void connection.doubtful.set(groupId, { channel, introduce })
     if (refusal !== undefined) return this.refuse(connection, group, refusal)
     group.attributes = attributes
-    if (expectsAnswer) connection.connection.introduce(group.channel, group.introduction(false))
+    if (expectsAnswer) connection.introduce(group.channel, group.introduction(false))
     this.accept(connection, channel, group)
   }
 
@@ -171,6 +169,7 @@ export class PeerLink implements DialledLink {
               ? this.onIntroduced(connection, channel, introduce)
               : this.refuse(connection, group, refusal)
           ),
+          Connection.reportDefects,
           Effect.forkChild
         )
       },
@@ -194,7 +193,9 @@ export class PeerLink implements DialledLink {
     this.forgetIfIdle(group)
   }
 
-  private onClosed(connection: OpenConnection, { groupId, refusal }: Close): void {
+  private onClosed(connection: OpenConnection, close: Close): void {
+    const { groupId } = close
+    const refusal = printable(close.refusal)
     const group = this.groups.get(groupId)
     if (group === undefined) return
     if (refusal !== "") {
@@ -208,14 +209,14 @@ export class PeerLink implements DialledLink {
   /** Ends a group on a connection, and tells the peer, unless the connection ends with it. */
   private end(connection: OpenConnection, group: GroupLink, refusal: string, detail: string): void {
     const isLast = connection.groups.size === 1 && connection.groups.has(group)
-    if (!isLast) connection.connection.close({ groupId: group.options.groupId, refusal })
+    if (!isLast) connection.closeGroup({ groupId: group.options.groupId, refusal })
     this.drop(connection, group, detail)
   }
 
   private drop(connection: OpenConnection, group: GroupLink, detail: string): void {
     if (!connection.groups.remove(group)) return
     this.reportLoss(group)
-    if (connection.groups.size === 0) endConnection(connection, detail)
+    if (connection.groups.size === 0) connection.close(detail)
   }
 
   private reportLoss(group: GroupLink): void {
@@ -243,10 +244,10 @@ export class PeerLink implements DialledLink {
     const missing = Array.from(this.groups.values()).filter(
       (group) => group.address !== undefined && !connection.groups.has(group)
     )
-    if (missing.length === 0 || connection.connection.isBehind) return Effect.void
+    if (missing.length === 0 || connection.isCongested()) return Effect.void
     for (const group of missing) {
       group.isMissing = !this.isFound(group)
-      connection.connection.introduce(group.channel, group.introduction(true))
+      connection.introduce(group.channel, group.introduction(true))
     }
     return Effect.flatMap(Monotonic.currentMillis, (nowMillis) =>
       Effect.forEach(
@@ -262,7 +263,8 @@ export class PeerLink implements DialledLink {
 
   /** Drops the messages that wait for a connection. */
   dropWaiting(): void {
-    this.sendQueue.clear()
+    this.waiting = []
+    this.waitingBytes = 0
   }
 
   // --- connections ------------------------------------------------------------------------------------
@@ -280,7 +282,7 @@ export class PeerLink implements DialledLink {
       const others = this.connections.filter((other) => other !== connection && other.groups.has(group))
       const refusal = group.options.handler.onIntroduced?.(this.peer, introduction, others.length > 0)
       if (refusal === undefined || others.length === 0) return Effect.succeed(refusal)
-      const answer = Effect.raceAllFirst(others.map((other) => Effect.as(other.connection.ping, other)))
+      const answer = Effect.raceAllFirst(others.map((other) => Effect.as(other.ping, other)))
       const end = Effect.forEach(others, ({ ended }) => ended.await, { discard: true })
       return Effect.flatMap(Effect.raceFirst(answer, Effect.as(end, undefined)), (answering) =>
         // The process that answers may have closed the group before.
@@ -297,57 +299,52 @@ export class PeerLink implements DialledLink {
     dialled: boolean,
     first: FirstGroup
   ): Effect.Effect<never, ConnectionLost> {
-    return Effect.suspend(() => {
-      const connection = this.makeConnection(introduced, dialled)
-      return Effect.acquireUseRelease(
-        Effect.sync(() => this.attach(connection, introduced.channel, first)),
-        () => Effect.raceFirst(connection.connection.run, Deferred.await(connection.end)),
-        () =>
-          Effect.andThen(
-            introduced.peerSocket.destroy,
-            Effect.sync(() => this.detach(connection))
-          )
-      ).pipe(Effect.tapError((lost) => this.lost(connection, lost)))
+    const { close, isCongested } = introduced.connection
+    return Effect.flatMap(LinkConnection.make(introduced.connection, this.options.tcp), (established) => {
+      const connection: OpenConnection = {
+        ...established,
+        close,
+        isCongested,
+        dialled,
+        groups: new ConnectionGroups(),
+        isAbandoned: false,
+        ended: Latch.makeUnsafe(false),
+        doubtful: new Map()
+      }
+      return Effect.sync(() => this.attach(connection, introduced.channel, first)).pipe(
+        Effect.andThen(connection.run(this.handlerOf(connection))),
+        Effect.ensuring(Effect.sync(() => this.detach(connection))),
+        Effect.tapError((lost) => this.lost(connection, lost))
+      )
     })
   }
 
-  private makeConnection(introduced: CompletedHandshake, dialled: boolean): OpenConnection {
-    const connection: OpenConnection = {
-      dialled,
-      end: Deferred.makeUnsafe(),
-      groups: new ConnectionGroups(),
-      isAbandoned: false,
-      ended: Latch.makeUnsafe(false),
-      doubtful: new Map(),
-      connection: new LinkConnection({
-        ...introduced,
-        ...this.options.tcp,
-        nextMessage: () => (this.connections[0] === connection ? this.sendQueue.take() : undefined),
-        onMessage: (channel, message) => connection.groups.at(channel)?.receive(message),
-        onIntroduced: (channel, introduce) => this.onIntroduced(connection, channel, introduce),
-        onClosed: (close) => this.onClosed(connection, close),
-        onCheck: Effect.suspend(() =>
-          Effect.andThen(this.checkDoubtful(connection), this.checkGroups(connection))
-        )
-      })
+  private handlerOf(connection: OpenConnection): LinkConnection.LinkHandler {
+    return {
+      onMessage: (channel, message) => connection.groups.at(channel)?.receive(message),
+      onIntroduced: (channel, introduce) => this.onIntroduced(connection, channel, introduce),
+      onClosed: (close) => this.onClosed(connection, close),
+      onCheck: Effect.suspend(() =>
+        Effect.andThen(this.checkDoubtful(connection), this.checkGroups(connection))
+      )
     }
-    return connection
   }
 
   private attach(connection: OpenConnection, channel: number, { group, sentIntroduction }: FirstGroup): void {
     // A peer dials only while it has no connection, so the connection that it opened before is closed at its end.
     const replaced = this.connections.filter(({ dialled }) => dialled === connection.dialled)
     this.connections = [...this.connections.filter((other) => !replaced.includes(other)), connection]
-    for (const other of replaced) endConnection(other, "the peer opened a new connection")
+    for (const other of replaced) other.close("the peer opened a new connection")
     this.noConnection.closeUnsafe()
     this.dialler.onConnected()
     // The introduction may have changed during the handshake, when `reintroduce` had no connection to send it on.
     const now = group.introduction(false)
-    if (now.introduction !== sentIntroduction) connection.connection.introduce(group.channel, now)
+    if (now.introduction !== sentIntroduction) connection.introduce(group.channel, now)
     for (const other of this.groups.values()) {
-      if (other !== group) connection.connection.introduce(other.channel, other.introduction(true))
+      if (other !== group) connection.introduce(other.channel, other.introduction(true))
     }
-    this.connections[0]?.connection.scheduleFlush()
+    for (const outgoing of this.waiting) connection.send(outgoing)
+    this.dropWaiting()
     this.accept(connection, channel, group)
     if (group.isClosed) this.drop(connection, group, "its group was closed during the handshake")
   }
@@ -355,7 +352,6 @@ export class PeerLink implements DialledLink {
   private detach(connection: OpenConnection): void {
     connection.ended.openUnsafe()
     this.connections = this.connections.filter((other) => other !== connection)
-    this.connections[0]?.connection.scheduleFlush()
     for (const group of Array.from(this.groups.values())) this.forgetIfIdle(group)
     if (this.connections.length > 0) return
     for (const group of this.groups.values()) group.isMissing = false
@@ -379,8 +375,4 @@ export class PeerLink implements DialledLink {
     const address = this.dialler.target ?? this.members[0]?.address
     return address === undefined ? this.peer : `${this.peer} at ${Host.formatHostPort(address)}`
   }
-}
-
-const endConnection = (connection: OpenConnection, detail: string): void => {
-  Deferred.doneUnsafe(connection.end, Effect.fail(new ConnectionLost({ detail })))
 }

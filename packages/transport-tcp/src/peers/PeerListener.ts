@@ -6,8 +6,9 @@
  */
 import type * as Net from "node:net"
 import * as Effect from "effect/Effect"
+import * as Handshake from "../net/Handshake.ts"
 import type { Security } from "../tls/Credentials.ts"
-import { NotAPeer, NotOpenYet, type PeerError } from "../tls/PeerError.ts"
+import { NotOpenYet, type PeerError } from "../tls/PeerError.ts"
 import * as SecureSocket from "../tls/SecureSocket.ts"
 import type { Hello } from "./HandshakeFrames.ts"
 import * as HandshakeFrames from "./HandshakeFrames.ts"
@@ -15,7 +16,6 @@ import type { CompletedHandshake } from "./PeerHandshake.ts"
 import * as PeerHandshake from "./PeerHandshake.ts"
 import type { FirstGroup } from "./PeerDialler.ts"
 import type { JoinedLink } from "./PeerLinks.ts"
-import * as PeerSocket from "./PeerSocket.ts"
 import type { TcpEndpoint } from "./TcpEndpoint.ts"
 
 export interface HandlerOptions {
@@ -33,13 +33,7 @@ export const handle = (
 ): Effect.Effect<void> => {
   const host = raw.remoteAddress ?? "unknown"
   return acceptHandshake(raw, security, endpoints).pipe(
-    Effect.timeoutOrElse({
-      duration: handshakeTimeoutMillis,
-      orElse: () =>
-        Effect.fail(
-          new NotAPeer({ detail: `it did not complete the handshake in ${handshakeTimeoutMillis} ms` })
-        )
-    }),
+    Handshake.timeout(handshakeTimeoutMillis),
     Effect.tapError((error) => logRefusal(host, error, warn)),
     Effect.flatMap((accepted) => accepted.link.carry(accepted, false, accepted)),
     Effect.scoped,
@@ -71,20 +65,20 @@ const acceptHandshake = Effect.fnUntraced(function* (
   security: Security,
   endpoints: ReadonlySet<TcpEndpoint>
 ) {
-  const socket = PeerSocket.make(yield* SecureSocket.accept(raw, security))
-  const introduced = yield* PeerHandshake.receiveHello(socket)
+  const introduced = yield* PeerHandshake.receiveHello(yield* SecureSocket.accept(raw, security))
+  const { connection } = introduced
   const endpoint = endpointFor(introduced.hello, endpoints)
   if (endpoint === undefined) return yield* new NotOpenYet({ detail: "no node is open at this address yet" })
   const mismatch = HandshakeFrames.refusalOf(introduced.hello, endpoint.identity)
-  if (mismatch !== undefined) return yield* PeerHandshake.refuse(socket, mismatch)
+  if (mismatch !== undefined) return yield* PeerHandshake.refuse(connection, mismatch)
   if (endpoint.identity.groupId !== introduced.hello.groupId)
-    return yield* PeerHandshake.notOpen(socket, introduced.hello)
+    return yield* PeerHandshake.notOpen(connection, introduced.hello)
   const refusal = yield* endpoint.refusalOf(introduced.hello)
   if (refusal?.isTemporary === true) return yield* new NotOpenYet({ detail: refusal.detail })
-  if (refusal !== undefined) return yield* PeerHandshake.refuse(socket, refusal.detail)
+  if (refusal !== undefined) return yield* PeerHandshake.refuse(connection, refusal.detail)
   const answer = endpoint.introduce(introduced.hello.from)
   const joined = yield* endpoint.accept(introduced.hello)
-  yield* PeerHandshake.accept(socket, answer, joined.group.channel)
+  yield* connection.write(HandshakeFrames.Accept.encode(answer, joined.group.channel))
   const accepted: AcceptedPeer = { ...introduced, ...joined, sentIntroduction: answer.introduction }
   return accepted
 })

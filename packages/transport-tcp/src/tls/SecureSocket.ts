@@ -30,8 +30,7 @@ const checkedByCaller = { requestCert: true, rejectUnauthorized: false, minVersi
 
 /**
  * Prepares an accepted socket: performs the TLS handshake if there are certificates. If the other end does not use TLS,
- * its socket is returned with a rejected proof. The socket is closed when the scope closes, after the written bytes
- * were sent.
+ * its socket is returned with a rejected proof. The socket is destroyed when the scope closes.
  */
 export const accept = (
   raw: Net.Socket,
@@ -41,7 +40,7 @@ export const accept = (
     security._tag === "Plain"
       ? Effect.succeed(plain(raw))
       : Effect.onError(acceptTls(raw, security.credentials), () => Effect.sync(() => raw.destroy())),
-    ({ socket }) => Effect.sync(() => socket.destroySoon()),
+    ({ socket }) => Effect.sync(() => socket.destroy()),
     { interruptible: true }
   )
 

@@ -9,7 +9,7 @@ import * as MessageCodec from "@effect-raft/transport-tcp/frames/MessageCodec"
 export const encode = (messages: ReadonlyArray<RaftMessage>): Buffer => {
   const writer = new FrameWriter()
   for (const message of messages) MessageCodec.encode(writer, message)
-  return Buffer.concat(writer.take())
+  return Buffer.from(writer.take())
 }
 
 /** All messages decoded from `bytes` when they arrive in chunks that end at `cuts`. */

@@ -120,9 +120,7 @@ export const hello = (
   changed: Partial<HandshakeFrames.Hello> = {},
   version = Preamble.peerProtocol.version
 ): Buffer => {
-  const writer = new FrameWriter()
-  writer.raw(Preamble.encode({ ...Preamble.peerProtocol, version }))
-  HandshakeFrames.encodeHello(writer, {
+  const frame = HandshakeFrames.Hello.encode({
     clusterName: ClusterName.make("test"),
     groupId: defaultGroup,
     from: b,
@@ -131,7 +129,7 @@ export const hello = (
     introduction: "",
     ...changed
   })
-  return Buffer.concat(writer.take())
+  return Buffer.concat([Preamble.encode({ ...Preamble.peerProtocol, version }), frame])
 }
 
 export const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
@@ -141,11 +139,8 @@ export const anyPort = { listen: "127.0.0.1:0" } as const
 export const frameOf = (message: RaftMessage): Buffer => {
   const writer = new FrameWriter()
   MessageCodec.encode(writer, message)
-  return Buffer.concat(writer.take())
+  return writer.take()
 }
 
-export const accept = (attributes: HandshakeFrames.Attributes): Buffer => {
-  const writer = new FrameWriter()
-  HandshakeFrames.encodeAccept(writer, { attributes, introduction: "" })
-  return Buffer.concat(writer.take())
-}
+export const accept = (attributes: HandshakeFrames.Attributes): Uint8Array =>
+  HandshakeFrames.Accept.encode({ attributes, introduction: "" })

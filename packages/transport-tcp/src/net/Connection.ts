@@ -1,0 +1,200 @@
+/**
+ * A connection with a peer, a client or a node. Where Go starts two goroutines for a connection, {@link run} starts two
+ * fibers: `readFrames` passes on what arrives, and `writeFrames` writes what others offer to the Queue of an `Outbox`.
+ * The first fiber that fails ends the others and the socket.
+ *
+ * Before that, the two ends take turns in a handshake (`Handshake.ts`), which needs only one fiber.
+ */
+import { messageOf } from "@effect-raft/core/RaftError"
+import * as NodeSocket from "@effect/platform-node-shared/NodeSocket"
+import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import type * as Scope from "effect/Scope"
+import * as Socket from "effect/socket/Socket"
+import { type FrameReader, MalformedFrame } from "../frames/FrameReader.ts"
+import { FrameWriter } from "../frames/FrameWriter.ts"
+import type { Proof } from "../tls/Credentials.ts"
+import { ConnectionLost, NotAPeer } from "../tls/PeerError.ts"
+import type { CheckedSocket } from "../tls/SecureSocket.ts"
+import type { Outbox } from "./Outbox.ts"
+
+export interface Connection {
+  /** What the other end's certificate proves. Check it before anything else that the other end sends. */
+  readonly proof: Proof
+  /** The bytes that have arrived. */
+  readonly reader: FrameReader
+  /** Waits for the next chunk and feeds it to `reader`. Without a pull, TCP stops the sender. */
+  readonly pull: Effect.Effect<void, ConnectionLost>
+  /** Writes, and waits while the socket's buffer is full. */
+  readonly write: (bytes: Uint8Array) => Effect.Effect<void, ConnectionLost>
+  /** Writes the reason for closing, and waits until it was sent or the socket has failed. */
+  readonly writeLast: (bytes: Uint8Array) => Effect.Effect<void>
+  /** Closes immediately: {@link run} fails with this reason, and unsent bytes are lost. */
+  readonly close: (detail: string) => void
+  /** Fails when `close` is called. */
+  readonly closed: Effect.Effect<never, ConnectionLost>
+  /** `close` has not been called. */
+  readonly isOpen: () => boolean
+  /** The socket's buffer is full, because the other end reads too slowly. */
+  readonly isCongested: () => boolean
+  /** The system has copied all written bytes. */
+  readonly isFlushed: () => boolean
+  /** Whether bytes were received, and written, since a watchdog last reset these. */
+  readonly activity: { hasReceived: boolean; hasWritten: boolean }
+}
+
+export const closedByOtherEnd = "the other end closed the connection"
+export const closedByThisEnd = "this end closed the connection"
+
+/** Wraps a connected socket, which is destroyed when the scope closes. */
+export const open: (
+  checked: CheckedSocket,
+  reader: FrameReader
+) => Effect.Effect<Connection, ConnectionLost, Scope.Scope> = Effect.fnUntraced(function* (
+  { proof, socket: raw },
+  reader
+) {
+  const lost = () => new ConnectionLost({ detail: raw.errored?.message ?? closedByOtherEnd })
+  // One chunk at a time, because a `FrameReader` must be emptied after each.
+  const socket = yield* NodeSocket.fromDuplex(Effect.succeed(raw), { chunkSize: 1, disableReconnects: true })
+  const pull = yield* Effect.mapError(Socket.readerBytes(socket), lost)
+  const writer = yield* socket.writer
+  const closed = yield* Deferred.make<never, ConnectionLost>()
+  const activity = { hasReceived: false, hasWritten: false }
+
+  // `Socket` closes after the written bytes were sent, and a suspended process never receives them.
+  const close = (detail: string): void => {
+    raw.destroy()
+    Deferred.doneUnsafe(closed, Effect.fail(new ConnectionLost({ detail })))
+  }
+  yield* Effect.addFinalizer(() => Effect.sync(() => close(closedByThisEnd)))
+
+  return {
+    proof,
+    reader,
+    activity,
+    pull: Effect.mapBoth(pull, {
+      onFailure: lost,
+      onSuccess: ([chunk]) => {
+        activity.hasReceived = true
+        reader.feed(chunk)
+      }
+    }),
+    // A write to a destroyed socket would wait for an event that has already happened.
+    write: (bytes) =>
+      Effect.suspend(() =>
+        raw.destroyed ? Effect.fail(lost()) : Effect.mapError(writer.write(bytes), lost)
+      ),
+    writeLast: (bytes) => Effect.callback((resume) => void raw.end(bytes, () => resume(Effect.void))),
+    close,
+    closed: Deferred.await(closed),
+    isOpen: () => !Deferred.isDoneUnsafe(closed),
+    isCongested: () => raw.writableNeedDrain,
+    isFlushed: () => raw.writableLength === 0
+  }
+})
+
+export interface RunOptions<A> {
+  /** Handles the current frame of the reader. May throw `MalformedFrame`, which ends the connection. */
+  readonly onFrame: (reader: FrameReader) => void
+  /** Runs before each read. While it waits, nothing is read. */
+  readonly beforeRead?: Effect.Effect<void>
+  readonly outbox: Outbox<A>
+  /** Everything in the outbox was written. */
+  readonly onDrained?: () => void
+  /** Runs beside reader and writer, and fails if the other end has stopped responding. */
+  readonly watchdog?: Effect.Effect<never, ConnectionLost>
+}
+
+/** Exchanges frames until the connection breaks or is closed. Nothing is called after it has ended. */
+export const run = <A>(
+  connection: Connection,
+  options: RunOptions<A>
+): Effect.Effect<never, ConnectionLost> =>
+  Effect.raceAllFirst([
+    connection.closed,
+    readFrames(connection, options),
+    writeFrames(connection, options),
+    options.watchdog ?? Effect.never
+  ]).pipe(
+    Effect.catchTag("NotAPeer", ({ detail }) => Effect.fail(new ConnectionLost({ detail }))),
+    reportDefects,
+    Effect.ensuring(
+      Effect.sync(() => {
+        connection.close(closedByThisEnd)
+        options.outbox.close()
+      })
+    )
+  )
+
+/** The reader fiber. */
+const readFrames = Effect.fnUntraced(function* <A>(
+  connection: Connection,
+  { beforeRead, onFrame }: RunOptions<A>
+) {
+  const { reader } = connection
+  const handleArrived = parse(() => {
+    while (connection.isOpen() && reader.next()) onFrame(reader)
+  })
+  while (true) {
+    // First, because frames may have arrived together with the handshake.
+    yield* handleArrived
+    if (beforeRead !== undefined) yield* beforeRead
+    yield* connection.pull
+  }
+})
+
+/** The writer fiber. Whatever was offered while it waited or wrote leaves together. */
+const writeFrames = Effect.fnUntraced(function* <A>(
+  connection: Connection,
+  { onDrained, outbox }: RunOptions<A>
+) {
+  const writer = new FrameWriter(outbox.format.maxKeptBytes)
+  while (true) {
+    const queued = yield* Queue.takeAll(outbox.queue)
+    while (queued.length > 0) {
+      if (connection.isFlushed()) writer.reuse()
+      const batch = outbox.encodeBatch(writer, queued)
+      yield* writeInParts(connection, writer.take())
+      outbox.release(batch)
+      if (outbox.length === 0) onDrained?.()
+      // Writes to a fast reader never wait, and would block the event loop.
+      if (outbox.length > 0) yield* Effect.yieldNow
+    }
+  }
+})
+
+const partBytes = 256 * 1024
+
+/** The system reports only that it has taken a whole write, and a slow reader must not look like one that has stopped. */
+const writeInParts = Effect.fnUntraced(function* (connection: Connection, bytes: Uint8Array) {
+  for (let at = 0; at < bytes.byteLength; at += partBytes) {
+    yield* connection.write(bytes.subarray(at, at + partBytes))
+    connection.activity.hasWritten = true
+  }
+})
+
+/** Runs code that reads bytes of the other end and may throw `MalformedFrame`. */
+export const parse = <A>(read: () => A): Effect.Effect<A, NotAPeer> =>
+  Effect.suspend(() => {
+    try {
+      return Effect.succeed(read())
+    } catch (error) {
+      return error instanceof MalformedFrame
+        ? Effect.fail(new NotAPeer({ detail: `it sent ${error.detail}` }))
+        : Effect.die(error)
+    }
+  })
+
+/** Logs a defect as an error, and treats it as a lost connection: its owner cleans up, and connects again. */
+export const reportDefects = <A, E, R>(
+  self: Effect.Effect<A, E, R>
+): Effect.Effect<A, E | ConnectionLost, R> =>
+  Effect.catchDefect(self, (defect) =>
+    Effect.andThen(
+      Effect.logError("A connection failed because of a bug", Cause.die(defect)),
+      Effect.fail(new ConnectionLost({ detail: `a bug at this end: ${messageOf(defect)}` }))
+    )
+  )
