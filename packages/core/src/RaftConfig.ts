@@ -93,8 +93,6 @@ export class RaftConfig extends Schema.Class<RaftConfig>("effect-raft/RaftConfig
      * heartbeats, so they need a longer `electionTimeoutMillis`.
      */
     maxCommandBytes: sentBytes(1024 * 1024),
-    /** Events and callers' requests that one turn of the actor takes. Further ones wait for the next turn. */
-    maxTurnEvents: positive(1024),
     /** A snapshot is taken at the latest after this many entries. */
     snapshotEveryEntries: positive(1_000_000),
     /** A snapshot is taken at the latest after this many bytes of log. */

@@ -6,7 +6,7 @@ import * as Schema from "effect/Schema"
 import { RaftConfig } from "./RaftConfig.ts"
 import { type Membership, none, ofVoters, type PeerAddress } from "./model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "./model/NodeId.ts"
-import type * as RaftNode from "./node/RaftNode.ts"
+import type * as Node from "./node/Node.ts"
 
 /** The options of `Raft.layer`. */
 export interface Options {
@@ -45,7 +45,7 @@ export class InvalidOptions extends Schema.TaggedError<InvalidOptions>()("Invali
 }
 
 /** The validated options, as `RaftNode` needs them. */
-export type Checked = Omit<RaftNode.Options<never, never, never>, "machine">
+export type Checked = Omit<Node.Options<never, never, never>, "machine">
 
 /** Validates all options before anything is started. */
 export const check = (options: Options): Effect.Effect<Checked, InvalidOptions> =>

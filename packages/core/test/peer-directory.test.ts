@@ -72,8 +72,7 @@ describe("the peers of a node", () => {
 describe("the address of a peer", () => {
   const n4 = NodeId.make("n4")
   const atStartOf = { n4: "new:n4" }
-  const addressAt = (state: () => NodeState.NodeState, introduced: Readonly<Record<string, string>> = {}) =>
-    PeerDirectory.make(state, { introduced: (peer) => introduced[peer], configured: atStartOf })
+  const addressAt = (state: () => NodeState.NodeState) => PeerDirectory.make(state, atStartOf)
 
   it("comes from the options at its start, because all members may return at new addresses", () => {
     assert.strictEqual(
@@ -85,12 +84,9 @@ describe("the address of a peer", () => {
   })
 
   it("is the one that the peer sent when it was last connected", () => {
-    assert.strictEqual(
-      addressAt(() => restarted, { n4: "newest:n4" })
-        .peers()
-        .get(n4),
-      "newest:n4"
-    )
+    const directory = addressAt(() => restarted)
+    directory.onAddress(n4, "newest:n4")
+    assert.strictEqual(directory.peers().get(n4), "newest:n4")
   })
 
   it("comes from the log if the member was moved after the start", () => {

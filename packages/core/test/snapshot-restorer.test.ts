@@ -4,6 +4,7 @@
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import type { SnapshotStore } from "../src/RaftStorage.ts"
 import type { SnapshotMeta } from "../src/model/Snapshot.ts"
 import * as Replica from "../src/node/Replica.ts"
@@ -66,8 +67,9 @@ it.effect("a snapshot whose pieces have all arrived is not read from the disk", 
     arrive(meta, bytes, 0, byteLength)
     assert.deepStrictEqual(replica.view(), [])
     disk.snapshot = { meta, bytes }
-    assert.deepStrictEqual(yield* restorer.restore(index(4)), { meta, sizeBytes: byteLength })
-    assert.deepStrictEqual(replica.view(), commands)
+    const seen: Array<unknown> = []
+    yield* restorer.restore(index(4), (restored) => void seen.push(restored, replica.view()))
+    assert.deepStrictEqual(seen, [{ meta, sizeBytes: byteLength }, commands])
     assert.strictEqual(disk.readBytes, 0)
   })
 )
@@ -77,7 +79,7 @@ it.effect("a snapshot that is not on the disk is not restored from its pieces", 
     const { arrive, disk, replica, restorer } = setUp()
     arrive(snapshotAt(4, "a"), bytes, 0, byteLength)
     disk.snapshot = { meta: snapshotAt(3, "b"), bytes: journal("other") }
-    const failure = yield* Effect.flip(restorer.restore(index(4)))
+    const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
     assert.strictEqual(failure._tag, "MachineFailure")
     assert.deepStrictEqual(replica.view(), [])
   })
@@ -115,7 +117,7 @@ for (const { arrivals, what } of [
       const meta = snapshotAt(4, "a")
       for (const [from, to] of arrivals) arrive(meta, bytes, from, to)
       disk.snapshot = { meta, bytes }
-      yield* restorer.restore(index(4))
+      yield* restorer.restore(index(4), constVoid)
       assert.deepStrictEqual(replica.view(), commands)
       assert.strictEqual(disk.readBytes, byteLength)
     })
@@ -130,7 +132,7 @@ it.effect("a newer snapshot replaces an incomplete one", () =>
     arrive(snapshotAt(4, "a"), bytes, 0, 21)
     arrive(meta, newer, 0, newer.byteLength)
     disk.snapshot = { meta, bytes: newer }
-    yield* restorer.restore(index(5))
+    yield* restorer.restore(index(5), constVoid)
     assert.deepStrictEqual(replica.view(), [...commands, "five"])
     assert.strictEqual(disk.readBytes, 0)
   })
@@ -143,7 +145,7 @@ it.effect("the pieces of another snapshot do not complete a snapshot", () =>
     arrive(meta, bytes, 0, 21)
     arrive(snapshotAt(4, "b"), journal("one", "two", "three", "FOUR"), 21, byteLength)
     disk.snapshot = { meta, bytes }
-    yield* restorer.restore(index(4))
+    yield* restorer.restore(index(4), constVoid)
     assert.deepStrictEqual(replica.view(), commands)
   })
 )
@@ -154,7 +156,7 @@ it.effect("the snapshot on the disk is read if the pieces are those of another o
     arrive(snapshotAt(4, "a"), bytes, 0, byteLength)
     const other = journal("one", "two", "three", "FOUR")
     disk.snapshot = { meta: snapshotAt(4, "b"), bytes: other }
-    yield* restorer.restore(index(4))
+    yield* restorer.restore(index(4), constVoid)
     assert.deepStrictEqual(replica.view(), ["one", "two", "three", "FOUR"])
   })
 )
@@ -167,7 +169,7 @@ it.effect("arrived pieces are dropped when the log has passed the end of their s
     restorer.forget(index(3))
     restorer.forget(index(4))
     disk.snapshot = { meta, bytes }
-    yield* restorer.restore(index(4))
+    yield* restorer.restore(index(4), constVoid)
     assert.strictEqual(disk.readBytes, byteLength)
   })
 )
@@ -180,7 +182,7 @@ it.effect("invalid pieces are reported at the installation and change nothing", 
     broken[3] = 0xff
     arrive(meta, broken, 0, broken.byteLength)
     disk.snapshot = { meta, bytes: broken }
-    const failure = yield* Effect.flip(restorer.restore(index(4)))
+    const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
     assert.strictEqual(failure._tag, "MachineFailure")
     assert.deepStrictEqual(replica.view(), [])
   })

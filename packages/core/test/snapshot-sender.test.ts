@@ -26,7 +26,10 @@ const readerOf = (place: Build.Place): SnapshotReader => ({
   read: () => Effect.succeed(new Uint8Array(4))
 })
 
-/** Lets every fiber go on until it waits. */
+const fork = <E>(_name: string, effect: Effect.Effect<never, E>) =>
+  Effect.forkScoped(effect, { startImmediately: true })
+
+/** Lets every fiber run until it waits. */
 const settle = Effect.forEach(Array.from({ length: 20 }), () => Effect.yieldNow, { discard: true })
 
 it.effect(
@@ -47,7 +50,7 @@ it.effect(
           Effect.sync(() => readerOf(newest)),
           () => Latch.await(closing)
         ),
-        onStorageFailed: Effect.die
+        fork
       })
       yield* senders.reconcile([n2])
       yield* settle
@@ -88,7 +91,7 @@ it.effect.each<readonly [string, SnapshotReader | undefined]>([
         opened += 1
         return reader
       }),
-      onStorageFailed: Effect.die
+      fork
     })
     yield* senders.reconcile([n2])
     yield* settle
@@ -110,7 +113,7 @@ it.effect("a peer that reports more bytes than the snapshot has receives the sna
         if (message._tag === "InstallSnapshot") sent.push(message.offset)
       },
       openSnapshot: Effect.succeed(readerOf(at(5, 1))),
-      onStorageFailed: Effect.die
+      fork
     })
     yield* senders.reconcile([n2])
     yield* settle

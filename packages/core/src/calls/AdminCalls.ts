@@ -41,7 +41,6 @@ export interface Options {
   /** Adds a request to the mailbox, or returns why it is refused. */
   readonly enqueue: (event: MembershipRequested | TransferRequested) => RaftErrorReason | undefined
   readonly endpoint: Endpoint
-  readonly stopped: () => RaftErrorReason | undefined
 }
 
 export const make = (options: Options): AdminCalls => {
@@ -193,11 +192,11 @@ class PendingRequests<Begun, A> {
     readonly onTimeout: (begun: Begun | undefined) => RaftErrorReason
   }): Effect.Effect<A, RaftErrorReason> {
     return Effect.suspend(() => {
-      const { config, enqueue, stopped } = this.options
+      const { config, enqueue } = this.options
       const requestId = this.nextId++
       const pending: PendingRequest<Begun, A> = { outcome: Deferred.makeUnsafe(), begun: undefined }
       this.byId.set(requestId, pending)
-      const refusal = stopped() ?? enqueue(request.event(requestId))
+      const refusal = enqueue(request.event(requestId))
       if (refusal !== undefined) this.end(requestId, Effect.fail(refusal))
       return Deferred.await(pending.outcome).pipe(
         Effect.timeoutOrElse({

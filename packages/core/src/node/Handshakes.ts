@@ -37,8 +37,6 @@ export interface Handshakes {
    * show that the cluster was created; this node then stores that.
    */
   readonly acceptsMessagesFrom: (peer: NodeId) => boolean
-  /** The address that a peer has sent in its introduction. */
-  readonly addressOf: (peer: NodeId) => PeerAddress | undefined
   /** Peers that are not connected because one of the two nodes refuses the other. */
   readonly refusals: () => RaftStatus["refusals"]
   readonly clusterId: () => ClusterId | null
@@ -65,8 +63,8 @@ export interface Options {
   readonly address: PeerAddress | null
   readonly state: () => NodeState
   readonly store: LogStore
-  /** A peer has a new address. */
-  readonly onAddress: () => void
+  /** A peer has introduced itself with this address. */
+  readonly onAddress: (peer: NodeId, address: PeerAddress) => void
   /** The node has become part of a cluster. */
   readonly onCreated: (cluster: StoredCluster) => void
 }
@@ -98,7 +96,6 @@ export const make = (options: Options): Handshakes => {
   /** Peers that have disconnected. */
   const disconnected = new Set<NodeId>()
   const refused = new Map<NodeId, Refused>()
-  const addresses = new Map<NodeId, PeerAddress>()
   /** Peers of the same created cluster. This makes the check of each message a single lookup. */
   const acceptedPeers = new Set<NodeId>()
   const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
@@ -150,14 +147,7 @@ export const make = (options: Options): Handshakes => {
       introductions.delete(peer)
       if (!refusal.isTemporary) refuse(peer, refusal.detail)
     }
-    if (
-      refusal === undefined &&
-      introduction.address !== null &&
-      introduction.address !== addresses.get(peer)
-    ) {
-      addresses.set(peer, introduction.address)
-      options.onAddress()
-    }
+    if (refusal === undefined && introduction.address !== null) options.onAddress(peer, introduction.address)
     updateAcceptedPeers(peer)
     // Last, because these two can resume fibers that call this function again.
     changed.openUnsafe()
@@ -282,7 +272,6 @@ export const make = (options: Options): Handshakes => {
         Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
     },
     acceptsMessagesFrom,
-    addressOf: (peer) => addresses.get(peer),
     refusals: () =>
       Array.from(refused.keys()).flatMap((nodeId) => {
         const reason = refusalOf(nodeId)

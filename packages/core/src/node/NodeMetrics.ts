@@ -1,16 +1,17 @@
 /**
  * Registers the metrics that are read from a running node when they are exported.
  */
-import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Metric from "effect/Metric"
-import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as RaftMetrics from "../RaftMetrics.ts"
 import type { AppendedProposals } from "../calls/Proposals.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { GroupId, NodeId } from "../model/NodeId.ts"
-import { Role } from "../model/RaftStatus.ts"
+import { type AnnouncedStatus, Role } from "../model/RaftStatus.ts"
+import type { Term } from "../model/Term.ts"
 import * as PeerDirectory from "./PeerDirectory.ts"
 import type { RunningNode } from "./RunningNode.ts"
 
@@ -25,86 +26,83 @@ export const withAttributes = <A, E, R>(
     group: node.groupId
   }))
 
-/** Counts elections and changes of the leader, for the metrics. */
-export class ElectionCounts {
-  started = 0
-  leaderChanges = 0
-  private leader: NodeId | null = null
-
-  /** Call it after each turn that has changed role, term or leader. */
-  onChange(before: NodeState.NodeState, after: NodeState.NodeState): void {
-    const { _tag: role } = after.role
+/** Counts elections and changes of the leader until the Scope closes. */
+const countElections = Effect.fnUntraced(function* (node: RunningNode<unknown>, initialTerm: Term) {
+  const counts = { started: 0, leaderChanges: 0 }
+  let [lastTerm, lastLeader] = [initialTerm, null as NodeId | null]
+  const count = ({ leader, role, term }: AnnouncedStatus): void => {
     // The only voter of a group becomes the leader in the turn in which it starts the election.
-    if (after.currentTerm > before.currentTerm && (role === "Candidate" || role === "Leader"))
-      this.started += 1
-    const leader = NodeState.leaderOf(after)
-    if (leader === null || leader === this.leader) return
-    if (this.leader !== null) this.leaderChanges += 1
-    this.leader = leader
+    if (term > lastTerm && (role === "Candidate" || role === "Leader")) counts.started += 1
+    if (leader !== null && lastLeader !== null && leader !== lastLeader) counts.leaderChanges += 1
+    lastTerm = term
+    lastLeader = leader ?? lastLeader
   }
-}
+  yield* node.fork(
+    "electionCounts",
+    Stream.runForEach(SubscriptionRef.changes(node.status), (status) => Effect.sync(() => count(status)))
+  )
+  return counts
+})
 
 export interface Sources {
-  readonly node: Pick<RunningNode<unknown>, "appliedIndex" | "nowMillis" | "state" | "stopped" | "waiting">
   readonly proposals: Pick<AppendedProposals, "oldestMillis" | "outcomes">
-  readonly elections: ElectionCounts
-  readonly connectedPeers: () => number
+  readonly connected: ReadonlySet<NodeId>
   readonly snapshotBytes: () => number
+  /** The term with which the node has started. */
+  readonly initialTerm: Term
 }
 
 /** Registers the metrics until the Scope closes. */
-export const register = ({
-  connectedPeers,
-  elections,
-  node,
-  proposals,
-  snapshotBytes
-}: Sources): Effect.Effect<void, never, Scope.Scope> =>
-  Effect.contextWith((context: Context.Context<Scope.Scope>) => {
-    const gauge = (metric: Metric.Gauge<number>, read: () => number) =>
-      Metric.registerUnsafe(metric, context, {
-        get: () => ({ value: read() }),
-        update: constVoid,
-        modify: constVoid
-      })
-    const counter = (metric: Metric.Counter<number>, read: () => number) =>
-      Metric.registerUnsafe(metric, context, {
-        get: () => ({ count: read(), incremental: true }),
-        update: constVoid,
-        modify: constVoid
-      })
-    const role = () => (node.stopped() === undefined ? node.state().role._tag : "Shutdown")
-    const hasLeader = () => node.stopped() === undefined && NodeState.leaderOf(node.state()) !== null
-    const oldestSeconds = () => {
-      const oldestMillis = proposals.oldestMillis()
-      return oldestMillis === undefined ? 0 : (node.nowMillis() - oldestMillis) / 1000
-    }
+export const register = Effect.fnUntraced(function* (
+  node: RunningNode<unknown>,
+  { connected, initialTerm, proposals, snapshotBytes }: Sources
+) {
+  const context = yield* Effect.context()
+  const elections = yield* countElections(node, initialTerm)
+  const gauge = (metric: Metric.Gauge<number>, read: () => number) =>
+    Metric.registerUnsafe(metric, context, {
+      get: () => ({ value: read() }),
+      update: constVoid,
+      modify: constVoid
+    })
+  const counter = (metric: Metric.Counter<number>, read: () => number) =>
+    Metric.registerUnsafe(metric, context, {
+      get: () => ({ count: read(), incremental: true }),
+      update: constVoid,
+      modify: constVoid
+    })
+  const role = () => (node.stopped() === undefined ? node.state().role._tag : "Shutdown")
+  const hasLeader = () => node.stopped() === undefined && NodeState.leaderOf(node.state()) !== null
+  const oldestSeconds = () => {
+    const oldestMillis = proposals.oldestMillis()
+    return oldestMillis === undefined ? 0 : (node.nowMillis() - oldestMillis) / 1000
+  }
 
-    const registrations = [
-      ...Role.literals.map((literal) =>
-        gauge(Metric.withAttributes(RaftMetrics.role, { role: literal }), () => (role() === literal ? 1 : 0))
-      ),
-      gauge(RaftMetrics.term, () => node.state().currentTerm),
-      gauge(RaftMetrics.hasLeader, () => (hasLeader() ? 1 : 0)),
-      gauge(RaftMetrics.lastIndex, () => node.state().log.lastIndex),
-      gauge(RaftMetrics.commitIndex, () => node.state().commitIndex),
-      gauge(RaftMetrics.appliedIndex, node.appliedIndex),
-      gauge(RaftMetrics.peers, () => PeerDirectory.peers(node.state()).size),
-      gauge(RaftMetrics.connectedPeers, connectedPeers),
-      counter(RaftMetrics.elections, () => elections.started),
-      counter(RaftMetrics.leaderChanges, () => elections.leaderChanges),
-      ...(["applied", "none", "unknown"] as const).map((outcome) =>
-        counter(Metric.withAttributes(RaftMetrics.proposals, { outcome }), () => proposals.outcomes[outcome])
-      ),
-      ...(["proposals", "reads", "forwarded"] as const).map((kind) =>
-        gauge(Metric.withAttributes(RaftMetrics.waitingCalls, { kind }), () => node.waiting()[kind])
-      ),
-      gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds),
-      gauge(RaftMetrics.snapshotBytes, snapshotBytes)
-    ]
-    return Effect.addFinalizer(() =>
-      Effect.sync(() => {
-        for (const registration of registrations) registration.remove()
-      })
-    )
-  })
+  const registrations = [
+    ...Role.literals.map((literal) =>
+      gauge(Metric.withAttributes(RaftMetrics.role, { role: literal }), () => (role() === literal ? 1 : 0))
+    ),
+    gauge(RaftMetrics.term, () => node.state().currentTerm),
+    gauge(RaftMetrics.hasLeader, () => (hasLeader() ? 1 : 0)),
+    gauge(RaftMetrics.lastIndex, () => node.state().log.lastIndex),
+    gauge(RaftMetrics.commitIndex, () => node.state().commitIndex),
+    gauge(RaftMetrics.appliedIndex, node.appliedIndex),
+    gauge(RaftMetrics.peers, () => PeerDirectory.peers(node.state()).size),
+    gauge(RaftMetrics.connectedPeers, () => connected.size),
+    counter(RaftMetrics.elections, () => elections.started),
+    counter(RaftMetrics.leaderChanges, () => elections.leaderChanges),
+    ...(["applied", "none", "unknown"] as const).map((outcome) =>
+      counter(Metric.withAttributes(RaftMetrics.proposals, { outcome }), () => proposals.outcomes[outcome])
+    ),
+    ...(["proposals", "reads", "forwarded"] as const).map((kind) =>
+      gauge(Metric.withAttributes(RaftMetrics.waitingCalls, { kind }), () => node.waiting()[kind])
+    ),
+    gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds),
+    gauge(RaftMetrics.snapshotBytes, snapshotBytes)
+  ]
+  yield* Effect.addFinalizer(() =>
+    Effect.sync(() => {
+      for (const registration of registrations) registration.remove()
+    })
+  )
+})

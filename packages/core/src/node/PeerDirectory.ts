@@ -14,38 +14,33 @@ import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
-/** Addresses that are newer than those in the log. */
-export interface KnownAddresses {
-  /** The address in the peer's last introduction. */
-  readonly introduced: (peer: NodeId) => PeerAddress | undefined
-  /** The addresses from this node's options. */
-  readonly configured: Readonly<Record<string, PeerAddress>>
-}
-
 export interface PeerDirectory {
   /** Call it after every turn. It is cheap if the membership has not changed. */
   readonly onTurn: (before: NodeState, after: NodeState) => void
-  /** The address of a peer has changed. */
-  readonly onAddress: () => void
+  /** A peer has introduced itself with this address. */
+  readonly onAddress: (peer: NodeId, address: PeerAddress) => void
   /** The current peers and their addresses. */
   readonly peers: () => ReadonlyMap<NodeId, PeerAddress>
   readonly run: (endpoint: Endpoint) => Effect.Effect<never>
 }
 
-export const make = (state: () => NodeState, known: KnownAddresses): PeerDirectory => {
+/** `configured`: the addresses from this node's options. They and those of introductions are newer than the log's. */
+export const make = (
+  state: () => NodeState,
+  configured: Readonly<Record<string, PeerAddress>>
+): PeerDirectory => {
+  const introduced = new Map<NodeId, PeerAddress>()
   const changed = Latch.makeUnsafe(true)
   const loggedAtStart = peers(state())
   /** An address that was added to the log after the start is newer than the one in the node's options. */
   const addressOf = (peer: NodeId, logged: PeerAddress): PeerAddress =>
-    known.introduced(peer) ??
-    (loggedAtStart.get(peer) === logged ? known.configured[peer] : undefined) ??
-    logged
-  const present = () =>
+    introduced.get(peer) ?? (loggedAtStart.get(peer) === logged ? configured[peer] : undefined) ?? logged
+  const current = () =>
     new Map(Array.from(peers(state()), ([peer, logged]) => [peer, addressOf(peer, logged)] as const))
   const update = (endpoint: Endpoint) =>
     Effect.suspend(() => {
       changed.closeUnsafe()
-      return endpoint.setPeers(readable(present(), endpoint))
+      return endpoint.setPeers(readable(current(), endpoint))
     }).pipe(
       Effect.catch((error) => Effect.logError(`The transport keeps its previous peers: ${error.message}`))
     )
@@ -53,8 +48,12 @@ export const make = (state: () => NodeState, known: KnownAddresses): PeerDirecto
     onTurn: (before, after) => {
       if (mayHaveChanged(before, after)) changed.openUnsafe()
     },
-    onAddress: () => changed.openUnsafe(),
-    peers: present,
+    onAddress: (peer, address) => {
+      if (introduced.get(peer) === address) return
+      introduced.set(peer, address)
+      changed.openUnsafe()
+    },
+    peers: current,
     run: (endpoint) =>
       Effect.forever(Effect.andThen(Latch.await(changed), update(endpoint)), { disableYield: true })
   }

@@ -3,7 +3,8 @@
  * command from a session is applied.
  */
 import { messageOf, ProgramTooOld } from "../RaftError.ts"
-import type { LogEntry } from "../model/LogEntry.ts"
+import type { Applied } from "../calls/Proposals.ts"
+import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import {
   type ApplyMeta,
@@ -172,6 +173,16 @@ export const encodeReply = <Reply>(
     return new CommandFailed({ index, isApplied: true, detail: messageOf(cause) })
   }
 }
+
+/** Encodes the reply to a proposal for another process. */
+export const encodeApplied = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  kind: ProposalKind,
+  { index, reply }: Applied
+): Uint8Array | CommandFailed =>
+  kind === "Session"
+    ? SessionRecord.answerCodec.encode(reply as SessionAnswer)
+    : encodeReply(machine.reply, index, reply as Reply)
 
 const prepend = <A>(first: A, others: Iterable<A>): Iterable<A> => ({
   *[Symbol.iterator]() {

@@ -9,92 +9,81 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Scope from "effect/Scope"
-import type { SnapshotReader, StorageError } from "../ports/RaftStorage.ts"
 import * as Election from "../consensus/Election.ts"
 import type { Event } from "../consensus/Event.ts"
 import { type Follower, type NodeState, otherVoters, replicationTargets } from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { RaftMessage } from "../model/RaftMessage.ts"
 import * as SnapshotSender from "../snapshots/SnapshotSender.ts"
+import type { Node } from "./Node.ts"
 
-export interface RoleScope {
+export interface Roles {
   /**
-   * Replaces the Scope if `state` has another role or term, and starts or stops a leader's snapshot senders when its peers
-   * change. `undefined` if nothing has to change.
+   * Call it after every turn. Replaces the Scope if `state` has another role or term, starts or stops a leader's snapshot
+   * senders when its peers change, and wakes the fibers that have work.
    */
-  readonly reconcile: (state: NodeState) => Effect.Effect<void> | undefined
-  /**
-   * Runs after every turn: a leader's snapshot senders check whether they are needed, and a follower retries its
-   * pending reads.
-   */
-  readonly onTurn: (state: NodeState) => void
+  readonly reconcile: (state: NodeState) => Effect.Effect<void>
 }
 
-export const make = (node: RoleContext): Effect.Effect<RoleScope, never, Scope.Scope> =>
-  Effect.gen(function* () {
-    const parent = yield* Effect.scope
-    /** The state for which the current Scope was opened. */
-    let openedFor: NodeState | undefined
-    let current: Scope.Closeable | undefined
-    let snapshotSenders: SnapshotSender.SnapshotSenders | undefined
-    const readsWait = Latch.makeUnsafe(false)
-    /** The state for which the snapshot senders were last updated. */
-    let reconciled: NodeState | undefined
+/** Starts the fibers of the node's current role. They end with the Scope. */
+export const make = Effect.fnUntraced(function* (
+  { mailbox, nowMillis, state: currentState, store, supervisor: { fork } }: Node,
+  send: RoleContext["send"]
+): Effect.fn.Return<Roles, never, Scope.Scope> {
+  const parent = yield* Effect.scope
+  const node = {
+    state: currentState,
+    nowMillis,
+    send,
+    post: mailbox.post,
+    openSnapshot: store.snapshots.reader,
+    fork
+  }
+  const readsWait = Latch.makeUnsafe(false)
 
-    const reconcileSenders = (state: NodeState): Effect.Effect<void> | undefined => {
-      if (snapshotSenders === undefined || hasSamePeers(reconciled, state)) return undefined
-      reconciled = state
-      return snapshotSenders.reconcile(replicationTargets(state))
+  const enter = Effect.fnUntraced(function* (state: NodeState) {
+    if (state.role._tag === "Leader") {
+      const senders = yield* SnapshotSender.makeAll(node)
+      yield* senders.reconcile(replicationTargets(state))
+      yield* fork("heartbeat", heartbeat(node))
+      return senders
     }
-
-    const enter = (state: NodeState) =>
-      Effect.gen(function* () {
-        switch (state.role._tag) {
-          case "Follower":
-            yield* fork("electionTimer", electionTimer(node))
-            yield* fork("retryReads", retryReads(node, readsWait))
-            return
-          case "PreCandidate":
-          case "Candidate":
-            yield* fork("electionTimer", electionTimer(node))
-            yield* fork("requestVotes", requestVotes(node))
-            return
-          case "Leader":
-            snapshotSenders = yield* SnapshotSender.makeAll(node)
-            yield* reconcileSenders(state) ?? Effect.void
-            yield* fork("heartbeat", heartbeat(node))
-        }
-      })
-
-    return {
-      reconcile: (state) => {
-        if (openedFor !== undefined && sharesScope(openedFor, state)) return reconcileSenders(state)
-        return Effect.gen(function* () {
-          openedFor = state
-          snapshotSenders = undefined
-          reconciled = undefined
-          if (current !== undefined) yield* Scope.close(current, Exit.void)
-          current = yield* Scope.fork(parent)
-          yield* Scope.provide(enter(state), current)
-        })
-      },
-      onTurn: (state) => {
-        snapshotSenders?.onTurn()
-        if (hasReads(state)) readsWait.openUnsafe()
-      }
-    }
+    yield* fork("electionTimer", electionTimer(node))
+    if (state.role._tag === "Follower") yield* fork("retryReads", retryReads(node, readsWait))
+    else yield* fork("requestVotes", requestVotes(node))
+    return undefined
   })
 
+  let [openedFor, previous] = [currentState(), currentState()]
+  let scope = yield* Scope.fork(parent)
+  let snapshotSenders = yield* Scope.provide(enter(openedFor), scope)
+
+  const replace = Effect.fnUntraced(function* (state: NodeState) {
+    openedFor = state
+    yield* Scope.close(scope, Exit.void)
+    scope = yield* Scope.fork(parent)
+    snapshotSenders = yield* Scope.provide(enter(state), scope)
+  })
+
+  return {
+    reconcile: (state) => {
+      const hadSamePeers = hasSamePeers(previous, state)
+      previous = state
+      if (hasReads(state)) readsWait.openUnsafe()
+      if (!sharesScope(openedFor, state)) return replace(state)
+      snapshotSenders?.onTurn()
+      return snapshotSenders === undefined || hadSamePeers
+        ? Effect.void
+        : snapshotSenders.reconcile(replicationTargets(state))
+    }
+  }
+})
+
 /** Whether a leader still replicates to the same peers. */
-const hasSamePeers = (known: NodeState | undefined, { membership, role }: NodeState): boolean =>
-  known !== undefined &&
+const hasSamePeers = (known: NodeState, { membership, role }: NodeState): boolean =>
   known.membership === membership &&
   known.role._tag === "Leader" &&
   role._tag === "Leader" &&
   known.role.progress.size === role.progress.size
-
-const fork = (fiber: string, effect: Effect.Effect<void>) =>
-  effect.pipe(Effect.annotateLogs({ fiber }), Effect.forkScoped({ startImmediately: true }))
 
 /** Requests votes from all other voters in parallel (paper, section 5.2). */
 const requestVotes = (node: RoleContext): Effect.Effect<void> =>
@@ -168,24 +157,15 @@ const retryReads = (node: RoleContext, readsWait: Latch.Latch): Effect.Effect<vo
   }).pipe(Effect.forever)
 
 /** Posts `HeartbeatDue` every heartbeat interval. */
-export const heartbeat = (node: RoleContext): Effect.Effect<never> =>
+const heartbeat = (node: RoleContext): Effect.Effect<never> =>
   Effect.sync(() => node.post({ _tag: "HeartbeatDue" })).pipe(
     Effect.delay(node.state().config.heartbeatIntervalMillis),
     Effect.forever
   )
 
 /** What the role fibers can access of their node. */
-export interface RoleContext {
-  /** The state as of the last turn. */
-  readonly state: () => NodeState
-  /** The monotonic clock, in milliseconds. */
-  readonly nowMillis: () => number
-  readonly send: (to: NodeId, message: RaftMessage) => void
+interface RoleContext extends Pick<SnapshotSender.SendingNode, "nowMillis" | "send" | "state"> {
   readonly post: (event: Event) => void
-  /** The newest snapshot on disk, to send it to a peer. */
-  readonly openSnapshot: Effect.Effect<SnapshotReader | undefined, StorageError, Scope.Scope>
-  /** Stops the node after a storage failure. */
-  readonly onStorageFailed: (error: StorageError) => Effect.Effect<void>
 }
 
 /**

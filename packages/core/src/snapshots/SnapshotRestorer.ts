@@ -23,10 +23,14 @@ export interface ReceivedPiece {
 export interface SnapshotRestorer {
   /** Adds a piece of a leader's snapshot, which may never be completed. */
   readonly addPiece: (arrival: ReceivedPiece) => void
-  /** Replaces the state with the newest snapshot on disk, which must reach at least to `index`. */
+  /**
+   * Replaces the state with the newest snapshot on disk, which must reach at least to `index`. `onReplaced` is called in
+   * the same step, so no other fiber sees the new state with the previous index.
+   */
   readonly restore: (
-    index: LogIndex.LogIndex
-  ) => Effect.Effect<Restored, MachineFailure | ProgramTooOld | StorageError>
+    index: LogIndex.LogIndex,
+    onReplaced: (restored: Restored) => void
+  ) => Effect.Effect<void, MachineFailure | ProgramTooOld | StorageError>
   /** Everything up to `index` is applied, so a received snapshot that ends there is not needed. */
   readonly forget: (index: LogIndex.LogIndex) => void
 }
@@ -74,7 +78,10 @@ export const make = (
     return prepared
   })
 
-  const restore = Effect.fnUntraced(function* (index: LogIndex.LogIndex) {
+  const restore = Effect.fnUntraced(function* (
+    index: LogIndex.LogIndex,
+    onReplaced: (restored: Restored) => void
+  ) {
     const reader = yield* snapshots.reader
     if (reader === undefined || reader.meta.lastIndex < index) {
       return yield* new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
@@ -84,8 +91,10 @@ export const make = (
     const arrived = hasArrived ? arriving : undefined
     arriving = undefined
     const prepared = arrived ?? (yield* read(reader))
-    yield* attempt(meta, () => prepared.restoration.finish())
-    return { meta, sizeBytes } satisfies Restored
+    return yield* attempt(meta, () => {
+      prepared.restoration.finish()
+      onReplaced({ meta, sizeBytes })
+    })
   }, Effect.scoped)
 
   return {

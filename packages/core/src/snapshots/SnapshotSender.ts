@@ -7,9 +7,10 @@
  * has, or starts over with a newer snapshot if the log no longer contains the entries after this one.
  */
 import * as Effect from "effect/Effect"
+import type * as Fiber from "effect/Fiber"
 import * as FiberMap from "effect/FiberMap"
 import * as Latch from "effect/Latch"
-import type * as Scope from "effect/Scope"
+import * as Scope from "effect/Scope"
 import type { SnapshotReader, StorageError } from "../ports/RaftStorage.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import * as Replication from "../consensus/Replication.ts"
@@ -40,10 +41,17 @@ export interface SnapshotSenders {
   readonly onTurn: () => void
 }
 
+/** `fork` starts a fiber in the current Scope, and stops the node if the fiber fails. */
 export const makeAll = (
-  node: SendingNode & { readonly onStorageFailed: (error: StorageError) => Effect.Effect<void> }
+  node: SendingNode & {
+    readonly fork: (
+      name: string,
+      effect: Effect.Effect<never, StorageError>
+    ) => Effect.Effect<Fiber.Fiber<unknown, unknown>, never, Scope.Scope>
+  }
 ): Effect.Effect<SnapshotSenders, never, Scope.Scope> =>
   Effect.gen(function* () {
+    const scope = yield* Effect.scope
     const fibers = yield* FiberMap.make<NodeId>()
     const latchesOf = new Map<NodeId, Latches>()
 
@@ -56,8 +64,10 @@ export const makeAll = (
       const latches = { needed: Latch.makeUnsafe(false), moved: Latch.makeUnsafe(false) }
       latchesOf.set(peer, latches)
       wake(latches, peer)
-      const send = Effect.catch(sendWhenNeeded(node, peer, latches), node.onStorageFailed)
-      return FiberMap.run(fibers, peer, send, { startImmediately: true })
+      return node.fork("snapshotSender", sendWhenNeeded(node, peer, latches)).pipe(
+        Scope.provide(scope),
+        Effect.flatMap((fiber) => FiberMap.set(fibers, peer, fiber))
+      )
     }
 
     const stop = (peer: NodeId) => {

@@ -9,7 +9,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   {
     name: "the actor sends without waiting for the disk",
     claim: "servers update stable storage before they respond (paper, figure 2)",
-    file: "node/Actor.ts",
+    file: "node/Outbox.ts",
     find: 'else if (action._tag === "SendWhenDurable") this.holdBack(action)',
     replace: 'else if (action._tag === "SendWhenDurable") this.send(action.to, action.message)'
   },
@@ -17,23 +17,23 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "a write is told before it has ended",
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "node/LogWriter.ts",
-    find: "      isWriting = true",
-    replace: "      isWriting = true\n      onPersisted(persistedWith(last))"
+    find: "yield* store.write(mergeAll(batch))",
+    replace: 'onPersisted({ ...batch.at(-1)!, _tag: "Persisted" })\n    yield* store.write(mergeAll(batch))'
   },
   {
-    name: "a write that the disk has put off is taken for done",
+    name: "only the first of the waiting writes is written",
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "node/LogWriter.ts",
-    find: "return store.writeNow(mergeAll(persists)) ? persistedWith(last) : undefined",
-    replace: "store.writeNow(mergeAll(persists))\n        return persistedWith(last)",
+    find: "yield* store.write(mergeAll(batch))",
+    replace: "yield* store.write(batch[0])",
     aim: Aims.slowDisks
   },
   {
     name: "a failed write is taken for done",
     claim: "a node whose disk failed stops (docs/ARCHITECTURE.md)",
     file: "node/LogWriter.ts",
-    find: "Effect.map(store.write(mergeAll(waiting)), () => {",
-    replace: "Effect.map(Effect.ignore(store.write(mergeAll(waiting))), () => {"
+    find: "yield* store.write(mergeAll(batch))",
+    replace: "yield* Effect.ignore(store.write(mergeAll(batch)))"
   },
   {
     name: "two writes made one lose a truncation",
@@ -53,41 +53,41 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "commands are applied before they are committed",
     claim: "an entry is applied once it is safe to (paper, 5.3)",
     file: "node/Actor.ts",
-    find: "applier.advance(state.log, state.commitIndex)",
-    replace: "applier.advance(state.log, state.log.lastIndex)"
+    find: "commitIndex: after.commitIndex, snapshotIndex",
+    replace: "commitIndex: after.log.lastIndex, snapshotIndex"
   },
   {
     name: "the applier leaves out an entry between two portions",
     claim: "entries are applied in order, each once (paper, 5.3)",
     file: "node/Applier.ts",
-    find: "const last = LogIndex.min(committed, LogIndex.plus(applied, maxBatchEntries))",
+    find: "const first = LogIndex.plus(this.appliedIndex(), 1)",
     replace:
-      "const last = LogIndex.min(committed, LogIndex.plus(applied, maxBatchEntries))\n      if (last < committed) applied = LogIndex.plus(applied, 1)",
+      "const first = LogIndex.plus(this.appliedIndex(), commitIndex - this.appliedIndex() > maxBatchEntries ? 2 : 1)",
     aim: Aims.backlog
   },
   {
     name: "the applier applies an entry again between two portions",
     claim: "entries are applied in order, each once (paper, 5.3)",
     file: "node/Applier.ts",
-    find: "const last = LogIndex.min(committed, LogIndex.plus(applied, maxBatchEntries))",
+    find: "const first = LogIndex.plus(this.appliedIndex(), 1)",
     replace:
-      "const last = LogIndex.min(committed, LogIndex.plus(applied, maxBatchEntries))\n      if (last < committed && applied > 0) applied = LogIndex.plus(applied, -1)",
+      "const first = LogIndex.plus(this.appliedIndex(), this.appliedIndex() > 0 && commitIndex - this.appliedIndex() > maxBatchEntries ? 0 : 1)",
     aim: Aims.backlog
   },
   {
     name: "a restarted node applies its log to the state from before",
     claim: "a restarted machine begins where lastApplied says (paper, figure 2)",
     file: "node/RaftNode.ts",
-    find: "Applier.make({\n      machine,",
+    find: "Applier.make(node, machine)",
     replace:
-      "Applier.make({\n      machine: { ...machine, make: () => ((transport as unknown as Record<string, ReturnType<typeof machine.make>>)[nodeId] ??= machine.make()) },"
+      'Applier.make(node, { ...machine, make: ((kept) => () => (kept[options.nodeId] ??= machine.make()))((yield* Effect.context<RaftTransport>()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<typeof machine.make>>) })'
   },
   {
     name: "a read runs before the state is fresh enough",
     claim: "a read waits until its read index is applied (thesis, 6.4)",
-    file: "node/Applier.ts",
-    find: "if (applied >= index) return resume()",
-    replace: "return resume()"
+    file: "calls/Reads.ts",
+    find: "readIndex <= appliedIndex",
+    replace: "readIndex >= 0"
   },
   {
     name: "a forwarded command that arrives twice is taken twice",
@@ -101,15 +101,16 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     claim: "a command of which nothing is known is not tried again (docs/ARCHITECTURE.md)",
     file: "calls/Forwarding.ts",
     find: "sentMillis <= sinceMillis).forEach(failUnknown)",
-    replace: "sentMillis <= sinceMillis).forEach(({ resolve }) => resolve(Effect.succeed(notAccepted)))",
+    replace:
+      "sentMillis <= sinceMillis).forEach(({ outcome }) => Deferred.doneUnsafe(outcome, Effect.succeed(notAccepted)))",
     aim: Aims.all(Aims.usurped, Aims.busy, Aims.patient)
   },
   {
     name: "callers are forgotten when the leader steps down",
     claim: "every call ends (AGENTS.md, rules)",
-    file: "node/Actor.ts",
-    find: "proposals.failAfter(state.commitIndex)",
-    replace: "",
+    file: "node/Calls.ts",
+    find: "proposals.failAfter(after.commitIndex)",
+    replace: "void proposals",
     unseen: "a call that is forgotten ends with its timeout; calls-end.test.ts sees it"
   }
 ]

@@ -14,14 +14,9 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     name: "a session expires by local time",
     claim: "all servers agree on when a session expires (thesis, 6.3)",
     file: "node/Applier.ts",
-    find: "const replica = Replica.make(machine)",
-    replace: `const clock = yield* Effect.clockWith(Effect.succeed)
-    const made = Replica.make(machine)
-    const replica = {
-      ...made,
-      apply: (entry: Parameters<typeof made.apply>[0]) =>
-        made.apply({ ...entry, timestampMillis: clock.currentTimeMillisUnsafe() })
-    }`
+    find: "this.replica.apply(entry)",
+    replace:
+      "this.replica.apply({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis })"
   },
   {
     name: "a snapshot leaves the sessions out",

@@ -3,6 +3,7 @@ import type { MembershipChange } from "../../model/Membership.ts"
 import { NodeId } from "../../model/NodeId.ts"
 import { Dice, hashText } from "../network/LinkFaults.ts"
 import type { Fault, Plan, ScheduledFault, Victim } from "./Plan.ts"
+import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
 
 /** Values that the caller fixes. The others are derived from the seed. */
 export interface Bounds {
@@ -47,6 +48,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     requestTimeoutMillis: oneOf(dice, [100, 1_000, 60_000]),
     sessions: drawSessions(seed),
     interleave: dice.happens(0.5),
+    preemptAfterSteps: drawPreemption(seed),
     network: {
       delayMillis: oneOf(dice, [
         [0, 0],
@@ -81,6 +83,13 @@ const drawConfig = (dice: Dice): Plan["config"] => ({
   snapshotTrailingEntries: oneOf(dice, [0, 0, 3, 20]),
   snapshotPieceBytes: oneOf(dice, [100, 1_000, 65_536])
 })
+
+/** In half of the runs fibers are preempted after a few steps, so that a switch can happen between any two effects. */
+const drawPreemption = (seed: string): number => {
+  const dice = new Dice()
+  dice.reset(hashText(`${seed}/preemption`), 0)
+  return dice.happens(0.5) ? defaultPreemptAfterSteps : dice.within([4, 100])
+}
 
 /** Half of the runs use sessions. Short timeouts make sessions expire, and low limits make the cluster refuse some. */
 const drawSessions = (seed: string): Plan["sessions"] => {
@@ -227,6 +236,7 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
   requestTimeoutMillis: 60_000,
   sessions: null,
   interleave: false,
+  preemptAfterSteps: defaultPreemptAfterSteps,
   network: {
     delayMillis: [1, 1],
     loss: 0,

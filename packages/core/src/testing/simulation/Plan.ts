@@ -89,6 +89,8 @@ export const Plan = Schema.Struct({
   ),
   /** Whether ready fibers run in an order drawn from the seed. */
   interleave: Schema.Boolean,
+  /** The steps after which the runtime preempts a fiber. */
+  preemptAfterSteps: Schema.Int,
   /** Settings of all links during the whole run. */
   network: Schema.Struct({
     delayMillis: Schema.Tuple([Schema.Int, Schema.Int]),

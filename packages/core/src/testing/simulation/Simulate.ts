@@ -10,6 +10,7 @@ import * as Coverage from "./Coverage.ts"
 import * as DrawPlan from "./DrawPlan.ts"
 import type * as Plan from "./Plan.ts"
 import * as Simulation from "./Simulation.ts"
+import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
 import type { Workload } from "./Workload.ts"
 
 export interface Options<Command, View> extends DrawPlan.Bounds, Simulation.RunOptions {
@@ -204,6 +205,10 @@ const simplifications: ReadonlyArray<(plan: Plan.Plan) => Plan.Plan | undefined>
       : undefined,
   (plan) => (plan.sessions === null ? undefined : { ...plan, sessions: null }),
   (plan) => (plan.interleave ? { ...plan, interleave: false } : undefined),
+  (plan) =>
+    plan.preemptAfterSteps < defaultPreemptAfterSteps
+      ? { ...plan, preemptAfterSteps: defaultPreemptAfterSteps }
+      : undefined,
   (plan) => withNetwork(plan, plan.network.loss > 0, { loss: 0 }),
   (plan) => withNetwork(plan, plan.network.duplication > 0, { duplication: 0 }),
   (plan) => withNetwork(plan, plan.network.heldRequests > 0, { heldRequests: 0 }),

@@ -105,7 +105,8 @@ export const run = <Self, Command, Reply, View>(
     simulate(machine, workload, plan, notes, alongside),
     {
       seed: plan.seed,
-      interleave: plan.interleave
+      interleave: plan.interleave,
+      preemptAfterSteps: plan.preemptAfterSteps
     }
   )
   const { counters } = notes

@@ -51,7 +51,12 @@ export interface Options {
   readonly seed: string
   /** Whether ready fibers run in an order derived from the seed. Default: in the order in which they became ready. */
   readonly interleave?: boolean
+  /** The steps after which a fiber is preempted. A few steps test the gaps between two effects. Default: 2,048. */
+  readonly preemptAfterSteps?: number
 }
+
+/** The value of Effect's own scheduler. */
+export const defaultPreemptAfterSteps = 2048
 
 export interface Outcome<A, E> {
   readonly exit: Exit.Exit<A, E>
@@ -99,7 +104,9 @@ export class Execution<A, E> {
         this.timers.push(dueMillisOf(this.nowMillis, afterMillis), onTime)
       })
     )
-    this.fiber = Effect.runFork(program, { scheduler: new SimulationScheduler(this.ready) })
+    this.fiber = Effect.runFork(program, {
+      scheduler: new SimulationScheduler(this.ready, options.preemptAfterSteps)
+    })
   }
 
   /** The result, as soon as the program has ended. */
@@ -227,13 +234,15 @@ interface TaskQueue {
 class SimulationScheduler implements Scheduler.Scheduler {
   readonly executionMode = "sync"
   private readonly ready: ReadyTasks
+  private readonly preemptAfterSteps: number
 
-  constructor(ready: ReadyTasks) {
+  constructor(ready: ReadyTasks, preemptAfterSteps = defaultPreemptAfterSteps) {
     this.ready = ready
+    this.preemptAfterSteps = preemptAfterSteps
   }
 
   shouldYield(fiber: Fiber.Fiber<unknown, unknown>): boolean {
-    return fiber.currentOpCount >= maxOpsBeforeYield
+    return fiber.currentOpCount >= this.preemptAfterSteps
   }
 
   makeDispatcher(): Scheduler.SchedulerDispatcher {
@@ -249,9 +258,6 @@ class SimulationScheduler implements Scheduler.Scheduler {
     }
   }
 }
-
-/** The value of the default scheduler. */
-const maxOpsBeforeYield = 2048
 
 // --- timers --------------------------------------------------------------------------------------------
 

@@ -1,0 +1,43 @@
+import type { Action, SendWhenDurable } from "../consensus/Action.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { RaftMessage } from "../model/RaftMessage.ts"
+
+/**
+ * Sends the messages of the rules. Those that depend on a write wait here until it is durable (paper, figure 2: "updated
+ * on stable storage before responding").
+ */
+export class Outbox {
+  private readonly send: (to: NodeId, message: RaftMessage) => void
+  private heldBack: Array<SendWhenDurable> = []
+
+  constructor(send: (to: NodeId, message: RaftMessage) => void) {
+    this.send = send
+  }
+
+  /** Sends the messages of a turn, and those that waited for writes up to `durableTicket`. */
+  release(actions: ReadonlyArray<Action>, durableTicket: number): void {
+    for (const action of actions) {
+      if (action._tag === "SendNow") this.send(action.to, action.message)
+      else if (action._tag === "SendWhenDurable") this.holdBack(action)
+    }
+    if (this.heldBack.length > 0) this.releaseUpTo(durableTicket)
+  }
+
+  private releaseUpTo(durableTicket: number): void {
+    const { heldBack } = this
+    // Usually all of them wait for the same write.
+    if (heldBack.every(({ ticket }) => ticket > durableTicket)) return
+    this.heldBack = heldBack.filter(({ ticket }) => ticket > durableTicket)
+    for (const { message, ticket, to } of heldBack) if (ticket <= durableTicket) this.send(to, message)
+  }
+
+  /** While a disk hangs, every heartbeat repeats the same acknowledgements. Only the latest of each is kept. */
+  private holdBack(action: SendWhenDurable): void {
+    const repeated = this.heldBack.findLastIndex(
+      ({ message, ticket, to }) =>
+        to === action.to && ticket === action.ticket && message._tag === action.message._tag
+    )
+    if (repeated >= 0) this.heldBack.splice(repeated, 1)
+    this.heldBack.push(action)
+  }
+}

@@ -1,0 +1,144 @@
+/**
+ * Connects a node to its peers. What arrives for the rules goes into the mailbox, and all other messages into `inbox`.
+ */
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import { isForwardingMessage } from "../calls/Forwarding.ts"
+import type { Action } from "../consensus/Action.ts"
+import type { PeerLost, Received } from "../consensus/Event.ts"
+import { until } from "../model/Condition.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { RaftMessage } from "../model/RaftMessage.ts"
+import {
+  type Endpoint,
+  InvalidAddress,
+  RaftTransport,
+  TransportError,
+  type TransportHandler
+} from "../ports/RaftTransport.ts"
+import * as DroppedMessages from "./DroppedMessages.ts"
+import * as Handshakes from "./Handshakes.ts"
+import * as MachineUpgrade from "./MachineUpgrade.ts"
+import type { Node, Options } from "./Node.ts"
+import * as PeerDirectory from "./PeerDirectory.ts"
+import * as Reasons from "./Reasons.ts"
+import type { Turn } from "./Turn.ts"
+
+export interface Peers {
+  readonly endpoint: Endpoint
+  readonly handshakes: Handshakes.Handshakes
+  /** Returns `false` if the message was dropped. */
+  readonly send: (to: NodeId, message: RaftMessage) => boolean
+  /** Forwarded commands, their replies and digests, in order with the losses of connections. */
+  readonly inbox: Queue.Dequeue<Received | PeerLost>
+  readonly connected: ReadonlySet<NodeId>
+  /** Follows changes of the membership, and logs what the rules have found wrong with a peer. */
+  readonly onTurn: (turn: Turn) => Effect.Effect<void>
+}
+
+/** Connects until the Scope closes. */
+export const open = Effect.fnUntraced(function* <Command, Reply, View>(
+  node: Node,
+  options: Options<Command, Reply, View>
+) {
+  const { address, attributes, machine, nodeId } = options
+  const { mailbox, supervisor, tracer } = node
+  const inbox = yield* Queue.dropping<Received | PeerLost>(node.config.maxQueuedMessages)
+  const dropped = yield* DroppedMessages.make(node.nowMillis)
+  const directory = PeerDirectory.make(node.state, options.addresses)
+  const connected = new Set<NodeId>()
+
+  const isRestored = (applied: number) => applied >= node.recovered.snapshotIndex
+  /**
+   * The first election begins with this event. A node that still reads its snapshot leaves the lead to others, which can
+   * answer clients sooner, unless there is no leader until its election timeout.
+   */
+  const reportPeers = (): void => {
+    if (isRestored(SubscriptionRef.getUnsafe(node.applied)))
+      mailbox.post({ _tag: "PeersFound", peers: Array.from(connected) })
+  }
+
+  const handshakes = Handshakes.make({
+    self: nodeId,
+    identity: node.recovered.identity,
+    runId: node.runId,
+    location: [address ?? "an unknown address", ...Object.values(attributes)].join(", ").slice(0, 100),
+    machineName: machine.name,
+    membership: node.recovered.founders,
+    address,
+    state: node.state,
+    store: node.store,
+    onAddress: directory.onAddress,
+    onCreated: (cluster) => {
+      mailbox.post({ _tag: "ClusterCreated", cluster })
+      reportPeers()
+    }
+  })
+
+  const handler: TransportHandler = {
+    introduce: handshakes.introduce,
+    onIntroduced: handshakes.onIntroduced,
+    onRefused: handshakes.onRefused,
+    onMessage: (from, message) => {
+      if (supervisor.stopped() !== undefined || !handshakes.acceptsMessagesFrom(from)) return
+      const event: Received = { _tag: "Received", from, message }
+      const isForRules = !isForwardingMessage(message) && message._tag !== "StateDigest"
+      if (!(isForRules ? mailbox.offerMessage(event) : Queue.offerUnsafe(inbox, event))) dropped.onQueueFull()
+    },
+    onPeerLost: (peer) => {
+      connected.delete(peer)
+      handshakes.onPeerLost(peer)
+      Queue.offerUnsafe(inbox, { _tag: "PeerLost", peer })
+      mailbox.post({ _tag: "PeerLost", peer })
+    },
+    onPeerFound: (peer) => {
+      connected.add(peer)
+      handshakes.onPeerFound(peer)
+      reportPeers()
+    }
+  }
+  const endpoint = yield* (yield* RaftTransport).open({
+    ...node.owner,
+    attributes: { ...attributes, ...MachineUpgrade.attributesOf(machine) },
+    peers: directory.peers(),
+    handler
+  })
+  const detail = address === null ? undefined : endpoint.problemWith(address)
+  if (address !== null && detail !== undefined)
+    return yield* new TransportError({ reason: new InvalidAddress({ nodeId, address, detail }) })
+
+  yield* supervisor.fork("peerDirectory", directory.run(endpoint))
+  yield* supervisor.fork("cluster", handshakes.run(endpoint))
+  if (node.recovered.snapshotIndex > 0) {
+    const report = Effect.sync(() => connected.size > 0 && reportPeers())
+    yield* supervisor.fork("firstElection", Effect.andThen(until(node.applied, isRestored), report))
+  }
+
+  const peers: Peers = {
+    endpoint,
+    handshakes,
+    inbox,
+    connected,
+    send: (to, message) => {
+      tracer.onSend?.(to, message)
+      return endpoint.send(to, message)
+    },
+    onTurn: ({ actions, after, before }) => {
+      directory.onTurn(before, after)
+      return logFaults(actions, dropped)
+    }
+  }
+  return peers
+})
+
+const logFaults = (actions: ReadonlyArray<Action>, dropped: DroppedMessages.DroppedMessages) => {
+  let logs: Effect.Effect<void> = Effect.void
+  for (const action of actions) {
+    if (action._tag === "PeerLostEntries")
+      logs = Effect.andThen(logs, Effect.logError(Reasons.describeLostLog(action)))
+    else if (action._tag === "MessageDropped")
+      logs = Effect.andThen(logs, dropped.onFailedCheck(action) ?? Effect.void)
+  }
+  return logs
+}

@@ -1,0 +1,80 @@
+/**
+ * Starts the fibers that take and receive a node's snapshots. Those that send them belong to the leader's role.
+ */
+import * as Effect from "effect/Effect"
+import * as Snapshotting from "../consensus/Snapshotting.ts"
+import type { MachineSnapshot } from "../model/Snapshot.ts"
+import * as SnapshotReceiver from "../snapshots/SnapshotReceiver.ts"
+import * as Snapshotter from "../snapshots/Snapshotter.ts"
+import type { Applier } from "./Applier.ts"
+import type { Node } from "./Node.ts"
+import type { Peers } from "./Peers.ts"
+import type { Turn } from "./Turn.ts"
+
+export interface Snapshots {
+  /** Passes the pieces of a leader's snapshot to the receiver. */
+  readonly onTurn: (turn: Turn) => void
+  /** Takes a snapshot of the applied state if one is due. */
+  readonly onApplied: () => void
+  /** The state was restored from a snapshot of this size. */
+  readonly onRestored: (sizeBytes: number) => void
+  /** The applied state as a snapshot, for a backup. */
+  readonly capture: () => MachineSnapshot
+  /** The size of the newest snapshot on disk. */
+  readonly sizeBytes: () => number
+}
+
+export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier<unknown>) {
+  const { mailbox, store, supervisor } = node
+  const describe = (lastEntry: Snapshotter.AppliedEntry, snapshot: Snapshotter.ReplicaSnapshot) =>
+    Snapshotter.metaOf(
+      node.owner.nodeId,
+      node.randomNumber(),
+      node.state().configurations,
+      lastEntry,
+      snapshot
+    )
+  const snapshotter = yield* Snapshotter.make({
+    config: node.config,
+    store: store.snapshots,
+    lastIndex: node.recovered.snapshotIndex,
+    describe,
+    onTaken: mailbox.post
+  })
+  const offerState = (consider: (state: Snapshotter.AppliedState) => void) => (): void => {
+    const state = applier.currentState()
+    if (Snapshotter.hasMembershipAt(node.state().configurations, state.lastEntry)) consider(state)
+  }
+  const receiver = yield* SnapshotReceiver.make({
+    store: store.snapshots,
+    onReceived: mailbox.post,
+    onArrival: applier.addPiece,
+    onProgress: (leader, snapshotId, offset) => {
+      const reply = Snapshotting.progressReply(node.state(), leader, snapshotId, offset)
+      if (reply !== undefined) peers.send(leader, reply)
+    }
+  })
+
+  const onIdle = offerState(snapshotter.considerIdle)
+  yield* supervisor.fork("snapshotter", snapshotter.run)
+  yield* supervisor.fork("idleSnapshots", Snapshotter.runIdle({ applier, snapshotter, onIdle }))
+  yield* supervisor.fork("snapshotReceiver", Effect.scoped(receiver.run))
+
+  const snapshots: Snapshots = {
+    onTurn: ({ actions }) => {
+      for (const action of actions) {
+        if (action._tag === "KeepSnapshotPiece") receiver.keep(action)
+        else if (action._tag === "RestoreMachine") snapshotter.startAfter(action.snapshot.lastIndex)
+      }
+    },
+    onApplied: offerState(snapshotter.consider),
+    onRestored: snapshotter.restored,
+    capture: () => {
+      const state = applier.currentState()
+      const snapshot = state.snapshot()
+      return { meta: describe(state.lastEntry, snapshot), pieces: snapshot.pieces }
+    },
+    sizeBytes: snapshotter.sizeBytes
+  }
+  return snapshots
+})
