@@ -131,7 +131,11 @@ it.live("a node that asks a member again while its name servers do not answer ma
     })
     yield* Effect.addFinalizer(() => Effect.sync(() => [callback, promise].map((spy) => spy.mockRestore())))
     const ask = HttpClient.get("http://dead.test:1/reports").pipe(Effect.timeoutOption(50))
-    yield* Effect.provide(Effect.repeat(ask, { times: 3 }), ClientEndpoint.layerInNode(undefined))
+    // The first requests may time out while the HTTP client is still being loaded.
+    const askOften = Effect.repeat(ask, { until: () => lookups.length > 0 }).pipe(
+      Effect.andThen(Effect.repeat(ask, { times: 3 }))
+    )
+    yield* Effect.provide(askOften, ClientEndpoint.layerInNode(undefined))
     expect(lookups).toEqual(["dead.test"])
   })
 )
