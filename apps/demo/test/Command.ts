@@ -13,6 +13,7 @@ import * as FileSystem from "effect/FileSystem"
 import type * as Scope from "effect/Scope"
 import * as NodeChildProcess from "node:child_process"
 import * as NodePath from "node:path"
+import { checked } from "./Checked.ts"
 
 const mainModule = NodePath.resolve(import.meta.dirname, "../src/main.ts")
 
@@ -89,7 +90,7 @@ export const startExample = (directory: string, program: string, args: ReadonlyA
     env: { DIRECTORY: directory }
   })
 
-/** Runs the command to its end. */
+/** Runs the command to its end. The test fails if it does not read an exit code other than 0. */
 export const run = (
   args: ReadonlyArray<string>,
   input?: string,
@@ -99,6 +100,7 @@ export const run = (
     Effect.flatMap((running) =>
       Effect.map(running.ended, (code) => ({ code, stdout: running.stdout(), stderr: running.stderr() }))
     ),
+    Effect.map((ended) => checked(args, ended, ended.stderr)),
     Effect.scoped
   )
 

@@ -13,6 +13,7 @@ import * as Stream from "effect/Stream"
 import * as TestConsole from "effect/testing/TestConsole"
 import * as Cli from "../src/Cli.ts"
 import * as ExitCode from "../src/client/ExitCode.ts"
+import { checked } from "./Checked.ts"
 import { until } from "./Command.ts"
 import type { Place } from "./Serving.ts"
 
@@ -26,7 +27,7 @@ export interface Ended {
   readonly bytes: Buffer
 }
 
-/** Runs `effect-raft` with these arguments and this standard input. */
+/** Runs `effect-raft` with these arguments and this standard input. The test fails if it does not read an exit code other than 0. */
 export const run = (
   args: ReadonlyArray<string>,
   stdin: Uint8Array | Stream.Stream<Uint8Array> = new Uint8Array()
@@ -43,12 +44,13 @@ export const run = (
     const exit = yield* Effect.exit(Cli.run(args)).pipe(
       Effect.provide(Layer.provideMerge(stdio, NodeServices.layer))
     )
-    return {
+    const ended = {
       code: ExitCode.codeOf(exit),
       outputLines: yield* TestConsole.logLines,
       errorLines: yield* TestConsole.errorLines,
       bytes: Buffer.concat(written)
     }
+    return checked(args, ended, ended.errorLines.join("\n"))
   }).pipe(Effect.provide(TestConsole.layer))
 
 /** A node that runs in the test's process until the scope ends. */

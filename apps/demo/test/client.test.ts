@@ -130,16 +130,25 @@ describe("the commands of a client", () => {
   scenario("show all members, also those without an endpoint and those that do not answer", () =>
     Effect.gen(function* () {
       const [first, second, third] = yield* Serving.places(3)
-      yield* Effect.forEach([first!, second!], (place) => InProcess.serve(place), { concurrency: 2 })
-      yield* InProcess.run(["put", "k", "v", "--endpoint", first!.url])
-      const { code, errorLines, outputLines } = yield* InProcess.run(["status", "--endpoint", first!.url])
+      const nodes = yield* Effect.forEach([first!, second!, third!], (place) => InProcess.serve(place), {
+        concurrency: 3
+      })
+      const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", first!.url])
+      yield* client("member", "add", "n4=127.0.0.1:1", "--learner")
+      yield* nodes[2]!.stop
+      yield* client("put", "k", "v")
+      const { code, errorLines, outputLines } = yield* client("status")
       expect(code).toBe(0)
       expect(String(outputLines[0]).split("\n").slice(1)).toEqual([
         expect.stringMatching(new RegExp(`^${first!.url} +n1 +voter +(Leader|Follower) `)),
         expect.stringMatching(new RegExp(`^${second!.url} +n2 +voter +(Leader|Follower) `)),
-        expect.stringMatching(/^unknown +n3 +voter +no answer$/)
+        expect.stringMatching(new RegExp(`^${third!.url} +n3 +voter +no answer$`)),
+        expect.stringMatching(/^unknown +n4 +learner +no answer$/)
       ])
-      expect(errorLines).toEqual([expect.stringContaining(`${third!.id} does not answer: no node knows`)])
+      expect(errorLines).toEqual([
+        expect.stringMatching(/does not answer: .*ECONNREFUSED/),
+        expect.stringContaining("n4 does not answer: no node knows")
+      ])
     })
   )
 })

@@ -43,6 +43,25 @@ it.live.each(["member list", "transfer"])(
     })
 )
 
+it.live.each(["add n3=n3.internal:7001 --learner", "replace n1=n1.internal:7001 n3=n3.internal:7001"])(
+  "`member %s` does not report that nothing has changed if it loses the leader after its first change",
+  (command) =>
+    Effect.gen(function* () {
+      let isChanged = false
+      const lostAfterChange: typeof fetch = (input) => {
+        if (isChanged) return Promise.reject(new TypeError("the connection is lost"))
+        isChanged = new Request(input).url.endsWith("/membership")
+        return isChanged ? Promise.resolve(Response.json({ members: [] })) : published(input)
+      }
+      const { code, errorLines } = yield* Effect.provideService(
+        InProcess.run(["member", ...command.split(" "), "--timeout", "300", "-e", "http://two.example"]),
+        FetchHttpClient.Fetch,
+        lostAfterChange
+      )
+      expect([code, errorLines]).toEqual([4, [expect.stringContaining("n3 was added as a learner")]])
+    })
+)
+
 /** Requests to a proxy that wants a password and has the node below a path. It has nothing else. */
 const throughProxy =
   (node: string): typeof fetch =>
@@ -64,22 +83,23 @@ scenario("behind a proxy, every command uses the path and the password of its en
       [["lease", "grant", "60"], /^\d+$/],
       [["status"], /n1 +voter +Leader/],
       [["member", "list"], /n1 +voter .*leader/],
-      [["member", "remove", "n9"], /n9 is not a member/],
-      [["transfer", "--to", "n9"], /n9/],
+      [["member", "remove", "n9"], /n9 is not a member/, 1],
+      [["transfer", "--to", "n9"], /n9/, 1],
       [["backup", `${yield* temporaryDirectory}/backup`], /all checksums correct/]
     ] as const
-    for (const [command, answer] of commands) {
+    for (const [command, answer, exitCode = 0] of commands) {
       const endpoint = [
         "-e",
         "http://me:secret@proxy.example/raft",
         ...(command[0] === "status" ? [] : ["--timeout", "5000"])
       ]
-      const { errorLines, outputLines } = yield* Effect.provideService(
+      const { code, errorLines, outputLines } = yield* Effect.provideService(
         InProcess.run([...command, ...endpoint]),
         FetchHttpClient.Fetch,
         throughProxy(place!.url)
       )
       expect([...outputLines, ...errorLines].join("\n")).toMatch(answer)
+      expect(code).toBe(exitCode)
     }
   })
 )

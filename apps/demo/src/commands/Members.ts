@@ -9,7 +9,7 @@ import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
-import { fail } from "../client/ExitCode.ts"
+import { CommandFailed, fail, outcomeUnknown, unavailable } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Operator from "../client/Operator.ts"
 import type * as Store from "../client/Store.ts"
@@ -37,13 +37,33 @@ const lookAt = "effect-raft member list"
 const change = (nodes: Nodes, asked: MembershipChange, waitingOut: ReadonlyArray<string> = []) =>
   Operator.atLeader(nodes, (client) => client.changeMembership({ payload: asked }), { lookAt, waitingOut })
 
-/** Adds a node as a learner, unless it is a member already. */
+/** Adds the nodes as learners, and runs `next`. Once one is added, no exit code says that nothing has changed. */
+const withLearners = <A>(
+  nodes: Nodes,
+  [place, ...others]: ReadonlyArray<Place>,
+  autoPromote: boolean,
+  next: Effect.Effect<A, CommandFailed>
+): Effect.Effect<A, CommandFailed> => {
+  if (place === undefined) return next
+  const rest = withLearners(nodes, others, autoPromote, next)
+  const afterChange = ({ message }: CommandFailed) =>
+    new CommandFailed({
+      exitCode: outcomeUnknown,
+      message: `${place.nodeId} was added as a learner, and then: ${message}`
+    })
+  return Effect.flatMap(addLearner(nodes, place, autoPromote), (isAdded) =>
+    Effect.catchIf(rest, ({ exitCode }) => isAdded && exitCode === unavailable, afterChange)
+  )
+}
+
+/** Adds a node as a learner, unless it is a member already. Returns whether it did. */
 const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, autoPromote: boolean) {
   const { members } = yield* Operator.leaderStatus(nodes)
   const member = members.find(({ id }) => id === place.nodeId)
   if (member === undefined) {
     yield* change(nodes, { _tag: "AddLearner", ...place, autoPromote })
-    return yield* Console.log(`${place.nodeId} is a learner and gets the log`)
+    yield* Console.log(`${place.nodeId} is a learner and gets the log`)
+    return true
   }
   if (member.address !== place.address) {
     return yield* fail(
@@ -56,6 +76,7 @@ const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, auto
         `\`effect-raft member promote ${place.nodeId}\` makes it a voter`
     )
   }
+  return false
 })
 
 type Place = ReturnType<typeof Flags.memberPlace>
@@ -111,11 +132,13 @@ const add = Command.make(
       Flag.withDefault(false)
     )
   },
-  Effect.fnUntraced(function* ({ learner, place, ...nodes }) {
-    yield* addLearner(nodes, place, !learner)
-    if (!learner) yield* becomesVoter(nodes, place.nodeId)
-    yield* show(nodes)
-  })
+  ({ learner, place, ...nodes }) =>
+    withLearners(
+      nodes,
+      [place],
+      !learner,
+      Effect.andThen(learner ? Effect.void : becomesVoter(nodes, place.nodeId), show(nodes))
+    )
 ).pipe(
   Command.withDescription(
     "Add a node that was started with `effect-raft serve --join`. It gets the log as a learner and then becomes a voter; " +
@@ -200,9 +223,9 @@ const replace = Command.make(
     )
   },
   Effect.fnUntraced(function* ({ places, ...nodes }) {
-    yield* Effect.forEach(places, (place) => addLearner(nodes, place, false), { discard: true })
     const voters = places.map(({ nodeId }) => nodeId)
-    yield* change(nodes, { _tag: "ReplaceVoters", voters }, ["LearnerLags", "QuorumUnreachable"])
+    const replaced = change(nodes, { _tag: "ReplaceVoters", voters }, ["LearnerLags", "QuorumUnreachable"])
+    yield* withLearners(nodes, places, false, replaced)
     yield* Console.log(`${voters.join(", ")} are the voters`)
   })
 ).pipe(
