@@ -81,9 +81,9 @@ const receive = (socket: NodeNet.Socket, bytes: number) =>
 
 const get = (path: string, headers = "") => `GET ${path} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`
 
-const ask = (port: number, path: string) =>
+const ask = (port: number, path: string, method = "GET") =>
   Effect.promise(async () => {
-    const response = await fetch(`http://127.0.0.1:${port}${path}`)
+    const response = await fetch(`http://127.0.0.1:${port}${path}`, { method })
     return { status: response.status, text: await response.text() }
   })
 
@@ -171,6 +171,20 @@ describe("an HTTP client", () => {
         yield* Effect.repeat(Effect.delay(upload, 10), { until: (status) => status === 503 })
         stalled.destroy()
         yield* Effect.repeat(Effect.delay(upload, 10), { until: (status) => status === 200 })
+      })
+  )
+
+  it.live.each(["/large", "/value"])(
+    "whose write to %s has been handled gets its answer, although another client occupies the memory",
+    (path) =>
+      Effect.gen(function* () {
+        const { port } = yield* start({ maxHeldBytes: 20 * mib })
+        const idle = yield* send(port, get("/large"))
+        yield* askUntil(port, "/large", 503)
+        const { status, text } = yield* ask(port, path, "POST")
+        assert.deepStrictEqual([status, text.length], [200, large.byteLength])
+        // The limit still holds, at the expense of the client that does not read.
+        yield* Effect.callback<void>((resume) => void idle.resume().once("close", () => resume(Effect.void)))
       })
   )
 

@@ -27,7 +27,9 @@ const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> =
     const { body } = parsed
     if (response.ok) return { result: body as A }
     const { message, outcome } = body as { readonly message: string; readonly outcome?: string }
-    return { problem: outcome === "unknown" ? message + consequence : message }
+    // A proxy reports its own errors without an outcome, also after it has passed the request on.
+    const isUnknown = outcome === undefined ? response.status >= 500 : outcome === "unknown"
+    return { problem: isUnknown ? message + consequence : message }
   } catch {
     return { problem: `The server has not answered${consequence}` }
   }

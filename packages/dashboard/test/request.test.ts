@@ -45,6 +45,15 @@ it("requests go below the path of the page, because a proxy may have given it on
   assert.deepStrictEqual(paths, ["/raft/kv", "/raft/faults"])
 })
 
+it("only a server error that says so had no effect", async () => {
+  answer(async () => Response.json({ message: "upstream timed out" }, { status: 504 }))
+  assert.deepStrictEqual(await Request.write("/txn", {}), {
+    problem: "upstream timed out. The change may have been made"
+  })
+  answer(async () => Response.json({ message: "no leader", outcome: "none" }, { status: 503 }))
+  assert.deepStrictEqual(await Request.write("/txn", {}), { problem: "no leader" })
+})
+
 it("a refusal is told in the words of the server", async () => {
   answer(async () => Response.json({ error: "Refused", message: "n1 is ended" }, { status: 409 }))
   assert.deepStrictEqual(await Request.post("/faults", {}), { problem: "n1 is ended" })

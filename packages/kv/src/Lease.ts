@@ -126,10 +126,7 @@ export const hold = Effect.fnUntraced(function* (
     return grant(ttl)
   }).pipe(
     // A lease whose grant was not confirmed ends by itself.
-    Effect.retry({ while: ({ reason }) => reason._tag === "OutcomeUnknown", times: 2 }),
-    Effect.catchReason("KvError", "OutcomeUnknown", ({ detail }) =>
-      Effect.fail(KvError.because(new KvError.Unavailable({ detail })))
-    )
+    Effect.retry({ while: ({ reason }) => reason._tag === "OutcomeUnknown", times: 2 })
   )
   const id = yield* Effect.acquireRelease(Effect.interruptible(granted), (id) =>
     revoke(id).pipe(

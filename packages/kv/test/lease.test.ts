@@ -110,7 +110,7 @@ describe("a lease", () => {
         return drive(Lease.hold({ ...leases, grant }, "5 seconds"))
       }
       yield* holdAfter(2)
-      assert.strictEqual((yield* Effect.flip(holdAfter(3))).message, "Unavailable: no answer")
+      assert.strictEqual((yield* Effect.flip(holdAfter(3))).message, "The outcome is unknown: no answer")
     })
   )
 

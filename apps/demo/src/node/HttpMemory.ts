@@ -3,10 +3,14 @@
  *
  * Node keeps a response in memory until the client has read it, and handles requests that a client sends without waiting for
  * responses. So the requests of a connection are limited, and the bytes of all connections together.
+ *
+ * A refusal says "no effect", so a write is refused only before its handler runs. Afterwards its answer always gets its memory,
+ * if necessary from other connections, which are closed: a client that loses its connection knows that the outcome is unknown.
  */
 import type { IncomingMessage } from "node:http"
 import type { Socket } from "node:net"
 import { ReserveValueBytes } from "@effect-raft/kv/KvLocal"
+import * as Permissions from "@effect-raft/kv/http/Permissions"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
@@ -41,10 +45,10 @@ export interface Options {
   readonly say: (message: string) => void
 }
 
-/** A middleware that answers with 503 at the limit. */
 /** The pause between two looks for room. */
 const pauseMillis = 50
 
+/** A middleware that answers with 503 at the limit. */
 export const make = ({ maxBytes, patienceMillis, say }: Options) => {
   const shares = new WeakMap<Socket, Share>()
   /** Connections that use memory, the longest first. */
@@ -81,12 +85,13 @@ export const make = ({ maxBytes, patienceMillis, say }: Options) => {
     share.socket.destroy()
   }
 
-  const hasRoomFor = (bytes: number): boolean => {
+  /** Closes connections that have used memory for `ageMillis`, until there is room. */
+  const makeRoom = (bytes: number, ageMillis: number): boolean => {
     if (bytes <= alwaysBytes) return true
-    const oldEnough = performance.now() - patienceMillis
+    const oldEnough = performance.now() - ageMillis
     for (const share of holding) {
       if (heldBytes + bytes <= maxBytes || share.sinceMillis > oldEnough) break
-      close(share, `others need the memory that it has used for more than ${patienceMillis} ms`)
+      close(share, "others need the memory that it uses")
     }
     return heldBytes + bytes <= maxBytes
   }
@@ -119,7 +124,7 @@ export const make = ({ maxBytes, patienceMillis, say }: Options) => {
       return Effect.succeed(refusal)
     }
     const bodyBytes = bodyBytesOf(incoming)
-    if (!hasRoomFor(bodyBytes)) return Effect.succeed(refusal)
+    if (!makeRoom(bodyBytes, patienceMillis)) return Effect.succeed(refusal)
     /** What this request uses now. */
     let bytes = 0
     const use = (wantedBytes: number): void => {
@@ -137,9 +142,16 @@ export const make = ({ maxBytes, patienceMillis, say }: Options) => {
     response.on("timeout", () => {
       if (socket.writableLength > 0) close(share, "it does not read its response")
     })
+    const isWrite = !Permissions.isRead(request.method, request.url)
+    /** Never fails for a write. */
     const reserve = (answerBytes: number): boolean => {
-      if (!hasRoomFor(answerBytes)) return false
-      use(bytes + answerBytes)
+      const wantedBytes = bytes + answerBytes
+      if (isWrite && answerBytes > alwaysBytes) {
+        // Otherwise the request's own body could be the reason to close its connection.
+        use(0)
+        makeRoom(wantedBytes, 0)
+      } else if (!makeRoom(answerBytes, patienceMillis)) return false
+      use(wantedBytes)
       return true
     }
     /** Waits for room as long as others may use theirs, and then closes the connection. */

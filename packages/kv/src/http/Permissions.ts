@@ -24,6 +24,10 @@ const paths: ReadonlyArray<readonly [path: RegExp, needed: CertificateRole.Certi
 export const neededRole = (method: string, path: string): CertificateRole.CertificateRole =>
   safeMethods.includes(method) ? "reader" : (paths.find(([pattern]) => pattern.test(path))?.[1] ?? "operator")
 
+/** Whether a request certainly changes nothing. Only of such a request may a layer around the handler say "no effect" afterwards. */
+export const isRead = (method: string, url: string): boolean =>
+  neededRole(method, url.slice(0, url.search(/[?#]|$/))) === "reader"
+
 /** Whether clients need no certificate for this path: Kubernetes has none for its probes. The answers only say whether the node is well. */
 export const isProbe = (path: string): boolean => path === "/livez" || path === "/readyz"
 
