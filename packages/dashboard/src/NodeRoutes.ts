@@ -131,7 +131,7 @@ const atLeader = ({
       const body = HttpBody.text(yield* request.text, "application/json")
       // In the scope of the request, because the answer is read after this effect.
       const connections = yield* Layer.build(Layer.orDie(client))
-      return yield* Remote.passOn(request, Remote.urlAt(url, `/${operation}`), body, stopping).pipe(
+      return yield* Remote.passOn(request, url, `/${operation}`, body, stopping).pipe(
         Effect.timeoutOrElse({
           duration: operationTimeout,
           orElse: () => Effect.succeed(Remote.unreachable(`${leader} has not answered`, "unknown"))

@@ -1,6 +1,7 @@
 /**
  * Requests to other nodes, for a page that may only ask the server from which it came.
  */
+import * as Preflight from "@effect-raft/kv/http/Preflight"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -17,7 +18,7 @@ import { Report, reportsPath } from "./Report.ts"
 const decodeReport = Schema.decodeEffect(Schema.fromJsonString(Report))
 
 /** The URL of a path at a node. That of the node is as its operator has written it, and may end with a slash. */
-export const urlAt = (node: string, path: string): string => node.replace(/\/+$/, "") + path
+const urlAt = (node: string, path: string): string => node.replace(/\/+$/, "") + path
 
 /** The reports of the node whose HTTP API has this URL, as long as it answers. */
 export const reports = (url: string) =>
@@ -45,18 +46,23 @@ const pick = (
     })
   )
 
-/** Sends the request to another server, and its answer to the client, both at most until `ended`. `url` is the complete one there. */
+/** Sends the request to `path` at another node, and its answer to the client, both at most until `ended`. */
 export const passOn = (
   { headers, method }: HttpServerRequest.HttpServerRequest,
-  url: string,
+  node: string,
+  path: string,
   body: HttpBody.HttpBody,
   ended: Effect.Effect<void>
 ): Effect.Effect<HttpServerResponse.HttpServerResponse, never, HttpClient.HttpClient> => {
-  const noAnswer = (detail: string) =>
-    unreachable(`${new URL(url).origin} does not answer${detail}`, isRead(method) ? "none" : "unknown")
-  return HttpClient.execute(
+  const noAnswer = (detail: string, outcome: Refusal["outcome"]) =>
+    unreachable(`${new URL(node).origin} does not answer${detail}`, outcome)
+  const outcome = isRead(method) ? "none" : "unknown"
+  const send = HttpClient.execute(
     // The router knows no other methods.
-    HttpClientRequest.make(method as HttpMethod)(url, { headers: pick(headers, requestHeaders), body })
+    HttpClientRequest.make(method as HttpMethod)(urlAt(node, path), {
+      headers: pick(headers, requestHeaders),
+      body
+    })
   ).pipe(
     Effect.map((answer) =>
       HttpServerResponse.stream(bodyOf(answer, ended), {
@@ -64,8 +70,17 @@ export const passOn = (
         headers: { ...pick(answer.headers, responseHeaders), "cache-control": "no-store" }
       })
     ),
-    Effect.catch(({ message }) => Effect.succeed(noAnswer(`: ${message}`))),
-    Effect.raceFirst(Effect.map(ended, () => noAnswer("")))
+    Effect.catch(({ message }) => Effect.succeed(noAnswer(`: ${message}`, outcome))),
+    Effect.raceFirst(Effect.map(ended, () => noAnswer("", outcome)))
+  )
+  if (isRead(method)) return send
+  return Effect.flatMap(HttpClient.HttpClient, (client) => Preflight.send(client, urlAt(node, ""))).pipe(
+    // Longer than that of a client, because there is no second attempt.
+    Effect.timeout(3 * Preflight.timeoutMillis),
+    Effect.matchEffect({
+      onSuccess: () => send,
+      onFailure: ({ message }) => Effect.succeed(noAnswer(`: ${message}`, "none"))
+    })
   )
 }
 

@@ -4,7 +4,8 @@
  * Over HTTP a client stays with one node while it answers, and asks the next one when it does not. A read is
  * retried after any failure, a write only if it surely did not happen. If its outcome is unknown, a second write
  * might overwrite what another client wrote after the first, so it fails with `OutcomeUnknown`, and the caller
- * decides: read and look, or write on a condition.
+ * decides: read and look, or write on a condition. A node that has not answered within the last second must first
+ * answer a preflight, so a machine that is off delays a call by a second and does not fail it.
  */
 import type { Consistency } from "@effect-raft/core/Raft"
 import * as Monotonic from "@effect-raft/core/Monotonic"
@@ -90,9 +91,12 @@ const make = Effect.fnUntraced(function* (options: Options) {
             })
           ),
           Effect.mapError((failure) => {
-            // A read that the timeout cuts short says nothing about its node; the attempt before does. A timer may be
-            // a millisecond early.
-            const isCutShort = !isWrite && !("error" in failure) && Monotonic.millisOf(clock) > endsMillis - 1
+            // An attempt without effect that the timeout cuts short says nothing about its node; the one before does.
+            // A timer may be a millisecond early.
+            const isCutShort =
+              !("error" in failure) &&
+              (!isWrite || failure.kind === "NotSent") &&
+              Monotonic.millisOf(clock) > endsMillis - 1
             before = isCutShort ? (before ?? failure) : failure
             return before
           })

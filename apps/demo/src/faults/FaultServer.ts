@@ -170,7 +170,7 @@ const nodeRoutes = (options: {
       let answer = Remote.unreachable("No node answers. Start one", "none")
       for (const { id, url } of isRead ? plans : plans.slice(0, 1)) {
         const ended = Effect.raceFirst(options.stopping, lost(id))
-        answer = yield* Remote.passOn(request, url + request.url, body, ended)
+        answer = yield* Remote.passOn(request, url, request.url, body, ended)
         if (answer.status !== Remote.unreachableStatus) break
       }
       return answer

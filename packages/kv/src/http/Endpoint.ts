@@ -1,7 +1,9 @@
 /**
  * A typed client for the HTTP API of a node.
  */
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Data from "effect/Data"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as HttpApiClient from "effect/http-api/HttpApiClient"
@@ -9,6 +11,7 @@ import * as HttpClient from "effect/http/HttpClient"
 import { HttpClientError } from "effect/http/HttpClientError"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import { KvApi } from "./KvApi.ts"
+import * as Preflight from "./Preflight.ts"
 
 /** The endpoints of a client cannot be used. */
 export class EndpointsInvalid extends Schema.TaggedError<EndpointsInvalid>()("EndpointsInvalid", {
@@ -24,7 +27,7 @@ export class RequestFailed extends Data.TaggedError("RequestFailed")<{
   readonly url: string
   readonly detail: string
   /**
-   * `NotSent`: there was no connection. `Refused`: the answer was 4xx, so the request had no effect. The node would refuse it again;
+   * `NotSent`: there was no connection, or the preflight failed. `Refused`: the answer was 4xx, so the request had no effect. The node would refuse it again;
    * another one may not, for example because it allows another host name. `NoAnswer`: the request may have taken effect.
    */
   readonly kind: "NotSent" | "Refused" | "NoAnswer"
@@ -42,7 +45,7 @@ export type Api = Effect.Success<ReturnType<typeof apiAt>>
 export interface KvEndpoint {
   /** Without credentials, for messages. */
   readonly url: string
-  /** Calls the API with a timeout. */
+  /** Calls the API. The timeout includes a `Preflight`, unless the node has answered within the last second. */
   readonly request: <A, E>(
     call: (api: Api) => Effect.Effect<A, E | Undeclared>,
     timeoutMillis: number
@@ -54,27 +57,56 @@ export const make = Effect.fnUntraced(function* (text: string) {
   const parsed = parse(text)
   if (parsed === undefined) return yield* new EndpointsInvalid({ detail: `"${text}" is not an HTTP URL` })
   const { password, url, username } = parsed
-  const client = yield* HttpClient.HttpClient
-  const api = yield* apiAt(
-    url,
-    username === "" ? client : HttpClient.mapRequest(client, HttpClientRequest.basicAuth(username, password))
-  )
-  const request: KvEndpoint["request"] = <A, E>(
+  const plain = yield* HttpClient.HttpClient
+  const client =
+    username === "" ? plain : HttpClient.mapRequest(plain, HttpClientRequest.basicAuth(username, password))
+  let answeredMillis = -Infinity
+  const answered = Effect.map(Monotonic.currentMillis, (nowMillis) => void (answeredMillis = nowMillis))
+  const tracked = HttpClient.tap(client, () => answered)
+  const api = yield* apiAt(url, tracked)
+
+  /** Doubles after a timeout, so that a slow link still works. */
+  let preflightMillis = Preflight.timeoutMillis
+  const preflight = (limitMillis: number) =>
+    Effect.timed(Preflight.send(tracked, url)).pipe(
+      Effect.map(([took]) => {
+        preflightMillis = Math.max(Preflight.timeoutMillis, 2 * Math.ceil(Duration.toMillis(took)))
+      }),
+      Effect.catch((error) => explain(url, error)),
+      Effect.mapError(({ detail }) => new RequestFailed({ url, kind: "NotSent", detail })),
+      Effect.timeoutOrElse({
+        duration: limitMillis,
+        orElse: () => {
+          preflightMillis = Math.max(preflightMillis, 2 * limitMillis)
+          const detail = `no answer within ${limitMillis} ms, so nothing was sent`
+          return new RequestFailed({ url, kind: "NotSent", detail })
+        }
+      })
+    )
+
+  const request: KvEndpoint["request"] = Effect.fnUntraced(function* <A, E>(
     call: (api: Api) => Effect.Effect<A, E | Undeclared>,
     timeoutMillis: number
-  ) =>
-    call(api).pipe(
+  ) {
+    const startedMillis = yield* Monotonic.currentMillis
+    if (startedMillis - answeredMillis > aliveMillis)
+      yield* preflight(Math.min(preflightMillis, timeoutMillis))
+    return yield* call(api).pipe(
       Effect.catch((error): Effect.Effect<never, E | RequestFailed> =>
         isUndeclared(error) ? explain(url, error) : Effect.fail(error)
       ),
       Effect.timeoutOrElse({
-        duration: timeoutMillis,
+        duration: startedMillis + timeoutMillis - (yield* Monotonic.currentMillis),
         orElse: () =>
           new RequestFailed({ url, kind: "NoAnswer", detail: `no answer within ${timeoutMillis} ms` })
       })
     )
+  })
   return { url, request }
 })
+
+/** How long after its last answer a node gets requests without a preflight. */
+const aliveMillis = 1_000
 
 const apiAt = (baseUrl: string, httpClient: HttpClient.HttpClient) =>
   HttpApiClient.makeWith(KvApi, { baseUrl, httpClient })

@@ -11,11 +11,27 @@ export type Reply =
   | { readonly afterMillis: number; readonly reply: () => Response }
   | "silence"
 
-/** Nodes that return the answers of the script, one for each request. */
-export const scripted = (script: ReadonlyArray<Reply>) => {
+/**
+ * Nodes that return the answers of the script, one for each request other than a preflight. `latencies` delays the preflights of a
+ * node, in milliseconds; `Infinity` is a machine that is off.
+ */
+export const scripted = (script: ReadonlyArray<Reply>, latencies = new Map<string, number>()) => {
   const asked: Array<string> = []
+  const preflights: Array<string> = []
   const requests: Array<{ readonly path: string; readonly authorization: string | undefined }> = []
   const client = HttpClient.make((request, url) => {
+    const latency = latencies.get(url.origin)
+    if (latency === Infinity) return Effect.never
+    if (url.pathname.endsWith("/livez")) {
+      preflights.push(url.origin)
+      // Read without a promise, for which a TestClock would not wait.
+      const alive = Effect.succeed(
+        Object.defineProperty(HttpClientResponse.fromWeb(request, new Response()), "arrayBuffer", {
+          value: Effect.succeed(new ArrayBuffer(0))
+        })
+      )
+      return latency === undefined ? alive : Effect.delay(alive, latency)
+    }
     const reply = script[asked.length]
     asked.push(`${request.method} ${url.origin}`)
     requests.push({ path: url.pathname, authorization: request.headers["authorization"] })
@@ -33,7 +49,7 @@ export const scripted = (script: ReadonlyArray<Reply>) => {
           })
         )
   })
-  return { asked, requests, layer: Layer.succeed(HttpClient.HttpClient, client) }
+  return { asked, preflights, requests, layer: Layer.succeed(HttpClient.HttpClient, client) }
 }
 
 export const json = (status: number, body: object, headers: Record<string, string> = {}): Response =>
