@@ -21,6 +21,10 @@ const flags = {
     Flag.withDefault("put")
   ),
   clients: Flag.Int("clients").pipe(Flag.withDescription("64 by default"), Flag.withDefault(64)),
+  connections: Flag.Int("connections").pipe(
+    Flag.withDescription("The connections that the clients share; 1 by default"),
+    Flag.withDefault(1)
+  ),
   seconds: Flag.Finite("seconds").pipe(Flag.withDescription("4 by default"), Flag.withDefault(4)),
   functions: Flag.Int("functions").pipe(
     Flag.withDescription("Show this many of the costliest functions of each process; 12 by default"),
@@ -39,7 +43,7 @@ const valueBytes = 256
 const profile = Command.make(
   "profile",
   flags,
-  Effect.fnUntraced(function* ({ clients, directory, functions, operation, seconds }) {
+  Effect.fnUntraced(function* ({ clients, connections, directory, functions, operation, seconds }) {
     const fs = yield* FileSystem.FileSystem
     const place = yield* fs.makeTempDirectoryScoped({ directory, prefix: ".bench-" })
     const profilesOf = (server: string) => NodePath.join(place, `profile-${server}`)
@@ -56,6 +60,7 @@ const profile = Command.make(
         queryAt: "leader",
         operation,
         clients,
+        connections,
         valueBytes,
         keys: 1000,
         seconds,
