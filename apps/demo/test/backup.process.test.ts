@@ -45,7 +45,17 @@ describe("a backup", () => {
       const others = yield* Serving.places(3)
       const members = others.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
       const restored = yield* Effect.forEach(others, ({ directory, id }) =>
-        InProcess.run(["restore", file, "--directory", directory, "--node-id", id, ...members])
+        InProcess.run([
+          "restore",
+          file,
+          "--directory",
+          directory,
+          "--node-id",
+          id,
+          ...members,
+          "--continue-after",
+          "1000000000"
+        ])
       )
       for (const { code, errorLines } of restored) expect(code, errorLines.join()).toBe(0)
       expect(restored[0]!.outputLines.join("\n")).toMatch(

@@ -115,30 +115,31 @@ describe("a restore", () => {
 
   // etcd #16028
   scenario(
-    "of the same backup with a higher --bump-revision continues after the revisions of the first",
+    "of the same backup for a second time continues after the revisions and the term of the first",
     () =>
       Effect.gen(function* () {
         const { file } = yield* smallBackup
-        const firstRevision = Effect.fnUntraced(function* (flags: ReadonlyArray<string>) {
+        const restoreAndWrite = Effect.gen(function* () {
           const [place] = yield* Serving.places(1)
-          const { code, errorLines } = yield* run([...restoreArgs(file, place!), ...flags])
+          const { code, errorLines } = yield* run(restoreArgs(file, place!))
           expect(code, errorLines.join()).toBe(0)
           yield* InProcess.serve(place!)
-          return yield* Http.put(place!.url, "key", "new")
+          const revision = yield* Http.put(place!.url, "key", "new")
+          const { text } = yield* Http.request("GET", `${place!.url}/status`)
+          return { revision, term: (JSON.parse(text) as { term: number }).term }
         })
-        expect(Math.floor((yield* firstRevision([])) / 1e9)).toBe(1)
-        expect(Math.floor((yield* firstRevision(["--bump-revision", String(1e15)])) / 1e9)).toBe(1e6)
+        const first = yield* restoreAndWrite
+        const second = yield* restoreAndWrite
+        expect(second.revision).toBeGreaterThan(first.revision)
+        expect(second.term).toBeGreaterThan(first.term)
         const [place] = yield* Serving.places(1)
-        for (const wrong of ["0", String(1e15 + 1)])
-          expectRefused(
-            yield* run([...restoreArgs(file, place!), "--bump-revision", wrong]),
-            2,
-            /a whole number from 1 to/
-          )
+        const args = restoreArgs(file, place!)
+        expectRefused(yield* run([...args, "--continue-after", "0"]), 2, /expected an integer from/)
+        expectRefused(yield* run([...args, "--member", "n2=127.0.0.1:1"]), 2, /several members need the same/)
       })
   )
 
-  scenario("with different --bump-revision on two members gives nodes that refuse each other", () =>
+  scenario("with different --continue-after on two members gives nodes that refuse each other", () =>
     Effect.gen(function* () {
       const { file } = yield* smallBackup
       const places = yield* Serving.places(2)
@@ -152,13 +153,13 @@ describe("a restore", () => {
           "--node-id",
           id,
           ...members,
-          "--bump-revision",
+          "--continue-after",
           `${at + 1}000`
         ])
       const nodes = yield* Effect.forEach(places, (place) => InProcess.serve(place))
       yield* until(
         Effect.map(nodes[0]!.errorLines, (lines) =>
-          /at index 100\d.*Restore the same backup/.test(lines.join("\n"))
+          /at index 1000.*Restore the same backup/.test(lines.join("\n"))
         )
       )
     })
@@ -172,9 +173,8 @@ describe("a restore", () => {
       expectRefused(yield* run(wrong), 2, /--member does not list this node: --node-id is n9/)
       const named = yield* run([...restoreArgs(file, place!), "--cluster-name", "second", "--json"])
       expect(named.code, named.errorLines.join()).toBe(0)
-      const printed = JSON.parse(String(named.outputLines)) as { lastIndex: number }
-      expect(printed).toMatchObject({
-        continuesAfter: printed.lastIndex + 1e9,
+      expect(JSON.parse(String(named.outputLines))).toMatchObject({
+        continuesAfter: expect.any(Number),
         directory: place!.directory,
         owner: { clusterName: "second", nodeId: place!.id }
       })

@@ -2,6 +2,7 @@
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { scenario } from "./Command.ts"
+import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
 
@@ -44,5 +45,40 @@ describe("effect-raft recover", () => {
       expect(members).toHaveLength(1)
       expect(members[0]).toMatch(/^n1 +voter .* leader$/)
     })
+  )
+
+  scenario(
+    "continues above the revisions and the term that only the lost nodes had, also after a restart",
+    () =>
+      Effect.gen(function* () {
+        const places = yield* Serving.places(3)
+        const [survivor, other] = [places[0]!, places[1]!]
+        const nodes = yield* Effect.forEach(places, (place) => InProcess.serve(place), { concurrency: 3 })
+        const statusAt = ({ url }: Serving.Place) =>
+          Effect.map(Http.request("GET", `${url}/status`), ({ text }) => JSON.parse(text) as { term: number })
+        const kept = yield* Http.put(survivor.url, "kept", "v")
+        expect((yield* InProcess.run(["get", "kept", "-e", survivor.url])).code).toBe(0)
+        yield* nodes[0]!.stop
+        for (let count = 0; count < 2; count++)
+          expect((yield* InProcess.run(["transfer", "-e", other.url])).code).toBe(0)
+        let lost = 0
+        for (let count = 0; count < 5; count++) lost = yield* Http.put(other.url, "lost", "v")
+        const { term } = yield* statusAt(other)
+        yield* Effect.forEach(nodes.slice(1), ({ stop }) => stop, { concurrency: 2 })
+
+        const done = yield* InProcess.run(["recover", "--directory", survivor.directory, "--force"])
+        expect(done.outputLines.join("\n")).toMatch(/fencing tokens continue after \d+/)
+        const alone = { ...survivor, flags: survivor.flags.slice(0, survivor.flags.indexOf("--member") + 2) }
+        for (let starts = 0; starts < 2; starts++) {
+          const node = yield* InProcess.serve(alone)
+          const revision = yield* Http.put(survivor.url, "new", "v")
+          expect(revision).toBeGreaterThan(lost)
+          lost = revision
+          expect((yield* statusAt(survivor)).term).toBeGreaterThan(term)
+          const { outputLines } = yield* InProcess.run(["get", "kept", "--json", "-e", survivor.url])
+          expect(JSON.parse(String(outputLines))).toMatchObject({ revision: kept })
+          yield* node.stop
+        }
+      })
   )
 })

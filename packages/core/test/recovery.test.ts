@@ -7,6 +7,7 @@ import { ClusterId, newStore } from "../src/model/ClusterIdentity.ts"
 import { ClusterName, GroupId } from "../src/model/NodeId.ts"
 import * as Recovery from "../src/node/Recovery.ts"
 import { RaftStorage } from "../src/ports/RaftStorage.ts"
+import { Leases } from "./leases/Leases.ts"
 import * as Build from "./rules/Build.ts"
 import { index, term } from "./rules/Harness.ts"
 
@@ -28,6 +29,7 @@ it.effect(
         Effect.flatMap(storage.open(owner), ({ saveIdentity }) => saveIdentity({ ...store, cluster }))
       )
       const { actions, state } = yield* Recovery.recover({
+        machine: Leases.machine,
         owner,
         config: Build.config(),
         membership,

@@ -38,8 +38,7 @@ export interface Held {
   /** The key of this holder. */
   readonly key: string
   /**
-   * A number that is higher than that of every holder before: the revision of the key. To compare it, use `condition`. After a second restore from
-   * backups of one cluster, this holds only with a higher `--bump-revision` (docs/guides/backup.md).
+   * A number that is higher than that of every holder before: the revision of the key. To compare it, use `condition`.
    */
   readonly fencingToken: Revision
   /** Holds as long as this program has the lock. A transaction with it changes nothing when another one may have got the lock. */

@@ -70,17 +70,17 @@ describe("a recovered store", () => {
       const files = yield* survivor()
       const recovery = yield* recover(files)
       assert.deepStrictEqual(recovery.former, former)
-      assert.deepStrictEqual(placesOf(recovery), { lastIndex: 5, lastTerm: 3, index: 6, term: 8 })
+      assert.deepStrictEqual(placesOf(recovery), { lastIndex: 5, lastTerm: 3, index: 6, term: 9000 })
       yield* withStore(files.layer, ({ recovered: { blocks, hardState } }) =>
         Effect.sync(() => {
-          assert.deepStrictEqual(hardState, { currentTerm: Term.make(8), votedFor: null })
+          assert.deepStrictEqual(hardState, { currentTerm: Term.make(9000), votedFor: null })
           const entries = blocks.flatMap(LogEntry.entries)
           assert.strictEqual(entries.length, 6)
           const last = entries[5]!
           const { index, kind, term, timestampMillis } = last
           assert.deepStrictEqual(
             [Number(index), Number(term), kind, timestampMillis],
-            [6, 8, "Configuration", 9000]
+            [6, 9000, "Configuration", 9000]
           )
           assert.deepStrictEqual(
             Membership.fromPayload(last.payload),
@@ -89,7 +89,8 @@ describe("a recovered store", () => {
           assert.deepStrictEqual(Membership.recoveryFromPayload(last.payload), {
             atMillis: 9000,
             former,
-            by: owner.nodeId
+            by: owner.nodeId,
+            continuesAfter: LogIndex.make(9_000_000)
           })
           assert.isUndefined(Membership.recoveryFromPayload(entries[4]!.payload))
         })
@@ -116,7 +117,7 @@ describe("a recovered store", () => {
       yield* recover(files)
       const again = yield* recover(files, { address: "127.0.0.1:8001" })
       assert.deepStrictEqual(again.former, Membership.ofVoters({ n1: "127.0.0.1:7001" }))
-      assert.deepStrictEqual(placesOf(again), { lastIndex: 6, lastTerm: 8, index: 7, term: 9 })
+      assert.deepStrictEqual(placesOf(again), { lastIndex: 6, lastTerm: 5000, index: 7, term: 5001 })
       assert.strictEqual(again.membership.voters[0]?.address, "127.0.0.1:8001")
     })
   )
@@ -195,7 +196,7 @@ describe("a dry run", () => {
       const before = everythingIn(files)
       const result = yield* recover(files, { dryRun: true })
       assert.deepStrictEqual(everythingIn(files), before)
-      assert.deepStrictEqual(placesOf(result), { lastIndex: 5, lastTerm: 3, index: 6, term: 8 })
+      assert.deepStrictEqual(placesOf(result), { lastIndex: 5, lastTerm: 3, index: 6, term: 5000 })
       assert.deepStrictEqual(yield* recover(files), result)
     })
   )

@@ -5,6 +5,7 @@ import { ofVoters } from "@effect-raft/core/model/Membership"
 import { snapshotOf } from "@effect-raft/core/testing/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/core/testing/contracts/StorageScripts"
 import * as LogIndex from "@effect-raft/core/model/LogIndex"
+import { Term } from "@effect-raft/core/model/Term"
 import * as Inspect from "@effect-raft/storage-file/admin/Inspect"
 import * as Restore from "@effect-raft/storage-file/admin/Restore"
 import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
@@ -13,6 +14,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
+import * as TestClock from "effect/testing/TestClock"
 import { fates } from "./fates.ts"
 import { directory, expectSnapshot, owner, segmentBytes, temporaryDirectory, withStore } from "./support.ts"
 
@@ -23,15 +25,15 @@ const options = { directory, segmentBytes, snapshotChunkBytes: 512 }
 const contents = Stream.fromArray([snapshot.bytes.subarray(0, 700), snapshot.bytes.subarray(700)])
 
 const restore = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
-  Effect.provide(Restore.restore({ ...options, owner, meta, contents }), files.layer)
+  Effect.provide(Restore.restore({ ...options, owner, meta, contents, continueAfter }), files.layer)
 
-/** The log continues a billion indexes after the backup. */
-const restored = { ...meta, lastIndex: LogIndex.plus(meta.lastIndex, 1_000_000_000) }
+const continueAfter = 1_000_000_042
+const restored = { ...meta, lastIndex: LogIndex.LogIndex.make(continueAfter) }
 
 const expectWhole = (store: LogStore) =>
   Effect.gen(function* () {
     const { base, blocks, hardState } = store.recovered
-    assert.deepStrictEqual(hardState, { currentTerm: meta.lastTerm, votedFor: null })
+    assert.deepStrictEqual(hardState, { currentTerm: Term.make(1_000_000), votedFor: null })
     assert.deepStrictEqual(base, { index: restored.lastIndex, term: meta.lastTerm })
     assert.deepStrictEqual(blocks, [])
     yield* expectSnapshot(store, { meta: restored, bytes: snapshot.bytes })
@@ -65,39 +67,40 @@ describe("a restored store", () => {
   it.live("is the same on a disk", () =>
     Effect.gen(function* () {
       const path = `${yield* temporaryDirectory}/deep/down`
-      yield* Restore.restore({ directory: path, owner, meta, contents })
+      yield* Restore.restore({ directory: path, owner, meta, contents, continueAfter })
       yield* withStore(NodeLogFileSystem.layer, expectWhole, { directory: path })
     }).pipe(Effect.scoped, Effect.provide(NodeLogFileSystem.layer))
   )
 })
 
 describe("a restore", () => {
-  it.effect("refuses a bumpRevision that is no whole number from 1 on, and changes nothing", () =>
+  it.effect("refuses an invalid continueAfter, and none for several members, and changes nothing", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      for (const bumpRevision of [0, 1.5, NaN, 2 ** 53]) {
-        const restoring = Restore.restore({ ...options, owner, meta, contents, bumpRevision })
-        assert.strictEqual(
-          (yield* Effect.flip(Effect.provide(restoring, files.layer)))._tag,
-          "BumpRevisionInvalid"
-        )
+      const two = { ...meta, membership: ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" }) }
+      yield* TestClock.setTime(1_800_000_000_000)
+      for (const continueAfter of [undefined, meta.lastIndex, 100.5, NaN, 2 ** 53]) {
+        const restoring = Restore.restore({ ...options, owner, meta: two, contents, continueAfter })
+        const { message } = yield* Effect.flip(Effect.provide(restoring, files.layer))
+        assert.match(message, /continueAfter.*nothing was changed.*: 1800000000000000$/)
       }
       assert.strictEqual(files.operations(), 0)
     })
   )
 
-  it.effect("refuses a bumpRevision that leaves too few exact numbers, but never the default", () =>
-    Effect.gen(function* () {
-      const restoreAt = (index: number, bumpRevision: number) => {
-        const late = { ...meta, lastIndex: LogIndex.LogIndex.make(index) }
-        const restoring = Restore.restore({ ...options, owner, meta: late, contents, bumpRevision })
-        return Effect.provide(restoring, MemoryLogFileSystem.make().layer)
-      }
-      yield* restoreAt(7.5e15, 5e14)
-      const refused = yield* Effect.flip(restoreAt(7.5e15, 5e14 + 1))
-      assert.match(refused.message, /expected a whole number from 1 to 500000000000000; nothing was changed/)
-      yield* restoreAt(8.1e15, Restore.defaultBumpRevision)
-    })
+  it.effect(
+    "continues at the current time in microseconds, or a billion later if the log is ahead of it",
+    () =>
+      Effect.gen(function* () {
+        const restoreAt = (index: number) => {
+          const late = { ...meta, lastIndex: LogIndex.LogIndex.make(index) }
+          const restoring = Restore.restore({ ...options, owner, meta: late, contents })
+          return Effect.provide(restoring, MemoryLogFileSystem.make().layer)
+        }
+        yield* TestClock.setTime(1_800_000_000_000)
+        assert.strictEqual(yield* restoreAt(42), 1.8e15)
+        assert.strictEqual(yield* restoreAt(2e15), 2e15 + 1e9)
+      })
   )
 
   it.effect("refuses a directory that is not empty, and changes nothing", () =>

@@ -12,7 +12,7 @@ import * as CliError from "effect/cli/CliError"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as BackupFile from "../client/BackupFile.ts"
-import { fail } from "../client/ExitCode.ts"
+import { fail, misuse } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 
 const flags = {
@@ -30,18 +30,13 @@ const flags = {
     ),
     Flag.optional
   ),
-  bumpRevision: Flag.Int("bump-revision").pipe(
-    Flag.filter(
-      RestoreStore.isBumpRevision,
-      () => `a whole number from 1 to ${RestoreStore.maxBumpRevision}`
-    ),
-    Flag.withMetavar("N"),
+  continueAfter: Flag.Int("continue-after").pipe(
+    Flag.withMetavar("REVISION"),
     Flag.withDescription(
-      `Revisions continue N after that of the backup; ${RestoreStore.defaultBumpRevision} by default, at most 1e15, and the same on every node. ` +
-        "They must continue after all that clients have seen, or revisions and fencing tokens are given twice. So add a billion to N for " +
-        "each earlier restore of this or another backup of the same cluster"
+      "Revisions, lease ids and fencing tokens continue after this number, which must be above all that clients have seen. By default it is " +
+        "the current time in microseconds. Several members need the same number: take `$(date +%s)000000` once, and give it to each"
     ),
-    Flag.withDefault(RestoreStore.defaultBumpRevision)
+    Flag.optional
   ),
   json: Flags.json(
     'Print {"directory":DIRECTORY,"owner":{"clusterName":NAME,"groupId":NAME,"nodeId":NAME},"lastIndex":N,"lastTerm":N,"continuesAfter":N}'
@@ -51,7 +46,7 @@ const flags = {
 export const restore = Command.make(
   "restore",
   flags,
-  Effect.fnUntraced(function* ({ bumpRevision, clusterName, directory, file, json, members, nodeId }) {
+  Effect.fnUntraced(function* ({ clusterName, continueAfter, directory, file, json, members, nodeId }) {
     // All of it is checked before anything is written.
     const { header } = yield* BackupFile.check(file)
     const owner = {
@@ -59,30 +54,33 @@ export const restore = Command.make(
       groupId: header.groupId,
       nodeId: NodeId.make(nodeId)
     }
-    yield* BackupFile.use(file, ({ contents }) =>
+    const continuesAfter = yield* BackupFile.use(file, ({ contents }) =>
       RestoreStore.restore({
         directory,
         owner,
         meta: { ...header.snapshot, membership: Membership.ofVoters(members) },
         contents,
-        bumpRevision
+        continueAfter: Option.getOrUndefined(continueAfter)
       })
     ).pipe(
       Effect.provide(NodeLogFileSystem.layer),
-      Effect.mapError((error) => (error._tag === "CommandFailed" ? error : fail(error.message)))
+      Effect.mapError((error) =>
+        error._tag === "CommandFailed"
+          ? error
+          : (error._tag === "ContinueAfterInvalid" ? misuse : fail)(error.message)
+      )
     )
     const { lastIndex, lastTerm } = header.snapshot
-    const continuesAfter = lastIndex + bumpRevision
     if (json)
       return yield* Console.log(JSON.stringify({ directory, owner, lastIndex, lastTerm, continuesAfter }))
     yield* Console.log(
       [
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
         `owner: node ${nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
-        `revisions: continue after ${continuesAfter}; if clients have seen a later one, empty the directory and restore again with a higher --bump-revision`,
+        `revisions: continue after ${continuesAfter}`,
         ...(header.machine === KvMachine.machine.name
           ? [
-              "next: restore the same file with the same --bump-revision for every other --member, and start all of them:",
+              "next: restore the same file with the same --continue-after for every other --member, and start all of them:",
               `  effect-raft serve --cluster-name ${owner.clusterName} --node-id ${nodeId} --directory ${directory} ` +
                 `--listen ${members[nodeId]} --http HOST:PORT ` +
                 Object.entries(members)
@@ -90,7 +88,7 @@ export const restore = Command.make(
                   .join(" ")
             ]
           : [
-              `next: restore the same file with the same --bump-revision for every other --member, and start the program with ${header.machine} on all of them`
+              `next: restore the same file with the same --continue-after for every other --member, and start the program with ${header.machine} on all of them`
             ])
       ].join("\n")
     )
@@ -104,7 +102,7 @@ export const restore = Command.make(
   }),
   Command.withDescription(
     "Create the directory of a node of a new cluster from a backup. Do this for every member, with the same file and " +
-      "the same --member and --bump-revision flags. The new cluster can have the old name; nodes of the old cluster are refused. " +
+      "the same --member and --continue-after flags. The new cluster can have the old name; nodes of the old cluster are refused. " +
       "Exit codes: 0 done; 1 the file or the directory cannot be used; 2 wrong usage."
   ),
   Command.withShortDescription("Create a node's directory from a backup")

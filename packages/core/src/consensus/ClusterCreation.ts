@@ -93,7 +93,7 @@ const betweenFounders = (one: PeerIdentity, other: PeerIdentity): Refusal | unde
       ? `node ${nodeId} is empty`
       : `node ${nodeId} was restored from backup ${introduction.restoredFrom}`
   return refuse(
-    `${origin(one)}, but ${origin(other)}. Restore the same backup with the same bumpRevision (--bump-revision) on all members, or restore one member alone and add the others to it`
+    `${origin(one)}, but ${origin(other)}. Restore the same backup with the same continueAfter (--continue-after) on all members, or restore one member alone and add the others to it`
   )
 }
 

@@ -228,7 +228,9 @@ export const MembershipRecovery = Schema.Struct({
   /** The previous membership; `null` if the log did not contain one. */
   former: Schema.NullOr(Membership),
   /** The node on which the log was changed. */
-  by: NodeId.NodeId
+  by: NodeId.NodeId,
+  /** The index after which the log continues, above all that the lost cluster has issued (`node/ForcedRecovery`). */
+  continuesAfter: LogIndex
 })
 export type MembershipRecovery = typeof MembershipRecovery.Type
 

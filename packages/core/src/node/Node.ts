@@ -63,8 +63,8 @@ export interface ApplyMessage {
 export type Node = Effect.Success<ReturnType<typeof make>>
 
 /** Recovers the state from the store, which stays open until the Scope closes. Starts no fiber. */
-export const make = Effect.fnUntraced(function* (
-  options: Omit<Options<unknown, unknown, unknown>, "machine">,
+export const make = Effect.fnUntraced(function* <Command, Reply, View>(
+  options: Options<Command, Reply, View>,
   supervisor: Supervisor
 ) {
   const { clusterName, config, groupId, membership, nodeId } = options
@@ -82,6 +82,7 @@ export const make = Effect.fnUntraced(function* (
 
   const owner = { clusterName, groupId, nodeId }
   const { actions, founders, identity, state, store } = yield* Recovery.recover({
+    machine: options.machine,
     owner,
     config,
     membership,

@@ -8,6 +8,7 @@ import * as FirstElection from "../consensus/FirstElection.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
 import * as ClusterIdentity from "../model/ClusterIdentity.ts"
+import type { Machine } from "../model/Machine.ts"
 import { type Membership, allMembers } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftConfig } from "../RaftConfig.ts"
@@ -19,8 +20,10 @@ import {
   DamagedStore,
   RaftStorage
 } from "../ports/RaftStorage.ts"
+import * as ForcedRecovery from "./ForcedRecovery.ts"
 
-export interface Options {
+export interface Options<Command, Reply, View> {
+  readonly machine: Machine<Command, Reply, View>
   readonly owner: StoreOwner
   readonly config: RaftConfig
   /** The initial membership, for a cluster that is not created yet. */
@@ -75,13 +78,16 @@ const warnIfMembersDiffer = (configured: Membership, state: NodeState.NodeState)
  * Opens the store until the Scope closes. `actions` contains the writes that are still due: the term in which the node
  * joined its cluster, and what makes the log consistent with the snapshot.
  */
-export const recover = Effect.fnUntraced(function* (options: Options) {
+export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
+  options: Options<Command, Reply, View>
+) {
   const { config, membership, newRequestId, owner, takeReadings } = options
   const storage = yield* RaftStorage
   const store = yield* storage.open(owner)
   for (const note of store.recovered.notes) yield* Effect.logWarning(note)
 
-  const { base, blocks, committed, hardState, snapshot } = store.recovered
+  const { base, blocks, committed, hardState } = store.recovered
+  const snapshot = yield* ForcedRecovery.complete(store, options.machine)
   const firstRequestId = newRequestId()
   const readings = takeReadings()
   const initial = NodeState.initial({

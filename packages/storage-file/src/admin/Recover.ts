@@ -5,7 +5,8 @@
  * lost. So an operator has to decide it, for the node with the longest log, while the node is stopped. The new cluster refuses the
  * former members.
  *
- * It writes one entry: the new membership, in a new term, with a record of the recovery.
+ * It writes one entry: the new membership, in a new term, with a record of the recovery. When the node starts, it continues its log
+ * at the index in that record (see `Continuation`).
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { clusterIdOf, newStore } from "@effect-raft/core/model/ClusterIdentity"
@@ -13,13 +14,14 @@ import * as LogEntry from "@effect-raft/core/model/LogEntry"
 import * as LogIndex from "@effect-raft/core/model/LogIndex"
 import * as Membership from "@effect-raft/core/model/Membership"
 import { defaultGroup, type GroupId } from "@effect-raft/core/model/NodeId"
-import * as Term from "@effect-raft/core/model/Term"
+import type * as Term from "@effect-raft/core/model/Term"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as FileStorage from "../FileStorage.ts"
 import { LogFileSystem } from "../fs/LogFileSystem.ts"
+import * as Continuation from "./Continuation.ts"
 import * as Inspect from "./Inspect.ts"
 
 /** Which node to recover, and how. */
@@ -49,6 +51,8 @@ export interface Recovery {
   /** The index of the new membership. */
   readonly index: LogIndex.LogIndex
   readonly term: Term.Term
+  /** Later entries have indexes after this one, which is above all that the lost cluster has issued. */
+  readonly continuesAfter: LogIndex.LogIndex
 }
 
 /** The recovery was refused. Nothing was changed. */
@@ -141,6 +145,11 @@ const planOf = Effect.fnUntraced(function* (
         "Start the node once, which adapts the log, stop it, and recover it then"
     )
   }
+  const index = LogIndex.plus(lastIndex, 1)
+  const continuesAfter = Continuation.indexAfter(
+    { lastIndex: index, lastTimestampMillis: lastTimestampMillis(recovered) },
+    yield* Clock.currentTimeMillis
+  )
   const plan: Recovery = {
     owner,
     lastIndex,
@@ -151,9 +160,9 @@ const planOf = Effect.fnUntraced(function* (
       voters: [{ id: owner.nodeId, address: reachedAt }],
       learners: []
     },
-    index: LogIndex.plus(lastIndex, 1),
-    // A new term, so that no other entry has the same index and term.
-    term: Term.Term.make(hardState.currentTerm + 1)
+    index,
+    term: Continuation.termAt(continuesAfter, hardState.currentTerm),
+    continuesAfter
   }
   return plan
 })
@@ -172,12 +181,13 @@ const membershipIn = ({
 }
 
 const write = Effect.fnUntraced(function* (store: LogStore, plan: Recovery) {
-  const { former, owner, index, membership, term } = plan
+  const { continuesAfter, former, owner, index, membership, term } = plan
   const nowMillis = yield* Clock.currentTimeMillis
   const payload = Membership.toRecoveryPayload(membership, {
     atMillis: nowMillis,
     former: former ?? null,
-    by: owner.nodeId
+    by: owner.nodeId,
+    continuesAfter
   })
   const block = LogEntry.encodeBlock([{ kind: "Configuration", payload }], {
     firstIndex: index,
@@ -188,7 +198,7 @@ const write = Effect.fnUntraced(function* (store: LogStore, plan: Recovery) {
 })
 
 /** Timestamps of entries never go back. */
-const lastTimestampMillis = ({ blocks, snapshot }: RecoveredState): number => {
+const lastTimestampMillis = ({ blocks, snapshot }: Pick<RecoveredState, "blocks" | "snapshot">): number => {
   const last = blocks[blocks.length - 1]
   return last === undefined
     ? (snapshot?.lastTimestampMillis ?? 0)

@@ -6,8 +6,10 @@
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { newStore } from "@effect-raft/core/model/ClusterIdentity"
-import * as LogIndex from "@effect-raft/core/model/LogIndex"
+import { LogIndex } from "@effect-raft/core/model/LogIndex"
+import { allMembers } from "@effect-raft/core/model/Membership"
 import type { SnapshotMeta } from "@effect-raft/core/model/Snapshot"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
@@ -19,6 +21,7 @@ import { type LogDirectory, LogFileSystem } from "../fs/LogFileSystem.ts"
 import * as StoreDirectory from "../fs/StoreDirectory.ts"
 import * as WriteAheadLog from "../log/WriteAheadLog.ts"
 import * as Snapshots from "../snapshots/Snapshots.ts"
+import * as Continuation from "./Continuation.ts"
 
 /** The directory is not empty. Nothing was changed. */
 export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("DirectoryNotEmpty", {
@@ -30,29 +33,20 @@ export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("
   }
 }
 
-export const defaultBumpRevision = 1_000_000_000
-
-/** It leaves room for more restores below the largest exact number. */
-export const maxBumpRevision = 1e15
-
-/** Whether a number can be `bumpRevision`. */
-export const isBumpRevision = (count: number): boolean =>
-  Number.isInteger(count) && count >= 1 && count <= maxBumpRevision
-
-/** Indexes are exact up to 2^53, about 9e15. The rest is for the entries of the new cluster, and for restores with the default. */
-const maxBumpedIndex = 8e15
-
-const maxBumpAfter = (lastIndex: number): number =>
-  Math.max(defaultBumpRevision, Math.min(maxBumpRevision, maxBumpedIndex - lastIndex))
-
-/** `bumpRevision` is out of its range. Nothing was changed. */
-export class BumpRevisionInvalid extends Schema.TaggedError<BumpRevisionInvalid>()("BumpRevisionInvalid", {
-  bumpRevision: Schema.Number,
-  /** The largest number for this backup. */
-  max: Schema.Natural
+/** `continueAfter` is out of its range, or missing for a cluster of several members. Nothing was changed. */
+export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvalid>()("ContinueAfterInvalid", {
+  continueAfter: Schema.UndefinedOr(Schema.Number),
+  /** The index of the backup. */
+  lastIndex: Schema.Natural,
+  /** A valid value, from the clock. */
+  suggested: Schema.Natural
 }) {
   override get message() {
-    return `bumpRevision is ${this.bumpRevision}: expected a whole number from 1 to ${this.max}; nothing was changed`
+    const problem =
+      this.continueAfter === undefined
+        ? "several members need the same continueAfter (--continue-after)"
+        : `invalid continueAfter (--continue-after) ${this.continueAfter}: expected an integer from ${this.lastIndex + 1} to ${Continuation.maxIndex}`
+    return `${problem}; nothing was changed. Give every member the current time in microseconds: ${this.suggested}`
   }
 }
 
@@ -67,35 +61,52 @@ export interface RestoreOptions<E, R> {
   /** The snapshot of the state machine. If it fails, no node can start on the directory. */
   readonly contents: Stream.Stream<Uint8Array, E, R>
   /**
-   * The new log continues this many indexes after the backup; the same number on all members. It must then be after every index that a
-   * program has seen, or that program would miss changes, and fencing tokens would be given twice. So if a backup of the same cluster, this
-   * or another one, was restored before, the backup's index plus this number must be above the last index of that restored cluster.
-   * Default: {@link defaultBumpRevision}, a billion.
+   * The index after which the new log continues. It must be above every index that a client has seen, or revisions and fencing tokens
+   * would be issued twice. Default: the current time in microseconds, which is. Several members need the same number, so there it is
+   * required.
    */
-  readonly bumpRevision?: number
+  readonly continueAfter?: number | undefined
   /** As in {@link FileStorage.FileStorageOptions}. */
   readonly segmentBytes?: number
   readonly snapshotChunkBytes?: number
 }
 
-/** Creates the store durably. */
+/** Creates the store durably. Returns the index after which its log continues. */
 export const restore = <E, R>(
   options: RestoreOptions<E, R>
-): Effect.Effect<void, StorageError | DirectoryNotEmpty | BumpRevisionInvalid | E, LogFileSystem | R> =>
+): Effect.Effect<LogIndex, StorageError | DirectoryNotEmpty | ContinueAfterInvalid | E, LogFileSystem | R> =>
   Effect.gen(function* () {
-    const { bumpRevision = defaultBumpRevision } = options
-    const max = maxBumpAfter(options.meta.lastIndex)
-    if (!isBumpRevision(bumpRevision) || bumpRevision > max)
-      return yield* new BumpRevisionInvalid({ bumpRevision, max })
+    const lastIndex = yield* continuationOf(options)
     const files = yield* LogFileSystem
     const root = yield* files.openDirectory(options.directory)
     const directory = yield* GroupDirectory.open(root, options.owner.groupId)
     yield* expectEmpty(directory)
     yield* begin(directory)
-    yield* Effect.scoped(Effect.andThen(root.lock, write(directory, options)))
+    yield* Effect.scoped(
+      Effect.andThen(root.lock, write(directory, { ...options, meta: { ...options.meta, lastIndex } }))
+    )
     yield* directory.remove(StoreDirectory.restoringFileName)
     yield* directory.sync
+    return lastIndex
   })
+
+const continuationOf = Effect.fnUntraced(function* ({
+  continueAfter,
+  meta
+}: Pick<RestoreOptions<never, never>, "continueAfter" | "meta">) {
+  const { lastIndex, membership } = meta
+  const suggested = Continuation.indexAfter(meta, yield* Clock.currentTimeMillis)
+  if (continueAfter === undefined) {
+    if (allMembers(membership).length === 1) return suggested
+  } else if (
+    Number.isInteger(continueAfter) &&
+    continueAfter > lastIndex &&
+    continueAfter <= Continuation.maxIndex
+  ) {
+    return LogIndex.make(continueAfter)
+  }
+  return yield* new ContinueAfterInvalid({ continueAfter, lastIndex, suggested })
+})
 
 const expectEmpty = Effect.fnUntraced(function* (directory: LogDirectory) {
   const names = yield* directory.list
@@ -119,8 +130,7 @@ const write = <E, R>(
   options: RestoreOptions<E, R>
 ): Effect.Effect<void, StorageError | E, R | Scope.Scope> =>
   Effect.gen(function* () {
-    const { bumpRevision = defaultBumpRevision, contents, owner } = options
-    const meta = { ...options.meta, lastIndex: LogIndex.plus(options.meta.lastIndex, bumpRevision) }
+    const { contents, meta, owner } = options
     const {
       segmentBytes = FileStorage.defaultSegmentBytes,
       snapshotChunkBytes = FileStorage.defaultSnapshotChunkBytes
@@ -135,8 +145,7 @@ const write = <E, R>(
       newestSnapshot: snapshots.newest
     })
     yield* log.write({
-      // The vote of the last term is unknown, and not needed in a new cluster.
-      hardState: { currentTerm: meta.lastTerm, votedFor: null },
+      hardState: { currentTerm: Continuation.termAt(meta.lastIndex, meta.lastTerm), votedFor: null },
       base: { index: meta.lastIndex, term: meta.lastTerm },
       blocks: []
     })

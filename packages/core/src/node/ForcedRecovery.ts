@@ -1,0 +1,67 @@
+/**
+ * Completes an operator's recovery (`MembershipRecovery`) when the node starts for the first time after it.
+ *
+ * The lost cluster may have issued indexes that this log lacks, as revisions, lease ids and fencing tokens, so the log
+ * must continue above them. A log has no gaps, except before a snapshot. The operator's tool cannot take one, because
+ * it does not have the state machine.
+ */
+import * as Effect from "effect/Effect"
+import * as LogEntry from "../model/LogEntry.ts"
+import type { Machine } from "../model/Machine.ts"
+import * as Membership from "../model/Membership.ts"
+import type { LogStore } from "../ports/RaftStorage.ts"
+import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
+import * as Snapshotter from "../snapshots/Snapshotter.ts"
+import * as Configurations from "../consensus/Configurations.ts"
+import * as Replica from "./Replica.ts"
+
+/**
+ * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it continues.
+ * Returns the newest snapshot. `Snapshotting.reconcile` then empties the log, also after a crash in between.
+ */
+export const complete = Effect.fnUntraced(function* <Command, Reply, View>(
+  { recovered: { blocks, snapshot }, snapshots }: LogStore,
+  machine: Machine<Command, Reply, View>
+) {
+  const block = blocks.at(-1)
+  const last = block && LogEntry.entryAt(block, LogEntry.lastIndex(block))
+  const recovery = last?.kind === "Configuration" ? Membership.recoveryFromPayload(last.payload) : undefined
+  const snapshotIndex = snapshot?.lastIndex ?? 0
+  if (last === undefined || recovery === undefined || snapshotIndex >= recovery.continuesAfter)
+    return snapshot
+
+  const attempt = <A>(index: LogEntry.LogEntry["index"], use: () => A) =>
+    Effect.try({ try: use, catch: (cause) => SnapshotRestorer.failure(index, cause) })
+  const replica = Replica.make(machine)
+  if (snapshot !== undefined)
+    yield* SnapshotRestorer.make(replica.restore, snapshots).restore(snapshot.lastIndex, () => {})
+  for (const each of blocks)
+    for (const entry of LogEntry.entries(each))
+      if (entry.index > snapshotIndex) yield* attempt(entry.index, () => replica.apply(entry))
+
+  const taken = yield* attempt(last.index, replica.snapshot)
+  const configurations = Configurations.beginning({
+    index: last.index,
+    membership: Membership.fromPayload(last.payload)
+  })
+  const meta = Snapshotter.metaOf(
+    recovery.by,
+    0,
+    configurations,
+    { ...last, index: recovery.continuesAfter },
+    taken
+  )
+  const writer = yield* snapshots.writer({ meta, purpose: "Take" })
+  const pieces = taken.pieces[Symbol.iterator]()
+  while (true) {
+    const piece = yield* attempt(last.index, () => pieces.next())
+    if (piece.done === true) break
+    yield* writer.write(piece.value)
+  }
+  yield* writer.commit
+  yield* Effect.logWarning(
+    `This node was recovered as a cluster of one on ${new Date(recovery.atMillis).toISOString()}. ` +
+      `Its log ended at index ${last.index}, and continues after ${meta.lastIndex}`
+  )
+  return meta
+}, Effect.scoped)
