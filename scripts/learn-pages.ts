@@ -2,6 +2,7 @@
 import * as fs from "node:fs"
 import * as path from "node:path"
 import { toHtml } from "./html.ts"
+import { codeOf, labelOf, type Place, places } from "./patterns/places.ts"
 
 const root = path.resolve(import.meta.dirname, "..")
 const patterns = path.join(root, "apps/demo/examples/patterns")
@@ -41,6 +42,7 @@ const patternOf = (file: string) => {
     .map((paragraph) => paragraph.replaceAll(/\s*\n\s*/g, " ").trim())
   return {
     title: title.replace(/\.$/, ""),
+    places: places.filter(({ pattern }) => file === `${pattern}.ts`),
     go: { text: go.replace("Go: ", ""), code: goCode(file.replace(/ts$/, "go")) },
     effect: {
       text: effect.replace("Effect: ", ""),
@@ -52,11 +54,24 @@ const patternOf = (file: string) => {
 const goCode = (file: string): string =>
   fs.readFileSync(path.join(patterns, file), "utf8").replace(/^package main\n\nimport (\([^)]*\)|.*)\n/, "")
 
+const listing = (code: string): string =>
+  `<pre>${escape(code.trim()).replaceAll(/(^|\s)(\/\/.*|\/\*\*[^]*?\*\/)/g, "$1<i>$2</i>")}</pre>`
+
 const side = (name: string, { code, text }: { readonly text: string; readonly code: string }): string =>
   `<div>
 <h3>${name}</h3>
 <p>${prose(text[0]!.toUpperCase() + text.slice(1))}</p>
-<pre>${escape(code.trim()).replaceAll(/(^|\s)(\/\/.*|\/\*\*[^]*?\*\/)/g, "$1<i>$2</i>")}</pre>
+${listing(code)}
+</div>`
+
+const inTheNode = (place: Place): string =>
+  `<div class="place">
+<div>
+<h3>In the node: <code>${labelOf(place)}</code></h3>
+<p>${prose(place.text)}</p>
+<p class="file">${place.file}</p>
+</div>
+${listing(codeOf(place))}
 </div>`
 
 const fromGo = (): string =>
@@ -64,15 +79,17 @@ const fromGo = (): string =>
     "go.html",
     "From Go to Effect",
     `<p class="lead">Habits of Go programs for Raft, as in the labs of MIT 6.5840, and what replaces them in Effect. The
-programs on the right are files of effect-raft, and its tests run them.</p>
+programs on the right are files of effect-raft, and its tests run them. Below each is the code of the real node that
+uses the pattern.</p>
 ${fs
   .readdirSync(patterns)
   .filter((file) => /^\d.*\.ts$/.test(file))
   .toSorted()
   .map(patternOf)
   .map(
-    ({ effect, go, title }) =>
-      `<section class="pattern"><h2>${title}</h2>${side("Go", go)}${side("Effect", effect)}</section>`
+    ({ effect, go, places, title }) =>
+      `<section class="pattern"><h2>${title}</h2>${side("Go", go)}${side("Effect", effect)}
+${places.map(inTheNode).join("\n")}</section>`
   )
   .join("\n")}`
   )

@@ -49,6 +49,15 @@ it("every part of every story fits the screen of a phone", async ({ open }) => {
   assert.strictEqual(tooHigh.join("\n"), "")
 })
 
+it("every pattern shows code of the real node", async ({ open }) => {
+  const page = await open("go.html", {})
+  const counts = await page.evaluate(() =>
+    Array.from(document.querySelectorAll(".pattern"), (one) => one.querySelectorAll(".place pre").length)
+  )
+  assert.isNotEmpty(counts)
+  assert.notInclude(counts, 0)
+})
+
 it("the page refuses a script that something has written into it", async ({ browser }) => {
   // Not with `open`, which allows nothing on the console.
   const page = await browser.newPage()
