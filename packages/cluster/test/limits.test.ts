@@ -235,8 +235,8 @@ it.effect("a runner gets all of the requests that it asks for by their ids, alth
   Effect.gen(function* () {
     const messages = yield* storage({}, ClusterMachine.layerMemory)
     const ids: Array<Snowflake.Snowflake> = []
-    for (let i = 0; i < 5; i++) {
-      const envelope = request(address(), "Add", "x".repeat(2 * 1024 * 1024))
+    for (let i = 0; i < 12; i++) {
+      const envelope = request(address(), "Add", "x".repeat(900 * 1024))
       yield* messages.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
       ids.push(Snowflake.Snowflake(envelope.requestId))
     }

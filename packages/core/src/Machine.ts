@@ -48,6 +48,8 @@ export const Service =
       readonly replyCodec?: BinaryCodec<Reply>
       /** The highest version that this program supports, together with all lower ones. Default: 0. */
       readonly version?: number
+      /** The version that introduced a command. Until the group runs it, the command is refused. Default: 0. */
+      readonly sinceVersion?: (command: NoInfer<Command>) => number
       readonly queries?: QueryOptions<NoInfer<View>, Query, QueryE, Answer, AnswerE>
       readonly make: () => Instance<Command, Reply, View>
     }
@@ -57,6 +59,7 @@ export const Service =
       command: options.commandCodec ?? verified(binaryCodec(options.command)),
       reply: options.replyCodec ?? binaryCodec(options.reply),
       ...(options.version === undefined ? undefined : { version: options.version }),
+      ...(options.sinceVersion === undefined ? undefined : { sinceVersion: options.sinceVersion }),
       make: options.make,
       ...(options.queries === undefined ? undefined : queryCodecs(options.queries))
     })

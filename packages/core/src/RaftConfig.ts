@@ -77,7 +77,7 @@ export class RaftConfig extends Schema.Class<RaftConfig>("effect-raft/RaftConfig
     /**
      * Uncommitted bytes in a leader's log. At the limit, proposals fail with `Overloaded`. The same limit applies to
      * committed bytes that the state machine has not applied yet, and to the remote clients' requests that wait while there
-     * is no leader; further requests of remote clients then fail with `NotLeader`.
+     * is no leader; further requests of remote clients then fail with `NotLeader`. It also limits their pending queries.
      */
     maxUncommittedBytes: positive(64 * 1024 * 1024),
     /** Proposals and reads that wait in the mailbox. Further ones fail with `Overloaded`. */

@@ -55,13 +55,14 @@ export const check = (options: Options): Effect.Effect<Checked, InvalidOptions> 
       RaftConfig.makeEffect(options.config ?? {}),
       (issue) => new InvalidOptions({ option: "config", detail: new Schema.SchemaError(issue).message })
     )
+    const addresses = new Map(Object.entries(options.members ?? {}))
     return {
       nodeId,
       clusterName: yield* decode("clusterName", ClusterName, options.clusterName ?? "effect-raft"),
       groupId: yield* decode("groupId", GroupId, options.groupId ?? "default"),
       membership: yield* foundersOf(options, nodeId),
-      addresses: options.members ?? {},
-      address: options.address ?? options.members?.[nodeId] ?? null,
+      addresses,
+      address: options.address ?? addresses.get(nodeId) ?? null,
       config,
       attributes: options.attributes ?? {}
     }

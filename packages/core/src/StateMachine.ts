@@ -155,9 +155,6 @@ export interface Class<Self, Name extends string, State, Command, Methods> exten
  */
 type UntypedRaft = Raft.Raft<Tagged, Reply, History<unknown>>
 
-/** Reads what this node has applied. */
-type ReadHere = <A>(f: (history: History<unknown>) => A) => Effect.Effect<A, RaftError>
-
 /** The untyped parts of a class. */
 export interface Internals<Methods> {
   readonly machine: RemoteMachineClass<object, Tagged, Reply, History<unknown>, Tagged, Uint8Array>
@@ -241,14 +238,17 @@ const makeClass = (name: string, definition: Implementation.AnyDefinition) => {
 
   const methodsAt = (raft: () => UntypedRaft, options: ExactlyOnce = {}) => {
     const call = <A, E>(f: (raft: UntypedRaft) => Effect.Effect<A, E>) => Effect.suspend(() => f(raft()))
-    const follow = <A>(f: (read: ReadHere) => Stream.Stream<A, RaftError>) =>
+    const follow = <A>(f: (node: UntypedRaft) => Stream.Stream<A, RaftError>) =>
       Stream.suspend(() => {
         const node = raft()
-        return Stream.interruptWhen(
-          f((look) => node.read(look, { consistency: "stale" })),
-          untilStopped(node)
-        )
+        return Stream.interruptWhen(f(node), untilStopped(node))
       })
+    const queriesAt = ({ config, read }: UntypedRaft) =>
+      Methods.localQueries(
+        implementation,
+        (look, options) => read(look, consistencyOf(options)),
+        config.maxCommandBytes
+      )
     const sessions: UntypedRaft["sessions"] = {
       open: call(({ sessions }) => sessions.open),
       propose: (request) => call(({ sessions }) => sessions.propose(request)),
@@ -267,12 +267,12 @@ const makeClass = (name: string, definition: Implementation.AnyDefinition) => {
     return Effect.map(proposerOf(sessions, proposeWithoutSession, options), (propose) =>
       Methods.make(implementation, definition, {
         propose,
-        query: (query, options) =>
-          call(({ read }) =>
-            read((history) => implementation.read(history.state, query), consistencyOf(options))
+        query: (query, options) => Effect.suspend(() => queriesAt(raft()).query(query, options)),
+        changes: (after) =>
+          follow((node) =>
+            Changes.fromNode(implementation, after, (look) => node.read(look, { consistency: "stale" }))
           ),
-        changes: (after) => follow((read) => Changes.fromNode(implementation, after, read)),
-        answers: (query) => follow((read) => Answers.fromNode(implementation, query, read)),
+        answers: (query) => follow((node) => queriesAt(node).answers(query)),
         attributes: () => {
           const { groupId, nodeId } = raft()
           return { "raft.group": groupId, "raft.node": nodeId }

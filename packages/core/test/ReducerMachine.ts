@@ -30,6 +30,7 @@ export const Service =
       readonly state: Schema.ConstraintCodec<State, StateE>
       readonly initial: NoInfer<State>
       readonly version?: number
+      readonly sinceVersion?: (command: NoInfer<Command>) => number
       readonly queries?: Machine.QueryOptions<NoInfer<State>, Query, QueryE, Answer, AnswerE>
       readonly upgrade?: (
         state: NoInfer<State>,

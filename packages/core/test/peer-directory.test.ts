@@ -71,7 +71,7 @@ describe("the peers of a node", () => {
 
 describe("the address of a peer", () => {
   const n4 = NodeId.make("n4")
-  const atStartOf = { n4: "new:n4" }
+  const atStartOf = new Map([["n4", "new:n4"]])
   const addressAt = (state: () => NodeState.NodeState) => PeerDirectory.make(state, atStartOf)
 
   it("comes from the options at its start, because all members may return at new addresses", () => {

@@ -30,3 +30,11 @@ it.effect.each<readonly [string, RaftOptions.Options, ReadonlyArray<string>]>([
     for (const word of words) assert.include(message, word)
   })
 )
+
+it.effect("a node that is named like a property of every object has no address unless it is given one", () =>
+  Effect.gen(function* () {
+    const checked = yield* RaftOptions.check({ nodeId: "constructor", join: true, members: {} })
+    assert.strictEqual(checked.address, null)
+    assert.isUndefined(checked.addresses.get("toString"))
+  })
+)

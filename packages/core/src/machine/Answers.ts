@@ -4,8 +4,9 @@
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
-import type { RaftError } from "../RaftError.ts"
+import { fromReason, InvalidQuery, messageOf, type RaftError } from "../RaftError.ts"
 import type { Subscribe } from "../client/Subscriptions.ts"
 import type { History } from "./History.ts"
 import type { Implementation, Tagged } from "./Implementation.ts"
@@ -19,10 +20,12 @@ export const fromNode = (
 ): Stream.Stream<unknown, RaftError> =>
   Stream.suspend(() => {
     let last: Uint8Array | undefined
-    const look = read((history) => ({
-      next: history.next,
-      answer: implementation.answer(history.state, query)
-    }))
+    const look = read((history) =>
+      Result.try({
+        try: () => ({ next: history.next, answer: implementation.answer(history.state, query) }),
+        catch: (cause) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
+      })
+    ).pipe(Effect.flatMap((result) => Effect.fromResult(result)))
     const pull: Effect.Effect<unknown, RaftError> = Effect.flatMap(look, ({ answer, next }) => {
       if (last !== undefined && Bytes.Equivalence(last, answer)) return Effect.andThen(next, pull)
       last = answer

@@ -3,10 +3,12 @@
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import * as Monotonic from "../Monotonic.ts"
 import type { RaftError } from "../RaftError.ts"
 import type { Subscribe } from "../client/Subscriptions.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
 import { type Change, StateReplay } from "./StateReplay.ts"
-import type { History, Update } from "./History.ts"
+import type { History } from "./History.ts"
 import type { Implementation, Tagged } from "./Implementation.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 
@@ -18,16 +20,20 @@ export const fromNode = (
 ): Stream.Stream<Change<unknown, Tagged>, RaftError> =>
   Stream.suspend(() => {
     const replay = new StateReplay(implementation.replayed, after)
-    const look = read((history): readonly [next: Effect.Effect<void>, update: Update<unknown>] => [
-      history.next,
-      history.since(replay.position)
-    ])
+    const look = Effect.clockWith((clock) =>
+      read((history) => {
+        const update = history.since(replay.position)
+        const changes = replay.take(
+          update,
+          TimeSlice.begin(() => Monotonic.millisOf(clock))
+        )
+        const isBehind = (update.commands.at(-1)?.meta.index ?? -1) > replay.position.after
+        return { changes, next: isBehind ? Effect.void : history.next }
+      })
+    )
     const pull: Effect.Effect<ReadonlyArray<Change<unknown, Tagged>>, RaftError> = Effect.flatMap(
       look,
-      ([next, update]) => {
-        const changes = replay.take(update)
-        return changes.length > 0 ? Effect.succeed(changes) : Effect.andThen(next, pull)
-      }
+      ({ changes, next }) => (changes.length > 0 ? Effect.succeed(changes) : Effect.andThen(next, pull))
     )
     return Stream.flattenIterable(Stream.fromEffectRepeat(pull))
   })

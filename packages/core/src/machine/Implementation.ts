@@ -84,8 +84,7 @@ export interface Implementation {
   readonly resultOf: (tag: string, reply: Reply) => CommandResult
   /** Makes payloads of a command or query: adds the constructor defaults. Throws if a payload is invalid. */
   readonly payloadMaker: (tag: string) => (payload: object | undefined) => object
-  readonly read: (state: unknown, query: Tagged) => unknown
-  /** The encoded result of `read`. */
+  /** The encoded answer to a query. */
   readonly answer: (state: unknown, query: Tagged) => Uint8Array
   readonly decodeAnswer: (tag: string, bytes: Uint8Array) => unknown
   /** Decodes an item of the subscription for `changes`. */
@@ -134,7 +133,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   const answers = new Map(Object.entries(queries).map(([tag, { success }]) => [tag, codecOf(success)]))
   answers.set(stateQuery, codecOf(isSchema(form) ? form : undefined))
   const query = binaryCodec(unionOf({ ...queries, [stateQuery]: {} }))
-  const read: Implementation["read"] = (state, { _tag: tag, ...payload }) =>
+  const read = (state: unknown, { _tag: tag, ...payload }: Tagged) =>
     tag === stateQuery ? state : queries[tag]!.read(state, payload)
   const answer: Implementation["answer"] = (state, asked) =>
     answers.get(asked._tag)!.encode(read(state, asked))
@@ -142,7 +141,6 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   return {
     apply,
     initial,
-    read,
     answer,
     replayed: {
       version,
@@ -156,7 +154,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
       const codec = replies.get(tag)![isError ? "error" : "success"]
       return { tag, isError, value: codec.decode(reply.subarray(1)) }
     },
-    payloadMaker: (tag) => makerOf((commands[tag] ?? queries[tag])?.payload ?? {}),
+    payloadMaker: (tag) => makerOf({ ...commands, ...queries }[tag]?.payload ?? {}),
     decodeAnswer: (tag, bytes) => answers.get(tag)!.decode(bytes),
     decodeUpdate: (bytes) => RemoteStreams.decodeUpdate(bytes, answers.get(stateQuery)!),
     machine: {

@@ -3,9 +3,12 @@
  * {@link Access}.
  */
 import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import { fromReason, InvalidCommand, InvalidQuery, messageOf, type RaftError } from "../RaftError.ts"
 import * as Spans from "../model/Spans.ts"
+import * as Answers from "./Answers.ts"
+import type { History } from "./History.ts"
 import type { CommandOptions, QueryOptions } from "./Definition.ts"
 import type { Change } from "./StateReplay.ts"
 import * as Implementation from "./Implementation.ts"
@@ -71,6 +74,60 @@ export const make = (
   }
   return methods
 }
+
+/**
+ * Queries for a copy of the state machine in this process. Query and answer pass through their codecs as if they came
+ * from a remote client, so that handlers and callers see the same values everywhere: encoding replaces half of a surrogate
+ * pair, for example. Only the whole state is returned as it is, because it may be large.
+ */
+export const localQueries = (
+  implementation: Implementation.Implementation,
+  read: ReadHere,
+  maxBytes: number
+): Pick<Access, "answers" | "query"> => {
+  const codec = implementation.machine.queries!.query
+  const asDecoded = (query: Tagged) =>
+    Effect.flatMap(
+      attempt(() => codec.encode(query)),
+      (bytes) =>
+        bytes.byteLength > maxBytes
+          ? Effect.fail(
+              invalidQuery(
+                `it takes ${bytes.byteLength} bytes; at most ${maxBytes} are allowed (maxCommandBytes)`
+              )
+            )
+          : attempt(() => codec.decode(bytes))
+    )
+  const answer = (state: unknown, query: Tagged) =>
+    Result.try({
+      try: () => implementation.decodeAnswer(query._tag, implementation.answer(state, query)),
+      catch: invalidQuery
+    })
+  return {
+    query: (query, options) =>
+      query._tag === Implementation.stateQuery
+        ? read(({ state }) => state, options)
+        : asDecoded(query).pipe(
+            Effect.flatMap((decoded) => read(({ state }) => answer(state, decoded), options)),
+            Effect.flatMap((result) => Effect.fromResult(result))
+          ),
+    answers: (query) =>
+      Stream.unwrap(
+        Effect.map(asDecoded(query), (decoded) =>
+          Answers.fromNode(implementation, decoded, (look) => read(look, { consistency: "stale" }))
+        )
+      )
+  }
+}
+
+type ReadHere = <A>(
+  look: (history: History<unknown>) => A,
+  options: QueryOptions | undefined
+) => Effect.Effect<A, RaftError>
+
+const invalidQuery = (cause: unknown) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
+
+const attempt = <A>(code: () => A) => Effect.try({ try: code, catch: invalidQuery })
 
 /** Makes commands or queries of their payloads. */
 const makerOf = (

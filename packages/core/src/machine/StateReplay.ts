@@ -42,8 +42,8 @@ export class StateReplay<State, Command> {
       : { after: this.current.index, hasState: true }
   }
 
-  /** The changes that are new. A node may be behind the one that was followed before, and repeat some. */
-  take({ commands, from }: Update<State>): ReadonlyArray<Change<State, Command>> {
+  /** The changes that are new. A node may be behind the one that was followed before, and repeat some. Ends early when `isOver`. */
+  take({ commands, from }: Update<State>, isOver?: () => boolean): ReadonlyArray<Change<State, Command>> {
     const changes: Array<Change<State, Command>> = []
     if (from !== undefined) {
       this.current = from
@@ -55,6 +55,7 @@ export class StateReplay<State, Command> {
       const state = this.machine.apply(before, command, meta)
       this.current = { index: meta.index, version: meta.machineVersion, state }
       if (meta.index > this.seen) changes.push({ index: meta.index, state, command })
+      if (isOver?.() === true) break
     }
     this.seen = Math.max(this.seen, this.current?.index ?? -1)
     return changes

@@ -219,7 +219,7 @@ export interface Machine<Command, Reply, View> {
 
 /**
  * The command was committed, but the state machine threw on it, and its state is unchanged. With `isApplied` the
- * command took effect, but its reply does not match the schema.
+ * command took effect, but its reply does not match the schema, or was too large to be kept for a retry.
  */
 export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandFailed", {
   index: LogIndex,
@@ -228,7 +228,7 @@ export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandF
 }) {
   override get message() {
     return this.isApplied
-      ? `The command at index ${this.index} was applied, but its reply does not match the schema: ${this.detail}`
+      ? `The command at index ${this.index} was applied, but there is no reply: ${this.detail}`
       : `The state machine threw on the command at index ${this.index}, and its state is unchanged: ${this.detail}`
   }
 }

@@ -38,7 +38,7 @@ export interface Options<Command, Reply, View> {
   /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
   readonly membership: Membership
   /** The current addresses of members, by node id. */
-  readonly addresses: Readonly<Record<string, PeerAddress>>
+  readonly addresses: ReadonlyMap<string, PeerAddress>
   /** The address of this node, if it was configured. */
   readonly address: PeerAddress | null
   readonly config: RaftConfig

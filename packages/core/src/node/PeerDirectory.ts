@@ -25,16 +25,13 @@ export interface PeerDirectory {
 }
 
 /** `configured`: the addresses from this node's options. They and those of introductions are newer than the log's. */
-export const make = (
-  state: () => NodeState,
-  configured: Readonly<Record<string, PeerAddress>>
-): PeerDirectory => {
+export const make = (state: () => NodeState, configured: ReadonlyMap<string, PeerAddress>): PeerDirectory => {
   const introduced = new Map<NodeId, PeerAddress>()
   const changed = Latch.makeUnsafe(true)
   const loggedAtStart = peers(state())
   /** An address that was added to the log after the start is newer than the one in the node's options. */
   const addressOf = (peer: NodeId, logged: PeerAddress): PeerAddress =>
-    introduced.get(peer) ?? (loggedAtStart.get(peer) === logged ? configured[peer] : undefined) ?? logged
+    introduced.get(peer) ?? (loggedAtStart.get(peer) === logged ? configured.get(peer) : undefined) ?? logged
   const current = () =>
     new Map(Array.from(peers(state()), ([peer, logged]) => [peer, addressOf(peer, logged)] as const))
   const update = (endpoint: Endpoint) =>

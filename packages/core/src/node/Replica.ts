@@ -18,11 +18,11 @@ import {
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as Term from "../model/Term.ts"
+import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionAnswer } from "../sessions/SessionRecord.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
 import type { ReplicaSnapshot } from "../snapshots/Snapshotter.ts"
-import * as MachineUpgrade from "./MachineUpgrade.ts"
 
 /**
  * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
@@ -38,6 +38,8 @@ export interface Replica<View> {
   readonly subscribe: Subscribe | undefined
   /** The state machine's current version. */
   readonly version: () => number
+  /** What an `Upgrade` entry at `index` does. */
+  readonly upgrade: (index: LogIndex.LogIndex, to: number) => void
   readonly snapshot: () => ReplicaSnapshot
   /** Captures the current state, including the sessions, and returns steps that compute its digest. */
   readonly digest: () => StateDigest.Steps
@@ -100,7 +102,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
         case "Session":
           return applyRecord(entry.payload, meta)
         case "Upgrade":
-          return upgrade(entry.index, MachineUpgrade.fromPayload(entry.payload))
+          return upgrade(entry.index, UpgradeEntry.fromPayload(entry.payload))
         case "Configuration":
         case "NoOp":
           return undefined
@@ -109,6 +111,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
     view: instance.view,
     subscribe: instance.subscribe,
     version: () => version,
+    upgrade,
     snapshot: () => {
       const section = sessions.toSection()
       const pieces = instance.snapshot()
@@ -170,7 +173,11 @@ export const encodeReply = <Reply>(
   try {
     return codec.encode(reply)
   } catch (cause) {
-    return new CommandFailed({ index, isApplied: true, detail: messageOf(cause) })
+    return new CommandFailed({
+      index,
+      isApplied: true,
+      detail: `it does not match the schema: ${messageOf(cause)}`
+    })
   }
 }
 

@@ -7,8 +7,8 @@
  *
  * A session is a lease that each entry from its client renews (`Machine.hasLeaseEnded`).
  *
- * The size is bounded by `maxSessions`, and for each session by `maxReplies` unacknowledged replies and
- * `maxReplyBytes` plus two replies. At the limit, opening a session fails; other sessions are never removed for it.
+ * The size is bounded by `maxSessions`, for each session by `maxReplies` and `maxReplyBytes`, and for all of them by
+ * {@link maxTableBytes}. At a limit, the request fails; other sessions are never removed for it.
  */
 import * as Schema from "effect/Schema"
 import type { EntryId } from "../model/LogEntry.ts"
@@ -23,7 +23,10 @@ import type * as SessionRecord from "./SessionRecord.ts"
 const KeptReply = Schema.Struct({
   index: LogIndex,
   term: Term,
-  /** The encoded reply, or that the command failed. Without the message, which may differ between programs. */
+  /**
+   * The encoded reply, or that there is none: the command failed, or its reply was not kept. Without the message, which
+   * may differ between binaries.
+   */
   answer: Schema.Union([Schema.Uint8Array, Schema.Struct({ isApplied: Schema.Boolean })])
 })
 
@@ -55,10 +58,24 @@ type LogTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis">
 /** The interval of the search for expired sessions, in milliseconds of the log's time. */
 const sweepEveryMillis = 1_000
 
+/**
+ * The memory for the replies of all sessions. A command of a few bytes can have a reply of megabytes, and every node keeps
+ * it. So above half of this, a reply that is not small is returned but not kept: the command is still applied once, and a
+ * retry learns only that it was. At the limit, each session gets only its lowest command applied.
+ */
+export const maxTableBytes = 64 * 1024 * 1024
+const smallReplyBytes = 1024
+const keptReplyOverheadBytes = 128
+
+const bytesOf = ({ replies, replyBytes }: OpenSession): number =>
+  replyBytes + replies.size * keptReplyOverheadBytes
+
 const intervalOf = ({ timestampMillis }: LogTime): number => Math.floor(timestampMillis / sweepEveryMillis)
 
 export class SessionTable {
   private sessions = new Map<LogIndex, OpenSession>()
+  /** The memory that all kept replies take. */
+  private bytes = 0
 
   get size(): number {
     return this.sessions.size
@@ -77,16 +94,21 @@ export class SessionTable {
     const session = this.live(record.session, at)
     if (session === undefined) return { _tag: "Expired" }
     session.lastActiveMillis = at.timestampMillis
-    switch (record._tag) {
-      case "Command":
-        return answerCommand(session, record, at, run)
-      case "KeepAlive":
-        acknowledge(session, record.acknowledgedBelow)
-        return { _tag: "Done" }
-      case "Close":
-        this.sessions.delete(session.id.index)
-        return { _tag: "Done" }
+    if (record._tag === "Close") {
+      this.remove(session)
+      return { _tag: "Done" }
     }
+    const othersBytes = this.bytes - bytesOf(session)
+    acknowledge(session, record.acknowledgedBelow)
+    const answer: SessionAnswer =
+      record._tag === "Command" ? answerCommand(session, record, at, run, othersBytes) : { _tag: "Done" }
+    this.bytes = othersBytes + bytesOf(session)
+    return answer
+  }
+
+  private remove(session: OpenSession): void {
+    this.sessions.delete(session.id.index)
+    this.bytes -= bytesOf(session)
   }
 
   private open({ limits, maxSessions }: SessionRecord.Open, at: ApplyMeta): SessionAnswer {
@@ -109,14 +131,14 @@ export class SessionTable {
     const session = this.sessions.get(id.index)
     if (session === undefined || session.id.term !== id.term) return undefined
     if (!hasExpired(session, at)) return session
-    this.sessions.delete(id.index)
+    this.remove(session)
     return undefined
   }
 
   /** Removes the sessions that have expired at an entry. */
   private sweep(at: LogTime): void {
     for (const session of this.sessions.values()) {
-      if (hasExpired(session, at)) this.sessions.delete(session.id.index)
+      if (hasExpired(session, at)) this.remove(session)
     }
   }
 
@@ -132,6 +154,7 @@ export class SessionTable {
     this.sessions = new Map(
       saved.map((session) => [session.id.index, { ...session, replies: new Map(session.replies) }])
     )
+    this.bytes = Array.from(this.sessions.values(), bytesOf).reduce((sum, bytes) => sum + bytes, 0)
   }
 }
 
@@ -143,16 +166,18 @@ const answerCommand = (
   session: OpenSession,
   record: SessionRecord.Command,
   at: EntryId,
-  run: Run
+  run: Run,
+  othersBytes: number
 ): SessionAnswer => {
-  acknowledge(session, record.acknowledgedBelow)
   const { limits, replies } = session
   const { sequence } = record
   const known = replies.get(sequence)
   if (known !== undefined) {
     const { answer, index, term } = known
     if (answer instanceof Uint8Array) return { _tag: "Applied", index, term, reply: answer, isRepeated: true }
-    const detail = "see the log of the node that applied it for the reason"
+    const detail = answer.isApplied
+      ? "it was too large to be kept for a retry, or does not match the schema"
+      : "see the log of the node that applied it for the reason"
     return { _tag: "Failed", reason: new CommandFailed({ index, ...answer, detail }), isRepeated: true }
   }
   if (sequence < session.acknowledgedBelow) {
@@ -166,7 +191,9 @@ const answerCommand = (
     return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }
   }
   // The lowest command is always applied, because the replies to later ones are kept until it has ended.
-  if (session.replyBytes >= limits.maxReplyBytes && sequence > session.acknowledgedBelow) {
+  const tableBytes = othersBytes + bytesOf(session)
+  const isFull = session.replyBytes >= limits.maxReplyBytes || tableBytes >= maxTableBytes
+  if (isFull && sequence > session.acknowledgedBelow) {
     return { _tag: "Full", bound: "maxSessionReplyBytes", limit: limits.maxReplyBytes }
   }
   const { index, term } = at
@@ -175,8 +202,9 @@ const answerCommand = (
     replies.set(sequence, { index, term, answer: { isApplied: reply.isApplied } })
     return { _tag: "Failed", reason: reply, isRepeated: false }
   }
-  replies.set(sequence, { index, term, answer: reply })
-  session.replyBytes += reply.byteLength
+  const isKept = reply.byteLength <= smallReplyBytes || tableBytes + reply.byteLength <= maxTableBytes / 2
+  replies.set(sequence, { index, term, answer: isKept ? reply : { isApplied: true } })
+  if (isKept) session.replyBytes += reply.byteLength
   return { _tag: "Applied", index, term, reply, isRepeated: false }
 }
 

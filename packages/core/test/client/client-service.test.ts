@@ -320,3 +320,28 @@ clientTest(
       )
     })
 )
+
+clientTest(
+  "the pending queries of clients that do not read are bounded in bytes, and leave room for others",
+  { size: 1, config: { maxUncommittedBytes: 1_000_000 } },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const large = Tally.machine.queries!.query.encode({ _tag: "Times", command: "x".repeat(100_000) })
+      const greedy = connect(cluster, leader, () => "Later")
+      const send = (client: typeof greedy, id: number) =>
+        client.take([{ _tag: "Query", id, consistency: "stale", query: large }])
+      for (let id = 1; id <= 11; id++) send(greedy, id)
+      assert.deepStrictEqual(tagsOf(greedy.answers), [[11, "Overloaded"]])
+      const other = connect(cluster, leader)
+      other.take([query(1)])
+      yield* cluster.until("the small query is answered", () => other.answers.length === 1)
+      greedy.end()
+      yield* cluster.advance(1)
+      send(other, 2)
+      assert.deepStrictEqual(tagsOf(other.answers), [
+        [1, "Done"],
+        [2, "Done"]
+      ])
+    })
+)

@@ -198,3 +198,63 @@ rolling(
       for (const state of yield* states(cluster)) assert.deepStrictEqual(state, ["0->1"])
     })
 )
+
+class WithNewCommand extends ReducerMachine.Service<Old>()("test/Versioned", {
+  ...common,
+  version: 1,
+  sinceVersion: (command) => (command === "new" ? 1 : 0)
+}) {}
+
+rolling(
+  "a command of the next version is refused until all members support it",
+  { size: 3, program: Old },
+  ({ cluster, install }) =>
+    Effect.gen(function* () {
+      const [first, ...others] = cluster.nodeIds
+      yield* install(first!, WithNewCommand)
+      yield* cluster.awaitLeader()
+      const error = yield* Effect.flip(cluster.drive(cluster.raft(first!).propose("new")))
+      assert.nestedPropertyVal(error, "reason._tag", "VersionNotActive")
+      for (const nodeId of others) yield* install(nodeId, WithNewCommand)
+      yield* cluster.advance("3 seconds")
+      assert.strictEqual(yield* cluster.propose("new", first), "new@1")
+    })
+)
+
+class Throwing extends ReducerMachine.Service<Old>()("test/Versioned", {
+  ...common,
+  version: 1,
+  upgrade: (state) => {
+    if (state.length > 0) throw new Error("a mistake")
+    return state
+  }
+}) {}
+
+class Unencodable extends ReducerMachine.Service<Old>()("test/Versioned", {
+  ...common,
+  version: 1,
+  upgrade: () => [1 as never]
+}) {}
+
+for (const [what, faulty] of [
+  ["throws", Throwing],
+  ["returns a state that does not match the schema", Unencodable]
+] as const) {
+  rolling(
+    `an upgrade that ${what} is not made, so the previous binary and a correct one still run`,
+    { size: 3, program: Old },
+    ({ cluster, install }) =>
+      Effect.gen(function* () {
+        yield* cluster.awaitLeader()
+        yield* cluster.propose("a")
+        for (const program of [faulty, Old]) {
+          for (const nodeId of cluster.nodeIds) yield* install(nodeId, program)
+          yield* cluster.advance("3 seconds")
+          assert.strictEqual(yield* cluster.propose("b"), "b@0")
+        }
+        for (const nodeId of cluster.nodeIds) yield* install(nodeId, New)
+        yield* cluster.advance("3 seconds")
+        assert.deepStrictEqual(yield* cluster.read((state) => state), ["a@0", "b@0", "b@0", "0->1"])
+      })
+  )
+}

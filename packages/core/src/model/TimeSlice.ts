@@ -1,0 +1,67 @@
+/**
+ * Keeps loops over commands, queries and streams from blocking the event loop. The cost of one item is the state
+ * machine's business, so a limit on their number is no limit on time, and heartbeats would wait for all of them.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+
+/** A loop yields after this time. A single item may take longer. */
+export const sliceMillis = 5
+
+/** Begins a slice. The returned function says whether it is over. */
+export const begin = (nowMillis: () => number): (() => boolean) => {
+  const endMillis = nowMillis() + sliceMillis
+  return () => nowMillis() >= endMillis
+}
+
+/** Slices that many fibers share, for example thousands of readers that one quorum round has woken. */
+export interface Shared {
+  /** Runs `work` at once if the slice has time left. Otherwise it waits for a later slice, in order of arrival. */
+  readonly run: <A>(work: () => A) => Effect.Effect<A>
+  /** The fiber that begins new slices, and lets the waiting fibers continue. After it has ended, nothing waits. */
+  readonly serve: Effect.Effect<never>
+}
+
+export const makeShared = Effect.fnUntraced(function* (nowMillis: () => number): Effect.fn.Return<Shared> {
+  const waiting = yield* Queue.unbounded<Deferred.Deferred<void>>()
+  let spentMillis = 0
+  let hasEnded = false
+
+  const timed = <A>(work: () => A): A => {
+    const beganMillis = nowMillis()
+    try {
+      return work()
+    } finally {
+      spentMillis += nowMillis() - beganMillis
+    }
+  }
+
+  return {
+    run: (work) =>
+      Effect.suspend(() => {
+        if (spentMillis < sliceMillis || hasEnded) return Effect.succeed(timed(work))
+        const mayRun = Deferred.makeUnsafe<void>()
+        Queue.offerUnsafe(waiting, mayRun)
+        return Effect.map(Deferred.await(mayRun), () => timed(work))
+      }),
+    serve: Effect.gen(function* () {
+      while (true) {
+        yield* Queue.peek(waiting)
+        if (spentMillis >= sliceMillis) {
+          yield* Effect.yieldNow
+          spentMillis = 0
+        }
+        // This runs the waiting fiber, so its time counts before the next one is taken.
+        Deferred.doneUnsafe(yield* Queue.take(waiting), Effect.void)
+      }
+    }).pipe(
+      Effect.ensuring(
+        Effect.gen(function* () {
+          hasEnded = true
+          for (const mayRun of yield* Queue.clear(waiting)) Deferred.doneUnsafe(mayRun, Effect.void)
+        })
+      )
+    )
+  }
+})

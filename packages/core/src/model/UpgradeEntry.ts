@@ -1,0 +1,27 @@
+/**
+ * The payload of an `Upgrade` entry: the new version of the state machine as a little-endian float64.
+ */
+import * as Schema from "effect/Schema"
+
+export const toPayload = (version: number): Uint8Array => {
+  const bytes = new Uint8Array(8)
+  new DataView(bytes.buffer).setFloat64(0, version, true)
+  return bytes
+}
+
+/** An `Upgrade` entry without a valid version. */
+export class MalformedUpgrade extends Schema.TaggedError<MalformedUpgrade>()("MalformedUpgrade", {
+  bytes: Schema.Natural
+}) {
+  override get message() {
+    return `Cannot decode an upgrade of the machine's version: expected a version in 8 bytes, got ${this.bytes} bytes`
+  }
+}
+
+/** Decodes {@link toPayload}; throws {@link MalformedUpgrade}. */
+export const fromPayload = (payload: Uint8Array): number => {
+  const bytes = payload.byteLength
+  const version = bytes === 8 ? new DataView(payload.buffer, payload.byteOffset).getFloat64(0, true) : -1
+  if (!Number.isSafeInteger(version) || version < 0) throw new MalformedUpgrade({ bytes })
+  return version
+}

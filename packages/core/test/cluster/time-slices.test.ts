@@ -1,0 +1,107 @@
+/** Slow commands, queries and streams are handled in time slices, so that they do not block the event loop together. */
+import { assert, it } from "@effect/vitest"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
+import * as RemoteStreams from "../../src/machine/RemoteStreams.ts"
+import { sliceMillis } from "../../src/model/TimeSlice.ts"
+import * as RaftStorage from "../../src/RaftStorage.ts"
+import * as RaftTransport from "../../src/RaftTransport.ts"
+
+const count = 200
+
+/** Each call of a handler takes one millisecond of the node's clock. */
+let workedMillis = 0
+const work = <A>(result: A): A => {
+  workedMillis += 1
+  return result
+}
+
+class Slow extends StateMachine.Service<Slow>()("test/Slow", {
+  state: Schema.Int,
+  initial: 0,
+  commands: { Add: { apply: (state) => work({ state: state + 1 }) } },
+  queries: { Get: { payload: { id: Schema.Int }, success: Schema.Int, read: (state) => work(state) } }
+}) {}
+
+const withWork = (clock: Clock.Clock): Clock.Clock =>
+  Object.assign(Object.create(clock) as Clock.Clock, {
+    monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(workedMillis) * 1_000_000n
+  })
+
+/** Runs `load` on a single node, and returns the most work that was done in one turn of the event loop. */
+const longestBlock = <E>(load: Effect.Effect<unknown, E, Slow | StateMachine.NodeOf<Slow>>) =>
+  Effect.gen(function* () {
+    yield* (yield* Slow).Add()
+    const [began, fiber] = [workedMillis, yield* Effect.forkChild(load)]
+    let longest = 0
+    while (fiber.pollUnsafe() === undefined) {
+      const before = workedMillis
+      yield* Effect.yieldNow
+      longest = Math.max(longest, workedMillis - before)
+    }
+    yield* Fiber.join(fiber)
+    assert.isAtLeast(workedMillis - began, count)
+    return longest
+  }).pipe(
+    Effect.provide(
+      Slow.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false }).pipe(
+        Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
+      )
+    ),
+    Effect.updateService(Clock.Clock, withWork)
+  )
+
+const ids = Array.from({ length: count }, (_, id) => id)
+const atOnce = <E>(call: (slow: Slow["Service"], id: number) => Effect.Effect<unknown, E>) =>
+  Slow.use((slow) => Effect.forEach(ids, (id) => call(slow, id), { concurrency: "unbounded" }))
+
+/** Sends the requests in one batch, as a remote client does, and waits for an answer to each. */
+const remotely = (request: (id: number) => ClientRequest) =>
+  Effect.gen(function* () {
+    const answers: Array<ClientAnswer> = []
+    const { clientService } = yield* Slow.Node
+    clientService.accept({ answer: (answer) => void answers.push(answer) }).take(ids.map(request))
+    while (answers.length < count) yield* Effect.yieldNow
+    assert.isTrue(answers.every(({ _tag }) => _tag === "Done" || _tag === "Item"))
+  })
+
+const queryOf = (id: number) =>
+  Slow.internals.machine.machine.queries!.query.encode({ _tag: "Get", id } as never)
+
+const loads: Record<string, Effect.Effect<unknown, unknown, Slow | StateMachine.NodeOf<Slow>>> = {
+  commands: atOnce((slow) => slow.Add()),
+  "linearizable queries": atOnce((slow, id) => slow.Get({ id })),
+  "stale queries": atOnce((slow, id) => slow.Get({ id }, { consistency: "stale" })),
+  "linearizable queries of a client": remotely((id) => ({
+    _tag: "Query",
+    id,
+    consistency: "linearizable",
+    query: queryOf(id)
+  })),
+  "stale queries of a client": remotely((id) => ({
+    _tag: "Query",
+    id,
+    consistency: "stale",
+    query: queryOf(id)
+  })),
+  "streams of a client": remotely((id) => ({
+    _tag: "Subscribe",
+    id,
+    creditBytes: 1000,
+    request: RemoteStreams.request.encode({ _tag: "Answers", after: -1, query: queryOf(id) })
+  })),
+  "changes that are replayed": Effect.andThen(
+    atOnce((slow) => slow.Add()),
+    Slow.use((slow) => Stream.runDrain(Stream.take(slow.changes({ after: 1 }), count)))
+  )
+}
+
+it.live.each(Object.keys(loads))("many slow %s leave the event loop its turns", (name) =>
+  Effect.map(longestBlock(loads[name]!), (millis) => assert.isAtMost(millis, 3 * sliceMillis))
+)
