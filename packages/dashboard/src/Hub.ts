@@ -203,12 +203,13 @@ const makeCounts = () => {
   return {
     add: (before: Report, { node, sent, writes: now }: Report) => {
       for (const at of writes.keys()) writes[at]! += since(before.writes[at] ?? 0, now[at] ?? 0)
+      const sentBefore = new Map(Object.entries(before.sent))
       for (const [to, tags] of Object.entries(sent)) {
         const key = `${node.id} ${to}`
         const counted = links.get(key) ?? { link: [node.id, to] as const, passed: {} }
         links.set(key, counted)
         for (const [tag, count] of Object.entries(tags)) {
-          const more = since(before.sent[to]?.[tag] ?? 0, count)
+          const more = since(sentBefore.get(to)?.[tag] ?? 0, count)
           if (more > 0) counted.passed[tag] = (counted.passed[tag] ?? 0) + more
         }
       }

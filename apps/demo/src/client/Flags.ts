@@ -98,6 +98,18 @@ export const intAtLeast = (flag: string, least: number) =>
     )
   )
 
+/** A flag that takes a whole number from `least` to `most`. */
+export const intBetween = (flag: string, least: number, most: number) =>
+  Flag.Int(flag).pipe(
+    Flag.filter(
+      (value) => value >= least && value <= most,
+      () => `a whole number from ${least} to ${most}`
+    )
+  )
+
+/** A flag that takes a time in milliseconds. Node's timers fire at once if they are longer than 2^31 - 1 ms, 24 days. */
+export const millisAtLeast = (flag: string, least: number) => intBetween(flag, least, 1_000_000_000)
+
 const parseDuration = (text: string): number => {
   const [, amount, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(text) ?? []
   if (amount === undefined || unit === undefined) throw new Error("a time such as 90s, 10m or 2h")
@@ -237,14 +249,14 @@ export const argument = <A>(name: string, read: (text: string) => A) =>
 
 /** Election timeout and heartbeat interval, in milliseconds. */
 export const timing = {
-  electionTimeoutMillis: intAtLeast("election-timeout", 20).pipe(
+  electionTimeoutMillis: millisAtLeast("election-timeout", 20).pipe(
     Flag.withMetavar("MILLIS"),
     Flag.withDescription(
       "How long a follower waits for its leader before it starts an election: at least this time, and less than twice of it; 500 by default"
     ),
     Flag.withDefault(500)
   ),
-  heartbeatIntervalMillis: intAtLeast("heartbeat", 1).pipe(
+  heartbeatIntervalMillis: millisAtLeast("heartbeat", 1).pipe(
     Flag.withMetavar("MILLIS"),
     Flag.withDescription("The interval of heartbeats, at most half of --election-timeout; 100 by default"),
     Flag.withDefault(100)
@@ -265,6 +277,6 @@ export const membersMistake = (flags: {
   readonly nodeId: string
   readonly members: Readonly<Record<string, string>>
 }): string | undefined =>
-  flags.nodeId in flags.members
+  Object.hasOwn(flags.members, flags.nodeId)
     ? undefined
     : `--member does not list this node: --node-id is ${flags.nodeId}, the members are ${Object.keys(flags.members).join(", ")}`

@@ -46,7 +46,7 @@ const flags = {
     ),
     Flag.atLeast(0)
   ),
-  keepAliveTimeoutMillis: Flags.intAtLeast("keep-alive-timeout", 1).pipe(
+  keepAliveTimeoutMillis: Flags.millisAtLeast("keep-alive-timeout", 1).pipe(
     Flag.withMetavar("MILLIS"),
     Flag.withDescription(
       "How long an idle HTTP connection stays open. Use more than the load balancer's timeout, or requests can be lost. " +
@@ -65,10 +65,10 @@ const flags = {
     Flag.map((address) => Host.formatHostPort(address)),
     Flag.optional
   ),
-  historyMebibytes: Flags.intAtLeast("history", 1).pipe(
+  historyMebibytes: Flags.intBetween("history", 1, 1024).pipe(
     Flag.withMetavar("MIB"),
     Flag.withDescription(
-      "The memory for recent changes, from which watches continue and older revisions are read; 8 by default. At most 16,384 changes"
+      "The memory for recent changes, from which watches continue and older revisions are read; 8 by default, at most 1,024. It holds at most 16,384 changes"
     ),
     Flag.withDefault(8)
   ),

@@ -54,9 +54,10 @@ const shown: ReadonlySet<string> = new Set([
 
 const open = (): LinkGate => {
   let cut: ReadonlySet<string> = new Set()
-  const sent: Record<string, Record<string, number>> = {}
+  const sent = new Map<string, Record<string, number>>()
   const count = (to: string, tag: string) => {
-    const counted = (sent[to] ??= {})
+    const counted = sent.get(to) ?? {}
+    sent.set(to, counted)
     counted[tag] = (counted[tag] ?? 0) + 1
   }
   return {
@@ -78,7 +79,7 @@ const open = (): LinkGate => {
         })
       )
     ),
-    counts: Layer.succeed(Report.SentMessages, () => sent),
+    counts: Layer.succeed(Report.SentMessages, () => Object.fromEntries(sent)),
     follow: Stdio.Stdio.use(({ stdin }) =>
       stdin.pipe(
         Stream.decodeText,

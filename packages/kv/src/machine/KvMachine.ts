@@ -92,6 +92,7 @@ const ask = (view: KvView, query: KvQuery.KvQuery): KvQuery.KvAnswer => {
 
 /** The size of the history of a node: its recent changes, for watches and reads at an older revision. */
 const defaultHistoryBytes = 8 * 1024 * 1024
+const maxHistoryBytes = 1024 * 1024 * 1024
 
 const make = (historyBytes: number): Instance<KvCommand.KvCommand, KvCommand.KvReply, KvView> => {
   let store = new KvStore()
@@ -155,9 +156,14 @@ export class KvMachine extends Machine.Service<KvMachine>()("effect-raft/kv/KvMa
   },
   make: () => make(defaultHistoryBytes)
 }) {
-  /** The machine of a node whose history takes at most `bytes`. */
-  static readonly withHistory = (bytes: number): typeof KvMachine =>
-    class extends KvMachine {
+  /** The machine of a node whose history takes at most `bytes`. Throws a `RangeError` above 1 GiB. */
+  static readonly withHistory = (bytes: number): typeof KvMachine => {
+    if (!(Number.isInteger(bytes) && bytes >= 0 && bytes <= maxHistoryBytes))
+      throw new RangeError(
+        `Invalid size of the history: expected 0 to ${maxHistoryBytes} bytes, got ${bytes}`
+      )
+    return class extends KvMachine {
       static override readonly machine = { ...KvMachine.machine, make: () => make(bytes) }
     }
+  }
 }

@@ -24,16 +24,12 @@ export const from = (range: KeyRange): Bounds => {
 
 /** Why a range that a caller has given is invalid; `undefined` if it is valid. */
 export const mistakeIn = (range: KeyRange): string | undefined =>
-  typeof range === "string" ? KvKey.problemWith(range) : mistakeInBounds(from(range))
+  typeof range === "string" ? KvKey.problemWith(range) : problemWith(from(range))
 
-/** A bound can be a key with more characters after it. A much longer one would not fit into a request. */
+/** A bound can be a key with more characters after it. The limit keeps comparisons with it cheap. */
 const maxBoundBytes = 2 * KvKey.maxKeyBytes
 
 const encoder = new TextEncoder()
-
-/** The length is not part of `problemWith`, which also decides whether a command in the log can be read. */
-const mistakeInBounds = (bounds: Bounds): string | undefined =>
-  problemWith(bounds) ?? tooLong(bounds.from) ?? tooLong(bounds.to ?? "")
 
 const tooLong = (bound: string): string | undefined => {
   // A UTF-16 code unit takes at most 3 bytes.
@@ -47,14 +43,12 @@ const tooLong = (bound: string): string | undefined => {
 /** Why the bounds of a range are invalid; `undefined` if they are valid. */
 export const problemWith = ({ from, to }: Bounds): string | undefined =>
   from.isWellFormed() && (to === null || to.isWellFormed())
-    ? undefined
+    ? (tooLong(from) ?? tooLong(to ?? ""))
     : "the bound of a range must be well-formed Unicode; this one has half of a surrogate pair"
 
 /** Whether a key is in the range. */
-export const contains = ({ from, to }: Bounds, key: string): boolean => {
-  const sought = KvKey.toSortable(key)
-  return KvKey.toSortable(from) <= sought && (to === null || sought < KvKey.toSortable(to))
-}
+export const contains = ({ from, to }: Bounds, key: string): boolean =>
+  KvKey.compare(from, key) <= 0 && (to === null || KvKey.compare(key, to) < 0)
 
 const lastCodePoint = 0x10ffff
 

@@ -91,6 +91,14 @@ export const toSortable = (key: string): string =>
 export const fromSortable = (text: string): string =>
   text.replace(unitsInAnotherOrder, (unit) => shifted(unit, 0xf800, 0x800, 0x2000))
 
+/** Compares two texts in the order of keys, without copying them: negative if `one` is first, 0 if they are equal. */
+export const compare = (one: string, other: string): number => {
+  const common = Math.min(one.length, other.length)
+  let at = 0
+  while (at < common && one.charCodeAt(at) === other.charCodeAt(at)) at += 1
+  return at === common ? one.length - other.length : one.codePointAt(at)! - other.codePointAt(at)!
+}
+
 /** Adds `up` to a code unit before `border`, and subtracts `down` from others. */
 const shifted = (unit: string, border: number, up: number, down: number): string => {
   const code = unit.charCodeAt(0)

@@ -38,7 +38,7 @@ export class PastRecords implements ReadableRecords {
     }
     this.missing = Array.from(this.former.keys())
       .filter((key) => this.existed(key) && present.bytesOf(key) === undefined)
-      .toSorted(compare)
+      .toSorted(KvKey.compare)
   }
 
   get(key: string): Entry | undefined {
@@ -66,7 +66,7 @@ export class PastRecords implements ReadableRecords {
     const rest = missing.filter((key) => KeyRange.contains(range, key))
     let at = 0
     for (const key of present) {
-      while (at < rest.length && sign * compare(rest[at]!, key) < 0) yield rest[at++]!
+      while (at < rest.length && sign * KvKey.compare(rest[at]!, key) < 0) yield rest[at++]!
       if (this.existed(key)) yield key
     }
     yield* rest.slice(at)
@@ -81,9 +81,4 @@ export class PastRecords implements ReadableRecords {
     }
     return count
   }
-}
-
-const compare = (one: string, other: string): number => {
-  const [first, second] = [KvKey.toSortable(one), KvKey.toSortable(other)]
-  return first < second ? -1 : first > second ? 1 : 0
 }

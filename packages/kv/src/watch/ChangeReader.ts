@@ -61,6 +61,11 @@ export class ChangeReader {
     else this.missed = this.journal.end - 1
   }
 
+  /** The changes from the last one on are not noted, and must be searched. */
+  searchLater(revision: number): void {
+    if (revision > this.revision && revision !== this.notedRevision) this.missed ??= this.journal.end - 1
+  }
+
   /** Reads the changes of the next revision. */
   read(): ChangesAt | NoChanges {
     if (this.isCompacted) return "Compacted"

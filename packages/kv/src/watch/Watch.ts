@@ -113,6 +113,12 @@ export class Watch implements Subscription {
     this.onReady()
   }
 
+  /** Keys in the range may be among the last change and the further ones of its revision. */
+  search(revision: number): void {
+    this.reader.searchLater(revision)
+    this.onReady()
+  }
+
   /** The journal has dropped many changes since the last call. A client that knows a revision from `recent` on can continue for a while. */
   onDropped(recent: number): void {
     this.listing?.onDropped()

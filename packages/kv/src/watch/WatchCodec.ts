@@ -12,6 +12,7 @@
  */
 import { binaryCodec } from "@effect-raft/core/Machine"
 import * as Schema from "effect/Schema"
+import { Range } from "../machine/RangeRequest.ts"
 import type { Entry } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"
 import type { Change as RawChange } from "../store/JournalPage.ts"
@@ -30,7 +31,7 @@ const EntriesBefore = Schema.Literals(["None", "IfCompacted", "First", "Exact"])
 
 /** Requests the changes of a range after a revision. */
 export const WatchRequest = Schema.Struct({
-  range: Schema.Struct({ from: Schema.String, to: Schema.NullOr(Schema.String) }),
+  range: Range,
   after: Schema.Natural,
   entries: EntriesBefore,
   /** Whether changes have the former records. */

@@ -13,6 +13,12 @@ import { Watch, type WatchedNode } from "./Watch.ts"
 import * as WatchCodec from "./WatchCodec.ts"
 import { WatchIndex } from "./WatchIndex.ts"
 
+/**
+ * The keys of one revision whose watches are looked up. With more, the cost would be their number times that of the
+ * watches, all within one command. So the watches search the rest themselves, in their own time slices.
+ */
+const maxLookups = 128
+
 export class Watches implements WatchedNode {
   store: KvStore
   journal: Journal
@@ -69,10 +75,14 @@ export class Watches implements WatchedNode {
   /** Adds the changes of `store` to a new journal. */
   private follow(store: KvStore, index?: number): Journal {
     const journal = new Journal(this.historyBytes, store.present.revision, index)
+    let [lastRevision, changes] = [0, 0]
     store.onChange = (key, revision, record, former) => {
       journal.add(revision, record, former)
       if (this.watches.size === 0) return
-      this.index.forEach(key, (watch) => watch.note(revision))
+      changes = revision === lastRevision ? changes + 1 : 1
+      lastRevision = revision
+      if (changes <= maxLookups) this.index.forEach(key, (watch) => watch.note(revision))
+      else if (changes === maxLookups + 1) for (const watch of this.watches) watch.search(revision)
       if (this.waiting.size > 0) this.wake(revision)
       if (journal.first > this.middle) this.onDropped()
     }
