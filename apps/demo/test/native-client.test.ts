@@ -35,7 +35,7 @@ describe("the commands over the native protocol", () => {
       }
       const foreign = yield* InProcess.run(["get", "k", "-e", `raft://${first!.address}/other`])
       expect([foreign.code, foreign.errorLines.join()]).toEqual([
-        3,
+        2,
         expect.stringContaining("belongs to cluster effect-raft, but the client expects cluster other")
       ])
       const mixed = yield* InProcess.run(["get", "k", "-e", `raft://${first!.address},${first!.place.url}`])

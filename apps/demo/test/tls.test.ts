@@ -66,7 +66,7 @@ describe("a cluster with certificates", () => {
         NodeFs.writeFileSync(files.authorityFile, authority.pem)
         const stranger = ["put", "k", "v", "--endpoint", node.url, ...flagsOf(files)]
         const refused = yield* InProcess.run(stranger)
-        expect(refused.code).toBe(3)
+        expect(refused.code).toBe(2)
         expect(complaints(refused)).toMatch(
           /CN=stranger.* authority that this node does not trust: CN=another auth/
         )

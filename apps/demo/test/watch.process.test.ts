@@ -53,7 +53,7 @@ describe("a watch", () => {
       yield* first!.ended
       yield* write(20)
 
-      const [lastId] = before.read.text.match(/(?<=^id: )\d+(?=\n(data.*\n)?\n(?![^]*^id))/m)!
+      const [lastId] = before.read.text.match(/(?<=^id: )\d+@\w+(?=\n(data.*\n)?\n(?![^]*^id))/m)!
       const after = readEvents(`${two}/watch?prefix=a/&after=0`, { "last-event-id": lastId })
       yield* Effect.forkScoped(after.reading)
       const seen = () => [...revisionsIn(before.read.text), ...revisionsIn(after.read.text)]

@@ -21,6 +21,7 @@
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as MutableRef from "effect/MutableRef"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
@@ -30,6 +31,7 @@ import type { RaftError } from "./RaftError.ts"
 import * as Requests from "./client/Requests.ts"
 import * as Router from "./client/Router.ts"
 import * as Subscriptions from "./client/Subscriptions.ts"
+import { ClusterId } from "./model/ClusterIdentity.ts"
 import type { RemoteMachine } from "./model/Machine.ts"
 import { ClusterName, GroupId } from "./model/NodeId.ts"
 import type { SessionOperations } from "./sessions/SessionOperations.ts"
@@ -60,6 +62,11 @@ export interface RaftClient<Command, Reply, Query, Answer> {
    */
   readonly subscribe: (options: {
     readonly request: () => Uint8Array
+    /**
+     * Whether an item says that this node lacks what the request needs. Then the other endpoints are tried, and the item
+     * is emitted only if none of them does better.
+     */
+    readonly isMiss?: ((item: Uint8Array) => boolean) | undefined
   }) => Stream.Stream<Uint8Array, RaftError>
 
   /**
@@ -78,6 +85,11 @@ export interface Options {
   readonly endpoints: ReadonlyArray<string>
   /** The client refuses nodes of other clusters. Default: "effect-raft". */
   readonly clusterName?: string
+  /**
+   * The id of the cluster, as in its status. The client refuses nodes of other clusters, also of a restored or recovered
+   * one. Default: that of the first node that answers.
+   */
+  readonly clusterId?: string | undefined
   /** Default: "default". */
   readonly groupId?: string
   /** The timeout of a call, including all retries. Default: 10,000. */
@@ -175,13 +187,16 @@ const check = Effect.fnUntraced(function* (options: Options, transport: RaftClie
     ...settings,
     endpoints,
     clusterName: yield* decodeName("clusterName", ClusterName, options.clusterName ?? "effect-raft"),
+    clusterId: MutableRef.make(
+      yield* decodeName("clusterId", Schema.NullOr(ClusterId), options.clusterId ?? null)
+    ),
     groupId: yield* decodeName("groupId", GroupId, options.groupId ?? "default")
   }
 })
 
 const invalid = (option: string, detail: string) => Effect.fail(new InvalidClientOptions({ option, detail }))
 
-const decodeName = <A>(option: string, schema: Schema.ConstraintDecoder<A>, value: string) =>
+const decodeName = <A>(option: string, schema: Schema.ConstraintDecoder<A>, value: string | null) =>
   Effect.mapError(
     Schema.decodeUnknownEffect(schema)(value),
     (error) => new InvalidClientOptions({ option, detail: `invalid value "${value}": ${error.message}` })

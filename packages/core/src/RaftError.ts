@@ -131,7 +131,7 @@ export class AnswerTooLarge extends Schema.TaggedError<AnswerTooLarge>()("Answer
 
 /** No node accepted the request of a remote client within `waitedMillis`. The call had no effect. */
 export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", {
-  /** 0 if waiting would not have helped. */
+  /** 0 if the nodes refuse the client or its request, so that a retry does not help. */
   waitedMillis: Schema.Finite,
   /** The last problem. */
   detail: Schema.String

@@ -3,12 +3,13 @@
  */
 import * as AdminHandlers from "@effect-raft/kv/http/AdminHandlers"
 import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import * as ClusterHeader from "@effect-raft/kv/http/ClusterHeader"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RcRef from "effect/RcRef"
 import * as Stream from "effect/Stream"
 import * as HttpBody from "effect/http/HttpBody"
-import type { HttpClient } from "effect/http/HttpClient"
+import { HttpClient } from "effect/http/HttpClient"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { leaderPath, type Refusal } from "./Contract.ts"
@@ -70,6 +71,12 @@ export const layer = ({ client, notes, stopping, url }: Options) =>
     })
   )
 
+/** A client that other clusters refuse, because the URL of a member may lead to one. */
+const ofOwnCluster = (raft: Raft) =>
+  Effect.zipWith(HttpClient, raft.status, (client, { clusterId }) =>
+    clusterId === null ? client : ClusterHeader.pinned(client, { clusterId })
+  )
+
 /** This node, and the members whose URL it knows. */
 const sourcesOf = (
   raft: Raft,
@@ -77,7 +84,7 @@ const sourcesOf = (
   ownUrl: string | null
 ): Effect.Effect<ReadonlyArray<Hub.Source>, never, HttpClient> =>
   Effect.gen(function* () {
-    const client = yield* Effect.context<HttpClient>()
+    const client = yield* ofOwnCluster(raft)
     const members = AdminHandlers.describeMembers(
       raft,
       yield* raft.status,
@@ -93,7 +100,7 @@ const sourcesOf = (
           reports:
             http === null
               ? Stream.fail({ message: "its URL is not known yet" })
-              : Stream.provideContext(Remote.reports(http), client)
+              : Stream.provideService(Remote.reports(http), HttpClient, client)
         }))
     ]
   })
@@ -136,6 +143,7 @@ const atLeader = ({
           duration: operationTimeout,
           orElse: () => Effect.succeed(Remote.unreachable(`${leader} has not answered`, "unknown"))
         }),
+        Effect.provideServiceEffect(HttpClient, ofOwnCluster(raft)),
         Effect.provideContext(connections)
       )
     })

@@ -1,6 +1,7 @@
 /**
  * Requests to other nodes, for a page that may only ask the server from which it came.
  */
+import * as ClusterHeader from "@effect-raft/kv/http/ClusterHeader"
 import * as Preflight from "@effect-raft/kv/http/Preflight"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -32,8 +33,23 @@ export const reports = (url: string) =>
   )
 
 /** The headers of the key-value store's API. All others belong to one connection, or to the server's own name. */
-const requestHeaders = ["accept", "content-type", "if-match", "if-none-match", "last-event-id"]
-const responseHeaders = ["content-type", "create-revision", "etag", "lease", "retry-after", "version"]
+const requestHeaders = [
+  "accept",
+  "content-type",
+  "if-match",
+  "if-none-match",
+  "last-event-id",
+  ClusterHeader.name
+]
+const responseHeaders = [
+  "content-type",
+  "create-revision",
+  "etag",
+  "lease",
+  "retry-after",
+  "version",
+  ClusterHeader.name
+]
 
 const pick = (
   headers: Readonly<Record<string, string | undefined>>,

@@ -20,8 +20,14 @@ export interface Access {
   readonly write: <A>(command: KvCommand, toResult: ToResult<A>) => Effect.Effect<A, KvError.KvError>
   /** The revision of the state, which includes all writes that were acknowledged before. */
   readonly revision: Effect.Effect<number, KvError.KvError>
-  /** Opens a stream of the machine. `request` is called again after a lost connection, when the consumer wants the next item. */
-  readonly subscribe: (request: () => Uint8Array) => Stream.Stream<Uint8Array, KvError.KvError>
+  /**
+   * Opens a stream of the machine. `request` is called again after a lost connection, when the consumer wants the next item. An item for
+   * which `isMiss` holds is emitted only if no other node does better.
+   */
+  readonly subscribe: (
+    request: () => Uint8Array,
+    isMiss: (item: Uint8Array) => boolean
+  ) => Stream.Stream<Uint8Array, KvError.KvError>
 }
 
 /** Converts the reply to a command to the result of the call. */

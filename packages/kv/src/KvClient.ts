@@ -12,6 +12,7 @@ import * as Monotonic from "@effect-raft/core/Monotonic"
 import { Forbidden } from "@effect-raft/core/RaftError"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
@@ -21,6 +22,7 @@ import * as KvError from "./KvError.ts"
 import * as KvRemote from "./KvRemote.ts"
 import * as Endpoint from "./http/Endpoint.ts"
 import type * as ApiError from "./http/ApiError.ts"
+import * as Refusals from "./http/Refusals.ts"
 import * as Subscriptions from "./http/Subscriptions.ts"
 import { commandCodec, type KvCommand, type KvReply, type KvWrite, replyCodec } from "./machine/KvCommand.ts"
 import { type KvAnswer, type KvQuery, answerCodec, queryCodec } from "./machine/KvQuery.ts"
@@ -29,6 +31,11 @@ import { type KvAnswer, type KvQuery, answerCodec, queryCodec } from "./machine/
 export interface Options {
   /** URLs of the nodes' HTTP APIs, such as `http://127.0.0.1:7101`. */
   readonly endpoints: ReadonlyArray<string>
+  /**
+   * The id of the cluster, as in its status. Nodes of other clusters refuse the client, also those of a restored or recovered one.
+   * Default: that of the first node that answers.
+   */
+  readonly clusterId?: string | undefined
   /** How long a call takes at most, all attempts together. Default 10,000. */
   readonly timeoutMillis?: number
   /** The timeout for one node. It must be longer than the node's `requestTimeoutMillis` (3,000). Default 5,000. */
@@ -47,7 +54,7 @@ export const layerNative = KvRemote.layer
 export const layer = (options: Options): Layer.Layer<Kv, Endpoint.EndpointsInvalid, HttpClient> =>
   Layer.effect(Kv, make(options))
 
-/** When a caller has waited as long for a node and stops, the next call goes to another node. Less than the second after which `Lease` stops. */
+/** When a node has left a call unanswered for this time, later calls go to another node. Less than the second after which `Lease` stops. */
 const silentMillis = 900
 
 const make = Effect.fnUntraced(function* (options: Options) {
@@ -56,12 +63,20 @@ const make = Effect.fnUntraced(function* (options: Options) {
     maxValueBytes = defaultMaxValueBytes,
     timeoutMillis = 10_000
   } = options
-  const endpoints = yield* Effect.forEach(options.endpoints, Endpoint.make)
+  const pin = { clusterId: options.clusterId }
+  const endpoints = yield* Effect.forEach(options.endpoints, (url) => Endpoint.make(url, pin))
   if (endpoints.length === 0) return yield* new Endpoint.EndpointsInvalid({ detail: "there is none" })
   let current = 0
+  /** When the first call was sent to the current node since its last answer. */
+  let silentSinceMillis = Infinity
   /** Other calls may have left the node already. */
   const leave = (asked: number) => {
-    if (current === asked) current = (asked + 1) % endpoints.length
+    if (current !== asked) return
+    current = (asked + 1) % endpoints.length
+    silentSinceMillis = Infinity
+  }
+  const leaveIfSilent = (nowMillis: number) => {
+    if (nowMillis - silentSinceMillis >= silentMillis) leave(current)
   }
 
   /** Calls one node after the other until one answers or the time is up. */
@@ -73,21 +88,24 @@ const make = Effect.fnUntraced(function* (options: Options) {
       const startedMillis = Monotonic.millisOf(clock)
       const endsMillis = startedMillis + timeoutMillis
       let before: E | Endpoint.RequestFailed | undefined
-      const refusing = new Set<number>()
+      const refusals = Refusals.make<E>(endpoints.length)
       const attempt = Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {
+        leaveIfSilent(nowMillis)
         const asked = current
+        silentSinceMillis = Math.min(silentSinceMillis, nowMillis)
         const limitMillis = Math.ceil(Math.min(attemptTimeoutMillis, endsMillis - nowMillis))
         return endpoints[asked]!.request(call, limitMillis).pipe(
           Effect.tapError((failure) =>
             Effect.sync(() => {
-              if (isRefusal(failure)) refusing.add(asked)
+              refusals.add(asked, failure)
               if (isNodeFailure(failure)) leave(asked)
             })
           ),
-          // The caller did not want to wait longer for this node. An earlier interruption says nothing about it.
-          Effect.onInterrupt(() =>
+          Effect.onExit((exit) =>
             Effect.sync(() => {
-              if (Monotonic.millisOf(clock) - nowMillis >= silentMillis) leave(asked)
+              // An early interruption says nothing about the node.
+              if (Exit.hasInterrupts(exit)) leaveIfSilent(Monotonic.millisOf(clock))
+              if (current === asked) silentSinceMillis = Infinity
             })
           ),
           Effect.mapError((failure) => {
@@ -109,10 +127,9 @@ const make = Effect.fnUntraced(function* (options: Options) {
         return now + Duration.toMillis(duration) + neededMillis < endsMillis
       })
       return Effect.retry(attempt, {
-        while: (failure) =>
-          isRefusal(failure) ? refusing.size < endpoints.length : canRetry(failure, isWrite),
+        while: (failure) => (Refusals.isRefusal(failure) ? !refusals.isByAll() : canRetry(failure, isWrite)),
         schedule: untilTimeout
-      })
+      }).pipe(Effect.mapError((failure) => refusals.settle(failure)))
     })
 
   const writeKey = (command: KeyWrite): Effect.Effect<KvReply, KvError.KvError> =>
@@ -211,9 +228,6 @@ type Failure = Declared | Endpoint.RequestFailed
 const isNodeFailure = (failure: Failure): boolean =>
   !("error" in failure) || failure.error === "Unavailable" || failure.error === "OutcomeUnknown"
 
-/** Whether the node refuses the request itself, and would refuse it again. */
-const isRefusal = (failure: Failure): boolean => !("error" in failure) && failure.kind === "Refused"
-
 const canRetry = (failure: Failure, isWrite: boolean): boolean =>
   "error" in failure
     ? failure.error === "Unavailable"
@@ -224,6 +238,7 @@ const errorOf = (failure: Failure, isWrite: boolean): KvError.KvError =>
 
 const reasonOf = (failure: Failure, isWrite: boolean): KvError.KvErrorReason => {
   const { message: detail } = failure
+  if (!("error" in failure) && failure.kind === "Refused") return new KvError.Refused({ detail })
   if (!("error" in failure))
     return isWrite && failure.kind === "NoAnswer"
       ? new KvError.OutcomeUnknown({ detail })
@@ -244,9 +259,7 @@ const reasonOf = (failure: Failure, isWrite: boolean): KvError.KvErrorReason => 
     case "StoreFull":
       return new KvError.StoreFull()
     case "BadRequest":
-      return failure.in === "key"
-        ? new KvError.KeyInvalid({ detail })
-        : new KvError.Unavailable({ detail: `the node refused the request: ${detail}` })
+      return failure.in === "key" ? new KvError.KeyInvalid({ detail }) : new KvError.Refused({ detail })
     default:
       return new KvError.Unavailable({ detail })
   }

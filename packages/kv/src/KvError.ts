@@ -62,18 +62,22 @@ export class ValueTooLarge extends Schema.TaggedError<ValueTooLarge>()("ValueToo
   }
 }
 
-/** The history of the node does not reach back to the requested revision. */
+/** The history does not contain the requested revision. */
 export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
-  /** The first revision that the history reaches. */
+  /** The first revision that the history reaches; with `future`, the current one. */
   oldest: Schema.Natural,
   /** The present revision, if the request was for a single one. */
-  newest: Schema.optionalKey(Schema.Natural)
+  newest: Schema.optionalKey(Schema.Natural),
+  /** The revision after which a watch was to begin, if the cluster has not reached it. */
+  future: Schema.optionalKey(Schema.Natural)
 }) {
   override get message() {
-    const { newest, oldest } = this
+    const { future, newest, oldest } = this
+    if (future !== undefined)
+      return `Revision ${future} is after the current revision ${oldest}: it is of another cluster, or was lost in a restore or recovery. Read the current entries, and continue after the revision of the answer`
     const history =
       newest === undefined ? `begins at revision ${oldest}` : `has the revisions ${oldest} to ${newest}`
-    return `The history ${history}. After the restore of a backup, it lacks the revisions that the restore has skipped. Read the present entries, and continue after the revision of the answer`
+    return `The history ${history}. After a restore or recovery, it lacks the revisions that were lost. Read the present entries, and continue after the revision of the answer`
   }
 }
 
@@ -179,6 +183,13 @@ export class SchemaMismatch extends Schema.TaggedError<SchemaMismatch>()("Schema
   }
 }
 
+/** The nodes refuse this client or its request, for example because they belong to another cluster. A retry does not help. */
+export class Refused extends Schema.TaggedError<Refused>()("Refused", { detail: Schema.String }) {
+  override get message() {
+    return `Refused: ${this.detail}`
+  }
+}
+
 /** The operation has not taken effect and can be retried: no leader, overload, shutdown, … */
 export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable", {
   detail: Schema.String,
@@ -223,6 +234,7 @@ export const KvErrorReason = Schema.Union([
   StoreFull,
   SchemaMismatch,
   Forbidden,
+  Refused,
   Unavailable,
   OutcomeUnknown
 ])
@@ -251,9 +263,15 @@ export const noRevision = (revision: number): Effect.Effect<never, KvError> =>
 export const isTransient = ({ reason }: KvError): boolean =>
   reason._tag === "Unavailable" || reason._tag === "OutcomeUnknown" || reason._tag === "Compacted"
 
-/** The error of a failed read. */
-export const fromRead = ({ message, reason }: RaftError): KvError =>
-  because(new Unavailable({ detail: message, raft: reason }))
+/** The error of a failed read, or of a write without effect. */
+export const fromRead = ({ message, reason }: RaftError): KvError => {
+  if (reason._tag === "Forbidden") return because(reason)
+  if (reason._tag === "Unreachable" && reason.waitedMillis === 0)
+    return because(new Refused({ detail: reason.detail }))
+  return reason._tag === "InvalidQuery" || reason._tag === "InvalidCommand"
+    ? because(new Refused({ detail: message }))
+    : because(new Unavailable({ detail: message, raft: reason }))
+}
 
 /** The error of a failed write. */
 export const fromWrite = (error: RaftError, command: KvCommand): KvError => {
@@ -274,10 +292,9 @@ export const fromWrite = (error: RaftError, command: KvCommand): KvError => {
       new ValueTooLarge({ bytes: command._tag === "Put" ? command.value.byteLength : reason.bytes, maxBytes })
     )
   }
-  if (reason._tag === "Forbidden") return because(reason)
   return error.outcome === "unknown"
     ? because(new OutcomeUnknown({ detail: error.message }))
-    : because(new Unavailable({ detail: error.message, raft: reason }))
+    : fromRead(error)
 }
 
 /** The error of a command that the state machine refused. Any other reply is a defect. */

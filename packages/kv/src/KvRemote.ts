@@ -46,7 +46,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
     range: (query, consistency) => ask(query, entriesIn, consistency),
     read: (key, consistency) => ask({ _tag: "Get", key }, entryIn, consistency),
     revision: ask({ _tag: "GetRevision" }, revisionIn),
-    subscribe: (request) => Stream.mapError(client.subscribe({ request }), KvError.fromRead),
+    subscribe: (request, isMiss) => Stream.mapError(client.subscribe({ request, isMiss }), KvError.fromRead),
     write: writeWith(propose)
   })
 })

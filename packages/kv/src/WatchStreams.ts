@@ -31,7 +31,7 @@ export const watch = (
   range: KeyRange.KeyRange,
   { after, previous = false, progress = false }: WatchOptions & { readonly after?: number } = {}
 ): Stream.Stream<Changes, KvError.KvError> =>
-  beginning(range, after === undefined ? access.revision : checked(after), (first) => {
+  beginning(range, after === undefined ? access.revision : checked(access, after), (first) => {
     let last = first
     return items(
       access,
@@ -111,8 +111,15 @@ export const entries = (
     )
   })
 
-const checked = (revision: number): Effect.Effect<number, KvError.KvError> =>
-  isStateRevision(revision) ? Effect.succeed(revision) : KvError.noRevision(revision)
+/** A watch after a revision that the cluster has not reached would silently miss all changes up to it. */
+const checked = (access: StreamAccess, after: number): Effect.Effect<number, KvError.KvError> => {
+  if (!isStateRevision(after)) return KvError.noRevision(after)
+  return Effect.flatMap(access.revision, (current) =>
+    after <= current
+      ? Effect.succeed(after)
+      : Effect.fail(KvError.because(new KvError.Compacted({ oldest: current, future: after })))
+  )
+}
 
 const beginning = <A>(
   range: KeyRange.KeyRange,
@@ -131,7 +138,7 @@ const items = <A>(
   request: () => WatchCodec.WatchRequest,
   take: (item: WatchCodec.Item) => Effect.Effect<ReadonlyArray<A>, KvError.KvError>
 ): Stream.Stream<A, KvError.KvError> =>
-  subscribe(() => WatchCodec.request.encode(request())).pipe(
+  subscribe(() => WatchCodec.request.encode(request()), WatchCodec.isCompacted).pipe(
     Stream.mapEffect((bytes) => take(WatchCodec.decode(bytes))),
     Stream.flattenIterable
   )

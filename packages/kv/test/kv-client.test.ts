@@ -17,6 +17,7 @@ import type * as KvError from "../src/KvError.ts"
 import * as Frames from "../src/http/Frames.ts"
 import * as MachineApi from "../src/http/MachineApi.ts"
 import * as WatchResponse from "../src/http/WatchResponse.ts"
+import { answerCodec } from "../src/machine/KvQuery.ts"
 import * as WatchCodec from "../src/watch/WatchCodec.ts"
 import {
   brokenConnection,
@@ -235,7 +236,7 @@ describe("an endpoint", () => {
         const { asked, result } = yield* run([refusal(), refusal(), refusal()], call)
         assert.strictEqual(
           result._tag === "Failure" ? result.failure.message : "",
-          `Unavailable: ${three}: unknown client`
+          `Refused: ${three}: unknown client`
         )
         assert.strictEqual(asked.length, 3)
       })
@@ -323,8 +324,13 @@ describe("a watch without changes", () => {
           (body): Reply => new Response(body, { headers: { "content-type": MachineApi.contentType } })
         )
       const change = WatchCodec.encodeChanges(7, [], false)
+      const revision = answerCodec.encode({ _tag: "StateRevision", revision: 1 }).slice()
       const quiet = yield* Effect.all([0, 1, 2].map(() => bodyWith(Stream.never)))
-      const nodes = scripted([...quiet, yield* bodyWith(Stream.make(Frames.item(change)))])
+      const nodes = scripted([
+        new Response(revision, { headers: { "content-type": MachineApi.contentType } }),
+        ...quiet,
+        yield* bodyWith(Stream.make(Frames.item(change)))
+      ])
       const watch = Stream.runHead(
         Stream.unwrap(Kv.useSync((kv) => kv.watch({}, { after: 1, progress: true })))
       )

@@ -48,13 +48,17 @@ describe("a watch over HTTP", () => {
         const events = yield* read(node, "/watch?prefix=a/&after=0&values=text", /"a\/2".*\n\n/)
         assert.deepStrictEqual(events, [
           {
-            id: "1",
+            id: "1@cccccccc",
             event: "message",
             data: { revision: 1, changes: [{ put: entry("a/1", "one", 1) }] }
           },
-          { id: "3", event: "message", data: { revision: 3, changes: [{ delete: { key: "a/1" } }] } },
           {
-            id: "4",
+            id: "3@cccccccc",
+            event: "message",
+            data: { revision: 3, changes: [{ delete: { key: "a/1" } }] }
+          },
+          {
+            id: "4@cccccccc",
             event: "message",
             data: {
               revision: 4,
@@ -76,14 +80,14 @@ describe("a watch over HTTP", () => {
         yield* put(node, "a")
         assert.match(
           yield* HttpProbe.readUntil({ port: node.port, path: "/watch?key=a" }, /id.*\n\n/),
-          /^id: 1$/m
+          /^id: 1@cccccccc$/m
         )
         yield* put(node, "a")
         yield* put(node, "a/b")
         yield* put(node, "a")
-        const headers = { "last-event-id": "2" }
+        const headers = { "last-event-id": "2@cccccccc" }
         const [event] = yield* read(node, "/watch?key=a&after=0", /data.*\n\n/, headers)
-        assert.strictEqual(event?.id, "4")
+        assert.strictEqual(event?.id, "4@cccccccc")
       })
     )
   )
@@ -100,13 +104,15 @@ describe("a watch over HTTP", () => {
           const value = btoa(text)
           assert.deepStrictEqual(events, [
             {
-              id: "4",
+              id: "4@cccccccc",
               event: "reset",
               data: { revision: 4, entries: [1, 2, 3].map((at) => entry(`a/${at}`, value, at)) }
             }
           ])
           const none = yield* read(node, "/watch?prefix=c/&after=1", /]}\n\n/)
-          assert.deepStrictEqual(none, [{ id: "4", event: "reset", data: { revision: 4, entries: [] } }])
+          assert.deepStrictEqual(none, [
+            { id: "4@cccccccc", event: "reset", data: { revision: 4, entries: [] } }
+          ])
         }),
       "n1",
       1000

@@ -185,6 +185,57 @@ it.effect("the entries of a range fail with Compacted if no other node has them"
   })
 )
 
+it.effect("a watch finds the only node that still has its history", () =>
+  Effect.gen(function* () {
+    const nodes = yield* VirtualNodes.make("history elsewhere", 100_000_000)
+    const keeper = yield* nodes.awaitLeader()
+    const others = nodes.nodeIds.filter((nodeId) => nodeId !== keeper)
+    yield* nodes.propose(put("a"))
+    // Enough for a snapshot, with which a restarted node begins its history.
+    for (let at = 0; at < 40; at++) yield* nodes.propose(put("b", 500_000))
+    yield* nodes.advance("1 second")
+    for (const nodeId of others) {
+      yield* nodes.kill(nodeId)
+      yield* nodes.start(nodeId)
+      yield* nodes.advance("1 second")
+      const local = (yield* nodes.kvAt(nodeId)).watch("a", { after: 0 })
+      assert.strictEqual((yield* nodes.drive(Effect.flip(Stream.runDrain(local)))).reason._tag, "Compacted")
+    }
+    // Each client begins at a random node.
+    for (let clients = 0; clients < 8; clients++) {
+      const watch = (yield* nodes.kv).watch("a", { after: 0 })
+      assert.lengthOf(yield* nodes.drive(Stream.runCollect(Stream.take(watch, 1))), 1)
+    }
+  })
+)
+
+it.effect("a watch after a revision that the cluster has not reached fails, remotely and on a node", () =>
+  Effect.gen(function* () {
+    const nodes = yield* VirtualNodes.make("future")
+    yield* nodes.propose(put("a"))
+    for (const kv of [yield* nodes.kv, yield* nodes.kvAt(nodes.nodeIds[0]!)]) {
+      const { message } = yield* nodes.drive(Effect.flip(Stream.runDrain(kv.watch("a", { after: 1000 }))))
+      assert.match(message, /Revision 1000 is after the current revision/)
+    }
+  })
+)
+
+it.effect("a native client of another cluster is refused for good", () =>
+  Effect.gen(function* () {
+    const nodes = yield* VirtualNodes.make("refused")
+    yield* nodes.propose(put("a"))
+    const kv = yield* nodes.kvOf({ clusterId: "d".repeat(32) })
+    const reasonOfGet = Effect.map(
+      nodes.drive(Effect.flip(kv.get("a")), { within: "30 seconds" }),
+      ({ reason }) => reason._tag
+    )
+    assert.strictEqual(yield* reasonOfGet, "Refused")
+    // As after the recovery of one node.
+    for (const nodeId of nodes.nodeIds.slice(1)) yield* nodes.kill(nodeId)
+    assert.strictEqual(yield* reasonOfGet, "Refused")
+  })
+)
+
 it.effect("a watch begins with the state at the call, remotely and on a node", () =>
   Effect.gen(function* () {
     const nodes = yield* VirtualNodes.make("begin")

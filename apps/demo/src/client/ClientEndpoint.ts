@@ -74,6 +74,7 @@ export const parse = (text: string): { readonly address: string; readonly cluste
 /** The store at `raft://` endpoints, in plain text unless the flags name a certificate. */
 export const layerNative = (options: {
   readonly endpoints: ReadonlyArray<string>
+  readonly clusterId?: string | undefined
   readonly timeoutMillis?: number | undefined
   readonly tls?: TlsFlags.Flags | undefined
 }): Layer.Layer<Kv, CommandFailed> => {
@@ -86,6 +87,7 @@ export const layerNative = (options: {
   return KvClient.layerNative({
     endpoints: parsed.map(({ address }) => address),
     clusterName,
+    clusterId: options.clusterId,
     ...(options.timeoutMillis === undefined ? {} : { timeoutMillis: options.timeoutMillis })
   }).pipe(
     Layer.provide(transportOf(options.tls)),

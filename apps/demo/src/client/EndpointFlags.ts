@@ -3,7 +3,10 @@
  * the process of a node does not load the clients.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
+import { ClusterId } from "@effect-raft/core/model/ClusterIdentity"
 import * as Config from "effect/Config"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
 import * as Flag from "effect/cli/Flag"
 import * as ClientEndpoint from "./ClientEndpoint.ts"
 import { intAtLeast, isHttpUrl } from "./Flags.ts"
@@ -61,6 +64,16 @@ const parseAll = (text: string, isGood: (url: string) => boolean, wanted: string
 /** The nodes to ask and the time limit, for commands that need HTTP. */
 export const httpNodes = {
   endpoints,
+  clusterId: Flag.String("cluster-id").pipe(
+    Flag.withMetavar("ID"),
+    Flag.withDescription(
+      "Use only nodes of the cluster with this id, as in `status --json`. By default that in EFFECT_RAFT_CLUSTER_ID, or that of the first node that answers"
+    ),
+    Flag.withFallbackConfig(Config.String("EFFECT_RAFT_CLUSTER_ID")),
+    Flag.filter(Schema.is(ClusterId), () => "32 hexadecimal digits"),
+    Flag.optional,
+    Flag.map(Option.getOrUndefined<string>)
+  ),
   timeoutMillis: intAtLeast("timeout", 1).pipe(
     Flag.withMetavar("MILLIS"),
     Flag.withDescription("How long to retry, for all endpoints together; 10000 by default"),

@@ -14,7 +14,7 @@ import * as CliError from "effect/cli/CliError"
 export const ok = 0
 /** The key does not exist, the condition of a `cas` did not hold, a check of the demo failed, or a node failed. */
 export const failed = 1
-/** A flag, a key or a value is invalid. A retry does not help. */
+/** A flag, a key or a value is invalid, or the nodes refuse this client. A retry does not help. */
 export const usage = 2
 /** No node could answer, and nothing has changed. A retry is safe. */
 export const unavailable = 3
@@ -63,7 +63,7 @@ export const untilStopped = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.E
 
 /** For `--help` of the commands that write a key. */
 export const writerCodesHelp =
-  "Exit codes: 0 done; 1 the key does not exist, or the condition did not hold; 2 wrong usage; " +
+  "Exit codes: 0 done; 1 the key does not exist, or the condition did not hold; 2 wrong usage, or the nodes refuse this client; " +
   "3 no node could do it, and nothing was written; 4 the write may or may not have taken effect."
 
 /** The reason of a file error, in the same words as in a node's log. */

@@ -3,7 +3,7 @@
  * effect.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import * as Endpoint from "@effect-raft/kv/http/Endpoint"
+import type * as Endpoint from "@effect-raft/kv/http/Endpoint"
 import type { MemberStatus } from "@effect-raft/kv/http/KvApi"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
@@ -12,6 +12,9 @@ import * as Schedule from "effect/Schedule"
 import * as ClientEndpoint from "./ClientEndpoint.ts"
 import * as ExitCode from "./ExitCode.ts"
 import * as Store from "./Store.ts"
+
+/** The nodes to ask. All that answer must belong to one cluster. */
+export type Nodes = Store.Nodes & { readonly timeoutMillis: number }
 
 /** A member, as its leader sees it. */
 export type Member = typeof MemberStatus.Type
@@ -52,11 +55,11 @@ const retryFor =
 
 /** Runs `operation` on the leader. */
 export const atLeader = <A>(
-  nodes: Required<Store.Nodes>,
+  nodes: Nodes,
   operation: (client: Endpoint.Api["operator"]) => Effect.Effect<A, OperationFailure>,
   { lookAt, waitingOut = [] }: Options
 ): Effect.Effect<A, ExitCode.CommandFailed> =>
-  findLeader(nodes.endpoints).pipe(
+  findLeader(nodes).pipe(
     Effect.flatMap(({ request }) =>
       Effect.mapError(
         request(({ operator }) => operation(operator), attemptMillis),
@@ -114,30 +117,17 @@ const toFailure = (error: Refusal | ExitCode.CommandFailed) =>
  * Finds the leader. An endpoint of the user is preferred to the URL that other nodes know, because that may be reachable only
  * for them.
  */
-const findLeader = Effect.fnUntraced(function* (urls: ReadonlyArray<string>) {
-  const endpoints = yield* Effect.forEach(urls, endpointAt)
-  const answers = yield* Effect.forEach(
-    endpoints,
-    (endpoint) => Effect.map(Effect.result(Store.statusOf(endpoint)), (status) => ({ endpoint, status })),
-    { concurrency: 16 }
-  )
-  const problems: Array<string> = []
+const findLeader = Effect.fnUntraced(function* (nodes: Nodes) {
+  const { answers, clusterId, problems } = yield* Store.survey(nodes)
   let advertised: string | undefined
-  for (const { endpoint, status } of answers) {
-    if (status._tag === "Failure") {
-      problems.push(status.failure.message)
-      continue
-    }
-    const { leader, members, nodeId } = status.success
-    if (leader === nodeId) return endpoint
-    const url = members.find(({ id }) => id === leader)?.http
-    if (typeof url === "string") advertised ??= url
-    else
-      problems.push(
-        `${endpoint.url} ${leader === null ? "knows no leader" : `does not know the URL of ${leader}`}`
-      )
+  for (const { status, text, url } of answers) {
+    const { leader, members, nodeId } = status
+    if (leader === nodeId) return yield* Store.endpointAt(text, clusterId)
+    const http = members.find(({ id }) => id === leader)?.http
+    if (typeof http === "string") advertised ??= http
+    else problems.push(`${url} ${leader === null ? "knows no leader" : `does not know the URL of ${leader}`}`)
   }
-  if (advertised !== undefined) return yield* endpointAt(advertised)
+  if (advertised !== undefined) return yield* Store.endpointAt(advertised, clusterId)
   return yield* new Refusal({
     message: `No leader found: ${problems.join("; ")}`,
     reason: "NoLeader",
@@ -145,28 +135,23 @@ const findLeader = Effect.fnUntraced(function* (urls: ReadonlyArray<string>) {
   })
 })
 
-const endpointAt = (url: string) =>
-  Effect.mapError(Endpoint.make(url), ({ message }) => ExitCode.misuse(message))
-
 /** The status of the leader, with the members. */
-export const leaderStatus = (
-  nodes: Required<Store.Nodes>
-): Effect.Effect<Store.NodeStatus, ExitCode.CommandFailed> =>
-  findLeader(nodes.endpoints).pipe(
+export const leaderStatus = (nodes: Nodes): Effect.Effect<Store.NodeStatus, ExitCode.CommandFailed> =>
+  findLeader(nodes).pipe(
     Effect.flatMap((leader) =>
       Effect.mapError(
         Store.statusOf(leader),
-        ({ message }) => new Refusal({ message, reason: "Unreachable", again: true })
+        ({ kind, message }) => new Refusal({ message, reason: kind, again: kind !== "Refused" })
       )
     ),
-    retryFor(nodes.timeoutMillis, (error) => error._tag === "Refusal"),
+    retryFor(nodes.timeoutMillis, (error) => error._tag === "Refusal" && error.again),
     Effect.mapError(toFailure),
     Effect.provide(ClientEndpoint.layerHttp(nodes.tls))
   )
 
 /** Waits until the members are as wanted; `None` after the timeout. */
 export const waitFor = (
-  nodes: Required<Store.Nodes>,
+  nodes: Nodes,
   isWanted: (members: ReadonlyArray<Member>) => boolean
 ): Effect.Effect<Option.Option<Store.NodeStatus>, ExitCode.CommandFailed> =>
   leaderStatus(nodes).pipe(

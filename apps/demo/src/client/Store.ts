@@ -22,6 +22,8 @@ export type NodeStatus = typeof Status.Type
 /** The nodes to ask, and the time limit for all attempts. */
 export interface Nodes {
   readonly endpoints: ReadonlyArray<string>
+  /** The cluster that the nodes must belong to. */
+  readonly clusterId?: string | undefined
   readonly timeoutMillis?: number
   /** The flags that name this client's certificate. */
   readonly tls?: TlsFlags.Flags
@@ -35,16 +37,18 @@ export const use = <A>(
 
 /** Runs an effect with the store at these nodes. */
 export const run = <A, R>(
-  { endpoints, timeoutMillis, tls }: Nodes,
+  { clusterId, endpoints, timeoutMillis, tls }: Nodes,
   effect: Effect.Effect<A, KvError | ExitCode.CommandFailed, R | Kv>
 ): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Kv>> =>
   effect.pipe(
     Effect.provide(
       endpoints.every(ClientEndpoint.is)
-        ? ClientEndpoint.layerNative({ endpoints, timeoutMillis, tls })
-        : KvClient.layer({ endpoints, ...(timeoutMillis === undefined ? {} : { timeoutMillis }) }).pipe(
-            Layer.provide(ClientEndpoint.layerHttp(tls))
-          )
+        ? ClientEndpoint.layerNative({ endpoints, clusterId, timeoutMillis, tls })
+        : KvClient.layer({
+            endpoints,
+            clusterId,
+            ...(timeoutMillis === undefined ? {} : { timeoutMillis })
+          }).pipe(Layer.provide(ClientEndpoint.layerHttp(tls)))
     ),
     Effect.mapError(commandFailed),
     Effect.mapError((error) => withTlsHint(error, tls))
@@ -95,6 +99,7 @@ const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
   StoreFull: ExitCode.failed,
   SchemaMismatch: ExitCode.failed,
   Forbidden: ExitCode.usage,
+  Refused: ExitCode.usage,
   Unavailable: ExitCode.unavailable,
   OutcomeUnknown: ExitCode.outcomeUnknown
 }
@@ -114,16 +119,63 @@ export const status = (url: string): Effect.Effect<NodeStatus | undefined> =>
 export const statusOf = ({ request }: Endpoint.KvEndpoint) =>
   request<NodeStatus, never>(({ node }) => node.status({}), statusMillis)
 
+/** The endpoint at a URL of the user. With a `clusterId`, nodes of other clusters refuse its requests. */
+export const endpointAt = (url: string, clusterId?: string) =>
+  Effect.mapError(Endpoint.make(url, clusterId === undefined ? undefined : { clusterId }), ({ message }) =>
+    ExitCode.misuse(message)
+  )
+
+/** The cluster of these nodes, if one of them has one. Fails if they belong to several, or to another than `expected`. */
+export const clusterOf = (
+  nodes: ReadonlyArray<{ readonly url: string; readonly status: NodeStatus }>,
+  expected?: string
+): Effect.Effect<string | undefined, ExitCode.CommandFailed> => {
+  const members = nodes.flatMap(({ status: { clusterId }, url }) =>
+    clusterId === null ? [] : [{ clusterId, url }]
+  )
+  const wanted = expected ?? members[0]?.clusterId
+  if (members.every(({ clusterId }) => clusterId === wanted)) return Effect.succeed(wanted)
+  const found = members.map(({ clusterId, url }) => `${url} belongs to ${clusterId}`).join(", ")
+  const problem =
+    expected === undefined ? "belong to different clusters" : `do not all belong to cluster ${expected}`
+  return Effect.fail(ExitCode.misuse(`The nodes ${problem}: ${found}. Check --endpoint`))
+}
+
+/** Asks all endpoints for their status, and checks that they belong to one cluster. */
+export const survey = Effect.fnUntraced(function* ({ clusterId, endpoints }: Nodes) {
+  const problems: Array<string> = []
+  const asked = yield* Effect.forEach(
+    endpoints,
+    (text) =>
+      Effect.flatMap(endpointAt(text), (endpoint) =>
+        Effect.match(statusOf(endpoint), {
+          onSuccess: (status) => [{ text, url: endpoint.url, status }],
+          onFailure: ({ message }) => {
+            problems.push(message)
+            return []
+          }
+        })
+      ),
+    { concurrency: 16 }
+  )
+  const answers = asked.flat()
+  return { answers, problems, clusterId: yield* clusterOf(answers, clusterId) }
+})
+
 /** The timeouts for the first piece of a backup, and between two pieces. */
 const firstPieceMillis = 5_000
 const nextPieceMillis = 60_000
 
 /** The bytes of a backup, from the first of these nodes that can make one. They can be read until the scope closes. */
-export const backup = Effect.fnUntraced(function* ({ endpoints, timeoutMillis = 10_000, tls }: Nodes) {
+export const backup = Effect.fnUntraced(function* (nodes: Nodes) {
+  const { endpoints, timeoutMillis = 10_000, tls } = nodes
   // In the caller's scope: the connection with a certificate must not close before the bytes are read.
   const client = yield* Layer.build(ClientEndpoint.layerHttp(tls))
   const isWithin = yield* Monotonic.within(timeoutMillis)
-  return yield* Effect.firstSuccessOf(endpoints.map(beginBackup)).pipe(
+  return yield* survey(nodes).pipe(
+    Effect.flatMap(({ clusterId }) =>
+      Effect.firstSuccessOf(endpoints.map((url) => beginBackup(url, clusterId)))
+    ),
     Effect.retry({
       while: (error) => error.exitCode === ExitCode.unavailable && isWithin(),
       schedule: Schedule.spaced(250)
@@ -132,10 +184,8 @@ export const backup = Effect.fnUntraced(function* ({ endpoints, timeoutMillis = 
   )
 })
 
-const beginBackup = Effect.fnUntraced(function* (endpoint: string) {
-  const { request, url } = yield* Effect.mapError(Endpoint.make(endpoint), ({ message }) =>
-    ExitCode.misuse(message)
-  )
+const beginBackup = Effect.fnUntraced(function* (endpoint: string, clusterId: string | undefined) {
+  const { request, url } = yield* endpointAt(endpoint, clusterId)
   const bytes = yield* Effect.mapError(
     request(({ node }) => node.backup({}), firstPieceMillis),
     (error) =>

@@ -12,10 +12,9 @@ import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { CommandFailed, fail, outcomeUnknown, unavailable } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Operator from "../client/Operator.ts"
-import type * as Store from "../client/Store.ts"
 import * as Table from "../client/Table.ts"
 
-type Nodes = Required<Store.Nodes>
+type Nodes = Operator.Nodes
 
 const nodes = {
   ...EndpointFlags.httpNodes,

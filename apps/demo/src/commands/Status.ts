@@ -6,7 +6,7 @@ import * as Command from "effect/cli/Command"
 import * as ClientEndpoint from "../client/ClientEndpoint.ts"
 import * as Colours from "../client/Colours.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
-import { CommandFailed, misuse, unavailable } from "../client/ExitCode.ts"
+import { CommandFailed, unavailable } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
 import * as Table from "../client/Table.ts"
@@ -26,13 +26,14 @@ export const status = Command.make(
   "status",
   {
     endpoints: EndpointFlags.endpoints,
+    clusterId: EndpointFlags.httpNodes.clusterId,
     tls: EndpointFlags.httpNodes.tls,
     json: Flags.json(
       "Print JSON: an array with endpoint and status of each node. If a node does not answer, status is null and problem " +
         "has the reason. Nodes that were found through another node also have member"
     )
   },
-  Effect.fnUntraced(function* ({ endpoints, json, tls }) {
+  Effect.fnUntraced(function* ({ clusterId, endpoints, json, tls }) {
     const answers = yield* Effect.gen(function* () {
       const named = yield* Effect.forEach(endpoints, ask, { concurrency: 16 })
       const others = yield* Effect.forEach(otherMembers(named), askMember, { concurrency: 16 })
@@ -45,6 +46,10 @@ export const status = Command.make(
       const node = [member?.id, endpoint].filter((name) => typeof name === "string").join(" at ")
       if (problem !== undefined) yield* Console.error(`effect-raft: ${node} does not answer: ${problem}`)
     }
+    const nodes = answers.flatMap(({ endpoint, status }) =>
+      status === null ? [] : [{ url: endpoint ?? "", status }]
+    )
+    yield* Store.clusterOf(nodes, clusterId)
     if (answers.every(({ status }) => status === null)) {
       return yield* new CommandFailed({
         message: "no node answers at these endpoints; name other nodes with --endpoint",
@@ -55,16 +60,12 @@ export const status = Command.make(
 ).pipe(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. " +
-      "Exit codes: 0 at least one node answered; 2 wrong usage; 3 none answered."
+      "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
   ),
   Command.withShortDescription("Show the state of the nodes")
 )
 
-const ask = (text: string) =>
-  Endpoint.make(text).pipe(
-    Effect.mapError(({ message }) => misuse(message)),
-    Effect.flatMap(answerOf)
-  )
+const ask = (text: string) => Effect.flatMap(Store.endpointAt(text), answerOf)
 
 const answerOf = (endpoint: Endpoint.KvEndpoint) =>
   Store.statusOf(endpoint).pipe(

@@ -47,7 +47,11 @@ export const start = (nodes: SubscribedNodes): Effect.Effect<CheckSubscribers, n
         ).pipe(Stream.forever)
     }
     const range = () => oneOf(nodes.dice, ranges)
-    const programs = [watch(access, range()), follow(access, range())]
+    // The watch only resumes after revisions that it has received, so none is in the future.
+    const programs = [
+      watch({ ...access, revision: Effect.succeed(Infinity) }, range()),
+      follow(access, range())
+    ]
     for (const { run } of programs) yield* Effect.forkScoped(run)
     return (expected) => check(programs, expected)
   })

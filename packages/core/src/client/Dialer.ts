@@ -4,12 +4,14 @@
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as MutableRef from "effect/MutableRef"
 import * as Random from "effect/Random"
 import {
   type ClientConnection,
   ConnectFailed,
   type ConnectionHandler,
-  type RaftClientTransport
+  type RaftClientTransport,
+  refusalOf
 } from "../ports/RaftClientTransport.ts"
 import type { ClusterId } from "../model/ClusterIdentity.ts"
 import type { ClusterName, GroupId } from "../model/NodeId.ts"
@@ -20,6 +22,8 @@ export interface Settings {
   readonly transport: RaftClientTransport["Service"]
   readonly endpoints: ReadonlyArray<string>
   readonly clusterName: ClusterName
+  /** The configured cluster, or the one to which the client connected first. All its dialers share it. */
+  readonly clusterId: MutableRef.MutableRef<ClusterId | null>
   readonly groupId: GroupId
   readonly machineName: string
   readonly timeoutMillis: number
@@ -35,8 +39,6 @@ export type Dialer = ReturnType<typeof make>
 export const make = (settings: Settings) => {
   const { clusterName, connectTimeoutMillis, groupId, machineName, transport } = settings
   const endpoints = new Endpoints(settings.endpoints)
-  /** The cluster to which the client connected first. It refuses all others. */
-  let clusterId: ClusterId | null = null
 
   /** Pauses if all nodes have failed, and returns the endpoint to try next. */
   const nextEndpoint = Effect.gen(function* () {
@@ -46,6 +48,20 @@ export const make = (settings: Settings) => {
     return endpoints.next()
   })
 
+  /** The node has checked the cluster, unless it has none yet or another connection has set the client's meanwhile. */
+  const checkCluster = (endpoint: string, { handshake }: ClientConnection) => {
+    // It may create another cluster while the connection is open.
+    if (handshake.clusterId === null) {
+      const detail = `node ${handshake.nodeId} belongs to no cluster yet. Start all founding members, or add it to a cluster`
+      return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
+    }
+    const clusterId = MutableRef.updateAndGet(settings.clusterId, (id) => id ?? handshake.clusterId)
+    const detail = refusalOf({ ...handshake, clusterId }, handshake)
+    return detail === undefined
+      ? Effect.void
+      : Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: true }))
+  }
+
   /** Connects within the timeout. A fiber holds the connection until `closed` completes or the Scope closes. */
   const connect = Effect.fnUntraced(function* (
     endpoint: string,
@@ -54,11 +70,13 @@ export const make = (settings: Settings) => {
   ) {
     const opened = yield* Deferred.make<ClientConnection, ConnectFailed>()
     const detail = `no reply within ${connectTimeoutMillis} ms`
+    const clusterId = MutableRef.get(settings.clusterId)
     yield* transport.connect({ endpoint, clusterName, clusterId, groupId, machineName, handler }).pipe(
       Effect.timeoutOrElse({
         duration: connectTimeoutMillis,
         orElse: () => Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
       }),
+      Effect.tap((connection) => checkCluster(endpoint, connection)),
       Effect.tap((connection) => Deferred.succeed(opened, connection)),
       Effect.andThen(Deferred.await(closed)),
       Effect.scoped,
@@ -69,7 +87,7 @@ export const make = (settings: Settings) => {
       Effect.forkScoped({ startImmediately: true })
     )
     const connection = yield* Deferred.await(opened)
-    clusterId ??= connection.handshake.clusterId
+    endpoints.connected()
     return connection
   })
 

@@ -6,6 +6,7 @@
  * while, because the other nodes may reach an address that this client cannot.
  */
 import type { ConnectFailed } from "../ports/RaftClientTransport.ts"
+import { Unreachable } from "../RaftError.ts"
 
 /** For how many failures per endpoint a failed redirect is ignored. */
 const ignoredRounds = 2
@@ -29,6 +30,8 @@ export class Endpoints {
   /** Failures since a node last served the client, and how many of the latest ones were refusals. */
   private failures = 0
   private refusals = 0
+  /** The last refusal since a node accepted a connection. */
+  private refusal: string | undefined
   private lastProblem = "no node was asked yet"
   /** The node that last answered that it knows of no leader. */
   private leaderless: string | undefined
@@ -73,12 +76,29 @@ export class Endpoints {
 
   /** Returns whether all nodes have refused this client, so that waiting does not help. */
   cannotConnect({ endpoint, isRefusal, message }: ConnectFailed): boolean {
+    if (isRefusal) this.refusal = message
     const refusals = isRefusal ? this.refusals + 1 : 0
     this.left(endpoint, { problem: message, state: "Down" }, false)
     if (endpoint === this.leaderAt) this.leaderProblem = message
     // The next call asks all of them again.
     this.refusals = refusals % this.configured.length
     return refusals === this.configured.length
+  }
+
+  /** A node has accepted a connection. */
+  connected(): void {
+    this.refusal = undefined
+  }
+
+  /**
+   * The error after waiting for `waitedMillis`. It is permanent if the only nodes that answer refuse the client, as after
+   * the recovery of one node.
+   */
+  unreachable(waitedMillis: number, detail: string): Unreachable {
+    const { refusal } = this
+    return new Unreachable(
+      refusal === undefined ? { waitedMillis, detail } : { waitedMillis: 0, detail: refusal }
+    )
   }
 
   /** The client has left a node. If that had served it, earlier failures are forgotten. */

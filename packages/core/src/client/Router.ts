@@ -187,7 +187,7 @@ export class Router {
       if (expired.length === 0) return
       const silence = this.current && `${this.current.endpoint} did not answer`
       const detail = silence && this.current?.hasServed ? silence : this.dialer.endpoints.explain(silence)
-      this.abort(expired, detail, Cause.fail(new Unreachable({ waitedMillis: timeoutMillis, detail })))
+      this.abort(expired, detail, Cause.fail(this.dialer.endpoints.unreachable(timeoutMillis, detail)))
     }
     const oldestMillis = () => calls.oldest()?.sinceMillis
     return runTimeouts({ timeoutMillis, nowMillis, calls: [{ oldestMillis, expire }] })

@@ -19,6 +19,7 @@ import * as Random from "effect/Random"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as Monotonic from "../Monotonic.ts"
+import * as Misses from "../model/Misses.ts"
 import { type ClientAnswer, creditOf } from "../ports/RaftClientTransport.ts"
 import { fromReason, type RaftError, type RaftErrorReason, Unreachable } from "../RaftError.ts"
 import { excessOf } from "./Connection.ts"
@@ -32,6 +33,7 @@ const windowBytes = 256 * 1024
 /** Opens a subscription; see `RaftClient.subscribe`. */
 export type Subscribe = (options: {
   readonly request: () => Uint8Array
+  readonly isMiss?: ((item: Uint8Array) => boolean) | undefined
 }) => Stream.Stream<Uint8Array, RaftError>
 
 /** A node does not serve the subscription, but another one may. `hasServed`: it did until now. */
@@ -51,14 +53,17 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
     Duration.infinity
   )
 
-  const subscribe: Subscribe = ({ request }) =>
+  const subscribe: Subscribe = ({ isMiss, request }) =>
     Stream.suspend(() => {
       let unservedSinceMillis: number | undefined
+      const misses = Misses.make(settings.endpoints.length, isMiss)
       const atOneNode = Effect.gen(function* () {
         unservedSinceMillis ??= nowMillis()
         const { invalidate, value: open } = yield* connected
-        return Stream.tapError(yield* open(request()), ({ _tag }) =>
-          _tag === "Unserved" ? invalidate : Effect.void
+        return (yield* open(request())).pipe(
+          misses.failOnMiss(() => new Unserved({ hasServed: true })),
+          // After a miss, the other subscriptions stay on their connection.
+          Stream.tapError(({ _tag }) => (_tag === "Unserved" ? invalidate : Effect.void))
         )
       })
       const mayRetry = (error: RaftError | Unserved) => {
@@ -67,9 +72,12 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
         return unservedSinceMillis === undefined || nowMillis() - unservedSinceMillis < timeoutMillis
       }
       return Stream.unwrap(atOneNode).pipe(
+        misses.orLastMiss,
         // The pauses are in `connect`, because all subscriptions share them.
         Stream.retry(($) => Schedule.while($(Schedule.forever), ({ input }) => mayRetry(input))),
-        Stream.catchTag("Unserved", () => Stream.fail(unreachable(timeoutMillis, dialer.endpoints.explain())))
+        Stream.catchTag("Unserved", () =>
+          Stream.fail(fromReason(dialer.endpoints.unreachable(timeoutMillis, dialer.endpoints.explain())))
+        )
       )
     })
   return subscribe
@@ -118,7 +126,7 @@ const connect = Effect.fnUntraced(function* (
     .pipe(
       Effect.mapError((error) =>
         dialer.endpoints.cannotConnect(error)
-          ? unreachable(0, error.message)
+          ? fromReason(new Unreachable({ waitedMillis: 0, detail: error.message }))
           : new Unserved({ hasServed: false })
       )
     )
@@ -150,9 +158,6 @@ const connect = Effect.fnUntraced(function* (
     })
   })
 })
-
-const unreachable = (waitedMillis: number, detail: string) =>
-  fromReason(new Unreachable({ waitedMillis, detail }))
 
 /** Whether the request itself failed. Otherwise another node may serve it. */
 const isRefusal = ({ _tag }: RaftErrorReason): boolean =>

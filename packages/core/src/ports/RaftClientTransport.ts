@@ -309,7 +309,7 @@ export const refusalOf = (
   if (wanted.clusterName !== clusterName)
     return `node ${nodeId} belongs to cluster ${clusterName}, but the client expects cluster ${wanted.clusterName}`
   if (wanted.clusterId !== null && clusterId !== null && wanted.clusterId !== clusterId)
-    return `node ${nodeId} belongs to cluster ${short(clusterId)}, but the client was connected to cluster ${short(wanted.clusterId)} before. Check the endpoints, or create a new client`
+    return `node ${nodeId} belongs to cluster ${short(clusterId)}, but the client expects cluster ${short(wanted.clusterId)}. Check the endpoints. If the cluster was restored, recovered or replaced, restart the client`
   if (wanted.groupId !== groupId)
     return `node ${nodeId} belongs to group ${groupId}, but the client expects group ${wanted.groupId}`
   return wanted.machineName === machineName

@@ -195,8 +195,26 @@ clientTest(
         handshake: () => ({ ...clientService.handshake(), clusterId: ClusterId.make("d".repeat(32)) })
       })
       const { message } = yield* cluster.drive(Effect.flip(client.propose("y")), { within: "30 seconds" })
-      assert.include(message, "belongs to cluster dddddddd, but the client was connected to cluster")
+      assert.include(message, "belongs to cluster dddddddd, but the client expects cluster")
       assert.strictEqual(yield* cluster.propose("z"), 2)
+    })
+)
+
+clientTest(
+  "a client does not use a node that belongs to no cluster yet, which may create another one",
+  { size: 1 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const nodeId = yield* cluster.awaitLeader()
+      const { clientService } = cluster.raft(nodeId)
+      yield* remote.close(nodeId)
+      yield* remote.clientNetwork.listen(addressOf(nodeId), {
+        ...clientService,
+        handshake: () => ({ ...clientService.handshake(), clusterId: null })
+      })
+      const client = yield* remote.client()
+      const { message } = yield* cluster.drive(Effect.flip(client.propose("y")), { within: "30 seconds" })
+      assert.include(message, "belongs to no cluster yet")
     })
 )
 

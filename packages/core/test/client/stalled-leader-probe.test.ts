@@ -7,25 +7,18 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type { ServerHandshake } from "../../src/RaftClientTransport.ts"
 import { NotLeader } from "../../src/RaftError.ts"
-import type { ClusterName, GroupId, NodeId } from "../../src/model/NodeId.ts"
-import { addressOf, clientTest } from "./ClientTest.ts"
+import type { NodeId } from "../../src/model/NodeId.ts"
+import { addressOf, clientTest, type TallyCluster } from "./ClientTest.ts"
 
-const serverHandshake: ServerHandshake = {
-  clusterName: "test" as ClusterName,
-  clusterId: null,
-  groupId: "default" as GroupId,
-  machineName: "test/Tally",
-  nodeId: "n0" as NodeId,
-  maxClientRequests: 100,
-  maxCommandBytes: 1000,
-  leaderAt: null
-}
-
-/** Accepts all clients, and then sends nothing. */
-const frozen = {
-  handshake: () => serverHandshake,
+/** A node of the cluster that accepts all clients, and then sends nothing. */
+const frozenIn = (cluster: TallyCluster) => ({
+  handshake: (): ServerHandshake => ({
+    ...cluster.raft(cluster.nodeIds[0]!).clientService.handshake(),
+    nodeId: "n0" as NodeId,
+    leaderAt: null
+  }),
   accept: () => ({ take: () => undefined, resume: () => undefined, end: () => undefined })
-}
+})
 
 clientTest(
   "a client leaves a node that does not answer if another node is the leader",
@@ -33,7 +26,7 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
-      yield* remote.clientNetwork.listen("frozen", frozen)
+      yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
       const client = yield* remote.client({ endpoints: ["frozen", ...cluster.nodeIds.map(addressOf)] })
       yield* Effect.forkScoped(client.propose("lost"))
       yield* cluster.advance("150 millis")
@@ -49,7 +42,7 @@ clientTest(
     Effect.gen(function* () {
       const { clientService } = cluster.raft(yield* cluster.awaitLeader())
       let admitted = 0
-      yield* remote.clientNetwork.listen("frozen", frozen)
+      yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
       yield* remote.clientNetwork.listen("leader", {
         ...clientService,
         accept: (visitor) => {
@@ -78,7 +71,7 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const refusals: Array<() => void> = []
       yield* remote.clientNetwork.listen("silent", {
-        handshake: () => serverHandshake,
+        ...frozenIn(cluster),
         accept: ({ answer }) => ({
           take: (requests) =>
             requests.forEach(({ id }) =>
@@ -108,7 +101,7 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const [follower] = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
-      yield* remote.clientNetwork.listen("frozen", frozen)
+      yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
       for (const other of [leader, follower!]) {
         const client = yield* remote.client({ endpoints: ["frozen", addressOf(other)] })
         assert.strictEqual(yield* cluster.drive(client.query({ _tag: "Count" }), { within: "150 millis" }), 0)
@@ -125,17 +118,20 @@ clientTest(
       const slowly: Array<() => void> = []
       let probes = 0
       yield* remote.clientNetwork.listen("other", {
-        ...frozen,
+        ...frozenIn(cluster),
         accept: () => {
           probes += 1
-          return frozen.accept()
+          return frozenIn(cluster).accept()
         }
       })
       yield* remote.clientNetwork.listen("slow", {
         ...clientService,
         accept: (visitor) => {
           const accepted = clientService.accept(visitor)
-          return { ...frozen.accept(), take: (requests) => void slowly.push(() => accepted.take(requests)) }
+          return {
+            ...frozenIn(cluster).accept(),
+            take: (requests) => void slowly.push(() => accepted.take(requests))
+          }
         }
       })
       const client = yield* remote.client({ endpoints: ["slow", "other"] })
@@ -153,7 +149,7 @@ clientTest(
 clientTest("a client reconnects if its connection to the leader breaks", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    yield* remote.clientNetwork.listen("frozen", frozen)
+    yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
     yield* remote.clientNetwork.listen("leader", cluster.raft(leader).clientService)
     const client = yield* remote.client({ endpoints: ["frozen", "leader", addressOf(leader)] })
     yield* Effect.forkScoped(client.propose("lost"))

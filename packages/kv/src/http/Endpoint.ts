@@ -10,6 +10,7 @@ import * as HttpApiClient from "effect/http-api/HttpApiClient"
 import * as HttpClient from "effect/http/HttpClient"
 import { HttpClientError } from "effect/http/HttpClientError"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
+import * as ClusterHeader from "./ClusterHeader.ts"
 import { KvApi } from "./KvApi.ts"
 import * as Preflight from "./Preflight.ts"
 
@@ -52,8 +53,11 @@ export interface KvEndpoint {
   ) => Effect.Effect<A, E | RequestFailed>
 }
 
-/** The API at `text`: an http URL, which may have a path (of a proxy) and credentials (for Basic authentication). */
-export const make = Effect.fnUntraced(function* (text: string) {
+/**
+ * The API at `text`: an http URL, which may have a path (of a proxy) and credentials (for Basic authentication). With a
+ * `pin`, nodes of other clusters refuse its requests.
+ */
+export const make = Effect.fnUntraced(function* (text: string, pin?: ClusterHeader.Pin) {
   const parsed = parse(text)
   if (parsed === undefined) return yield* new EndpointsInvalid({ detail: `"${text}" is not an HTTP URL` })
   const { password, url, username } = parsed
@@ -62,7 +66,10 @@ export const make = Effect.fnUntraced(function* (text: string) {
     username === "" ? plain : HttpClient.mapRequest(plain, HttpClientRequest.basicAuth(username, password))
   let answeredMillis = -Infinity
   const answered = Effect.map(Monotonic.currentMillis, (nowMillis) => void (answeredMillis = nowMillis))
-  const tracked = HttpClient.tap(client, () => answered)
+  const tracked = HttpClient.tap(
+    pin === undefined ? client : ClusterHeader.pinned(client, pin),
+    () => answered
+  )
   const api = yield* apiAt(url, tracked)
 
   /** Doubles after a timeout, so that a slow link still works. */
@@ -155,11 +162,17 @@ const explain = (url: string, error: Undeclared) => {
       (detail) =>
         new RequestFailed({
           url,
-          kind: Math.floor(response.status / 100) === 4 ? "Refused" : "NoAnswer",
+          kind: kindOf(response.status),
           detail
         })
     )
   )
+}
+
+/** A proxy answers 408 and 429 without passing the request on, and may accept it later. */
+const kindOf = (status: number): RequestFailed["kind"] => {
+  if (status === 408 || status === 429) return "NotSent"
+  return Math.floor(status / 100) === 4 ? "Refused" : "NoAnswer"
 }
 
 /** Whether no connection was made, according to the error or its cause. */

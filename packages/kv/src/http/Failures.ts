@@ -34,7 +34,9 @@ export const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError
 export const ofRead = (
   error: KvError.KvError
 ): typeof ApiError.BadRequest.Type | typeof ApiError.Unavailable.Type =>
-  error.reason._tag === "KeyInvalid" ? badRequest("key", error.reason.detail) : unavailable(error)
+  error.reason._tag === "KeyInvalid" || error.reason._tag === "Refused"
+    ? badRequest(error.reason._tag === "KeyInvalid" ? "key" : "query", error.reason.detail)
+    : unavailable(error)
 
 /** The response to a failed read of a range. */
 export const ofRange = (error: KvError.KvError): ReturnType<typeof ofRead> | typeof ApiError.Compacted.Type =>
@@ -69,6 +71,7 @@ export const ofWrite = (error: KvError.KvError): typeof ApiError.WriteFailure.Ty
       return { error: reason._tag, message: error.message }
     case "KeyNotFound":
       return { error: "NotFound", message: error.message, key: reason.key }
+    case "Refused":
     case "DuplicateKey":
     case "SchemaMismatch":
       return badRequest("body", error.message)

@@ -9,6 +9,9 @@ export type Frame =
   | { readonly _tag: "End"; readonly reason: string }
   | { readonly _tag: "Alive" }
 
+/** The interval of heartbeats. It is short, because a client leaves a frozen node only when it misses some. */
+export const aliveMillis = 1_000
+
 const headerBytes = 5
 const kinds = { Item: 0, End: 1, Alive: 2 } as const
 

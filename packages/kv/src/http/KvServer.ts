@@ -20,6 +20,7 @@ import * as HttpApiSwagger from "effect/http-api/HttpApiSwagger"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as AdminHandlers from "./AdminHandlers.ts"
+import * as ClusterHeader from "./ClusterHeader.ts"
 import * as KeyHandlers from "./KeyHandlers.ts"
 import { KvApi } from "./KvApi.ts"
 import * as LeaseHandlers from "./LeaseHandlers.ts"
@@ -74,6 +75,7 @@ export const routes = (options?: Options & Partial<WatchResponse.Options>) =>
       ])
     ),
     docs,
+    ClusterHeader.layer,
     Routes.layer([
       ...(options?.url === undefined ? [] : [Routes.nameOf(new URL(options.url).host)]),
       ...(options?.allowedHosts ?? []).map(Routes.nameOf)

@@ -15,8 +15,9 @@ const watch = HttpApiEndpoint.get("watch", "/watch", {
     key: Schema.optionalKey(Key.annotate({ description: "Only this key" })),
     ...Parameters.range,
     after: Schema.optionalKey(
-      Parameters.StateRevisionFromText.annotate({
-        description: "Send the changes after this revision; by default those after the request"
+      Parameters.Position.annotate({
+        description:
+          "Send the changes after this revision or id of an event; by default those after the request"
       })
     ),
     ...Parameters.values
@@ -29,7 +30,7 @@ const watch = HttpApiEndpoint.get("watch", "/watch", {
   ),
   headers: {
     "last-event-id": Schema.optionalKey(
-      Parameters.StateRevisionFromText.annotate({
+      Parameters.Position.annotate({
         description: "The id of the last event that was received. A browser sends it when it connects again"
       })
     )
@@ -39,8 +40,8 @@ const watch = HttpApiEndpoint.get("watch", "/watch", {
   OpenApi.annotations({
     summary: "Follow the changes of a range, as server-sent events",
     description:
-      'The id of an event is the revision. The data are `{"revision":N,"changes":[…]}` with all changes of this revision: `{"put":entry}` or ' +
-      '`{"delete":{"key":key}}`. If the node does not have all changes after the requested revision, the event `reset` has all entries ' +
+      'The id of an event is `REVISION@CLUSTER`. The data are `{"revision":N,"changes":[…]}` with all changes of this revision: `{"put":entry}` or ' +
+      '`{"delete":{"key":key}}`. If the node does not have all changes after the requested revision, or that is of another cluster, the event `reset` has all entries ' +
       'instead: `{"revision":N,"entries":[…]}`. They replace everything that was received before. The response ends when the node has ' +
       "no leader or stops; then a browser connects again by itself, and continues where it was. Other clients send the last id as `after`."
   })

@@ -1,4 +1,5 @@
 /** The handler of `GET /watch`. */
+import { short } from "@effect-raft/core/model/ClusterIdentity"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
@@ -19,26 +20,32 @@ const handlers = ({ stopping }: WatchResponse.Options) =>
     Effect.fnUntraced(function* (handlers) {
       const raft = yield* KvMachine.Raft
       return handlers.handle("watch", ({ headers, query: { after, key, values = "base64", ...range } }) => {
-        const events = (first: number) => {
-          const write = WatchEvents.writer(values)
+        const last = headers["last-event-id"] ?? after
+        // A browser does not connect again after an error status, so the reads are part of the stream.
+        const events = Effect.gen(function* () {
+          const current = yield* raft.read(({ revision }) => revision)
+          const { clusterId } = yield* raft.status
+          const cluster = clusterId === null ? "" : short(clusterId)
+          const [revision = current, ofCluster = cluster] =
+            last === undefined ? [] : Parameters.positionOf(last)
+          const isForeign = ofCluster !== cluster || revision > current
+          const write = WatchEvents.writer(values, cluster)
           const request = WatchCodec.request.encode({
             range: KeyRange.from(key ?? Parameters.rangeOf(range)),
-            after: first,
-            entries: "IfCompacted",
+            after: isForeign ? current : revision,
+            entries: isForeign ? "First" : "IfCompacted",
             previous: false
           })
           return raft.subscribe(request).pipe(
             Stream.map((item) => write(WatchCodec.decode(item))),
             Stream.takeWhile((text) => text !== undefined),
-            Stream.prepend([WatchEvents.beginning(first)])
+            // A client keeps a foreign id until it has all of the reset.
+            Stream.prepend([WatchEvents.retry + (isForeign ? "" : WatchEvents.position(revision, cluster))])
           )
-        }
-        const first = headers["last-event-id"] ?? after
-        // A browser does not connect again after an error status, so this read is part of the stream.
-        const begins = first === undefined ? raft.read(({ revision }) => revision) : Effect.succeed(first)
+        })
         const body = WatchResponse.bodyOf(
-          Stream.unwrap(Effect.map(begins, events)),
-          { alive: WatchEvents.comment(""), end: WatchEvents.comment },
+          Stream.unwrap(events),
+          { alive: WatchEvents.comment(""), aliveMillis: WatchEvents.aliveMillis, end: WatchEvents.comment },
           stopping
         )
         return Effect.succeed(WatchResponse.of(Stream.encodeText(body), "text/event-stream"))

@@ -7,9 +7,6 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 
-/** How often a response without changes shows that the node still answers. Proxies close connections that are idle for a minute. */
-export const aliveMillis = 10_000
-
 export interface Options {
   /** Ends when the server begins to stop. It would otherwise wait for watches, which have no end. */
   readonly stopping: Effect.Effect<void>
@@ -21,7 +18,11 @@ export interface Options {
  */
 export const bodyOf = <A>(
   items: Stream.Stream<A, RaftError>,
-  { alive, end }: { readonly alive: A; readonly end: (reason: string) => A },
+  {
+    alive,
+    aliveMillis,
+    end
+  }: { readonly alive: A; readonly aliveMillis: number; readonly end: (reason: string) => A },
   stopping: Effect.Effect<void>
 ): Stream.Stream<A> => {
   const pulse = Stream.unwrap(Effect.as(Effect.sleep("1 second"), Stream.tick(aliveMillis))).pipe(

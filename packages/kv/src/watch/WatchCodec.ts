@@ -91,6 +91,9 @@ export const encodeEntries = (
 
 export const encodeCompacted = (oldest: number): Uint8Array => itemOf(kinds.compacted, oldest, [])
 
+/** Whether an item says that the node lacks the requested history. */
+export const isCompacted = (bytes: Uint8Array): boolean => bytes[0] === kinds.compacted
+
 /** Decodes an item. Values are views of its bytes. */
 export const decode = (bytes: Uint8Array): Item => {
   const revision = RecordFormat.read(bytes, 1)

@@ -34,6 +34,8 @@ export interface FakeRaft {
   /** The requested membership changes. */
   readonly changes: Array<MembershipChange>
   leader: NodeId | null
+  /** Set it before the first request. */
+  clusterId: string
   readonly stop: (error: RaftError) => Effect.Effect<void>
   readonly layer: Layer.Layer<KvMachine>
 }
@@ -50,7 +52,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     const { index, term } = StateMachineContract.metaAt(applied - 1)
     return {
       clusterName: ClusterName.make("test"),
-      clusterId: ClusterId.make("c".repeat(32)),
+      clusterId: ClusterId.make(fake.clusterId),
       missingFounders: [],
       refusals: [],
       groupId: defaultGroup,
@@ -98,6 +100,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
 
   const fake: FakeRaft = {
     failWith: undefined,
+    clusterId: "c".repeat(32),
     commands: [],
     reads: [],
     changes: [],

@@ -27,6 +27,14 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
   })
   const close = (nodeId: NodeId) => Scope.close(listeners.get(nodeId)!, Exit.void)
 
+  const kvOf = (options: { readonly clusterId?: string }) =>
+    Layer.build(
+      KvClient.layerNative({ endpoints: cluster.nodeIds, clusterName: "test", ...options }).pipe(
+        Layer.provide(Layer.succeed(RaftClientTransport, clients.transport)),
+        Layer.fresh
+      )
+    ).pipe(Effect.map(Context.get(Kv)))
+
   yield* Effect.forEach(cluster.nodeIds, listen, { discard: true })
   return {
     ...cluster,
@@ -36,11 +44,8 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
     kill: (nodeId: NodeId) => Effect.andThen(close(nodeId), cluster.kill(nodeId)),
     start: (nodeId: NodeId) => Effect.andThen(cluster.start(nodeId), listen(nodeId)),
     /** A remote client. */
-    kv: Layer.build(
-      KvClient.layerNative({ endpoints: cluster.nodeIds, clusterName: "test" }).pipe(
-        Layer.provide(Layer.succeed(RaftClientTransport, clients.transport))
-      )
-    ).pipe(Effect.map(Context.get(Kv))),
+    kv: kvOf({}),
+    kvOf,
     /** The service of the program that runs a node. */
     kvAt: (nodeId: NodeId) =>
       Layer.build(Kv.layer.pipe(Layer.provide(Layer.sync(KvMachine.Raft, () => cluster.raft(nodeId))))).pipe(

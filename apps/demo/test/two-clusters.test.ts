@@ -1,0 +1,44 @@
+/** Commands whose endpoints lead to two clusters. */
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as NodePath from "node:path"
+import { scenario, temporaryDirectory } from "./Command.ts"
+import * as Http from "./Http.ts"
+import * as InProcess from "./InProcess.ts"
+import * as Serving from "./Serving.ts"
+
+const cluster = Effect.gen(function* () {
+  const [place] = yield* Serving.places(1)
+  yield* InProcess.serve(place!)
+  yield* Http.put(place!.url, "key", place!.url)
+  const { text } = yield* Http.request("GET", `${place!.url}/status`)
+  return { url: place!.url, id: (JSON.parse(text) as { clusterId: string }).clusterId }
+})
+
+scenario("commands refuse endpoints of two clusters, and --cluster-id selects one for a read", () =>
+  Effect.gen(function* () {
+    const [a, b] = [yield* cluster, yield* cluster]
+    const both = ["-e", `${a.url},${b.url}`]
+    const file = NodePath.join(yield* temporaryDirectory, "backup")
+    for (const command of [
+      ["status"],
+      ["member", "list"],
+      ["member", "add", "n2=127.0.0.1:1", "--learner"],
+      ["transfer"],
+      ["backup", file]
+    ]) {
+      const { code, errorLines } = yield* InProcess.run([...command, ...both])
+      expect(errorLines.join()).toContain(
+        `different clusters: ${a.url} belongs to ${a.id}, ${b.url} belongs to ${b.id}`
+      )
+      expect(code).toBe(2)
+    }
+    const read = yield* InProcess.run(["get", "key", "--cluster-id", b.id, ...both])
+    expect([read.code, read.bytes.toString()]).toEqual([0, b.url])
+    for (const command of [
+      ["put", "key", "x"],
+      ["member", "list"]
+    ])
+      expect((yield* InProcess.run([...command, "--cluster-id", b.id, "-e", a.url])).code).toBe(2)
+  })
+)

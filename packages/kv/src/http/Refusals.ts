@@ -1,0 +1,38 @@
+/**
+ * Decides whether a call fails permanently, from its failures at several endpoints.
+ *
+ * One refusal may come from a wrong endpoint, or from a node that allows other host names. It is final when all endpoints have refused,
+ * or when the others could not be reached until the timeout, as after the recovery of one node.
+ */
+import { RequestFailed } from "./Endpoint.ts"
+
+/** Whether the node refuses the request itself, and would refuse it again. */
+export const isRefusal = (failure: unknown): boolean =>
+  failure instanceof RequestFailed && failure.kind === "Refused"
+
+const isNotSent = (failure: unknown): boolean =>
+  failure instanceof RequestFailed && failure.kind === "NotSent"
+
+/** The failures of one call, which has so many `endpoints`. */
+export const make = <E>(endpoints: number) => {
+  type Failure = E | RequestFailed
+  const refusing = new Set<number>()
+  let refusal: Failure | undefined
+  /** The last failure at a node that has accepted the request. */
+  let other: Failure | undefined
+  const isByAll = (): boolean => refusing.size === endpoints
+  return {
+    add: (endpoint: number, failure: Failure): void => {
+      if (isRefusal(failure)) {
+        refusing.add(endpoint)
+        refusal = failure
+      } else if (!isNotSent(failure)) other = failure
+    },
+    isByAll,
+    /** The failure to report for a call whose last one is `failure`. */
+    settle: (failure: Failure): Failure =>
+      refusal === undefined || isByAll() || !(isRefusal(failure) || isNotSent(failure))
+        ? failure
+        : (other ?? refusal)
+  }
+}
