@@ -1,0 +1,129 @@
+/** The APIs of a node, as the fuzzer uses them. */
+import { Kv } from "@effect-raft/kv/Kv"
+import * as KvClient from "@effect-raft/kv/KvClient"
+import * as Txn from "@effect-raft/kv/Txn"
+import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as NodeHttp from "node:http"
+import type { Place } from "../Serving.ts"
+import type { Operation } from "./Extremes.ts"
+
+/** What the answer to a write says. */
+export type Outcome = "applied" | "none" | "unknown"
+
+export interface JsonRequest {
+  readonly method: string
+  readonly path: string
+  readonly body?: unknown
+}
+
+export interface Api {
+  readonly name: string
+  readonly txn: (operations: ReadonlyArray<Operation>) => Effect.Effect<Outcome>
+}
+
+/** Sends a request. `isRead: false` plays a client that never reads the answer. The status is 0 without an answer. */
+export const send = (url: string, { body, method, path }: JsonRequest, isRead = true) =>
+  Effect.callback<{ readonly status: number; readonly text: string }>((resume) => {
+    const request = NodeHttp.request(`${url}${path}`, {
+      method,
+      headers: { "content-type": "application/json" },
+      agent: false
+    })
+    const noAnswer = () => resume(Effect.succeed({ status: 0, text: "" }))
+    request.on("error", noAnswer).on("response", (response) => {
+      response.on("error", noAnswer)
+      if (!isRead) return
+      let text = ""
+      // Only errors are read as text, and they are short.
+      response.on("data", (chunk: Buffer) => (text ||= chunk.toString("utf8", 0, 4096)))
+      response.on("end", () => resume(Effect.succeed({ status: response.statusCode!, text })))
+    })
+    request.end(body === undefined ? undefined : JSON.stringify(body))
+    return Effect.sync(() => request.destroy())
+  })
+
+const toJson = (operation: Operation): unknown => {
+  switch (operation._tag) {
+    case "Put":
+      return {
+        put: {
+          key: operation.key,
+          value: Buffer.alloc(operation.bytes).toString("base64"),
+          previous: operation.previous
+        }
+      }
+    case "Get":
+      return { get: operation.range }
+    case "Delete":
+      return { delete: operation.range }
+    case "Txn":
+      return { txn: { if: [{ ...operation.compared, version: 0 }], then: operation.then.map(toJson) } }
+  }
+}
+
+const toTxn = (operation: Operation): Txn.Operation => {
+  switch (operation._tag) {
+    case "Put":
+      return Txn.put(operation.key, new Uint8Array(operation.bytes), operation)
+    case "Get":
+      return Txn.range(operation.range)
+    case "Delete":
+      return Txn.delete(operation.range)
+    case "Txn":
+      return Txn.txn({ if: [Txn.isMissing(operation.compared)], then: operation.then.map(toTxn) })
+  }
+}
+
+const overJson = ({ id, url }: Place): Api => ({
+  name: `JSON at ${id}`,
+  txn: (operations) =>
+    Effect.map(
+      send(url, { method: "POST", path: "/txn", body: { then: operations.map(toJson) } }),
+      ({ status, text }) => {
+        if (status === 200) return "applied"
+        // A request that HTTP calls a client's error has had no effect either.
+        return text.includes('"outcome":"none"') || (status >= 400 && status < 500) ? "none" : "unknown"
+      }
+    )
+})
+
+const overClient = (name: string, kv: Kv["Service"]): Api => ({
+  name,
+  txn: (operations) =>
+    Effect.match(kv.txn({ then: operations.map(toTxn) }), {
+      onSuccess: () => "applied" as const,
+      onFailure: ({ outcome }) => outcome
+    })
+})
+
+const build = <E>(layer: Layer.Layer<Kv, E>) =>
+  Effect.map(Layer.build(layer), (context) => Context.get(context, Kv))
+
+export const nativeClient = (places: ReadonlyArray<Place>, exactlyOnce: boolean) =>
+  build(
+    KvClient.layerNative({
+      endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
+      exactlyOnce
+    }).pipe(Layer.provide(TcpClientTransport.layer()))
+  )
+
+export const httpClient = (places: ReadonlyArray<Place>) =>
+  build(
+    KvClient.layer({ endpoints: places.map(({ url }) => url) }).pipe(
+      Layer.provide(NodeHttpClient.layerNodeHttp)
+    )
+  )
+
+export const connect = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
+  const clients = {
+    "binary over HTTP": yield* httpClient(places),
+    native: yield* nativeClient(places, false),
+    "native with a session": yield* nativeClient(places, true)
+  }
+  const apis = [...places.map(overJson), ...Object.entries(clients).map(([name, kv]) => overClient(name, kv))]
+  return { apis, clients: Object.values(clients) }
+})

@@ -1,0 +1,143 @@
+/**
+ * Sends valid but extreme requests to every API of three real nodes. `SEED=7 ROUNDS=500 pnpm hunt requests` runs longer.
+ * The requests depend on the seed; their timing does not.
+ */
+import { expect } from "@effect/vitest"
+import type { Kv } from "@effect-raft/kv/Kv"
+import * as Txn from "@effect-raft/kv/Txn"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as NodeCrypto from "node:crypto"
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import * as NodeProcess from "../src/cluster/NodeProcess.ts"
+import * as Command from "./Command.ts"
+import * as Apis from "./fuzz/Apis.ts"
+import * as Extremes from "./fuzz/Extremes.ts"
+import { times } from "./fuzz/Extremes.ts"
+import type { Place } from "./Serving.ts"
+import * as Serving from "./Serving.ts"
+
+const seed = Number(process.env["SEED"] ?? 1)
+const rounds = Number(process.env["ROUNDS"] ?? 24)
+
+/** docs/guides/kubernetes.md: three times the data, and 512 MiB. */
+const maxRssBytes = 3 * Extremes.maxDataBytes + 512 * 1024 * 1024
+
+const Usage = Schema.fromJsonString(
+  Schema.Struct({ peakBytes: Schema.Finite, longestBlockMillis: Schema.Finite })
+)
+const usageFile = ({ directory }: Place) => `${directory}.usage`
+const usageOf = (place: Place) => Schema.decodeSync(Usage)(NodeFs.readFileSync(usageFile(place), "utf8"))
+
+const startAll = (places: ReadonlyArray<Place>) =>
+  Effect.forEach(
+    places,
+    Effect.fnUntraced(function* (place) {
+      const flags = ["--clients", `127.0.0.1:${place.clientsPort}`, "--election-timeout", "2000"]
+      const running = yield* Command.start(["serve", ...place.flags, ...flags], "", {
+        preload: NodePath.resolve(import.meta.dirname, "fuzz/Container.ts"),
+        env: { ...NodeProcess.environmentWith(process.env), USAGE_FILE: usageFile(place) }
+      })
+      yield* running.waitForOutput(/ ready: /)
+      return running
+    }),
+    { concurrency: "unbounded" }
+  )
+
+const patiently = <A, E>(call: Effect.Effect<A, E>) =>
+  Effect.retry(call, { schedule: Schedule.spaced(200), times: 100 })
+
+const fill = Effect.fnUntraced(function* (kv: Kv["Service"]) {
+  for (const key of Extremes.allLargeKeys)
+    yield* patiently(kv.put(key, new Uint8Array(Extremes.largeValueBytes)))
+  for (let first = 0; first < Extremes.smallKeys; first += 100)
+    yield* patiently(
+      kv.txn({ then: times(100, (at) => Txn.put(Extremes.smallKey(first + at), new Uint8Array(20))) })
+    )
+})
+
+/** Each transaction also writes a key of its own, whose version says how often the transaction was applied. */
+const fuzz = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
+  const draw = new Extremes.Extremes(seed)
+  const { apis, clients } = yield* Apis.connect(places)
+  const answers = new Map<string, Apis.Outcome>()
+  const write = (api: Apis.Api, key: string, operations: ReadonlyArray<Extremes.Operation>) =>
+    Effect.map(api.txn([{ _tag: "Put", key, bytes: 0, previous: false }, ...operations]), (outcome) =>
+      answers.set(key, outcome)
+    )
+  const forASecond = Effect.timeoutOption("1 second")
+
+  for (let round = 0; round < rounds; round++) {
+    const api = apis[round % apis.length]!
+    const [operations, request, range] = [draw.operations(), draw.request(), draw.range()]
+    const [{ url }, kv] = [draw.pick(places), draw.pick(clients)]
+    const [copies, isRead] = [draw.pick([1, 16, 64]), draw.pick([true, false])]
+    // Reads may be refused, and only their cost matters here.
+    const reads: ReadonlyArray<Effect.Effect<unknown>> = [
+      forASecond(Apis.send(url, request, isRead)),
+      forASecond(Effect.result(kv.range(range))),
+      forASecond(Effect.result(Stream.runForEach(kv.follow(range), () => Effect.never)))
+    ]
+    const calls = times(copies, (at) => [
+      write(api, `mark/${round}/${at}/${api.name}`, operations),
+      reads[at % 3]!
+    ])
+    yield* Effect.all(calls.flat(), { concurrency: "unbounded", discard: true })
+  }
+  return answers
+}, Effect.scoped)
+
+/** The versions of the marks, and a hash of all entries, as this node has them. */
+const contentsAt = Effect.fnUntraced(function* (place: Place) {
+  const kv = yield* Apis.httpClient([place])
+  // Nothing that was proposed earlier can be applied after this write.
+  yield* patiently(kv.delete("barrier"))
+  const entries = yield* patiently(Stream.runCollect(kv.entries({ prefix: "" })))
+  const hash = NodeCrypto.createHash("sha256")
+  for (const { key, revision, value } of entries) hash.update(`${key} ${revision}`).update(value)
+  return { versions: new Map(entries.map(({ key, version }) => [key, version])), hash: hash.digest("hex") }
+}, Effect.scoped)
+
+const allowedVersions = { applied: [1], none: [0], unknown: [0, 1] }
+
+Command.scenario(
+  `extreme requests get true answers, stay within the memory bound, and are replayed after a restart (seed ${seed})`,
+  Effect.fnUntraced(function* () {
+    const places = yield* Serving.places(3)
+    const nodes = yield* startAll(places)
+    yield* Effect.scoped(Effect.flatMap(Apis.nativeClient(places, true), fill))
+    const answers = yield* fuzz(places)
+
+    const { hash, versions } = yield* contentsAt(places[0]!)
+    const counts = { applied: 0, none: 0, unknown: 0 }
+    for (const [key, outcome] of answers) {
+      counts[outcome] += 1
+      expect(allowedVersions[outcome], `${key} was answered "${outcome}"`).toContain(versions.get(key) ?? 0)
+    }
+    const before = places.map(usageOf)
+    const show = (usages: typeof before) =>
+      usages
+        .map(
+          (usage) =>
+            `${Math.round(usage.peakBytes / 2 ** 20)} MiB, ${Math.round(usage.longestBlockMillis)} ms`
+        )
+        .join("; ")
+    yield* Console.log(
+      `outcomes: ${JSON.stringify(counts)}\npeak RSS and longest block of the event loop: ${show(before)}`
+    )
+    expect(Math.min(counts.applied, counts.none)).toBeGreaterThan(0)
+
+    for (const node of nodes) node.kill("SIGKILL")
+    for (const node of nodes) expect(yield* node.ended).toBe("SIGKILL")
+    yield* startAll(places)
+    for (const place of places) expect((yield* contentsAt(place)).hash, place.id).toBe(hash)
+    const after = places.map(usageOf)
+    yield* Console.log(`after the restart: ${show(after)}`)
+    for (const { peakBytes } of [...before, ...after]) expect(peakBytes).toBeLessThan(maxRssBytes)
+  }),
+  rounds * 20_000
+)
