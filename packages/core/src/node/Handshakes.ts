@@ -21,6 +21,7 @@ import type { SnapshotMeta } from "../model/Snapshot.ts"
 import { DuplicateNode } from "../RaftError.ts"
 import type { LogStore, StorageError } from "../ports/RaftStorage.ts"
 import type { Endpoint, HandshakeRefusal } from "../ports/RaftTransport.ts"
+import * as Newcomers from "./Newcomers.ts"
 
 export interface Handshakes {
   readonly introduce: (peer: NodeId) => string
@@ -69,11 +70,6 @@ export interface Options {
   readonly onCreated: (cluster: StoredCluster) => void
 }
 
-interface Newcomer extends ClusterCreation.Meeting {
-  readonly storeId: ClusterIdentity.StoreId
-  isAdmitted: boolean
-}
-
 interface Refused {
   readonly detail: string
   /** What the peer was to this node at the time of the refusal. */
@@ -86,210 +82,202 @@ const maxRefused = 100
 /** How often a node logs which founding members are missing. */
 const reportMillis = 10_000
 
-export const make = (options: Options): Handshakes => {
-  const { address, membership, runId, self, state, store } = options
-  const changed = Latch.makeUnsafe(true)
-  const introductions = new Map<NodeId, Introduction>()
-  /** Peers of this leader that belong to no cluster yet. */
-  const newcomers = new Map<NodeId, Newcomer>()
-  const hasNewcomers = Latch.makeUnsafe(false)
-  /** Peers that have disconnected. */
-  const disconnected = new Set<NodeId>()
+/** Why peers were refused. A refusal expires when the peer is added or removed. */
+const makeRefusals = (state: () => NodeState) => {
   const refused = new Map<NodeId, Refused>()
-  /** Peers of the same created cluster. This makes the check of each message a single lookup. */
-  const acceptedPeers = new Set<NodeId>()
-  const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
-  let identity = options.identity
-
-  const introductionTo = (peer: NodeId): Introduction => ({
-    storeId: identity.storeId,
-    runId,
-    location: options.location,
-    machineName: options.machineName,
-    cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
-    founders: ClusterCreation.foundersOf(membership),
-    restoredFrom: identity.cluster?.isCreated === true ? null : originOf(state().snapshot),
-    peerIs: relationOf(state(), peer),
-    isLeader: state().role._tag === "Leader",
-    admits: newcomers.get(peer)?.isAdmitted === true ? newcomers.get(peer)!.storeId : null,
-    term: state().currentTerm,
-    committedConfigurationIndex: lastCommittedAndLater(state())[0]!.index,
-    address
-  })
-
-  const onIntroduced: Handshakes["onIntroduced"] = (peer, encoded, isAlsoConnected = false) => {
-    const received = Option.getOrUndefined(ClusterIdentity.decodeIntroduction(encoded))
-    if (received === undefined)
-      return {
-        detail: `node ${peer} sent no valid introduction: it may run another version of this program`,
-        isTemporary: false
-      }
-    const introduction = newerOf(introductions.get(peer), received)
-    const refusal = ClusterCreation.refusalOf(
-      { nodeId: self, introduction: introductionTo(peer) },
-      { nodeId: peer, introduction }
-    )
-    const connected = isAlsoConnected ? introductions.get(peer) : undefined
-    // The connected process stays a peer, whatever another one with its id introduces itself as.
-    if (connected !== undefined && connected.runId !== introduction.runId)
-      return (
-        refusal ??
-        ClusterCreation.secondProcess(
-          { nodeId: peer, introduction: connected },
-          { nodeId: peer, introduction }
-        )
-      )
-    if (refusal === undefined) {
-      introductions.set(peer, introduction)
-      disconnected.delete(peer)
-      refused.delete(peer)
-    } else {
-      introductions.delete(peer)
-      if (!refusal.isTemporary) refuse(peer, refusal.detail)
-    }
-    if (refusal === undefined && introduction.address !== null) options.onAddress(peer, introduction.address)
-    updateAcceptedPeers(peer)
-    // Last, because these two can resume fibers that call this function again.
-    changed.openUnsafe()
-    if (refusal === undefined) meet(peer, introduction)
-    return refusal
-  }
-
-  const meet = (peer: NodeId, { cluster, storeId }: Introduction): void => {
-    const { currentTerm, role } = state()
-    if (cluster !== null || role._tag !== "Leader") return void newcomers.delete(peer)
-    newcomers.set(peer, { storeId, term: currentTerm, round: role.round, isAdmitted: false })
-    hasNewcomers.openUnsafe()
-  }
-
-  /** Lets newcomers join as soon as a quorum has confirmed that this node leads. */
-  const admitNewcomers = Effect.fnUntraced(function* (endpoint: Endpoint) {
-    while (true) {
-      yield* Latch.await(hasNewcomers)
-      // The transport that reports the meeting has to finish with it first, or `reintroduce` would leave the peer out.
-      yield* Effect.yieldNow
-      const waiting = Array.from(newcomers.values()).filter(({ isAdmitted }) => !isAdmitted)
-      const admitted = waiting.filter((newcomer) => ClusterCreation.hasLedSince(state(), newcomer))
-      for (const newcomer of admitted) newcomer.isAdmitted = true
-      if (admitted.length > 0) yield* endpoint.reintroduce
-      if (admitted.length === waiting.length) hasNewcomers.closeUnsafe()
-      else yield* Effect.sleep(state().config.heartbeatIntervalMillis)
-    }
-  })
-
-  const refuse = (peer: NodeId, detail: string): void => {
-    refused.delete(peer)
-    refused.set(peer, { detail, relation: relationOf(state(), peer) })
-    const [oldest] = refused.keys()
-    if (refused.size > maxRefused) refused.delete(oldest!)
-  }
-
-  /** Why a peer is refused. A refusal expires when the peer is added or removed. */
-  const refusalOf = (peer: NodeId): string | undefined => {
+  const of = (peer: NodeId): string | undefined => {
     const refusal = refused.get(peer)
     return refusal?.relation === relationOf(state(), peer) ? refusal.detail : undefined
   }
-
-  const updateAcceptedPeers = (peer: NodeId): void => {
-    const { cluster } = identity
-    if (cluster?.isCreated === true && introductions.get(peer)?.cluster?.id === cluster.id)
-      acceptedPeers.add(peer)
-    else acceptedPeers.delete(peer)
-  }
-
-  const acceptsMessagesFrom = (peer: NodeId): boolean => {
-    if (acceptedPeers.has(peer)) return true
-    const introduction = introductions.get(peer)
-    // A peer sends messages only after its cluster was created, so this message proves that it was. This node must first store
-    // that, so it drops the message, and the peer repeats it.
-    if (
-      introduction?.cluster &&
-      introduction.cluster.id === identity.cluster?.id &&
-      !introduction.cluster.isCreated
-    ) {
-      introductions.set(peer, { ...introduction, cluster: { ...introduction.cluster, isCreated: true } })
-      changed.openUnsafe()
-    }
-    return false
-  }
-
-  /** A disconnected peer may return with a new store, unless it has stored the cluster's id. */
-  const creation = () => ({
-    self,
-    identity,
-    membership,
-    introductions:
-      identity.cluster === null
-        ? new Map(Array.from(introductions).filter(([peer]) => !disconnected.has(peer)))
-        : introductions
-  })
-
-  const missingFounders = (): ReadonlyArray<NodeId> =>
-    identity.cluster?.isCreated === true ? [] : ClusterCreation.missingFounders(creation())
-
-  const create = Effect.fnUntraced(function* (endpoint: Endpoint) {
-    while (identity.cluster?.isCreated !== true) {
-      changed.closeUnsafe()
-      const cluster = ClusterCreation.next(creation())
-      if (cluster === undefined) {
-        yield* Latch.await(changed)
-        continue
-      }
-      const isFirst = identity.cluster === null
-      yield* store.saveIdentity({ ...identity, cluster })
-      identity = { ...identity, cluster }
-      for (const peer of introductions.keys()) updateAcceptedPeers(peer)
-      if (cluster.isCreated) options.onCreated(cluster)
-      if (isFirst) yield* endpoint.reintroduce
-    }
-    yield* Effect.logDebug(`Belongs to cluster ${identity.cluster.id} from now on`)
-  })
-
-  let reported = ""
-  const report = Effect.suspend(() => {
-    const missing = missingFounders()
-    const text = missing.length === 0 ? "" : describe(missing, refusalOf)
-    if (text === reported) return Effect.void
-    reported = text
-    return Effect.logWarning(text)
-  })
-
   return {
-    introduce: (peer) => ClusterIdentity.encodeIntroduction(introductionTo(peer)),
-    onIntroduced,
-    onPeerLost: (peer) => {
-      disconnected.add(peer)
+    of,
+    add: (peer: NodeId, detail: string): void => {
+      refused.delete(peer)
+      refused.set(peer, { detail, relation: relationOf(state(), peer) })
+      const [oldest] = refused.keys()
+      if (refused.size > maxRefused) refused.delete(oldest!)
     },
+    delete: (peer: NodeId): void => void refused.delete(peer),
+    all: (): RaftStatus["refusals"] =>
+      Array.from(refused.keys()).flatMap((nodeId) => {
+        const reason = of(nodeId)
+        return reason === undefined ? [] : [{ nodeId, reason }]
+      })
+  }
+}
+
+/** What the handshakes have shown so far. */
+interface Known {
+  identity: StoredIdentity
+  readonly introductions: Map<NodeId, Introduction>
+  /** Peers that have disconnected. */
+  readonly disconnected: Set<NodeId>
+  /** Opened when one of these has changed. */
+  readonly changed: Latch.Latch
+  readonly refusals: ReturnType<typeof makeRefusals>
+  readonly newcomers: Newcomers.Newcomers
+}
+
+export const make = (options: Options): Handshakes => {
+  const { runId, state } = options
+  const known: Known = {
+    identity: options.identity,
+    introductions: new Map(),
+    disconnected: new Set(),
+    changed: Latch.makeUnsafe(true),
+    refusals: makeRefusals(state),
+    newcomers: Newcomers.make(state)
+  }
+  const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
+  return {
+    introduce: (peer) => ClusterIdentity.encodeIntroduction(introductionTo(options, known, peer)),
+    onIntroduced: (peer, encoded, isAlsoConnected = false) =>
+      onIntroduced(options, known, peer, encoded, isAlsoConnected),
+    onPeerLost: (peer) => void known.disconnected.add(peer),
     onPeerFound: (peer) => {
-      if (disconnected.delete(peer)) changed.openUnsafe()
+      if (known.disconnected.delete(peer)) known.changed.openUnsafe()
     },
     onRefused: (peer, detail) => {
-      refuse(peer, detail)
+      known.refusals.add(peer, detail)
       // A node that joins knows no members yet.
       const isJoining = state().membership.voters.length === 0
       const isMember = isJoining || relationOf(state(), peer) !== "Unknown"
       if (isMember && ClusterCreation.isSecondProcess({ runId }, detail))
         Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
     },
-    acceptsMessagesFrom,
-    refusals: () =>
-      Array.from(refused.keys()).flatMap((nodeId) => {
-        const reason = refusalOf(nodeId)
-        return reason === undefined ? [] : [{ nodeId, reason }]
-      }),
-    clusterId: () => identity.cluster?.id ?? null,
-    missingFounders,
+    acceptsMessagesFrom: (peer) => acceptsMessagesFrom(known, peer),
+    refusals: known.refusals.all,
+    clusterId: () => known.identity.cluster?.id ?? null,
+    missingFounders: () => missingFounders(options, known),
     run: (endpoint) =>
-      Effect.raceAllFirst([
-        create(endpoint),
-        Effect.forever(Effect.andThen(Effect.sleep(reportMillis), report)),
-        Deferred.await(duplicate)
-      ]).pipe(
-        Effect.when(Effect.sync(() => identity.cluster?.isCreated !== true)),
-        Effect.andThen(Effect.raceFirst(admitNewcomers(endpoint), Deferred.await(duplicate)))
+      Effect.raceFirst(create(options, known, endpoint), reportMissing(options, known)).pipe(
+        Effect.when(Effect.sync(() => known.identity.cluster?.isCreated !== true)),
+        Effect.andThen(known.newcomers.run(endpoint.reintroduce)),
+        Effect.raceFirst(Deferred.await(duplicate))
       )
   }
 }
+
+const introductionTo = (options: Options, { identity, newcomers }: Known, peer: NodeId): Introduction => {
+  const state = options.state()
+  return {
+    storeId: identity.storeId,
+    runId: options.runId,
+    location: options.location,
+    machineName: options.machineName,
+    cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
+    founders: ClusterCreation.foundersOf(options.membership),
+    restoredFrom: identity.cluster?.isCreated === true ? null : originOf(state.snapshot),
+    peerIs: relationOf(state, peer),
+    isLeader: state.role._tag === "Leader",
+    admits: newcomers.admitted(peer),
+    term: state.currentTerm,
+    committedConfigurationIndex: lastCommittedAndLater(state)[0]!.index,
+    address: options.address
+  }
+}
+
+const onIntroduced = (
+  options: Options,
+  known: Known,
+  peer: NodeId,
+  encoded: string,
+  isAlsoConnected: boolean
+): HandshakeRefusal | undefined => {
+  const { introductions, refusals } = known
+  const received = Option.getOrUndefined(ClusterIdentity.decodeIntroduction(encoded))
+  if (received === undefined)
+    return {
+      detail: `node ${peer} sent no valid introduction: it may run another version of this program`,
+      isTemporary: false
+    }
+  const introduction = newerOf(introductions.get(peer), received)
+  const refusal = ClusterCreation.refusalOf(
+    { nodeId: options.self, introduction: introductionTo(options, known, peer) },
+    { nodeId: peer, introduction }
+  )
+  const connected = isAlsoConnected ? introductions.get(peer) : undefined
+  // The connected process stays a peer, whatever another one with its id introduces itself as.
+  if (connected !== undefined && connected.runId !== introduction.runId)
+    return (
+      refusal ??
+      ClusterCreation.secondProcess({ nodeId: peer, introduction: connected }, { nodeId: peer, introduction })
+    )
+  if (refusal === undefined) {
+    introductions.set(peer, introduction)
+    known.disconnected.delete(peer)
+    refusals.delete(peer)
+    if (introduction.address !== null) options.onAddress(peer, introduction.address)
+  } else {
+    introductions.delete(peer)
+    if (!refusal.isTemporary) refusals.add(peer, refusal.detail)
+  }
+  // Last, because these two can resume fibers that call this function again.
+  known.changed.openUnsafe()
+  if (refusal === undefined) known.newcomers.meet(peer, introduction)
+  return refusal
+}
+
+const acceptsMessagesFrom = (
+  { changed, identity: { cluster }, introductions }: Known,
+  peer: NodeId
+): boolean => {
+  const introduction = introductions.get(peer)
+  if (cluster === null || introduction?.cluster?.id !== cluster.id) return false
+  if (cluster.isCreated) return true
+  // A peer sends messages only after its cluster was created, so this message proves that it was. This node must first
+  // store that, so it drops the message, and the peer repeats it.
+  if (!introduction.cluster.isCreated) {
+    introductions.set(peer, { ...introduction, cluster: { ...introduction.cluster, isCreated: true } })
+    changed.openUnsafe()
+  }
+  return false
+}
+
+/** A disconnected peer may return with a new store, unless it has stored the cluster's id. */
+const creationOf = ({ membership, self }: Options, { disconnected, identity, introductions }: Known) => ({
+  self,
+  identity,
+  membership,
+  introductions:
+    identity.cluster === null
+      ? new Map(Array.from(introductions).filter(([peer]) => !disconnected.has(peer)))
+      : introductions
+})
+
+const missingFounders = (options: Options, known: Known): ReadonlyArray<NodeId> =>
+  known.identity.cluster?.isCreated === true
+    ? []
+    : ClusterCreation.missingFounders(creationOf(options, known))
+
+const create = Effect.fnUntraced(function* (options: Options, known: Known, endpoint: Endpoint) {
+  while (known.identity.cluster?.isCreated !== true) {
+    known.changed.closeUnsafe()
+    const cluster = ClusterCreation.next(creationOf(options, known))
+    if (cluster === undefined) {
+      yield* known.changed.await
+      continue
+    }
+    const isFirst = known.identity.cluster === null
+    const identity = { ...known.identity, cluster }
+    yield* options.store.saveIdentity(identity)
+    known.identity = identity
+    if (cluster.isCreated) options.onCreated(cluster)
+    if (isFirst) yield* endpoint.reintroduce
+  }
+  yield* Effect.logDebug(`Belongs to cluster ${known.identity.cluster.id} from now on`)
+})
+
+const reportMissing = Effect.fnUntraced(function* (options: Options, known: Known) {
+  let reported = ""
+  while (true) {
+    yield* Effect.sleep(reportMillis)
+    const missing = missingFounders(options, known)
+    const text = missing.length === 0 ? "" : describe(missing, known.refusals.of)
+    if (text !== reported && text !== "") yield* Effect.logWarning(text)
+    reported = text
+  }
+})
 
 /**
  * Of two introductions by one run of a peer, the one with a cluster was sent later. They can arrive in the other order if both
