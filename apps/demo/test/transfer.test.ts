@@ -7,7 +7,7 @@ import * as Serving from "./Serving.ts"
 
 describe("effect-raft transfer", () => {
   scenario(
-    "transfers the leadership to the named voter, or to any other voter if none is named, and refuses nodes that are not members",
+    "transfers the leadership to the named voter, also if that is the leader, or to any other voter if none is named, and refuses nodes that are not members",
     () =>
       Effect.gen(function* () {
         const places = yield* Serving.places(3)
@@ -23,20 +23,20 @@ describe("effect-raft transfer", () => {
         const [leader, ...others] = [...places].sort((one) =>
           best.outputLines.join() === `${one.id} is the leader` ? -1 : 1
         )
-        for (const { id } of [...others, leader!]) {
+        for (const { id } of [...others, leader!, leader!]) {
           const done = yield* cli("transfer", "--to", id)
           expect([done.code, done.outputLines, done.errorLines]).toEqual([0, [`${id} is the leader`], []])
         }
 
         yield* nodes[places.indexOf(others[0]!)]!.stop
-        for (const [to, reason] of [
-          ["n9", /n9/],
-          [leader!.id, /is already the leader/],
-          [others[0]!.id, /did not take over|does not answer/]
+        for (const [to, code, reason] of [
+          ["n9", 1, /n9/],
+          // It may have got the request, and still take over.
+          [others[0]!.id, 4, /did not take over|does not answer/]
         ] as const) {
           const refused = yield* cli("transfer", "--to", to)
           expect([refused.code, refused.outputLines, refused.errorLines.join()]).toEqual([
-            1,
+            code,
             [],
             expect.stringMatching(reason)
           ])

@@ -175,7 +175,9 @@ export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>
 /** Leadership was not transferred to `to`. No command is affected. */
 export class TransferFailed extends Schema.TaggedError<TransferFailed>()("TransferFailed", {
   to: Schema.NullOr(NodeId),
-  detail: Schema.String
+  detail: Schema.String,
+  /** The transfer was not refused, so the leader may have changed or may still change: `outcome` is "unknown". */
+  hasBegun: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
     const target = this.to === null ? "" : ` to ${this.to}`
@@ -338,6 +340,8 @@ export class RaftError extends Schema.TaggedError<RaftError>()("RaftError", { re
     switch (this.reason._tag) {
       case "SessionExpired":
         return this.reason.outcome
+      case "TransferFailed":
+        return this.reason.hasBegun === true ? "unknown" : "none"
       case "AnswerTooLarge":
       case "CommandFailed":
         return this.reason.isApplied ? "unknown" : "none"

@@ -264,8 +264,8 @@ export const transfer = Command.make(
   Command.withDescription(
     "Transfer the leadership to another voter. Writes wait for at most an election timeout; if the other node does not " +
       "take over in that time, the leader continues. A leader that is stopped with SIGTERM does this by itself. " +
-      "Exit codes: 0 done; 1 refused, or not done in time; 2 wrong usage; 3 no leader, and nothing has changed; " +
-      "4 it may or may not have taken effect."
+      "Exit codes: 0 done, or it is the leader already; 1 refused; 2 wrong usage; 3 no leader, and nothing has changed; " +
+      "4 not done in time, but it may still take effect."
   ),
   Command.withShortDescription("Transfer the leadership")
 )

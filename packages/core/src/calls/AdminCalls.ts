@@ -65,7 +65,7 @@ export const make = (options: Options): AdminCalls => {
   const transferLeadership: AdminCalls["transferLeadership"] = (to) =>
     transfers.run({
       event: (requestId) => ({ _tag: "TransferRequested", requestId, to }),
-      onTimeout: () => new TransferFailed({ to, detail: "no new leader is known yet" })
+      onTimeout: () => new TransferFailed({ to, detail: "no new leader is known yet", hasBegun: true })
     })
 
   /** This leader has stepped down. Another leader may complete or undo the changes in its log. */
@@ -90,7 +90,7 @@ export const make = (options: Options): AdminCalls => {
       const detail = `${leader} was elected instead`
       return leader === begun.to
         ? Effect.succeed(leader)
-        : Effect.fail(new TransferFailed({ to: begun.to, detail }))
+        : Effect.fail(new TransferFailed({ to: begun.to, detail, hasBegun: true }))
     })
   }
 
@@ -107,6 +107,8 @@ export const make = (options: Options): AdminCalls => {
       case "TransferBegun":
         return transfers.begin(action.requestId, { to: action.to, term: state.currentTerm })
       case "TransferRefused":
+        if (action.reason === "AlreadyLeader")
+          return transfers.end(action.requestId, Effect.succeed(state.self))
         return transfers.end(
           action.requestId,
           Effect.fail(
@@ -117,7 +119,10 @@ export const make = (options: Options): AdminCalls => {
         )
       case "TransferAbandoned": {
         const detail = `${action.to} did not take over within an election timeout`
-        return transfers.end(action.requestId, Effect.fail(new TransferFailed({ to: action.to, detail })))
+        return transfers.end(
+          action.requestId,
+          Effect.fail(new TransferFailed({ to: action.to, detail, hasBegun: true }))
+        )
       }
       default:
         return undefined
@@ -136,7 +141,13 @@ export const make = (options: Options): AdminCalls => {
     failAll: (reason) => {
       failBegunChanges()
       changes.endWhere(() => Effect.fail(reason))
-      transfers.endWhere(() => Effect.fail(reason))
+      transfers.endWhere((begun) =>
+        Effect.fail(
+          begun === undefined
+            ? reason
+            : new TransferFailed({ to: begun.to, detail: reason.message, hasBegun: true })
+        )
+      )
     }
   }
 }
@@ -155,8 +166,7 @@ const rejected = (reason: "NotLeader" | MembershipRejection, state: NodeState): 
     ? new NotLeader({ leader: leaderOf(state) })
     : new MembershipRejected({ rejection: reason })
 
-const transferFailures: Readonly<Record<Exclude<TransferRefusal, "NotLeader">, string>> = {
-  AlreadyLeader: "it is already the leader",
+const transferFailures: Readonly<Record<Exclude<TransferRefusal, "NotLeader" | "AlreadyLeader">, string>> = {
   InProgress: "another transfer is in progress; wait until it has ended",
   NoSuccessor: "the leader is not in contact with another voter that could take over",
   NotAVoter: "only a voter can become the leader; the status shows the voters"

@@ -205,6 +205,8 @@ type Failure =
   | typeof ApiError.OutcomeUnknown.Type
 
 const failureOf = ({ message, outcome, reason }: RaftError, urlOf: UrlOf): Failure => {
+  // First, so that no reason can be mapped to "no effect" by mistake.
+  if (outcome === "unknown") return { error: "OutcomeUnknown", message, outcome }
   switch (reason._tag) {
     case "NotLeader": {
       const { leader } = reason
@@ -216,8 +218,6 @@ const failureOf = ({ message, outcome, reason }: RaftError, urlOf: UrlOf): Failu
     case "TransferFailed":
       return { error: "OperationRefused", message, outcome: "none", reason: reason._tag }
     default:
-      return outcome === "unknown"
-        ? { error: "OutcomeUnknown", message, outcome }
-        : { error: "Unavailable", message, outcome, reason: reason._tag }
+      return { error: "Unavailable", message, outcome, reason: reason._tag }
   }
 }
