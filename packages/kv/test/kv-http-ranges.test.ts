@@ -118,7 +118,32 @@ describe("DELETE /kv", () => {
         for (const key of ["a/1", "a/2", "b"]) yield* put(node, key)
         assert.strictEqual((yield* ask("DELETE", "/kv")).status, 400)
         assert.deepStrictEqual((yield* ask("DELETE", "/kv?prefix=a/")).json, { deleted: 2 })
-        assert.deepStrictEqual((yield* ask("DELETE", "/kv?prefix=")).json, { deleted: 1 })
+        assert.deepStrictEqual((yield* ask("DELETE", "/kv?prefix=&all=true")).json, { deleted: 1 })
+      })
+    )
+  )
+
+  it.live("does not take an empty variable for all keys, nor does a transaction", () =>
+    serving((node) =>
+      Effect.gen(function* () {
+        yield* put(node, "a")
+        for (const range of [{ prefix: "" }, { from: "" }, { from: "", to: "b" }]) {
+          const remove = { then: [{ delete: range }] }
+          const query = Object.entries(range)
+            .map((pair) => pair.join("="))
+            .join("&")
+          const requests = [
+            node.ask("DELETE", `/kv?${query}`),
+            txn(node, remove),
+            txn(node, { then: [{ txn: remove }] })
+          ]
+          for (const { json, status } of yield* Effect.all(requests)) {
+            assert.strictEqual(status, 400)
+            assert.include(JSON.stringify(json), "set all to true")
+          }
+        }
+        const { json } = yield* txn(node, { then: [{ delete: { prefix: "", all: true } }] })
+        assert.deepNestedInclude(json, { "results[0].count": 1 })
       })
     )
   )
@@ -134,7 +159,10 @@ describe("POST /txn", () => {
           else: [
             { get: { key: "owner" } },
             {
-              txn: { if: [{ key: "owner", value: "me" }], then: [{ delete: { prefix: "", previous: true } }] }
+              txn: {
+                if: [{ key: "owner", value: "me" }],
+                then: [{ delete: { prefix: "", all: true, previous: true } }]
+              }
             }
           ]
         }

@@ -96,7 +96,7 @@ export const httpQuestions = (lease: number): Effect.Effect<ReadonlyArray<HttpQu
             ? [{ method, path }]
             : bodies
                 .slice(method === "POST" ? 0 : -1)
-                .map((body) => ({ method, path: path === "/kv" ? "/kv?prefix=" : path, ...body }))
+                .map((body) => ({ method, path: path === "/kv" ? "/kv?prefix=&all=true" : path, ...body }))
         )
       )
   )

@@ -16,6 +16,7 @@ import { Key, Revision } from "../store/Entry.ts"
 import type { KeyRange } from "../store/KeyRange.ts"
 import * as Txn from "../Txn.ts"
 import * as JsonEntry from "./JsonEntry.ts"
+import { deletionMistake } from "./Parameters.ts"
 
 /** Exactly one of these names must be there; else the text says which ones are possible. */
 const oneOf =
@@ -72,7 +73,7 @@ export interface Operation {
     readonly previous?: boolean
   }
   readonly get?: Range & { readonly limit?: number; readonly keysOnly?: boolean }
-  readonly delete?: Range & { readonly previous?: boolean }
+  readonly delete?: Range & { readonly previous?: boolean; readonly all?: boolean }
   readonly txn?: JsonTxn
 }
 
@@ -121,7 +122,11 @@ const make = (values: JsonEntry.Values): Schema.Codec<JsonTxn, unknown> => {
       Schema.Struct({ ...range, limit: number, keysOnly: flag }).check(Schema.makeFilter(rangeMistake))
     ),
     delete: Schema.optionalKey(
-      Schema.Struct({ ...range, previous: flag }).check(Schema.makeFilter(rangeMistake))
+      Schema.Struct({ ...range, previous: flag, all: flag }).check(
+        Schema.makeFilter(
+          (removed) => rangeMistake(removed) ?? deletionMistake(removed, removed.all === true)
+        )
+      )
     ),
     txn: Schema.optionalKey(Schema.suspend((): Schema.Codec<JsonTxn, unknown> => JsonTxn))
   }).check(Schema.makeFilter(oneOf(["put", "get", "delete", "txn"])))

@@ -70,3 +70,9 @@ export const consistency = {
     })
   )
 }
+
+/** Why a deletion of this range needs `all`; `undefined` if it does not. An empty variable of a script must not delete everything. */
+export const deletionMistake = ({ from, prefix }: Range, all: boolean): string | undefined =>
+  !all && (prefix === "" || from === "")
+    ? `${prefix === "" ? "an empty prefix means all keys" : "an empty from begins at the first key"}; set all to true if that is intended`
+    : undefined

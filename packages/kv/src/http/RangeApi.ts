@@ -41,11 +41,11 @@ const list = HttpApiEndpoint.get("list", "/kv", {
 )
 
 const removeAll = HttpApiEndpoint.delete("removeAll", "/kv", {
-  query: Schema.Struct(Parameters.range).check(
+  query: Schema.Struct({ ...Parameters.range, all: flag("Needed if `prefix` or `from` is empty") }).check(
     Schema.makeFilter((range) =>
       (range.prefix ?? range.from ?? range.to) === undefined
-        ? "give prefix, or from and to; an empty prefix means all keys"
-        : Parameters.rangeMistake(range)
+        ? "give prefix, or from and to"
+        : (Parameters.rangeMistake(range) ?? Parameters.deletionMistake(range, range.all === "true"))
     )
   ),
   success: Schema.Struct({ deleted: Schema.Natural }),
@@ -66,7 +66,7 @@ const txn = HttpApiEndpoint.post("txn", "/txn", {
     description:
       "If all comparisons in `if` hold, the operations in `then` are applied, otherwise those in `else`. A comparison names keys and one of `value`, " +
       "`revision`, `createRevision`, `version` and `lease`, and a `relation`, which is `=` by default. A key that does not exist has 0 in all " +
-      "numbers. An operation is a `put`, `get`, `delete` or `txn`. A transaction can write a key once, and has at most 128 operations."
+      'numbers. An operation is a `put`, `get`, `delete` or `txn`. A `delete` with an empty `prefix` or `from` needs `"all": true`. A transaction can write a key once, and has at most 128 operations.'
   })
 )
 
