@@ -157,6 +157,31 @@ describe("an HTTPS server", () => {
     })
   )
 
+  it.effect("closes an open connection when the client's certificate expires", () =>
+    Effect.gen(function* () {
+      yield* TestClock.setTime(Date.now())
+      const { issue, port } = yield* start
+      const files = issue({ name: "client", toMillis: hourMillis })
+      const certificate = {
+        cert: NodeFs.readFileSync(files.certificateFile),
+        key: NodeFs.readFileSync(files.keyFile)
+      }
+      const socket = connectTls({ host: "127.0.0.1", port, rejectUnauthorized: false, ...certificate })
+      yield* Effect.addFinalizer(() => Effect.sync(() => socket.destroy()))
+      socket.write("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
+      yield* Effect.callback<void>(
+        (resume) => void socket.on("error", () => undefined).once("data", () => resume(Effect.void))
+      )
+      yield* TestClock.adjust(2 * hourMillis)
+      // Sooner than the timeouts of an idle connection.
+      yield* Effect.repeat(Effect.andThen(TestClock.withLive(Effect.sleep(5)), TestClock.adjust(10_000)), {
+        until: () => socket.destroyed,
+        times: 2_000
+      })
+      assert.isTrue(socket.destroyed)
+    })
+  )
+
   it.effect("uses a renewed certificate for new connections", () =>
     Effect.gen(function* () {
       const { issue, logged, port } = yield* start

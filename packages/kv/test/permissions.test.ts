@@ -1,9 +1,15 @@
 /** What a client may ask for over HTTPS, by the role of its certificate. */
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
-import { assert, it } from "vitest"
+import { assert, it, onTestFinished, vi } from "vitest"
 import * as Permissions from "../src/http/Permissions.ts"
 
-const certificate = (subject: string) => ({ subject, subjectAltName: undefined, issuer: "CN=authority" })
+const validToDate = new Date(Date.now() + 24 * 3_600_000)
+const certificate = (subject: string) => ({
+  subject,
+  subjectAltName: undefined,
+  issuer: "CN=authority",
+  validToDate
+})
 
 /** A request of a reader. */
 const request = (headers: Readonly<Record<string, string>>) => {
@@ -20,4 +26,13 @@ it("a reader may read, but not open a WebSocket, over which it could send anythi
   assert.isUndefined(refusal(request({}), "/kv/key"))
   assert.isUndefined(refusal(request({ upgrade: "h2c" }), "/kv/key"))
   assert.strictEqual(refusal(request({ upgrade: "WebSocket" }), "/kv/key")?.status, 403)
+})
+
+it("an open connection loses its role when its certificate expires", () => {
+  const refusal = Permissions.make(({ subject }) => (subject === "reader" ? "reader" : "node"))
+  const onOneConnection = request({})
+  assert.isUndefined(refusal(onOneConnection, "/kv/key"))
+  const now = vi.spyOn(Date, "now").mockReturnValue(validToDate.getTime() + 1)
+  onTestFinished(() => now.mockRestore())
+  assert.strictEqual(refusal(onOneConnection, "/kv/key")?.status, 403)
 })

@@ -63,12 +63,19 @@ const sharedKeys = (): Keys => (shared ??= makeKeys())
 export class Authority {
   readonly name: string
   private readonly root: Pair
+  private readonly parent: Authority | undefined
 
-  constructor(name = "test authority") {
+  /** With a `parent`, it is an intermediate authority. `life` is as in {@link Wanted}. */
+  constructor(
+    name = "test authority",
+    parent?: Authority,
+    life: Pick<Wanted, "fromMillis" | "toMillis"> = {}
+  ) {
     this.name = name
+    this.parent = parent
     const keys = sharedKeys()
-    const certificate = blank({ name }, keys)
-    certificate.setIssuer(certificate.subject.attributes)
+    const certificate = blank({ name, ...life }, keys)
+    certificate.setIssuer((parent?.root.certificate ?? certificate).subject.attributes)
     certificate.setExtensions([{ name: "basicConstraints", cA: true, critical: true }])
     certificate.sign(keys.private, forge.md.sha256.create())
     this.root = { certificate, keys }
@@ -101,9 +108,12 @@ export class Authority {
       keyFile: NodePath.join(directory, `${wanted.name}.key`),
       authorityFile: NodePath.join(directory, `${wanted.name}.authority.crt`)
     }
-    NodeFs.writeFileSync(files.certificateFile, this.sign(wanted))
+    NodeFs.writeFileSync(
+      files.certificateFile,
+      this.sign(wanted) + (this.parent === undefined ? "" : this.pem)
+    )
     NodeFs.writeFileSync(files.keyFile, sharedKeys().privatePem, { mode: 0o600 })
-    NodeFs.writeFileSync(files.authorityFile, this.pem)
+    NodeFs.writeFileSync(files.authorityFile, (this.parent ?? this).pem)
     return files
   }
 }

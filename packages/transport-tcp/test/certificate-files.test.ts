@@ -4,6 +4,7 @@ import { Authority, strangeKey } from "@effect-raft/test-certificates/Authority"
 import type { Files } from "@effect-raft/test-certificates/Authority"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import * as NodeFs from "node:fs"
@@ -127,6 +128,25 @@ describe("certificate files", () => {
       yield* TestClock.adjust(10_000)
       yield* logged(lines, /^Error: .*a\.crt has no role.*the previous certificate stays/)
     })
+  )
+
+  it.live.each(["certificateFile", "authorityFile"] as const)(
+    "an intermediate authority in the %s that expires soon is named in a warning and in the metric",
+    (name) =>
+      Effect.gen(function* () {
+        const { tls } = yield* good
+        const hour = 3_600_000
+        const intermediate = new Authority("intermediate", authority, {
+          fromMillis: -700 * hour,
+          toMillis: hour
+        })
+        NodeFs.appendFileSync(tls[name], intermediate.pem)
+        const { lines } = yield* Sites.start("a", { tls })
+        const metric = (yield* Metric.snapshot).find(({ attributes }) => attributes?.["file"] === tls[name])
+        assert(metric?.type === "Gauge")
+        assert.isAtMost(Number(metric.state.value), 3_600)
+        yield* logged(lines, /^Warn: The certificate in .* is valid until .*CN=intermediate/)
+      })
   )
 
   it.effect(

@@ -189,6 +189,7 @@ const makeHttps = Effect.fnUntraced(function* (
     pem = credentials.pem()
     server.setSecureContext({ ...pem, ...options })
   })
+  server.prependListener("secureConnection", credentials.supervise)
   server.on("tlsClientError", (error, { remoteAddress }) => {
     say(`No TLS connection with a client at ${remoteAddress}: ${describe(error)}`)
   })

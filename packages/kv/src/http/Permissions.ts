@@ -34,7 +34,9 @@ export const isProbe = (path: string): boolean => path === "/livez" || path === 
 /** The part of Node's `TLSSocket` that is needed. This package does not depend on Node. */
 interface TlsSocket {
   readonly authorized: boolean
-  readonly getPeerX509Certificate: () => CertificateRole.Certificate | undefined
+  readonly getPeerX509Certificate: () =>
+    | (CertificateRole.Certificate & { readonly validToDate: Date })
+    | undefined
   readonly getX509Certificate: () => CertificateRole.Certificate | undefined
 }
 
@@ -43,16 +45,20 @@ const socketOf = ({ source }: HttpServerRequest): TlsSocket | undefined => {
   return socket?.getPeerX509Certificate === undefined ? undefined : (socket as TlsSocket)
 }
 
-/** Finds the role of a request's client; `undefined` without TLS, `null` if its certificate has none. */
+/** Finds the role of a request's client; `undefined` without TLS, `null` if its certificate has none or has expired. */
 export const roles = (roleOf: CertificateRole.RoleOf) => {
   // Once for each connection, because it takes longer than a request.
-  const roleAt = Function.memoize((socket: TlsSocket) => {
+  const grantAt = Function.memoize((socket: TlsSocket) => {
     const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined
-    return CertificateRole.ofPeer(certificate, socket.getX509Certificate(), roleOf)
+    const role = CertificateRole.ofPeer(certificate, socket.getX509Certificate(), roleOf)
+    return { role, expiresMillis: certificate?.validToDate.getTime() ?? Infinity }
   })
   return (request: HttpServerRequest): CertificateRole.CertificateRole | null | undefined => {
     const socket = socketOf(request)
-    return socket === undefined ? undefined : roleAt(socket)
+    if (socket === undefined) return undefined
+    const { expiresMillis, role } = grantAt(socket)
+    // The clock by which OpenSSL has checked the handshake.
+    return Date.now() > expiresMillis ? null : role
   }
 }
 
@@ -65,8 +71,14 @@ export const make = (roleOf: CertificateRole.RoleOf) => {
     // Over a WebSocket, a client can send anything.
     const isSocket = request.headers["upgrade"]?.toLowerCase() === "websocket"
     const needed = isSocket ? "operator" : neededRole(request.method, path)
-    return role !== null && CertificateRole.includes(role, needed)
-      ? undefined
-      : HttpServerResponse.jsonUnsafe(Failures.forbidden(new Forbidden({ role, needed })), { status: 403 })
+    if (role !== null && CertificateRole.includes(role, needed)) return undefined
+    const body = Failures.forbidden(new Forbidden({ role, needed }))
+    if (role !== null) return HttpServerResponse.jsonUnsafe(body, { status: 403 })
+    // The next connection may have a renewed certificate.
+    const message = `${body.message}. A certificate loses its role when it expires`
+    return HttpServerResponse.jsonUnsafe(
+      { ...body, message },
+      { status: 403, headers: { connection: "close" } }
+    )
   }
 }

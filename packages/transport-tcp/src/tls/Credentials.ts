@@ -3,7 +3,8 @@
  *
  * The files are read again every ten seconds. To renew a certificate, replace the files; new connections use the new
  * one. If the files do not fit together, a warning is logged and the previous certificate stays in use. If the new
- * certificate does not belong to the node, it is an error.
+ * certificate does not belong to the node, it is an error. After each read, connections are closed whose other end has a
+ * certificate that has expired, or whose authority was removed.
  */
 import * as NodeCrypto from "node:crypto"
 import type { X509Certificate } from "node:crypto"
@@ -13,6 +14,7 @@ import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/model/NodeId"
 import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
@@ -20,6 +22,7 @@ import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as RateLimitedWarning from "../net/RateLimitedWarning.ts"
+import * as Chain from "./Chain.ts"
 
 /** Paths of the certificates and the key; all files are in PEM. */
 export interface TlsFiles {
@@ -50,7 +53,17 @@ export interface Credentials {
    */
   readonly requireNode: (nodeId: NodeId) => string | undefined
   readonly roleOf: CertificateRole.RoleOf
+  /** Closes this connection when the other end's certificate is no longer valid. Call it right after the handshake. */
+  readonly supervise: (socket: Tls.TLSSocket) => void
 }
+
+/** Completes when the files should be read at once, such as at the next SIGHUP. It is run again after each read. Default: never. */
+export const ReloadRequested = Context.Reference<Effect.Effect<void>>(
+  "@effect-raft/transport-tcp/ReloadRequested",
+  {
+    defaultValue: () => Effect.never
+  }
+)
 
 /** A file cannot be read or has the wrong contents. */
 export class CredentialsInvalid extends Schema.TaggedError<CredentialsInvalid>()("CredentialsInvalid", {
@@ -104,10 +117,13 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
       // A warning, because the files may be half replaced.
       Effect.catch(({ detail }) => keepCurrent(detail, Effect.logWarning))
     )
-    yield* Effect.forkScoped(
-      Effect.forever(Effect.andThen(Effect.sleep(reloadMillis), reload)).pipe(
-        Effect.annotateLogs({ fiber: "certificates" })
-      )
+    const open = new Map<Tls.TLSSocket, Chain.Check>()
+    yield* Effect.timeoutOption(yield* ReloadRequested, reloadMillis).pipe(
+      Effect.andThen(reload),
+      Effect.andThen(() => closeDistrusted(open, current)),
+      Effect.forever,
+      Effect.annotateLogs({ fiber: "certificates" }),
+      Effect.forkScoped({ startImmediately: true })
     )
     return {
       files,
@@ -117,15 +133,35 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
         nodes.add(nodeId)
         return problemFor(nodeId, current.certificate)
       },
-      roleOf
+      roleOf,
+      supervise: (socket) => {
+        if (!socket.authorized || socket.destroyed) return
+        open.set(socket, Chain.checkOf(socket, current.authorities))
+        socket.once("close", () => open.delete(socket))
+      }
     }
   })
+
+const closeDistrusted = Effect.fnUntraced(function* (
+  open: ReadonlyMap<Tls.TLSSocket, Chain.Check>,
+  { authorities }: Loaded
+) {
+  const nowMillis = yield* Clock.currentTimeMillis
+  for (const [socket, check] of open) {
+    const problem = check(authorities, nowMillis)
+    if (problem === undefined) continue
+    // Not a warning: it also happens after each renewal, and the other end then connects with its new certificate.
+    yield* Effect.logInfo(`Closing the connection with ${socket.remoteAddress}: ${problem}`)
+    socket.destroy()
+  }
+})
 
 interface Loaded {
   readonly pem: Pem
   readonly certificate: NodeCrypto.X509Certificate
-  /** The first certificate in the file of the authorities. */
-  readonly authority: NodeCrypto.X509Certificate
+  /** `certificate` and the intermediate ones. */
+  readonly chain: ReadonlyArray<X509Certificate>
+  readonly authorities: ReadonlyArray<X509Certificate>
 }
 
 const dayMillis = 24 * 60 * 60 * 1000
@@ -136,21 +172,23 @@ const expiryWarningMillis = 30 * dayMillis
 const warnDaily = RateLimitedWarning.make(dayMillis)
 
 const expirySeconds = Metric.gauge("tls_certificate_expiry_seconds", {
-  description: "Seconds until the certificate in this file expires"
+  description: "Seconds until the first of the certificates in this file expires"
 })
 
-const reportExpiry = Effect.fnUntraced(function* (files: TlsFiles, { authority, certificate }: Loaded) {
+const reportExpiry = Effect.fnUntraced(function* (files: TlsFiles, { authorities, chain }: Loaded) {
   const nowMillis = yield* Clock.currentTimeMillis
-  for (const [file, { validFromDate, validTo, validToDate }] of [
-    [files.certificateFile, certificate],
-    [files.authorityFile, authority]
+  for (const [file, certificates] of [
+    [files.certificateFile, chain],
+    [files.authorityFile, authorities]
   ] as const) {
+    const earliest = certificates.reduce((one, other) => (other.validToDate < one.validToDate ? other : one))
+    const { validFromDate, validTo, validToDate } = earliest
     const leftMillis = validToDate.getTime() - nowMillis
     const lifetimeMillis = validToDate.getTime() - validFromDate.getTime()
     yield* Metric.update(Metric.withAttributes(expirySeconds, { file }), Math.floor(leftMillis / 1000))
     if (leftMillis < Math.min(expiryWarningMillis, lifetimeMillis / 3))
       yield* warnDaily(
-        `The certificate in ${file} is valid until ${validTo}. Replace it before then, or new connections fail`
+        `The certificate in ${file} is valid until ${validTo} (${namesOf(earliest)}). Replace it before then, or new connections fail`
       )
   }
 })
@@ -163,12 +201,13 @@ export const load: (files: TlsFiles) => Effect.Effect<Loaded, CredentialsInvalid
       { cert: read(certificateFile), key: read(keyFile), ca: read(authorityFile) },
       { concurrency: "unbounded" }
     )
-    const certificate = yield* attempt(
-      () => new NodeCrypto.X509Certificate(pem.cert),
+    const chain = yield* attempt(
+      () => Chain.parse(pem.cert),
       `${certificateFile} contains no certificate in PEM`
     )
-    const authority = yield* attempt(
-      () => new NodeCrypto.X509Certificate(pem.ca),
+    const [certificate] = chain
+    const authorities = yield* attempt(
+      () => Chain.parse(pem.ca),
       `${authorityFile} contains no certificate in PEM`
     )
     const key = yield* attempt(
@@ -187,7 +226,7 @@ export const load: (files: TlsFiles) => Effect.Effect<Loaded, CredentialsInvalid
       () => Tls.createSecureContext(pem),
       `${certificateFile}, ${keyFile} and ${authorityFile} cannot be used together`
     )
-    const loaded = { pem, certificate, authority }
+    const loaded = { pem, certificate, chain, authorities }
     yield* reportExpiry(files, loaded)
     return loaded
   }

@@ -51,8 +51,14 @@ const acceptTls = Effect.fnUntraced(function* (raw: Net.Socket, credentials: Cre
     return { socket: raw, proof: Credentials.rejectedProof(withoutTls) }
   }
   const socket = yield* tlsHandshake(raw, credentials)
-  return { socket, proof: Credentials.proofOf(socket, credentials.roleOf) }
+  return secure(socket, credentials)
 })
+
+const secure = (socket: Tls.TLSSocket, credentials: Credentials.Credentials): CheckedSocket => {
+  // First, because on a dialled socket Node drops the chain when `proofOf` reads the certificate.
+  credentials.supervise(socket)
+  return { socket, proof: Credentials.proofOf(socket, credentials.roleOf) }
+}
 
 const withoutTls = "it does not use TLS, but this end requires it; start it with a certificate"
 
@@ -132,7 +138,7 @@ export const dial: (
       checkServerIdentity: () => undefined
     }).setNoDelay(true)
   )
-  return { socket, proof: Credentials.proofOf(socket, security.credentials.roleOf) }
+  return secure(socket, security.credentials)
 })
 
 /** Opens a socket and waits for its event. */
