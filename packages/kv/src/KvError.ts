@@ -124,6 +124,18 @@ export class LeaseLost extends Schema.TaggedError<LeaseLost>()("LeaseLost", {
   }
 }
 
+/** Another program held the lock for as long as the caller wanted to wait. */
+export class LockBusy extends Schema.TaggedError<LockBusy>()("LockBusy", {
+  lock: Schema.String,
+  /** The value of the holder's key when the wait began. */
+  holder: Schema.String,
+  waitedMillis: Schema.Finite
+}) {
+  override get message() {
+    return `The lock ${JSON.stringify(this.lock)} is held by ${JSON.stringify(this.holder)}, and was not free within ${this.waitedMillis} ms`
+  }
+}
+
 /** The transaction has too many operations or comparisons, or is nested too deeply. Nothing was changed. */
 export class TooManyOperations extends Schema.TaggedError<TooManyOperations>()("TooManyOperations", {
   detail: Schema.String
@@ -226,6 +238,7 @@ export const KvErrorReason = Schema.Union([
   LeaseFull,
   TooManyLeases,
   LeaseLost,
+  LockBusy,
   TooManyOperations,
   DuplicateKey,
   KeyNotFound,

@@ -12,7 +12,8 @@
  * transactions with `held.condition`, and give `held.fencingToken` to other systems, which should refuse a lower one than they have seen. See
  * docs/guides/locks.md.
  */
-import type * as Duration from "effect/Duration"
+import * as Deferred from "effect/Deferred"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
@@ -31,6 +32,10 @@ export interface Options {
   readonly ttl?: Duration.Input
   /** The value of the holder's key, which describes the holder. Default: empty. */
   readonly value?: string
+  /** How long to wait while others hold the lock, before the call fails with `LockBusy`. 0 does not wait. Default: no limit. */
+  readonly wait?: Duration.Input
+  /** Runs once if the call has to wait, with the value of the holder's key. */
+  readonly onWait?: (holder: string) => Effect.Effect<void>
 }
 
 /** A lock that this program has. */
@@ -47,11 +52,11 @@ export interface Held {
 
 /**
  * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, also because another program has deleted or written its key,
- * `use` is interrupted, and the call fails with `LeaseLost`. Waits as long as others hold the lock, and fails with `LeaseLost` too when the store cannot be reached
+ * `use` is interrupted, and the call fails with `LeaseLost`. Waits as long as others hold the lock, or for `wait`, and fails with `LeaseLost` too when the store cannot be reached
  * any more. If it cannot be reached at the beginning, the call fails with the error of `kv.lease`.
  */
 export const withLock =
-  (name: string, { ttl = "10 seconds", value = "" }: Options = {}) =>
+  (name: string, { ttl = "10 seconds", value = "", ...waiting }: Options = {}) =>
   <A, E, R>(
     use: (held: Held) => Effect.Effect<A, E, R>
   ): Effect.Effect<A, E | KvError.KvError, Exclude<R, Scope.Scope> | Kv> =>
@@ -59,7 +64,14 @@ export const withLock =
       Effect.gen(function* () {
         const kv = yield* Kv
         const lease = yield* kv.lease(ttl)
-        const held = yield* Lease.whileHeld(lease, acquire(kv, name, lease.id, value))
+        const holderKey = Deferred.makeUnsafe<string>()
+        const acquired = acquire(kv, name, lease.id, value, holderKey)
+        const held = yield* Lease.whileHeld(
+          lease,
+          waiting.wait === undefined && waiting.onWait === undefined
+            ? acquired
+            : Effect.raceFirst(acquired, giveUp(kv, name, holderKey, waiting))
+        )
         // Without its key, the next program gets the lock, although the lease goes on.
         const lost = Effect.raceFirst(lease.lost, changeOf(kv, held, lease.id))
         return yield* Lease.whileHeld({ ...lease, lost }, use(held))
@@ -67,13 +79,30 @@ export const withLock =
     )
 
 const encoder = new TextEncoder()
+const decoder = new TextDecoder()
 
-/** Waits until the key of this lease is the oldest one. */
+/** Reports that another program holds the lock, and fails after `wait`. */
+const giveUp = Effect.fnUntraced(function* (
+  kv: Kv["Service"],
+  lock: string,
+  holderKey: Deferred.Deferred<string>,
+  { onWait, wait = Infinity }: Options
+) {
+  // The value is only for messages, so neither a failed read nor a holder that has just left ends the wait.
+  const found = yield* Effect.orElseSucceed(kv.get(yield* Deferred.await(holderKey)), Option.none)
+  const holder = Option.match(found, { onNone: () => "", onSome: ({ value }) => decoder.decode(value) })
+  const waitedMillis = Duration.toMillis(wait)
+  if (waitedMillis > 0) yield* Effect.andThen(onWait?.(holder) ?? Effect.void, Effect.sleep(waitedMillis))
+  return yield* KvError.because(new KvError.LockBusy({ lock, holder, waitedMillis }))
+})
+
+/** Waits until the key of this lease is the oldest one. Completes `holderKey` if it has to wait. */
 const acquire = (
   kv: Kv["Service"],
   name: string,
   lease: Revision,
-  value: string
+  value: string,
+  holderKey: Deferred.Deferred<string>
 ): Effect.Effect<Held, KvError.KvError> => {
   const key = keyOf(name, lease)
   return Effect.gen(function* () {
@@ -87,6 +116,7 @@ const acquire = (
       const own = queue[at]
       if (own === undefined || own.revision !== own.createRevision) return yield* keyLost(lease, key)
       if (at === 0) return heldBy(own)
+      yield* Deferred.succeed(holderKey, queue[0]!.key)
       const { key: before, revision } = queue[at - 1]!
       yield* awaitChange(kv, before, revision)
     }

@@ -37,6 +37,31 @@ const start = Effect.gen(function* () {
 })
 
 describe("a lock", () => {
+  it.effect("is waited for as long as `wait` says, and a waiter that gives up leaves the queue", () =>
+    Effect.gen(function* () {
+      const { advance, events, note, run, task } = yield* start
+      yield* run(Lock.withLock("deploy", { value: "first" })(task("first", 10)))
+      yield* advance("1 second")
+      const onWait = (holder: string) => note(`waits for ${holder}`)
+      const hasty = yield* run(
+        Effect.flip(Lock.withLock("deploy", { wait: "5 seconds", onWait })(task("hasty", 1)))
+      )
+      yield* advance("1 second")
+      yield* run(Lock.withLock("deploy", { wait: "9 seconds" })(task("patient", 60)))
+      yield* advance("3 seconds")
+      assert.isUndefined(hasty.pollUnsafe())
+      yield* advance("70 seconds")
+      assert.deepInclude((yield* Fiber.join(hasty)).reason, { _tag: "LockBusy", holder: "first" })
+      assert.deepStrictEqual(events, [
+        "first begins",
+        "waits for first",
+        "first ends",
+        "patient begins",
+        "patient ends"
+      ])
+    })
+  )
+
   it.effect("is held by one program at a time, in the order in which they asked for it", () =>
     Effect.gen(function* () {
       const { advance, events, kv, nodeIds, run, task, tokens } = yield* start

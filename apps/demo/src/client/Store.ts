@@ -91,6 +91,7 @@ const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
   LeaseFull: ExitCode.failed,
   TooManyLeases: ExitCode.failed,
   LeaseLost: ExitCode.failed,
+  LockBusy: ExitCode.failed,
   TooManyOperations: ExitCode.usage,
   DuplicateKey: ExitCode.usage,
   KeyNotFound: ExitCode.failed,

@@ -78,6 +78,7 @@ export const ofWrite = (error: KvError.KvError): typeof ApiError.WriteFailure.Ty
     case "Forbidden":
       return forbidden(reason)
     case "Compacted":
+    case "LockBusy":
     case "Unavailable":
       return unavailable(error)
     case "OutcomeUnknown":
