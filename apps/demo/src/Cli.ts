@@ -11,7 +11,8 @@ import * as CliOutput from "effect/cli/CliOutput"
 import * as Command from "effect/cli/Command"
 import * as GlobalFlag from "effect/cli/GlobalFlag"
 import manifest from "../package.json" with { type: "json" }
-import { type CommandFailed, misuse } from "./client/ExitCode.ts"
+import * as Log from "./Log.ts"
+import { type CommandFailed, misuse, misuseAsNotRun } from "./client/ExitCode.ts"
 
 const withCommands = (commands: ReadonlyArray<Any>) =>
   Command.make("effect-raft").pipe(
@@ -43,7 +44,7 @@ const settings = Layer.mergeAll(
   CliConfig.layer({
     builtIns: [GlobalFlag.Help, GlobalFlag.Version, GlobalFlag.Completions, GlobalFlag.LogLevel]
   }),
-  Logger.layer([Logger.withConsoleError(Logger.formatLogFmt)])
+  Logger.layer([Log.make()])
 )
 
 /** Runs the command that these arguments begin with, those after the program's name. */
@@ -53,7 +54,10 @@ export const run = (args: ReadonlyArray<string>) =>
     Effect.flatMap(load(args), (commands) =>
       Command.runWith(withCommands(commands), { version: manifest.version })(args)
     )
-  ).pipe(Effect.provide(settings))
+  ).pipe(
+    Effect.mapError((error) => (args[0] === "lock" || args[0] === "elect" ? misuseAsNotRun(error) : error)),
+    Effect.provide(settings)
+  )
 
 /** Node replaces bytes that are not UTF-8 by U+FFFD. So two different keys could become the same one. */
 const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, CommandFailed> => {

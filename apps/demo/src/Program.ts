@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Runtime from "effect/Runtime"
 import * as Cli from "./Cli.ts"
+import * as Signals from "./Signals.ts"
 import * as StandardOutput from "./StandardOutput.ts"
 import * as ExitCode from "./client/ExitCode.ts"
 
@@ -15,10 +16,7 @@ import * as ExitCode from "./client/ExitCode.ts"
 export const run = (): void => {
   StandardOutput.check()
   process.stderr.on("error", () => undefined)
-  // A terminal sends it when it is closed. Without a listener, a leader would end without handing over. The commands `lock` and `elect`
-  // pass on the signal that they are given here.
-  process.on("SIGHUP", (signal) => process.emit("SIGTERM", signal))
-
+  Signals.setDefaults()
   Cli.run(process.argv.slice(2)).pipe(Effect.provide(NodeServices.layer), NodeRuntime.runMain({ teardown }))
 }
 

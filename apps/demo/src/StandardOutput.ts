@@ -6,6 +6,7 @@
 import * as NodeFs from "node:fs"
 import * as NodeNet from "node:net"
 import type * as NodeStream from "node:stream"
+import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as ExitCode from "./client/ExitCode.ts"
 
@@ -50,6 +51,24 @@ export const optional = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effec
     isNeeded = false
     return program
   })
+
+/**
+ * Prints a line, and waits while the reader is behind. Output without a fixed size needs it: `Console.log` keeps in memory
+ * whatever a pipe does not take.
+ */
+export const printLine = (line: string): Effect.Effect<void> => Effect.andThen(Console.log(line), drained)
+
+const drained = Effect.callback<void>((resume) => {
+  const { stdout } = process
+  if (!stdout.writableNeedDrain) return resume(Effect.void)
+  const stop = () => void stdout.off("drain", done).off("close", done)
+  const done = () => {
+    stop()
+    resume(Effect.void)
+  }
+  stdout.on("drain", done).on("close", done)
+  return Effect.sync(stop)
+})
 
 /** The exit code if needed output was lost. */
 export const failure = (): number | undefined => (isNeeded ? failedWith : undefined)

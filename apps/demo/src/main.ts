@@ -9,6 +9,8 @@ import * as NodeVersion from "./NodeVersion.ts"
 
 const complaint = NodeVersion.complaintAbout(process.versions)
 if (complaint === undefined) {
+  // Before the modules load, because until then SIGUSR1 would open a debugger: see Signals.ts.
+  process.on("SIGUSR1", () => undefined)
   // Not in the default, the temporary directory, because every user of this machine can write there. A bundle writes nothing
   // outside its directory.
   const root = import.meta.filename.endsWith(".ts") ? ".." : "."

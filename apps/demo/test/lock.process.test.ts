@@ -47,13 +47,39 @@ describe("a command with a lock", () => {
   scenario("gets the signals of this program, and decides its exit code", () =>
     Effect.gen(function* () {
       const { lock } = yield* start
-      for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR2"] as const) {
+      for (const signal of [
+        "SIGTERM",
+        "SIGINT",
+        "SIGHUP",
+        "SIGQUIT",
+        "SIGUSR1",
+        "SIGUSR2",
+        "SIGALRM"
+      ] as const) {
         const running = yield* lock(untilStopped.replace("TERM", signal.slice(3)))
         yield* running.waitForOutput(/running/)
         running.kill(signal)
         expect(yield* running.ended, signal).toBe(9)
       }
       expect(yield* (yield* lock("true")).ended).toBe(0)
+    })
+  )
+
+  scenario("that waits leaves the queue at SIGALRM", () =>
+    Effect.gen(function* () {
+      const { lock, url } = yield* start
+      const [, pid] = yield* (yield* lock("echo pid $$; exec sleep 1000 > /dev/null 2>&1")).waitForOutput(
+        /pid (\d+)/
+      )
+      yield* Effect.addFinalizer(() => Effect.sync(() => process.kill(Number(pid), "SIGKILL")))
+      const waiter = yield* lock("echo ran")
+      const keys = Effect.map(
+        InProcess.run(["get", "--prefix", "deploy/", "--endpoint", url]),
+        ({ outputLines }) => outputLines.length
+      )
+      yield* until(Effect.map(keys, (count) => count === 2))
+      waiter.kill("SIGALRM")
+      expect([yield* waiter.ended, waiter.stdout(), yield* keys]).toEqual([130, "", 1])
     })
   )
 
@@ -103,7 +129,7 @@ describe("a command with a lock", () => {
       yield* running.waitForOutput(/running/)
       node.kill("SIGKILL")
       yield* running.waitForOutput(/stopped/)
-      expect(yield* running.ended).toBe(1)
+      expect(yield* running.ended).toBe(123)
       expect(running.stderr()).toMatch(/^effect-raft: Lease \d+ was lost/m)
     })
   )

@@ -45,10 +45,10 @@ const kill = (node: Node) =>
   })
 
 describe("three nodes", () => {
-  scenario("stop in order at SIGHUP, SIGINT and SIGTERM", () =>
+  scenario("stop in order at SIGINT and SIGTERM", () =>
     Effect.gen(function* () {
       const nodes = yield* startAll(yield* Serving.places(3))
-      for (const [at, signal] of (["SIGHUP", "SIGINT", "SIGTERM"] as const).entries()) {
+      for (const [at, signal] of (["SIGTERM", "SIGINT", "SIGTERM"] as const).entries()) {
         const { running } = nodes[at]!
         running.kill(signal)
         expect(yield* running.ended, signal).toBe(0)
@@ -89,6 +89,24 @@ describe("three nodes", () => {
 
       for (const { running } of again) running.kill("SIGTERM")
       expect(yield* Effect.forEach(again, ({ running }) => running.ended)).toEqual([0, 0, 0])
+    })
+  )
+})
+
+describe("a node", () => {
+  scenario("continues after the signals of hooks and log rotation, and opens no debugger", () =>
+    Effect.gen(function* () {
+      const [place] = yield* Serving.places(1)
+      const node = yield* Serving.serveWith(place!, [], { env: { NODE_OPTIONS: "--inspect-port=0" } })
+      for (const signal of ["SIGUSR1", "SIGHUP", "SIGUSR2", "SIGALRM"] as const) {
+        node.kill(signal)
+        const isLogged = Effect.sync(() => new RegExp(`${signal}|Debugger`).test(node.stderr()))
+        expect(yield* Effect.raceFirst(node.ended, until(isLogged)), signal).toBeUndefined()
+        expect(node.stderr()).not.toContain("Debugger")
+      }
+      yield* Http.put(place!.url, "key", "value")
+      node.kill("SIGTERM")
+      expect(yield* node.ended).toBe(0)
     })
   )
 })

@@ -47,6 +47,43 @@ describe("a command whose output cannot be written", () => {
   )
 })
 
+describe("a command whose reader has stopped reading", () => {
+  /** Reports at the exit the largest number of bytes that waited to be written. */
+  const preload = `data:text/javascript,${encodeURIComponent(`
+    import { writeFileSync } from "node:fs"
+    let most = 0
+    const write = process.stdout.write.bind(process.stdout)
+    process.stdout.write = (...args) => {
+      const hasRoom = write(...args)
+      most = Math.max(most, process.stdout.writableLength)
+      return hasRoom
+    }
+    process.on("exit", () => writeFileSync(process.env.REPORT, String(most)))`)}`
+  const valueBytes = 200_000
+
+  Command.scenario("waits for it, and loses nothing", () =>
+    Effect.gen(function* () {
+      const [place] = yield* Serving.places(1)
+      yield* InProcess.serve(place!)
+      for (let at = 0; at < 15; at++) yield* Http.put(place!.url, `k/${at}`, "v".repeat(valueBytes))
+      const env = { REPORT: NodePath.join(yield* Command.temporaryDirectory, "report") }
+      // The reader begins to read two seconds after the first byte. The watch ends with a write to its closed pipe.
+      const shell = '"$@" | { dd bs=1 count=1 2> /dev/null; sleep 2; head -n 15; } | wc -l'
+      for (const command of [["get"], ["watch", "--after", "0"]]) {
+        const running = yield* Command.start([...command, "--prefix", "k/", "-e", place!.url], "", {
+          env,
+          preload,
+          shell
+        })
+        yield* running.waitForOutput(/15/)
+        yield* Http.put(place!.url, `k/${command[0]}`, "v")
+        yield* running.ended
+        expect(Number(NodeFs.readFileSync(env.REPORT, "utf8")), command[0]).toBeLessThan(2 * valueBytes)
+      }
+    })
+  )
+})
+
 describe("a value from standard input", () => {
   Command.scenario("is refused if that is a directory, which Node reads as an empty file", () =>
     Effect.gen(function* () {

@@ -6,17 +6,10 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
-import * as Runtime from "effect/Runtime"
-import * as Schema from "effect/Schema"
 import * as ChildProcess from "effect/process/ChildProcess"
 import type { ExitStatus } from "effect/process/ChildProcessSpawner"
-import { fail } from "./ExitCode.ts"
-
-/** The command has ended with another code than 0. It has reported its error itself. */
-export class ChildFailed extends Schema.TaggedError<ChildFailed>()("ChildFailed", { exitCode: Schema.Int }) {
-  override readonly [Runtime.errorExitCode] = this.exitCode
-  override readonly [Runtime.errorReported] = false
-}
+import * as Signals from "../Signals.ts"
+import { CommandFailed, ofLock, Reported } from "./ExitCode.ts"
 
 export interface Options {
   readonly command: ReadonlyArray<string>
@@ -52,7 +45,15 @@ export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }
     extendEnv: true,
     detached: !hasTerminal,
     forceKillAfter: patienceMillis
-  }).pipe(Effect.mapError(({ message }) => fail(`${program} cannot be started: ${message}`)))
+  }).pipe(
+    Effect.mapError(
+      ({ message, reason }) =>
+        new CommandFailed({
+          message: `${program} cannot be started: ${message}`,
+          exitCode: reason._tag === "NotFound" ? ofLock.notFound : ofLock.notExecutable
+        })
+    )
+  )
   const pid: number = child.pid
   Deferred.doneUnsafe(receiver, Exit.succeed(hasTerminal ? pid : -pid))
   const exitCode = codeOf(yield* Effect.orDie(child.exitStatus))
@@ -62,25 +63,19 @@ export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }
 }, Effect.scoped)
 
 /**
- * Without a listener, SIGQUIT and SIGUSR2 would end this program alone, and SIGTSTP would stop it: the lease would end while the command goes on. So
+ * Without a listener, SIGQUIT would end this program alone, and SIGTSTP would stop it: the lease would end while the command goes on. So
  * the listeners are there before the command starts.
  */
-const alwaysForwarded = ["SIGTERM", "SIGQUIT", "SIGUSR2"] as const
+const alwaysForwarded = ["SIGTERM", "SIGQUIT", ...Signals.free] as const
 
 /** Sends signals that this program gets to a process too, or to a process group, whose number is negative, as soon as it is known. */
-const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Deferred<number>) => {
-  const send = (signal: NodeJS.Signals) =>
-    Effect.runFork(
-      Effect.flatMap(Deferred.await(receiver), (to) =>
-        // It may have ended just now.
-        Effect.ignore(Effect.try(() => process.kill(to, signal)))
-      )
+const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Deferred<number>) =>
+  Signals.on(signals, (signal) =>
+    // It may have ended just now.
+    Effect.flatMap(Deferred.await(receiver), (to) =>
+      Effect.ignore(Effect.try(() => process.kill(to, signal)))
     )
-  return Effect.acquireRelease(
-    Effect.sync(() => signals.forEach((signal) => process.on(signal, send))),
-    () => Effect.sync(() => signals.forEach((signal) => process.off(signal, send)))
   )
-}
 
 /**
  * Runs an effect that runs a command for some of its time. A signal to this program interrupts the effect only when no command runs: the command has
@@ -89,7 +84,7 @@ const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Defe
 export const leaveSignalsTo = <E, R>(
   ended: Effect.Effect<number | undefined>,
   effect: Effect.Effect<number, E, R>
-): Effect.Effect<void, E | ChildFailed, R> =>
+): Effect.Effect<void, E | Reported, R> =>
   Effect.flatMap(Effect.forkChild(effect), (fiber) =>
     Fiber.join(fiber).pipe(
       Effect.onInterrupt(() =>
@@ -99,6 +94,6 @@ export const leaveSignalsTo = <E, R>(
           return Fiber.interrupt(fiber)
         })
       ),
-      Effect.flatMap((exitCode) => (exitCode === 0 ? Effect.void : new ChildFailed({ exitCode })))
+      Effect.flatMap((exitCode) => (exitCode === 0 ? Effect.void : new Reported({ exitCode })))
     )
   )

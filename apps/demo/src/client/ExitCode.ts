@@ -22,6 +22,17 @@ export const unavailable = 3
 export const outcomeUnknown = 4
 /** The node has another state than a majority. If it is started again, it serves that state until the next comparison. */
 export const stateDiverged = 5
+/** `lock` and `elect` exit as their command does, so their own codes are high, as those of `timeout` and `env`. */
+export const ofLock = {
+  /** The command has run, and was stopped because the lock was lost. */
+  lost: 123,
+  /** The command never ran, because another program held the lock until the end of `--wait`. */
+  busy: 124,
+  /** The command never ran, for any other reason. */
+  notRun: 125,
+  notExecutable: 126,
+  notFound: 127
+} as const
 /** Ended by Ctrl-C before it was done. */
 export const interrupted = 130
 /** The reader of standard output has ended (`| head`). It is the code of a program that SIGPIPE has ended. */
@@ -56,6 +67,18 @@ export const codeOf = <A, E>(exit: Exit.Exit<A, E>): number => {
 const isMisuse = (error: unknown): boolean =>
   CliError.isCliError(error) &&
   (error._tag === "ShowHelp" ? error.errors.length > 0 : error._tag !== "UserError")
+
+/** A failure whose message has been printed already, here or by a child process. */
+export class Reported extends Schema.TaggedError<Reported>()("Reported", { exitCode: Schema.Int }) {
+  override readonly [Runtime.errorExitCode] = this.exitCode
+  override readonly [Runtime.errorReported] = false
+}
+
+/** For `lock` and `elect`, whose exit code 2 is that of their command. */
+export const misuseAsNotRun = <E>(error: E): E | Reported =>
+  !(error instanceof Reported) && codeOf(Exit.fail(error)) === usage
+    ? new Reported({ exitCode: ofLock.notRun })
+    : error
 
 /** For a program that runs until it is interrupted: its exit code is then 0. */
 export const untilStopped = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>

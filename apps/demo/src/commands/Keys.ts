@@ -15,6 +15,7 @@ import * as Argument from "effect/cli/Argument"
 import * as CliError from "effect/cli/CliError"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
+import * as StandardOutput from "../StandardOutput.ts"
 import * as EntryText from "../client/EntryText.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { type CommandFailed, fail, fileErrorText, misuse, writerCodesHelp } from "../client/ExitCode.ts"
@@ -247,7 +248,7 @@ const jsonOf = (entry: Entry): string => JSON.stringify(JsonEntry.of(entry, "tex
 const list = (nodes: Store.Nodes, range: KeyRange, json: boolean) =>
   Store.use(nodes, (kv) =>
     Stream.runForEach(kv.entries(range), (entry) =>
-      Console.log(json ? jsonOf(entry) : EntryText.ofEntry(entry))
+      StandardOutput.printLine(json ? jsonOf(entry) : EntryText.ofEntry(entry))
     )
   )
 

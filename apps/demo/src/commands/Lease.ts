@@ -3,6 +3,7 @@ import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
+import * as StandardOutput from "../StandardOutput.ts"
 import * as EntryText from "../client/EntryText.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import * as Flags from "../client/Flags.ts"
@@ -71,7 +72,7 @@ const list = Command.make(
   Effect.fnUntraced(function* ({ json, ...nodes }) {
     const leases = yield* Store.use(nodes, (kv) => kv.leases.list)
     if (json) return yield* Console.log(JSON.stringify({ leases }))
-    yield* Effect.forEach(leases, (id) => Console.log(String(id)), { discard: true })
+    yield* Effect.forEach(leases, (id) => StandardOutput.printLine(String(id)), { discard: true })
   })
 ).pipe(
   Command.withDescription(`Print the ids of all leases, the oldest first. ${codesHelp}`),
@@ -90,7 +91,9 @@ const show = Command.make(
     if (json) return yield* Console.log(JSON.stringify(status))
     const [remaining, ttl] = [status.remainingMillis, status.ttlMillis].map((millis) => millis / 1000)
     yield* Console.log(`${remaining} of ${ttl} seconds remain`)
-    yield* Effect.forEach(status.keys, (key) => Console.log(EntryText.ofText(key)), { discard: true })
+    yield* Effect.forEach(status.keys, (key) => StandardOutput.printLine(EntryText.ofText(key)), {
+      discard: true
+    })
   })
 ).pipe(
   Command.withDescription(

@@ -10,9 +10,10 @@ import * as Stream from "effect/Stream"
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
+import * as StandardOutput from "../StandardOutput.ts"
 import * as Child from "../client/Child.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
-import { untilStopped } from "../client/ExitCode.ts"
+import { CommandFailed, ofLock, untilStopped } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
 
@@ -41,16 +42,22 @@ interface Input extends Store.Nodes {
   readonly value: string
   readonly name: string
   readonly command: ReadonlyArray<string>
+  readonly waitSeconds?: Option.Option<number>
 }
 
 /** Runs the command in `hold`. */
-const runIn = (hold: typeof Lock.withLock, { command, name, ttlSeconds, value, ...nodes }: Input) => {
+const runIn = (
+  hold: typeof Lock.withLock,
+  { command, name, ttlSeconds, value, waitSeconds = Option.none(), ...nodes }: Input
+) => {
   /** Open while no command runs. */
   const idle = Latch.makeUnsafe(true)
   let exitCode: number | undefined
+  let hasRun = false
   const run = ({ fencingToken }: Lock.Held) =>
     Effect.suspend(() => {
       idle.closeUnsafe()
+      hasRun = true
       // It has to stop before the lease ends, on which this program relies for 4/5 of its time.
       return Child.run({
         command,
@@ -61,10 +68,26 @@ const runIn = (hold: typeof Lock.withLock, { command, name, ttlSeconds, value, .
       Effect.tap((code) => Effect.sync(() => (exitCode = code))),
       Effect.ensuring(idle.open)
     )
-  const held = hold(name, { ttl: ttlSeconds * 1000, value })(run)
+  const held = hold(name, {
+    ttl: ttlSeconds * 1000,
+    value,
+    wait: Option.getOrElse(waitSeconds, () => Infinity) * 1000,
+    onWait: (holder) =>
+      Console.error(`effect-raft: waiting for ${name}, which is held by ${JSON.stringify(holder)}`)
+  })(run).pipe(
+    Effect.catchTag("KvError", ({ message, reason }) => {
+      const notRun = reason._tag === "LockBusy" ? ofLock.busy : ofLock.notRun
+      return new CommandFailed({ message, exitCode: hasRun ? ofLock.lost : notRun })
+    })
+  )
   return Child.leaveSignalsTo(
     Effect.map(idle.await, () => exitCode),
-    Store.run(nodes, held)
+    // The client itself fails before the command runs, for example because a certificate cannot be read.
+    Effect.mapError(
+      Store.run(nodes, held),
+      ({ exitCode, message }) =>
+        new CommandFailed({ message, exitCode: exitCode < ofLock.lost ? ofLock.notRun : exitCode })
+    )
   )
 }
 
@@ -75,12 +98,21 @@ const commandHelp =
   "In a terminal, signals of this program do not reach what the command has started: it has to stop that itself. "
 
 const codesHelp =
-  "Exit codes: that of the command; 1 the lock was lost, and the command was stopped; 2 wrong usage; 3 no node answers."
+  "Exit codes: that of the command, if it has ended by itself; 123 the lock was lost, and the command was stopped. " +
+  "The command never ran: 124 the lock was not free within --wait; 125 wrong usage, no node answers, or the lease was lost " +
+  "while waiting; 126 it cannot be executed; 127 it was not found; 130 a signal has ended the wait."
 
 export const lock = Command.make(
   "lock",
   {
     ...parametersOf("lock"),
+    waitSeconds: Flags.intAtLeast("wait", 0).pipe(
+      Flag.withMetavar("SECONDS"),
+      Flag.withDescription(
+        "How long to wait while another program holds the lock; 0 does not wait. By default there is no limit"
+      ),
+      Flag.optional
+    ),
     command: Argument.String("command").pipe(
       Argument.withDescription("The command and its arguments, after --"),
       Argument.variadic({ min: 1 })
@@ -94,7 +126,8 @@ export const lock = Command.make(
   ),
   Command.withShortDescription("Run a command while this program has a lock"),
   Command.withExamples([
-    { command: "effect-raft lock deploy -- ./deploy.sh", description: "One deployment at a time" }
+    { command: "effect-raft lock deploy -- ./deploy.sh", description: "One deployment at a time" },
+    { command: "effect-raft lock backup --wait 0 -- ./backup.sh", description: "Skip it if another one runs" }
   ])
 )
 
@@ -116,7 +149,9 @@ export const elect = Command.make(
       : untilStopped(
           Store.run(
             input,
-            Stream.runForEach(Election.observe(input.name), (leader) => Console.log(textOf(leader, json)))
+            Stream.runForEach(Election.observe(input.name), (leader) =>
+              StandardOutput.printLine(textOf(leader, json))
+            )
           )
         )
 ).pipe(
@@ -124,7 +159,8 @@ export const elect = Command.make(
     "Take part in an election, and run a command while this program is the leader. If it loses the leadership, the command is stopped, and it " +
       "is started again when this program is the leader the next time. Without a command, print the leader, now and after each change. " +
       commandHelp +
-      codesHelp
+      "Exit codes: that of the command; 125 wrong usage, or the election is refused; 126 the command cannot be executed; 127 it was " +
+      "not found. Without a command: 0 stopped; 3 no node answers."
   ),
   Command.withShortDescription("Run a command on one of several machines"),
   Command.withExamples([

@@ -4,6 +4,7 @@
 import * as Credentials from "@effect-raft/transport-tcp/tls/Credentials"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
+import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as Stdio from "effect/Stdio"
 import * as Stream from "effect/Stream"
@@ -11,6 +12,7 @@ import * as CliError from "effect/cli/CliError"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as Host from "effect/net/Host"
+import * as Signals from "../Signals.ts"
 import * as StandardOutput from "../StandardOutput.ts"
 import { untilStopped } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
@@ -122,6 +124,7 @@ export const serve = Command.make(
   flags,
   Effect.fnUntraced(
     function* (input) {
+      const reloadRequested = yield* handleSignals
       const gate = input.linkFaults ? yield* loadGate(input) : undefined
       return yield* Node.run({
         ...input,
@@ -131,10 +134,12 @@ export const serve = Command.make(
           Ports.urlOf(input.http, TlsFlags.filesOf(input.tls) === undefined ? "http" : "https")
         )
       }).pipe(
+        Effect.provideService(Credentials.ReloadRequested, reloadRequested),
         Effect.raceFirst(gate?.follow ?? Effect.never),
         Effect.raceFirst(input.stopWithStdin && gate === undefined ? stdinEnded : Effect.never)
       )
     },
+    Effect.scoped,
     untilStopped,
     StandardOutput.optional
   )
@@ -153,8 +158,8 @@ export const serve = Command.make(
       : Effect.fail(new CliError.ValidationError({ message: mistake }))
   }),
   Command.withDescription(
-    "Run one node of a cluster. It prints a line when it is ready, logs to standard error, and stops on Ctrl-C, " +
-      "SIGTERM or SIGHUP. Exit codes: 0 stopped; 1 failed; 2 wrong usage; 5 its state differs from that of a majority, so do not " +
+    "Run one node of a cluster. It prints a line when it is ready, logs to standard error, and stops on Ctrl-C or " +
+      "SIGTERM. SIGHUP reloads the certificates; SIGUSR1, SIGUSR2 and SIGALRM are ignored. Exit codes: 0 stopped; 1 failed; 2 wrong usage; 5 its state differs from that of a majority, so do not " +
       "start it again with the same data."
   ),
   Command.withShortDescription("Run one node"),
@@ -167,6 +172,20 @@ export const serve = Command.make(
     }
   ])
 )
+
+/** A node that a hook's signal stopped would exit with 0, and not be restarted. Returns an effect that waits for SIGHUP. */
+const handleSignals = Effect.gen(function* () {
+  const hangUp = yield* Latch.make()
+  yield* Signals.on(Signals.free, (signal) =>
+    signal === "SIGHUP"
+      ? Effect.andThen(
+          Effect.logInfo("SIGHUP: reloading the certificates, if there are any"),
+          Effect.asVoid(hangUp.release)
+        )
+      : Effect.logInfo(`${signal} is ignored; SIGTERM stops the node`)
+  )
+  return hangUp.await
+})
 
 /** Other nodes do not even load the module. */
 const loadGate = ({ http, listen }: Parameters<typeof portsMistake>[0]) =>

@@ -1,12 +1,12 @@
 /** `effect-raft watch`: prints changes as they happen. */
 import * as JsonEntry from "@effect-raft/kv/http/JsonEntry"
 import type { Changes } from "@effect-raft/kv/Changes"
-import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
+import * as StandardOutput from "../StandardOutput.ts"
 import * as EntryText from "../client/EntryText.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { untilStopped } from "../client/ExitCode.ts"
@@ -38,7 +38,7 @@ export const watch = Command.make(
     const options = Option.match(after, { onNone: () => ({}), onSome: (after) => ({ after }) })
     yield* Store.use(input, (kv) =>
       Stream.runForEach(kv.watch(Flags.rangeOf(input), options), (changes) =>
-        Console.log(linesOf(changes, json))
+        StandardOutput.printLine(linesOf(changes, json))
       )
     )
   }, untilStopped)
@@ -47,7 +47,8 @@ export const watch = Command.make(
   Command.withDescription(
     "Print the changes of a key, or of all keys with a prefix, until it is stopped: revision, put or delete, key and value, " +
       `separated by tabs. ${EntryText.help} If a node stops, the command continues at the next one of --endpoint and leaves nothing out. ` +
-      "Exit codes: 0 stopped by Ctrl-C or SIGTERM; 1 no node has all changes after --after, or the cluster has not reached it; 2 wrong usage, or the cluster was replaced; " +
+      "Exit codes: 0 stopped by Ctrl-C or SIGTERM; 1 no node has all changes after --after (or after those that a slow reader has taken), " +
+      "or the cluster has not reached it; 2 wrong usage, or the cluster was replaced; " +
       "3 no node with a leader was found within --timeout."
   ),
   Command.withShortDescription("Follow changes"),
