@@ -31,13 +31,36 @@ tests:
   - name: a follower that stops applying entries is reported, also if few are written
     interval: 15s
     input_series:
-      - { series: 'raft_commit_index{job="effect-raft",group="default",node="n1"}', values: 0+1x80 }
-      - { series: 'raft_applied_index{job="effect-raft",group="default",node="n1"}', values: 0+1x80 }
-      - { series: 'raft_applied_index{job="effect-raft",group="default",node="n2"}', values: 0+1x10 10x70 }
+      - { series: 'raft_has_leader{job="effect-raft",node="n1"}', values: 1x80 }
+      - { series: 'raft_has_leader{job="effect-raft",node="n2"}', values: 1x80 }
+      - { series: 'raft_lag_seconds{job="effect-raft",node="n1"}', values: 0.1x80 }
+      - { series: 'raft_lag_seconds{job="effect-raft",node="n2"}', values: 0.1x10 0+15x70 }
     promql_expr_test:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{ labels: '{alertname="NodeBehind",node="n2"}', value: 1 }]
+
+  - name: a disk that hangs is reported within a minute, and a slow one later
+    interval: 15s
+    input_series:
+      - { series: 'raft_oldest_unflushed_write_seconds{job="effect-raft",node="n1"}', values: 0+15x80 }
+      - { series: 'raft_oldest_unflushed_write_seconds{job="effect-raft",node="n2"}', values: 0.4x80 }
+      - { series: 'raft_fsync_duration_seconds_bucket{job="effect-raft",node="n2",le="0.2"}', values: 0x80 }
+      - {
+          series: 'raft_fsync_duration_seconds_bucket{job="effect-raft",node="n2",le="0.5"}',
+          values: 0+30x80
+        }
+      - {
+          series: 'raft_fsync_duration_seconds_bucket{job="effect-raft",node="n2",le="+Inf"}',
+          values: 0+30x80
+        }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="DiskStalled",node="n1"}', value: 1 }]
+      - expr: count by (node) (ALERTS{alertstate="firing",alertname="FsyncSlow"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{node="n2"}', value: 1 }]
 
   - name: without a leader, first the cluster and then each node is reported
     interval: 15s

@@ -59,15 +59,26 @@ groups:
           summary: "{{ $labels.node }} of {{ $labels.job }} is not connected to all other members"
 
       - alert: NodeBehind
-        # Compared with what was committed a minute ago, the limit does not depend on the number of writes.
-        expr: >
-          raft_applied_index
-          < on (job, group) group_left ()
-          max by (job, group) (raft_commit_index offset 1m)
-        for: 5m
+        # The node measures its own lag, so the limit does not depend on the number of writes.
+        expr: raft_lag_seconds > 10 and raft_has_leader == 1
+        for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.job }} is more than a minute behind its leader"
+          summary: "{{ $labels.node }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind its leader"
+
+      - alert: DiskStalled
+        expr: raft_oldest_unflushed_write_seconds > 5
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of {{ $labels.node }} of {{ $labels.job }} has not flushed a write for {{ $value | humanizeDuration }}
+
+      - alert: FsyncSlow
+        expr: histogram_quantile(0.99, rate(raft_fsync_duration_seconds_bucket[5m])) > 0.2
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The p99 fsync latency of {{ $labels.node }} of {{ $labels.job }} is {{ $value | humanizeDuration }}
 
       - alert: LeaderChangesOften
         expr: max by (job, group) (increase(raft_leader_changes_total[1h])) > 5

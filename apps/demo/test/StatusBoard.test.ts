@@ -50,6 +50,7 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
     commitIndex: commit,
     appliedIndex: commit,
     lastIndex: commit,
+    health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
     machineVersion: 0,
     members
   }

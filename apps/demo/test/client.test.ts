@@ -100,9 +100,13 @@ describe("the commands of a client", () => {
       const status = yield* InProcess.run(["status", ...both])
       expect(status.code).toBe(0)
       expect(String(status.outputLines[0]).split("\n")).toEqual([
-        expect.stringMatching(/^ENDPOINT +NODE +MEMBER +ROLE +TERM +LEADER +COMMIT +APPLIED +LAST$/),
+        expect.stringMatching(
+          /^ENDPOINT +NODE +MEMBER +ROLE +TERM +LEADER +COMMIT +APPLIED +LAST +FSYNC +HEALTH$/
+        ),
         expect.stringMatching(new RegExp(`^${gone.url} +no answer$`)),
-        expect.stringMatching(new RegExp(`^${place.url} +n1 +voter +Leader +1 +n1 +\\d+ +\\d+ +\\d+$`))
+        expect.stringMatching(
+          new RegExp(`^${place.url} +n1 +voter +Leader +1 +n1 +\\d+ +\\d+ +\\d+ +[\\d.]+ms +Healthy$`)
+        )
       ])
       const json = JSON.parse(
         String((yield* InProcess.run(["status", "--json", ...both])).outputLines[0])

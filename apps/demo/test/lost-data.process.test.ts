@@ -2,6 +2,7 @@
  * Three `serve` processes, one of which has a disk fault: the other nodes keep working, the node rejoins, and no
  * acknowledged write is lost.
  */
+import { execFileSync } from "node:child_process"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { Status } from "@effect-raft/kv/http/KvApi"
@@ -80,6 +81,45 @@ describe("a node whose disk fails, or is full,", () => {
 })
 
 describe("a node", () => {
+  scenario("whose fsync hangs fails its probes, is named by status, and exits on SIGTERM", () =>
+    Effect.gen(function* () {
+      const [first, second, victim] = (yield* Serving.places(3)) as [
+        Serving.Place,
+        Serving.Place,
+        Serving.Place
+      ]
+      yield* Effect.forEach([first, second], Serving.serve, { concurrency: 2 })
+      const fault = NodePath.join(yield* temporaryDirectory, "fault")
+      execFileSync("mkfifo", [`${fault}.pipe`])
+      const node = yield* Serving.serveWith(victim, [], {
+        preload: NodePath.join(import.meta.dirname, "FailingDisk.ts"),
+        env: { FAILING_DISK: fault }
+      })
+      yield* Http.request("GET", `${victim.url}/readyz`)
+      NodeFs.writeFileSync(fault, "HANG")
+      const isStalled = Effect.map(statusOf(victim), ({ health }) => health.state === "DiskStalled")
+      yield* until(Effect.andThen(putMany(first, "while"), isStalled))
+
+      const get = (path: string) => Effect.promise(() => fetch(victim.url + path))
+      for (const [path, code] of [
+        ["/livez", 200],
+        ["/readyz", 503],
+        ["/health", 503]
+      ] as const)
+        expect((yield* get(path)).status, path).toBe(code)
+      const { text } = yield* Http.request("GET", `${victim.url}/metrics`)
+      expect(text).toMatch(/^raft_healthy\{.*\} 0$/m)
+      expect(text).toMatch(/^raft_oldest_unflushed_write_seconds\{.*\} [1-9]/m)
+      const { errorLines, outputLines } = yield* InProcess.run(["status", "--endpoint", victim.url])
+      expect(outputLines.join("\n")).toMatch(/ n3 .* DiskStalled$/m)
+      expect(errorLines.join("\n")).toMatch(/n3 is unhealthy: its disk has not flushed a write for \d+ ms/)
+
+      node.kill("SIGTERM")
+      expect(yield* node.ended).toBe("SIGKILL")
+      expect(node.stderr()).toContain("exits without closing its files")
+    })
+  )
+
   scenario("whose directory is copied while it runs continues, and a second process on the copy stops", () =>
     Effect.gen(function* () {
       const places = yield* Serving.places(3)

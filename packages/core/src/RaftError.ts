@@ -28,12 +28,29 @@ export class NotLeader extends Schema.TaggedError<NotLeader>()("NotLeader", {
   }
 }
 
-/** No leader accepted the call within `waitedMillis`. It had no effect. */
+/**
+ * No leader accepted the call within `waitedMillis`. It had no effect. A stream ends with it when its node has had no
+ * contact with a leader for that time.
+ */
 export class NoLeader extends Schema.TaggedError<NoLeader>()("NoLeader", {
   waitedMillis: Schema.Finite
 }) {
   override get message() {
     return `No leader accepted the call within ${this.waitedMillis} ms; is a majority of the members up and connected?`
+  }
+}
+
+/**
+ * A stream has ended because its node has contact with a leader, but has not applied what was committed four election
+ * timeouts ago. Continue at another node, or later.
+ */
+export class Lagging extends Schema.TaggedError<Lagging>()("Lagging", {
+  appliedIndex: Schema.Natural,
+  /** The commit index of the leader. */
+  commitIndex: Schema.Natural
+}) {
+  override get message() {
+    return `This node lags behind: it has applied index ${this.appliedIndex}, but the leader has committed ${this.commitIndex}. Use another node, or try again later`
   }
 }
 
@@ -322,7 +339,8 @@ export const RaftErrorReason = Schema.Union([
   ProgramTooOld,
   StateDiverged,
   DuplicateNode,
-  InvariantBroken
+  InvariantBroken,
+  Lagging
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 

@@ -27,6 +27,25 @@ export const appliedIndex = Metric.gauge("raft_applied_index", {
   description: "Index of the last entry that was applied to the state machine"
 })
 
+/** See `Health` in the status. A node that has stopped is not healthy. */
+export const healthy = Metric.gauge("raft_healthy", {
+  description: "1 if the node is up to date and its disk flushes writes, otherwise 0"
+})
+
+/** For a node that has not been up to date yet, the time since it started. */
+export const lagSeconds = Metric.gauge("raft_lag_seconds", {
+  description: "Age of the applied state: the node has applied everything that was committed so long ago"
+})
+
+export const oldestUnflushedSeconds = Metric.gauge("raft_oldest_unflushed_write_seconds", {
+  description: "Age of the oldest write to the log that is not durable"
+})
+
+export const fsyncSeconds = Metric.histogram("raft_fsync_duration_seconds", {
+  description: "Time to write a batch to the log, with its fsync",
+  boundaries: [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5]
+})
+
 export const peers = Metric.gauge("raft_peers", { description: "Other members of the group" })
 
 export const connectedPeers = Metric.gauge("raft_connected_peers", {

@@ -76,7 +76,7 @@ export interface StateMethods<State, Command> {
   /**
    * The state now, and then after each change, in order. With `after`, the index of the last change that was seen, the
    * stream continues from there, also at another node or client. Where changes are missing, {@link Change.command} is
-   * absent.
+   * absent. In a node, the stream fails when the node stops or is not up to date: see `Raft.outdated`.
    */
   readonly changes: (options?: {
     readonly after?: number | undefined
@@ -241,7 +241,7 @@ const makeClass = (name: string, definition: Implementation.AnyDefinition) => {
     const follow = <A>(f: (node: UntypedRaft) => Stream.Stream<A, RaftError>) =>
       Stream.suspend(() => {
         const node = raft()
-        return Stream.interruptWhen(f(node), untilStopped(node))
+        return Stream.interruptWhen(f(node), node.outdated)
       })
     const queriesAt = ({ config, read }: UntypedRaft) =>
       Methods.localQueries(
@@ -351,10 +351,3 @@ const nodeOf = (raft: UntypedRaft): Node<unknown> => ({
   clientService: raft.clientService,
   read: (f, options) => raft.read((history) => f(history.state), consistencyOf(options))
 })
-
-/** Fails with the reason why the node does not answer any more. */
-const untilStopped = ({ changes, read }: UntypedRaft): Effect.Effect<void, RaftError> =>
-  Effect.andThen(
-    Stream.runDrain(changes),
-    read(() => undefined, { consistency: "stale" })
-  )

@@ -4,7 +4,7 @@ import * as Actions from "./actions.ts"
 import { commitOf } from "./frames.ts"
 import * as NodeDialog from "./NodeDialog.tsx"
 import { colourOf } from "./picture/shapes.tsx"
-import { counted, inShortTime } from "./sentences.ts"
+import { ailmentOf, counted, inShortTime } from "./sentences.ts"
 import { committedSquares, type Extent, squareCount, squaresOf } from "./squares.ts"
 import * as state from "./state.ts"
 
@@ -52,14 +52,16 @@ interface RowProps {
 const Row = ({ behind, extent, hello, member, node }: RowProps) => {
   const { id, role, state, term } = node
   const isUp = state === "up"
+  const ailment = ailmentOf(node)
   return (
     <li class={`${colourOf(term)} ${isUp ? role : "gone"}`}>
       <span class="lamp" aria-hidden="true" />
       <span class="owner">
-        <b>{id}</b> <span class={isUp ? "soft" : "bad"}>{inWords(node, member)}</span>
+        <b>{id}</b>{" "}
+        <span class={isUp && ailment === undefined ? "soft" : "bad"}>{ailment ?? inWords(node, member)}</span>
       </span>
       <Log node={node} extent={extent} />
-      <Behind behind={behind} isUp={isUp} />
+      <Behind behind={behind} isUp={isUp && ailment === undefined} />
       <span class="acts">
         {hello.hasFaults && <FaultButtons node={node} />}
         {!hello.isReadOnly && (

@@ -64,6 +64,16 @@ const spareOf = (members: ReadonlyArray<Member>, taking: ReadonlyArray<string>):
 
 const isUp = ({ state }: NodeFrame): boolean => state === "up"
 
+/** What is wrong with a node that runs, as a predicate; `undefined` if nothing is. A missing leader has other sentences. */
+export const ailmentOf = ({ health, state }: NodeFrame): string | undefined => {
+  if (state !== "up") return undefined
+  return health?.state === "DiskStalled"
+    ? "has a stalled disk"
+    : health?.state === "Lagging"
+      ? "lags behind"
+      : undefined
+}
+
 /** Nodes are not asked at the same moment, so under load each of them seems to be a little behind. */
 const toleratedEntries = 10_000
 
@@ -117,12 +127,17 @@ export const headline = ({ members }: Hello, frame: Frame, earlier: Frame = fram
     return leaderOf(earlier)?.id === leader.id
       ? `${leader.id} leads, but does not reach a majority.`
       : `${leader.id} leads.`
-  if (voters.length === 1) return `${leader.id} leads, and is the only voter.`
-  const ready = idsOf(following.filter((node) => isNear(leader, node)))
+  const sick = following.flatMap((node) => {
+    const ailment = ailmentOf(node)
+    return ailment === undefined ? [] : [`${node.id} ${ailment}`]
+  })
+  const leads = `${leader.id} leads${sick.length === 0 ? "" : `, but ${listed(sick)}`}`
+  if (voters.length === 1) return sick.length === 0 ? `${leads}, and is the only voter.` : `${leads}.`
+  const ready = idsOf(following.filter((node) => isNear(leader, node) && ailmentOf(node) === undefined))
   const spare = spareOf(members, ready)
-  if (spare <= 0) return `${leader.id} leads. No other node may fail.`
+  if (spare <= 0) return `${leads}. No other node may fail.`
   const more = ready.length < voters.length ? "more " : ""
-  return `${leader.id} leads. ${inWords(spare)} ${more}${spare === 1 ? "node" : "nodes"} may fail.`
+  return `${leads}. ${inWords(spare)} ${more}${spare === 1 ? "node" : "nodes"} may fail.`
 }
 
 /** What needs a role. */

@@ -8,7 +8,7 @@
  * Keys are read and written with the routes of the key-value store, as in `/docs`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
-import { Role } from "@effect-raft/core/model/RaftStatus"
+import { Health, Role } from "@effect-raft/core/model/RaftStatus"
 import * as Schema from "effect/Schema"
 
 const Id = Schema.String.annotate({ description: "The id of a node" })
@@ -59,6 +59,8 @@ export const NodeFrame = Schema.Struct({
   role: Role,
   term: Schema.Natural,
   leader: Schema.NullOr(Id),
+  /** As in `/status`. */
+  health: Schema.optionalKey(Health),
   /** Indexes in its log: of the last entry that is known to be committed, is applied, is on disk, is in the log. */
   commit: Schema.Natural,
   applied: Schema.Natural,

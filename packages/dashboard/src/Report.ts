@@ -61,6 +61,7 @@ export const read = ({ notes, raft, sent, url }: Options): Effect.Effect<Report>
         role: status.role,
         term: status.term,
         leader: status.leader,
+        health: status.health,
         commit: status.commitIndex,
         applied: status.appliedIndex,
         durable: log.durableIndex,

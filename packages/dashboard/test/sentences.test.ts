@@ -36,6 +36,20 @@ describe("the headline", () => {
     assert.strictEqual(headline(frameOf(leads)), "n1 leads, and is the only voter.")
   })
 
+  it("counts only healthy nodes, and names the others", () => {
+    const sick = (state: "DiskStalled" | "Lagging") => ({
+      health: { state, lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 }
+    })
+    assert.strictEqual(
+      headline(frameOf(leads, {}, sick("DiskStalled"))),
+      "n1 leads, but n3 has a stalled disk. No other node may fail."
+    )
+    assert.strictEqual(
+      headline(frameOf(leads, {}, {}, {}, sick("Lagging"))),
+      "n1 leads, but n5 lags behind. One more node may fail."
+    )
+  })
+
   it("counts only nodes that follow the leader", () => {
     assert.strictEqual(headline(frameOf(leads, {}, {}, {}, down)), "n1 leads. One more node may fail.")
     assert.strictEqual(headline(frameOf(leads, {}, {}, lost, down)), "n1 leads. No other node may fail.")

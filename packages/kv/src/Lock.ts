@@ -65,7 +65,7 @@ export const withLock =
         const kv = yield* Kv
         const lease = yield* kv.lease(ttl)
         const holderKey = Deferred.makeUnsafe<string>()
-        const acquired = acquire(kv, name, lease.id, value, holderKey)
+        const acquired = acquire(kv, name, lease.id, ttl, value, holderKey)
         const held = yield* Lease.whileHeld(
           lease,
           waiting.wait === undefined && waiting.onWait === undefined
@@ -101,17 +101,26 @@ const acquire = (
   kv: Kv["Service"],
   name: string,
   lease: Revision,
+  ttl: Duration.Input,
   value: string,
   holderKey: Deferred.Deferred<string>
 ): Effect.Effect<Held, KvError.KvError> => {
   const key = keyOf(name, lease)
+  // A node that lags behind still forwards renewals. A waiter there would not notice its turn, and would block all after it.
+  const readQueue = keysBelow(kv, name).pipe(
+    Effect.retry({ while: KvError.isTransient, schedule: pauses }),
+    Effect.timeoutOrElse({
+      duration: ttl,
+      orElse: () => lost(lease, `the waiters of ${name} could not be read for a whole TTL`)
+    })
+  )
   return Effect.gen(function* () {
     // After an error the key may be there already. It is written only once, so any later write of it takes the lock away.
     yield* kv
       .put(key, encoder.encode(value), { lease, ifAbsent: true })
       .pipe(Effect.catchReason("KvError", "ConditionFailed", () => Effect.void))
     while (true) {
-      const queue = queueOf(name, yield* keysBelow(kv, name))
+      const queue = queueOf(name, yield* readQueue)
       const at = queue.findIndex((entry) => entry.key === key)
       const own = queue[at]
       if (own === undefined || own.revision !== own.createRevision) return yield* keyLost(lease, key)

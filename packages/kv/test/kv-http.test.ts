@@ -67,6 +67,7 @@ describe("the node", () => {
         assert.deepStrictEqual(answer.json, {
           clusterName: "test",
           clusterId: "c".repeat(32),
+          health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
           nodeId: "n1",
           role: "Leader",
           term: 1,
@@ -95,6 +96,19 @@ describe("the node", () => {
         const stopped = yield* ask("GET", "/health")
         assert.strictEqual(stopped.status, 503)
         assert.match((stopped.json as { reason: string }).reason, /disk full/)
+      })
+    )
+  )
+
+  it.live("/health and /readyz are 503 while the node knows a leader but lags; /livez is not", () =>
+    serving(({ ask, raft }) =>
+      Effect.gen(function* () {
+        raft.health = { ...raft.health, state: "Lagging", lagMillis: 5000 }
+        const { json, status } = yield* ask("GET", "/health")
+        assert.strictEqual(status, 503)
+        assert.propertyVal(json as object, "reason", "it lags 5000 ms behind the leader")
+        assert.strictEqual((yield* ask("GET", "/readyz")).status, 503)
+        assert.strictEqual((yield* ask("GET", "/livez")).status, 200)
       })
     )
   )

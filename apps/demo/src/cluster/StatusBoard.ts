@@ -80,8 +80,11 @@ export const headlineOf = (views: ReadonlyArray<NodeView>): string => {
   const voters = leader.members.filter(({ membership }) => membership === "voter")
   const following = voters.filter(({ id }) =>
     statuses.some(
-      ({ lastIndex, leader: followed, nodeId }) =>
-        nodeId === id && followed === leader.nodeId && leader.commitIndex - lastIndex <= toleratedEntries
+      ({ health, lastIndex, leader: followed, nodeId }) =>
+        nodeId === id &&
+        health.state === "Healthy" &&
+        followed === leader.nodeId &&
+        leader.commitIndex - lastIndex <= toleratedEntries
     )
   )
   const spare = following.length - (Math.floor(voters.length / 2) + 1)

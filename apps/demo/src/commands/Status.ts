@@ -1,4 +1,5 @@
 /** `effect-raft status`: shows the state of the nodes. */
+import { describeHealth } from "@effect-raft/core/model/RaftStatus"
 import * as Endpoint from "@effect-raft/kv/http/Endpoint"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -42,9 +43,11 @@ export const status = Command.make(
     yield* Console.log(
       json ? JSON.stringify(answers, undefined, 2) : tableOf(answers, yield* Colours.forOutput)
     )
-    for (const { endpoint, member, problem } of answers) {
+    for (const { endpoint, member, problem, status } of answers) {
       const node = [member?.id, endpoint].filter((name) => typeof name === "string").join(" at ")
       if (problem !== undefined) yield* Console.error(`effect-raft: ${node} does not answer: ${problem}`)
+      if (status !== null && status.health.state !== "Healthy")
+        yield* Console.error(`effect-raft: ${status.nodeId} is unhealthy: ${describeHealth(status.health)}`)
     }
     const nodes = answers.flatMap(({ endpoint, status }) =>
       status === null ? [] : [{ url: endpoint ?? "", status }]
@@ -59,7 +62,8 @@ export const status = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Show the state of the nodes at the endpoints and of the other members that they know. " +
+    "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
+      "HEALTH is Healthy, NoLeader, Lagging or DiskStalled (docs/guides/operating.md). " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
   ),
   Command.withShortDescription("Show the state of the nodes")
@@ -104,7 +108,19 @@ const askMember = (member: Store.NodeStatus["members"][number]) =>
         Effect.map((answer): Answer => ({ ...answer, member }))
       )
 
-const heading = ["ENDPOINT", "NODE", "MEMBER", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "LAST"]
+const heading = [
+  "ENDPOINT",
+  "NODE",
+  "MEMBER",
+  "ROLE",
+  "TERM",
+  "LEADER",
+  "COMMIT",
+  "APPLIED",
+  "LAST",
+  "FSYNC",
+  "HEALTH"
+]
 
 const tableOf = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): string =>
   Table.format([heading, ...answers.map((answer) => rowOf(answer, colours))])
@@ -114,7 +130,7 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
     const known = member === undefined ? [] : [member.id, member.membership]
     return [endpoint ?? "unknown", ...known, colours.down("no answer")]
   }
-  const { appliedIndex, commitIndex, lastIndex, leader, members, nodeId, role, term } = status
+  const { appliedIndex, commitIndex, health, lastIndex, leader, members, nodeId, role, term } = status
   return [
     endpoint ?? "unknown",
     nodeId,
@@ -122,6 +138,8 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
     colours.ofRole(term, role),
     colours.ofTerm(term, String(term)),
     leader ?? "none",
-    ...[commitIndex, appliedIndex, lastIndex].map(String)
+    ...[commitIndex, appliedIndex, lastIndex].map(String),
+    `${health.fsyncMillis.toFixed(1)}ms`,
+    health.state === "Healthy" ? health.state : colours.down(health.state)
   ]
 }

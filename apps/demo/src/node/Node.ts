@@ -27,6 +27,7 @@ import { readyPrefix } from "../cluster/NodeProcess.ts"
 import * as Ports from "../cluster/Ports.ts"
 import * as ClientMemory from "./ClientMemory.ts"
 import * as HttpServer from "./HttpServer.ts"
+import * as StopWatchdog from "./StopWatchdog.ts"
 
 export interface NodeOptions {
   readonly clusterName: string
@@ -65,7 +66,9 @@ export interface NodeOptions {
 }
 
 /** Runs the node until it fails or is interrupted. Prints a line when it is ready. */
-export const run = (options: NodeOptions) =>
+export const run = (options: NodeOptions) => StopWatchdog.guard((onStopping) => runNode(options, onStopping))
+
+const runNode = (options: NodeOptions, onStopping: Effect.Effect<void>) =>
   Effect.gen(function* () {
     const raft = yield* KvMachine.Raft
     yield* Console.log(
@@ -79,7 +82,7 @@ export const run = (options: NodeOptions) =>
     // `raft.failure` reports a failure.
     yield* Effect.forkChild(Effect.ignore(Leadership.log(raft.changes)))
     return yield* Effect.onInterrupt(raft.failure, () => handOver(raft, options.electionTimeoutMillis))
-  }).pipe(Effect.provide(layerOf(options)), Effect.mapError(failureOf))
+  }).pipe(Effect.ensuring(onStopping), Effect.provide(layerOf(options)), Effect.mapError(failureOf))
 
 /** Why `effect-raft serve` ends. */
 export const failureOf = (error: { readonly message: string }): CommandFailed =>

@@ -117,7 +117,7 @@ const connect = Effect.fnUntraced(function* (
     } else if (answer._tag === "End") {
       const error = fromReason(answer.reason)
       if (isRefusal(answer.reason)) Queue.failCauseUnsafe(items, Cause.fail(error))
-      else leave(error.message, answer.reason._tag === "NoLeader" ? "Leaderless" : "Down")
+      else leave(error.message, stateAfter(answer.reason))
     }
   }
 
@@ -158,6 +158,9 @@ const connect = Effect.fnUntraced(function* (
     })
   })
 })
+
+const stateAfter = ({ _tag }: RaftErrorReason) =>
+  _tag === "NoLeader" ? "Leaderless" : _tag === "Lagging" ? "Declined" : "Down"
 
 /** Whether the request itself failed. Otherwise another node may serve it. */
 const isRefusal = ({ _tag }: RaftErrorReason): boolean =>

@@ -109,7 +109,8 @@ type Method<P, A, E, Options> =
 type Followed<P, A> = {
   /**
    * The answer of one node, which may be behind the leader, and then each new one. Answers that are replaced quickly may
-   * be left out. A remote client continues at another node; in a node, the stream fails when the node stops.
+   * be left out. A remote client continues at another node; in a node, the stream fails when the node stops
+   * or is not up to date (see `Raft.outdated`).
    */
   readonly changes: {} extends Input<P>
     ? (payload?: Input<P>) => Stream.Stream<A, RaftError>

@@ -27,7 +27,7 @@ export interface Committed<Command> extends EntryId {
 /** The largest number of entries that the stream reads at once. */
 const pullSize = 512
 
-/** The commands from index `first` on, in order. Fails when the node stops or the log was compacted. */
+/** The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was compacted. */
 export const from = <Command>(
   node: Pick<
     RunningNode<unknown>,

@@ -25,6 +25,7 @@ import type { Membership, PeerAddress } from "../model/Membership.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/RaftStatus.ts"
 import { RaftTrace } from "../trace/RaftTrace.ts"
+import { HealthMonitor } from "./Health.ts"
 import * as Mailbox from "./Mailbox.ts"
 import * as Recovery from "./Recovery.ts"
 import type { Supervisor } from "./Supervisor.ts"
@@ -98,6 +99,7 @@ export const make = Effect.fnUntraced(function* <Command, Reply, View>(
   // Entries that were known to be committed before the restart are applied without waiting for a leader.
   const snapshotIndex = state.snapshot?.lastIndex ?? LogIndex.zero
   yield* Queue.offer(applyCh, { log: state.log, commitIndex: state.commitIndex, snapshotIndex })
+  const applied = yield* SubscriptionRef.make(LogIndex.zero)
 
   return {
     owner,
@@ -127,7 +129,12 @@ export const make = Effect.fnUntraced(function* <Command, Reply, View>(
     /** Role, term, leader and membership; see {@link announce}. */
     status: yield* SubscriptionRef.make(statusOf(state, false)),
     /** The index of the last applied entry. The applier sets it after each batch. */
-    applied: yield* SubscriptionRef.make(LogIndex.zero),
+    applied,
+    health: new HealthMonitor({
+      state: () => MutableRef.get(stateRef),
+      appliedIndex: () => SubscriptionRef.getUnsafe(applied),
+      nowMillis
+    }),
     proposals: new AppendedProposals(),
     reads: new PendingReads(config.requestTimeoutMillis)
   }

@@ -77,6 +77,8 @@ export const register = Effect.fnUntraced(function* (
     const oldestMillis = proposals.oldestMillis()
     return oldestMillis === undefined ? 0 : (node.nowMillis() - oldestMillis) / 1000
   }
+  const isHealthy = () => node.stopped() === undefined && node.health.current().state === "Healthy"
+  const lagMillis = () => node.health.current().lagMillis ?? node.nowMillis() - node.state().startMillis
 
   const registrations = [
     ...Role.literals.map((literal) =>
@@ -87,6 +89,9 @@ export const register = Effect.fnUntraced(function* (
     gauge(RaftMetrics.lastIndex, () => node.state().log.lastIndex),
     gauge(RaftMetrics.commitIndex, () => node.state().commitIndex),
     gauge(RaftMetrics.appliedIndex, node.appliedIndex),
+    gauge(RaftMetrics.healthy, () => (isHealthy() ? 1 : 0)),
+    gauge(RaftMetrics.lagSeconds, () => lagMillis() / 1000),
+    gauge(RaftMetrics.oldestUnflushedSeconds, () => node.health.current().unflushedMillis / 1000),
     gauge(RaftMetrics.peers, () => PeerDirectory.peers(node.state()).size),
     gauge(RaftMetrics.connectedPeers, () => connected.size),
     counter(RaftMetrics.elections, () => elections.started),

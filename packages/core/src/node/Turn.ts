@@ -36,6 +36,7 @@ export const run = (node: Node, batch: ReadonlyArray<Mail>): Turn => {
   const after = Replication.sendAppends(state, context.emit)
   MutableRef.set(node.stateRef, after)
   const turn = { nowMillis: context.nowMillis, events, before, after, actions, proposed }
+  node.health.onTurn(turn)
   tracer.onTurn?.(turn)
   return turn
 }

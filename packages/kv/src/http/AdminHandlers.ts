@@ -5,7 +5,7 @@ import type { RaftError } from "@effect-raft/core/RaftError"
 import * as RaftServer from "@effect-raft/core/RaftServer"
 import * as Membership from "@effect-raft/core/model/Membership"
 import type { NodeId } from "@effect-raft/core/model/NodeId"
-import type { RaftStatus } from "@effect-raft/core/model/RaftStatus"
+import { describeHealth, type RaftStatus } from "@effect-raft/core/model/RaftStatus"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
@@ -90,6 +90,7 @@ export const layerNode = (options: { readonly url: string | null }) =>
       const running = Effect.suspend(() => (failure === undefined ? Effect.void : Effect.fail(failure)))
       // A linearizable read waits until this node has applied everything that is committed now. Without a leader it fails.
       const caughtUp = raft.read(() => undefined)
+      const healthy = Effect.filterOrFail(raft.status, ({ health }) => health.state === "Healthy")
 
       return handlers.handleAll({
         backup: ({ request }) => (Routes.isCrossSite(request.headers) ? foreignBackup : backups.take),
@@ -99,7 +100,7 @@ export const layerNode = (options: { readonly url: string | null }) =>
             failure === undefined ? serving(status) : unhealthy(status.leader, failure.message)
           ),
         livez: () => probe(running),
-        readyz: () => probe(Effect.andThen(running, caughtUp)),
+        readyz: () => probe(Effect.all([running, healthy, caughtUp])),
         metrics: () =>
           Effect.gen(function* () {
             const keys = yield* Effect.orElseSucceed(
@@ -127,6 +128,7 @@ const describeStatus = (
   commitIndex: status.commitIndex,
   appliedIndex: status.appliedIndex,
   lastIndex: status.lastIndex,
+  health: status.health,
   machineVersion: status.machineVersion,
   members: describeMembers(raft, status, urlOf)
 })
@@ -142,6 +144,7 @@ const unhealthy = (
 ): Effect.Effect<never, typeof KvApi.Unhealthy.Type> => Effect.fail({ status: "unavailable", leader, reason })
 
 const serving = ({
+  health,
   leader,
   membership,
   missingFounders,
@@ -154,14 +157,16 @@ const serving = ({
         `the cluster is created when all founding members have answered; missing: ${missingFounders.join(", ")}` +
           reasonsOf(refusals)
       )
-    : leader === null
+    : leader === null && health.state !== "DiskStalled"
       ? unhealthy(
           null,
           "the node knows no leader" +
             (Membership.isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
             reasonsOf(refusals)
         )
-      : Effect.succeed({ status: "ok", leader })
+      : leader === null || health.state !== "Healthy"
+        ? unhealthy(leader, describeHealth(health))
+        : Effect.succeed({ status: "ok", leader })
 
 const reasonsOf = (refusals: RaftStatus["refusals"]): string =>
   refusals.map(({ reason }) => `; ${reason}`).join("")

@@ -3,7 +3,7 @@
  */
 import { MembershipChange } from "@effect-raft/core/model/Membership"
 import { NodeId } from "@effect-raft/core/model/NodeId"
-import { Role } from "@effect-raft/core/model/RaftStatus"
+import { Health, Role } from "@effect-raft/core/model/RaftStatus"
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as HttpApi from "effect/http-api/HttpApi"
@@ -136,12 +136,13 @@ export const Status = Schema.Struct({
   commitIndex: Schema.Natural,
   appliedIndex: Schema.Natural,
   lastIndex: Schema.Natural,
+  health: Health,
   /** The version of the state machine that the cluster runs. It rises when all nodes have a newer program. */
   machineVersion: Schema.Natural,
   members: Schema.Array(MemberStatus)
 }).annotate({ identifier: "Status" })
 
-/** 200: the node runs and knows a leader. */
+/** 200: the node knows a leader, is up to date, and its disk works. */
 export const Healthy = Schema.Struct({ status: Schema.tag("ok"), leader: Schema.String })
 
 /** 503: the check has failed. */
@@ -167,7 +168,7 @@ const status = HttpApiEndpoint.get("status", "/status", { success: Status }).ann
 
 const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, error: Unhealthy }).annotate(
   OpenApi.Summary,
-  "Whether this node runs and knows a leader. For load balancers"
+  "Whether this node knows a leader and is up to date, and its disk works. For load balancers"
 )
 
 const livez = HttpApiEndpoint.get("livez", "/livez", { success: ProbeOk, error: ProbeFailed }).annotate(
@@ -177,7 +178,7 @@ const livez = HttpApiEndpoint.get("livez", "/livez", { success: ProbeOk, error: 
 
 const readyz = HttpApiEndpoint.get("readyz", "/readyz", { success: ProbeOk, error: ProbeFailed }).annotate(
   OpenApi.Summary,
-  "Whether this node has a leader and has caught up with it"
+  "Whether this node is healthy and has applied everything that is committed"
 )
 
 const metrics = HttpApiEndpoint.get("metrics", "/metrics", {

@@ -34,6 +34,7 @@ export interface FakeRaft {
   /** The requested membership changes. */
   readonly changes: Array<MembershipChange>
   leader: NodeId | null
+  health: RaftStatus["health"]
   /** Set it before the first request. */
   clusterId: string
   readonly stop: (error: RaftError) => Effect.Effect<void>
@@ -64,6 +65,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       appliedIndex: index,
       machineVersion: 0,
       lastIndex: index,
+      health: fake.health,
       membership: Membership.ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" }),
       transferTo: null
     }
@@ -105,6 +107,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     reads: [],
     changes: [],
     leader: nodeId,
+    health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error)),
     layer: Layer.succeed(KvMachine.Raft, {
       nodeId,
@@ -166,6 +169,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
         }),
         accept: () => ({ take: () => undefined, resume: () => undefined, end: () => undefined })
       },
+      outdated: Deferred.await(failure),
       failure: Deferred.await(failure)
     })
   }

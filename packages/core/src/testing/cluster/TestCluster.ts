@@ -171,6 +171,8 @@ export const make = <Self, Command, Reply, View>(
   programOf: (nodeId: NodeId) => MachineClass<Self, Command, Reply, View> = () => machine
 ): Effect.Effect<Cluster<Command, Reply, View>, Raft.RaftStartError, Scope.Scope> =>
   Effect.gen(function* () {
+    // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change the run.
+    yield* Effect.yieldNow
     const clock = yield* Clock.Clock
     const advance = yield* Advance
     const nowMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
