@@ -11,7 +11,8 @@ import * as VirtualNodes from "./support/VirtualNodes.ts"
 
 /** Clients ask the first node first, and another one is the leader. */
 const start = Effect.gen(function* () {
-  const cluster = yield* VirtualNodes.make("lagging")
+  // The history must hold what the sick node misses, or its watch rightly ends with `Compacted`.
+  const cluster = yield* VirtualNodes.make("lagging", 64 * 1024 * 1024)
   const [sick, leader] = cluster.nodeIds as [NodeId, NodeId]
   const first = yield* cluster.awaitLeader()
   if (first !== leader) yield* cluster.drive(cluster.raft(first).transferLeadership({ to: leader }))
