@@ -123,7 +123,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     name: "callers whose entries a snapshot covers are forgotten",
     claim: "every call ends (AGENTS.md, rules)",
     file: "node/Applier.ts",
-    find: "proposals.failUpTo(lastIndex)",
+    find: "this.node.proposals.failUpTo(lastIndex)",
     replace: "",
     unseen: "in virtual time an applier is never so far behind"
   },
