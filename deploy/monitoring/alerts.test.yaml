@@ -62,6 +62,19 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{node="n2"}', value: 1 }]
 
+  - name: a store that fills up is reported before it is full
+    interval: 1m
+    input_series:
+      - { series: 'kv_size_bytes{job="effect-raft",node="n1"}', values: 70+1x30 }
+      - { series: 'kv_quota_bytes{job="effect-raft",node="n1"}', values: 100x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{ labels: '{alertname="StoreAlmostFull"}', value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="StoreFull"})
+        eval_time: 27m
+        exp_samples: [{ labels: "{}", value: 1 }]
+
   - name: without a leader, first the cluster and then each node is reported
     interval: 15s
     input_series:

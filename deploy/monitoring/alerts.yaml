@@ -86,6 +86,19 @@ groups:
         annotations:
           summary: "{{ $labels.job }} had {{ $value | humanize }} new leaders in an hour"
 
+      - alert: StoreAlmostFull
+        expr: max by (job) (kv_size_bytes / kv_quota_bytes) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The store of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota
+
+      - alert: StoreFull
+        expr: max by (job) (kv_size_bytes / kv_quota_bytes) > 0.95
+        labels: { severity: critical }
+        annotations:
+          summary: The store of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses new keys and locks
+
       - alert: SnapshotsFail
         # A node tries again after at most 5 minutes.
         expr: sum by (job, node, purpose) (increase(raft_snapshots_failed_total[15m])) > 0

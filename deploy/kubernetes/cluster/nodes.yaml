@@ -49,6 +49,8 @@ spec:
             - --clients-at=$(POD).effect-raft.$(NAMESPACE).svc:7201
             - --allowed-host=effect-raft-http
             - --allowed-host=effect-raft-http.$(NAMESPACE).svc
+            # The memory limit must be three times the quota, and 512 MiB more.
+            - --quota=512
             - --tls-cert=/tls/tls.crt
             - --tls-key=/tls/tls.key
             - --tls-ca=/tls/ca.crt

@@ -93,6 +93,16 @@ export const snapshotsFailed = Metric.counter("raft_snapshots_failed_total", {
   incremental: true
 })
 
+export const snapshotsInstalled = Metric.counter("raft_snapshots_installed_total", {
+  description: "Snapshots of a leader that replaced the state of this node",
+  incremental: true
+})
+
+export const appendsRejected = Metric.counter("raft_appends_rejected_total", {
+  description: "Appends of a leader that this node rejected, because its log lacks the preceding entry",
+  incremental: true
+})
+
 export const commandFailures = Metric.counter("raft_command_failures_total", {
   description: "Committed commands on which the state machine threw",
   incremental: true

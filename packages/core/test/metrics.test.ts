@@ -119,6 +119,41 @@ describe("the metrics of a node", () => {
     }).pipe(separately)
   )
 
+  it.effect("count rejected appends and installed snapshots, which are logged with indexes and terms", () => {
+    const lines: Array<string> = []
+    return Effect.gen(function* () {
+      const config = { snapshotEveryEntries: 20, snapshotTrailingEntries: 0 }
+      const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "4", config })
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const miss = Effect.fnUntraced(function* (commands: number) {
+        yield* cluster.advance("200 millis")
+        cluster.network.isolate(follower)
+        for (let i = 0; i < commands; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+        cluster.network.heal()
+        yield* cluster.advance("1 second")
+      })
+      yield* Effect.andThen(miss(2), miss(2))
+      assert.isAtLeast(Number((yield* valuesOf(follower))["raft_appends_rejected_total"]), 2)
+      assert.lengthOf(lines, 1)
+      assert.match(
+        lines[0]!,
+        /^Rejected an append of n\d in term 1 after index \d+: this log ends at index 1$/
+      )
+
+      yield* cluster.kill(follower)
+      yield* cluster.advance("1 second")
+      for (let i = 0; i < 20; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+      yield* cluster.start(follower)
+      yield* cluster.advance("1 second")
+      assert.deepInclude(yield* valuesOf(follower), { raft_snapshots_installed_total: 1 })
+      assert.match(lines.at(-1)!, /^Installed the leader's snapshot up to index \d+, term 1/)
+    }).pipe(
+      separately,
+      Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))]))
+    )
+  })
+
   it.effect("have the size of the newest snapshot and the time to write it", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 1, seed: "3", config: { snapshotEveryEntries: 5 } })

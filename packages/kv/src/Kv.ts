@@ -20,11 +20,13 @@ import {
   type Condition,
   defaultMaxCommandBytes,
   type KvWrite,
-  maxOverheadBytes
+  maxOverheadBytes,
+  QuotaBytes
 } from "./machine/KvCommand.ts"
 import { KvMachine } from "./machine/KvMachine.ts"
 import * as KvLocal from "./KvLocal.ts"
 import * as KvMemory from "./KvMemory.ts"
+import * as Quota from "./Quota.ts"
 import type { RangeAnswer, RangeQuery } from "./machine/KvQuery.ts"
 import { isNoLimit } from "./machine/RangeRequest.ts"
 import * as TxnCommand from "./machine/TxnCommand.ts"
@@ -164,16 +166,25 @@ export class Kv extends Context.Service<
   /** The store on the node of this process. While the node is the leader, it also ends leases that were not renewed. */
   static readonly layer: Layer.Layer<Kv, never, KvMachine> = Layer.suspend(() => Kv.layerWith())
 
-  /** As `layer`, for a node with another `RaftConfig.maxCommandBytes` than the default. */
+  /** As `layer`, with options. */
   static readonly layerWith = (options?: {
+    /** For a node with another `RaftConfig.maxCommandBytes` than the default. */
     readonly maxCommandBytes?: number
+    /**
+     * The size of all records above which writes fail with `StoreFull`: 1 byte to 2 GiB. The cluster has one quota, which this node sets
+     * while it is the leader. Default: the quota stays as it is, 2 GiB in a new cluster.
+     */
+    readonly quotaBytes?: number | undefined
   }): Layer.Layer<Kv, never, KvMachine> =>
     Layer.effect(
       Kv,
       Effect.gen(function* () {
         const raft = yield* KvMachine.Raft
         yield* Effect.forkScoped(LeaseExpiry.run(raft))
-        const { maxCommandBytes } = options ?? {}
+        yield* Effect.forkScoped(Quota.warn(raft))
+        const { maxCommandBytes, quotaBytes } = options ?? {}
+        if (quotaBytes !== undefined)
+          yield* Effect.forkScoped(Quota.enforce(raft, QuotaBytes.make(quotaBytes)))
         const maxValueBytes =
           maxCommandBytes === undefined ? defaultMaxValueBytes : maxValueBytesFor(maxCommandBytes)
         return fromAccess(KvLocal.make(raft, maxValueBytes))

@@ -276,8 +276,8 @@ describe("the machine", () => {
   })
 
   describe("a snapshot with the keys a and b", () => {
-    // The header takes 24 bytes, a record 39, and a key 3.
-    const [secondRecord, firstKey] = [24 + 39, 24 + 2 * 39]
+    // The header and the quota take 32 bytes, a record 39, and a key 3.
+    const [secondRecord, firstKey] = [32 + 39, 32 + 2 * 39]
     const whole = () => {
       const original = machine.make()
       for (const [at, key] of ["a", "b"].entries())
@@ -288,7 +288,7 @@ describe("the machine", () => {
       assert.throws(() => Machine.restoreFrom(machine.make(), pieces), Schema.SchemaError, reason)
 
     it("is refused if a key has two records", () => {
-      assertRefused([whole().copyWithin(secondRecord, 24, secondRecord)], /the key "[ab]" has two records/)
+      assertRefused([whole().copyWithin(secondRecord, 32, secondRecord)], /the key "[ab]" has two records/)
     })
 
     it.each([1.5, -1, NaN])("is refused if its header announces %d keys", (size) => {
@@ -300,7 +300,7 @@ describe("the machine", () => {
     it("is restored with empty pieces between its parts and at its end, and keeps none of them", () => {
       const [snapshot, reading] = [whole(), new KvSnapshot.Reading()]
       const empty = new Uint8Array()
-      for (const piece of [snapshot.subarray(0, 24), empty, snapshot.subarray(24), empty]) reading.add(piece)
+      for (const piece of [snapshot.subarray(0, 32), empty, snapshot.subarray(32), empty]) reading.add(piece)
       const { present } = reading.finish()
       assert.strictEqual(present.size, 2)
       for (const { bytes } of present.index.keptPages) assert.isAbove(bytes.byteLength, 0)

@@ -7,7 +7,7 @@ import { diceFrom } from "./dice.ts"
 
 const restored = (store: KvStore): KvStore => {
   const reading = new KvSnapshot.Reading()
-  for (const piece of KvSnapshot.encode(store.fork(), store.leases.encode())) reading.add(piece)
+  for (const piece of KvSnapshot.encode(store.fork(), KvSnapshot.preambleOf(store))) reading.add(piece)
   return reading.finish()
 }
 

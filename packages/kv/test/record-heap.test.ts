@@ -212,7 +212,7 @@ describe("RecordHeap", () => {
 
 describe("a restored state", () => {
   const restored = (from: KvStore) => {
-    const pieces = Array.from(KvSnapshot.encode(from.fork(), from.leases.encode()))
+    const pieces = Array.from(KvSnapshot.encode(from.fork(), KvSnapshot.preambleOf(from)))
     const reading = new KvSnapshot.Reading()
     for (const piece of pieces) reading.add(piece)
     return {

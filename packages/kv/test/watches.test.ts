@@ -40,7 +40,7 @@ class Node {
 
   restoreFrom(other: Node): void {
     const reading = new KvSnapshot.Reading()
-    for (const piece of KvSnapshot.encode(other.store.present, other.store.leases.encode()))
+    for (const piece of KvSnapshot.encode(other.store.present, KvSnapshot.preambleOf(other.store)))
       reading.add(piece)
     this.store = reading.finish()
     this.watches.restored(this.store, this.store.present.revision)

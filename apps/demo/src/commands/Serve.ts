@@ -74,6 +74,14 @@ const flags = {
     ),
     Flag.withDefault(8)
   ),
+  quotaMebibytes: Flags.intBetween("quota", 1, 2048).pipe(
+    Flag.withMetavar("MIB"),
+    Flag.withDescription(
+      "The size of all keys and values above which the store refuses new and larger ones; at most 2,048. The cluster has one quota, " +
+        "which the leader sets, so give all nodes the same. Without the flag it stays as it is: 2,048 in a new cluster"
+    ),
+    Flag.optional
+  ),
   members: Flags.membersIfAny.pipe(
     Flag.withDescription(
       "A founding member of the cluster and its address for the other nodes; once for each, including this node. " +

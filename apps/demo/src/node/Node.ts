@@ -49,6 +49,8 @@ export interface NodeOptions {
   readonly keepAliveTimeoutMillis: number
   /** The memory for recent changes. */
   readonly historyMebibytes: number
+  /** The quota of the store, which this node sets while it is the leader. */
+  readonly quotaMebibytes: Option.Option<number>
   /** The node waits to be added to a cluster, and `members` is empty. */
   readonly join: boolean
   /** The first members of the cluster, with their addresses for each other. */
@@ -168,8 +170,9 @@ export const routes = (
 
 const httpServerOf = (options: NodeOptions) => {
   const { http, keepAliveTimeoutMillis, nodeId, tls } = options
+  const quotaBytes = Option.getOrUndefined(Option.map(options.quotaMebibytes, (size) => size * mebibyte))
   return KvServer.serve((until) => routes(options, until)).pipe(
-    Layer.provide(Kv.layer),
+    Layer.provide(Kv.layerWith({ quotaBytes })),
     Layer.provide(
       HttpServer.layer({ listen: http, keepAliveTimeoutMillis, tls, nodeId: NodeId.make(nodeId) })
     )

@@ -48,7 +48,8 @@ export const commands: ReadonlyArray<KvCommand> = [
   { _tag: "Delete", key: "old/1" },
   { _tag: "Delete", key: "greeting", condition: { _tag: "IfMatch", revision: 99 } },
   txn,
-  { _tag: "Put", key: "empty", value: new Uint8Array(0) }
+  { _tag: "Put", key: "empty", value: new Uint8Array(0) },
+  { _tag: "SetQuota", bytes: 1024 ** 3 }
 ]
 
 export const queries: ReadonlyArray<KvQuery> = [

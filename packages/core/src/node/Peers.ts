@@ -5,7 +5,6 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { isForwardingMessage } from "../calls/Forwarding.ts"
-import type { Action } from "../consensus/Action.ts"
 import type { PeerLost, Received } from "../consensus/Event.ts"
 import { until } from "../model/Condition.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -17,6 +16,7 @@ import {
   TransportError,
   type TransportHandler
 } from "../ports/RaftTransport.ts"
+import * as CatchUpLog from "./CatchUpLog.ts"
 import * as DroppedMessages from "./DroppedMessages.ts"
 import * as Handshakes from "./Handshakes.ts"
 import * as MachineUpgrade from "./MachineUpgrade.ts"
@@ -33,7 +33,7 @@ export interface Peers {
   /** Forwarded commands, their replies and digests, in order with the losses of connections. */
   readonly inbox: Queue.Dequeue<Received | PeerLost>
   readonly connected: ReadonlySet<NodeId>
-  /** Follows changes of the membership, and logs what the rules have found wrong with a peer. */
+  /** Follows changes of the membership, and logs what the rules have found wrong with a peer or with this log. */
   readonly onTurn: (turn: Turn) => Effect.Effect<void>
 }
 
@@ -46,6 +46,7 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
   const { mailbox, supervisor, tracer } = node
   const inbox = yield* Queue.dropping<Received | PeerLost>(node.config.maxQueuedMessages)
   const dropped = yield* DroppedMessages.make(node.nowMillis)
+  const catchUpLog = CatchUpLog.make(node.nowMillis)
   const directory = PeerDirectory.make(node.state, options.addresses)
   const connected = new Set<NodeId>()
 
@@ -124,21 +125,28 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
       tracer.onSend?.(to, message)
       return endpoint.send(to, message)
     },
-    onTurn: ({ actions, after, before }) => {
-      directory.onTurn(before, after)
-      return logFaults(actions, dropped)
+    onTurn: (turn) => {
+      directory.onTurn(turn.before, turn.after)
+      return report(turn, dropped, catchUpLog)
     }
   }
   return peers
 })
 
-const logFaults = (actions: ReadonlyArray<Action>, dropped: DroppedMessages.DroppedMessages) => {
+const report = (
+  { actions, after }: Turn,
+  dropped: DroppedMessages.DroppedMessages,
+  catchUpLog: CatchUpLog.CatchUpLog
+) => {
   let logs: Effect.Effect<void> = Effect.void
   for (const action of actions) {
-    if (action._tag === "PeerLostEntries")
-      logs = Effect.andThen(logs, Effect.logError(Reasons.describeLostLog(action)))
-    else if (action._tag === "MessageDropped")
-      logs = Effect.andThen(logs, dropped.onFailedCheck(action) ?? Effect.void)
+    const log =
+      action._tag === "PeerLostEntries"
+        ? Effect.logError(Reasons.describeLostLog(action))
+        : action._tag === "MessageDropped"
+          ? dropped.onFailedCheck(action)
+          : catchUpLog(action, after)
+    if (log !== undefined) logs = Effect.andThen(logs, log)
   }
   return logs
 }

@@ -102,14 +102,14 @@ export const layerNode = (options: { readonly url: string | null }) =>
         livez: () => probe(running),
         readyz: () => probe(Effect.all([running, healthy, caughtUp])),
         metrics: () =>
-          Effect.gen(function* () {
-            const keys = yield* Effect.orElseSucceed(
-              raft.read((view) => view.size, { consistency: "stale" }),
-              () => 0
+          raft
+            .read((view) => Metrics.recordStore(raft.nodeId, view), { consistency: "stale" })
+            .pipe(
+              Effect.flatten,
+              // A node that has stopped keeps the last values.
+              Effect.ignore,
+              Effect.andThen(PrometheusMetrics.format())
             )
-            yield* Metrics.recordKeys(raft.nodeId, keys)
-            return yield* PrometheusMetrics.format()
-          })
       })
     })
   )

@@ -1,10 +1,11 @@
 /**
- * The metrics of the key-value store: number, results and duration of operations over HTTP, and the number of keys. Every
+ * The metrics of the key-value store: number, results and duration of operations over HTTP, and the size of the store. Every
  * series has the node's name, because a process can have several nodes. `RaftMetrics` has those of the node.
  */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
+import type { KvView } from "../machine/KvMachine.ts"
 
 /** `command`: of an Effect client, see `MachineApi`. */
 export type Operation = "get" | "put" | "delete" | "txn" | "command"
@@ -53,7 +54,21 @@ export const writesByDuration = (node: string): Effect.Effect<ReadonlyArray<numb
     }
   )
 
-const keysInStore = Metric.gauge("kv_keys", { description: "Keys in the state machine of this node" })
+const gauges = {
+  keys: Metric.gauge("kv_keys", { description: "Keys in the state machine of this node" }),
+  bytes: Metric.gauge("kv_size_bytes", { description: "Size of all records, which counts toward the quota" }),
+  quotaBytes: Metric.gauge("kv_quota_bytes", {
+    description: "Size of all records at which the store is full"
+  }),
+  leases: Metric.gauge("kv_leases", { description: "Leases in the store" }),
+  watches: Metric.gauge("kv_watches", { description: "Open watches at this node" })
+}
 
-export const recordKeys = (node: string, keys: number): Effect.Effect<void> =>
-  Metric.update(Metric.withAttributes(keysInStore, { node }), keys)
+/** Reads the gauges of the store from the view, and returns the effect that records them. */
+export const recordStore = (node: string, view: KvView): Effect.Effect<void> =>
+  Effect.forEach(
+    Object.entries({ keys: view.size, ...view.usage() }),
+    ([name, value]) =>
+      Metric.update(Metric.withAttributes(gauges[name as keyof typeof gauges], { node }), value),
+    { discard: true }
+  )

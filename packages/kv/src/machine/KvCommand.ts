@@ -23,6 +23,7 @@ import * as Schema from "effect/Schema"
 import { isRevision, Key, Revision } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"
 import * as KvKey from "../store/KvKey.ts"
+import { maxQuotaBytes } from "../store/KvStore.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
 import { LeaseCommand, LeaseReply } from "./LeaseCommand.ts"
 import { TxnCommand, TxnReply } from "./TxnCommand.ts"
@@ -53,7 +54,13 @@ export const Delete = Schema.TaggedStruct("Delete", { key: Key, condition: Schem
 export const KvWrite = Schema.Union([Put, Delete])
 export type KvWrite = typeof KvWrite.Type
 
-const OtherCommand = Schema.Union([TxnCommand, LeaseCommand])
+/** The size that all records together may have, in bytes. */
+export const QuotaBytes = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxQuotaBytes }))
+
+/** Changes the quota. It deletes nothing, also if the store is larger. */
+export const SetQuota = Schema.TaggedStruct("SetQuota", { bytes: QuotaBytes })
+
+const OtherCommand = Schema.Union([TxnCommand, LeaseCommand, SetQuota])
 
 /** Everything that changes the state. */
 export const KvCommand = Schema.Union([KvWrite, OtherCommand])
@@ -72,7 +79,7 @@ export const ConditionFailed = Schema.TaggedStruct("ConditionFailed", { revision
 export const WriteReply = Schema.Union([Written, Deleted, ConditionFailed])
 export type WriteReply = typeof WriteReply.Type
 
-const OtherReply = Schema.Union([TxnReply, LeaseReply])
+const OtherReply = Schema.Union([TxnReply, LeaseReply, Schema.TaggedStruct("QuotaSet", {})])
 
 /** The replies to {@link KvCommand}. */
 export const KvReply = Schema.Union([WriteReply, OtherReply])

@@ -24,6 +24,8 @@ export interface KvView {
   /** The revision of the last write or deletion; 0 if there was none. */
   readonly revision: number
   readonly leases: Pick<Leases, "all" | "get" | "nextEndMillis" | "timeMillis">
+  /** The size of all records, its limit, and the numbers of leases and of this node's watches. */
+  readonly usage: () => Record<"bytes" | "quotaBytes" | "leases" | "watches", number>
   /** Reads a range, at an older revision if `revision` is given. */
   readonly range: (request: RangeRequest.RangeRequest, revision?: number) => KvQuery.RangeAnswer
 }
@@ -38,6 +40,9 @@ const applyTo = (store: KvStore, command: KvCommand.KvCommand, meta: ApplyMeta):
       return write(store, command, meta.index)
     case "Txn":
       return TxnApply.apply(store, command, meta.index)
+    case "SetQuota":
+      store.quotaBytes = command.bytes
+      return { _tag: "QuotaSet" }
     default:
       return LeaseCommand.apply(store, command, meta)
   }
@@ -59,21 +64,21 @@ const write = (store: KvStore, command: KvCommand.KvWrite, index: LogIndex): KvC
 }
 
 /** The pieces of a snapshot of the present state. They can be read only once, because their memory is reused after that. */
-const piecesOf = (store: KvStore, leases: Uint8Array): Iterable<Uint8Array> => {
+const piecesOf = (store: KvStore, preamble: Uint8Array): Iterable<Uint8Array> => {
   const taken = store.fork()
   let isRead = false
   return {
     [Symbol.iterator]: () => {
       if (isRead) throw new Error("A snapshot is read once; take another one")
       isRead = true
-      return readAndEnd(store, taken, leases)
+      return readAndEnd(store, taken, preamble)
     }
   }
 }
 
-function* readAndEnd(store: KvStore, fork: Records, leases: Uint8Array): Generator<Uint8Array> {
+function* readAndEnd(store: KvStore, fork: Records, preamble: Uint8Array): Generator<Uint8Array> {
   try {
-    yield* KvSnapshot.encode(fork, leases)
+    yield* KvSnapshot.encode(fork, preamble)
   } finally {
     store.endFork(fork)
   }
@@ -108,6 +113,12 @@ const make = (historyBytes: number): Instance<KvCommand.KvCommand, KvCommand.KvR
     get leases() {
       return store.leases
     },
+    usage: () => ({
+      bytes: store.present.index.byteLength,
+      quotaBytes: store.quotaBytes,
+      leases: store.leases.size,
+      watches: watches.size
+    }),
     range: (request, revision = store.present.revision) => {
       const records = watches.recordsAt(request.range, revision)
       return records === undefined
@@ -119,13 +130,13 @@ const make = (historyBytes: number): Instance<KvCommand.KvCommand, KvCommand.KvR
     apply: (command, meta) => applyTo(store, command, meta),
     view: () => view,
     snapshot: () => {
-      const leases = store.leases.encode()
-      return KvSnapshot.encodeSmall(store.present, leases) ?? piecesOf(store, leases)
+      const preamble = KvSnapshot.preambleOf(store)
+      return KvSnapshot.encodeSmall(store.present, preamble) ?? piecesOf(store, preamble)
     },
     digest: () => {
       const forked = store
       const taken = forked.fork()
-      return KvSnapshot.digest(taken.index, store.leases.encode(), () => forked.endFork(taken))
+      return KvSnapshot.digest(taken.index, KvSnapshot.preambleOf(store), () => forked.endFork(taken))
     },
     restore: ({ index }) => {
       const reading = new KvSnapshot.Reading()

@@ -5,8 +5,9 @@
  * | --- | --- |
  * | 8 | the number of keys (float64) |
  * | 8 | the revision of the state (float64) |
- * | 4 | the size of the leases |
+ * | 4 | the size of the preamble: the quota and the leases |
  * | 4 | the number of the format |
+ * | 8 | the quota (float64) |
  * | … | the leases (`Leases.encode`) |
  * | … | the records (`RecordFormat`) in the order of their hashes |
  * | … | the keys in their own order, each after its length (`KeyOrder.packed`) |
@@ -17,7 +18,7 @@ import * as StateDigest from "@effect-raft/core/model/StateDigest"
 import type { HashIndex } from "../store/HashIndex.ts"
 import { reject } from "../store/Invalid.ts"
 import { lengthBytes } from "../store/KeyLeaf.ts"
-import { KvStore } from "../store/KvStore.ts"
+import { KvStore, maxQuotaBytes } from "../store/KvStore.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
 import type { Records } from "../store/Records.ts"
 
@@ -27,8 +28,19 @@ export const maxPieceBytes = 256 * 1024
 /** The number of this format. Another one is refused. */
 const format = 1
 
-/** The size of what is before the leases. */
+/** The size of what is before the preamble. */
 const headerBytes = 24
+
+const quotaFieldBytes = 8
+
+/** The state besides the records, encoded. */
+export const preambleOf = ({ leases, quotaBytes }: KvStore): Uint8Array => {
+  const encoded = leases.encode()
+  const preamble = new Uint8Array(quotaFieldBytes + encoded.byteLength)
+  viewOf(preamble).setFloat64(0, quotaBytes, true)
+  preamble.set(encoded, quotaFieldBytes)
+  return preamble
+}
 
 /** More would block the event loop: each key takes about a microsecond. */
 const maxKeysAtOnce = 2048
@@ -38,16 +50,16 @@ const maxBytesAtOnce = 1024 * 1024
  * The pieces of a small state, encoded at once; `undefined` for a larger one. This needs no fork, after which writes would copy buckets
  * and pages could not be reused.
  */
-export const encodeSmall = (records: Records, leases: Uint8Array): ReadonlyArray<Uint8Array> | undefined =>
+export const encodeSmall = (records: Records, preamble: Uint8Array): ReadonlyArray<Uint8Array> | undefined =>
   records.size <= maxKeysAtOnce && records.index.byteLength <= maxBytesAtOnce
-    ? Array.from(encode(records, leases))
+    ? Array.from(encode(records, preamble))
     : undefined
 
 /** Encodes a state in pieces of at most `maxPieceBytes`, each when it is requested. */
-export function* encode(records: Records, leases: Uint8Array): Generator<Uint8Array> {
+export function* encode(records: Records, preamble: Uint8Array): Generator<Uint8Array> {
   let piece = new Uint8Array(maxPieceBytes)
   let filled = 0
-  for (const part of partsOf(records, leases)) {
+  for (const part of partsOf(records, preamble)) {
     let left = part
     while (filled + left.byteLength >= maxPieceBytes) {
       const room = maxPieceBytes - filled
@@ -63,15 +75,15 @@ export function* encode(records: Records, leases: Uint8Array): Generator<Uint8Ar
   if (filled > 0) yield piece.slice(0, filled)
 }
 
-function* partsOf({ index, keys, revision, size }: Records, leases: Uint8Array): Generator<Uint8Array> {
+function* partsOf({ index, keys, revision, size }: Records, preamble: Uint8Array): Generator<Uint8Array> {
   const header = new Uint8Array(headerBytes)
   const view = viewOf(header)
   view.setFloat64(0, size, true)
   view.setFloat64(8, revision, true)
-  view.setUint32(16, leases.byteLength, true)
+  view.setUint32(16, preamble.byteLength, true)
   view.setUint32(20, format, true)
   yield header
-  yield leases
+  yield preamble
   for (const bucket of index.buckets())
     for (let at = 0; at < bucket.size; at++) yield index.pageOf(bucket, at).record(bucket.startAt(at))
   yield* keys.packed()
@@ -80,9 +92,9 @@ function* partsOf({ index, keys, revision, size }: Records, leases: Uint8Array):
 /**
  * The digest of a state. It does not depend on the order of the records, which differs between nodes after a restore.
  */
-export const digest = (table: HashIndex, leases: Uint8Array, onEnd: () => void): StateDigest.Steps => {
+export const digest = (table: HashIndex, preamble: Uint8Array, onEnd: () => void): StateDigest.Steps => {
   const leaves = table.buckets()[Symbol.iterator]()
-  let sum = table.size + StateDigest.ofBytes(leases)
+  let sum = table.size + StateDigest.ofBytes(preamble)
   return () => {
     for (let bytes = 0; bytes < maxBytesAtOnce;) {
       const next = leaves.next()
@@ -107,7 +119,7 @@ export const digest = (table: HashIndex, leases: Uint8Array, onEnd: () => void):
  */
 export class Reading {
   private readonly read = new KvStore()
-  /** The beginning of an item (the header with the leases, a record, or a key), in one or more parts. */
+  /** The beginning of an item (the header with the preamble, a record, or a key), in one or more parts. */
   private begun: ReadonlyArray<Uint8Array> = []
   private begunBytes = 0
   /** The number of keys that the header announces; `undefined` before the header. */
@@ -187,7 +199,11 @@ export class Reading {
     if (!Number.isSafeInteger(this.size) || this.size < 0)
       return reject(`${this.size} in the header of the snapshot is no number of keys`)
     this.read.present.revision = view.getFloat64(start + 8, true)
-    this.read.leases.restore(bytes.subarray(start + headerBytes, start + length))
+    const quotaBytes = length < headerBytes + quotaFieldBytes ? 0 : view.getFloat64(start + headerBytes, true)
+    if (!(quotaBytes >= 1 && quotaBytes <= maxQuotaBytes))
+      return reject(`invalid quota ${quotaBytes} in the snapshot`)
+    this.read.quotaBytes = quotaBytes
+    this.read.leases.restore(bytes.subarray(start + headerBytes + quotaFieldBytes, start + length))
     return start + length
   }
 

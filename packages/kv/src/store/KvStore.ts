@@ -13,18 +13,19 @@ class PresentState extends Records {
   readonly leases = new Leases()
 }
 
-/** The most bytes that all records take. */
-const maxStoreBytes = 2 * 1024 ** 3
+/** The highest quota, which is also that of a new store. */
+export const maxQuotaBytes = 2 * 1024 ** 3
 
 export class KvStore {
-  private readonly maxBytes: number
+  /** The most bytes that all records may take. Part of the replicated state. */
+  quotaBytes: number
   private readonly heap = new RecordHeap()
   private readonly keys = new KeyOrder()
   readonly present = new PresentState(this.heap.present(), this.keys)
   readonly leases = this.present.leases
 
-  constructor(maxBytes: number = maxStoreBytes) {
-    this.maxBytes = maxBytes
+  constructor(quotaBytes: number = maxQuotaBytes) {
+    this.quotaBytes = quotaBytes
   }
 
   /** Whether there is room for these values. If the store is full, only records that do not grow can be written. */
@@ -33,7 +34,7 @@ export class KvStore {
     let bytes = 0
     for (const { value } of writes)
       bytes += RecordFormat.headerBytes + KvKey.maxKeyBytes + (value?.byteLength ?? 0)
-    if (index.byteLength + bytes <= this.maxBytes) return true
+    if (index.byteLength + bytes <= this.quotaBytes) return true
     return writes.every(({ key, value }) => {
       const entry = this.present.get(key)
       return entry !== undefined && (value?.byteLength ?? 0) <= entry.value.byteLength

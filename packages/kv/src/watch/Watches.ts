@@ -38,6 +38,11 @@ export class Watches implements WatchedNode {
     this.journal = this.follow(store)
   }
 
+  /** The number of open watches. */
+  get size(): number {
+    return this.watches.size
+  }
+
   readonly subscribe: Subscribe = (request, onReady) => {
     const watch = new Watch(this, WatchCodec.request.decode(request), onReady)
     this.watches.add(watch)

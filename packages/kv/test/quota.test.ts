@@ -1,0 +1,67 @@
+/** The quota of the store, in a cluster in virtual time. */
+import type { NodeId } from "@effect-raft/core/model/NodeId"
+import * as RaftTest from "@effect-raft/core/testing/RaftTest"
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
+import { Kv } from "../src/Kv.ts"
+import { KvMachine } from "../src/machine/KvMachine.ts"
+
+const mebibyte = 1024 * 1024
+
+/** The leader runs with a quota of 1 MiB, one follower with 2 MiB, and the other one without. */
+const start = Effect.gen(function* () {
+  const config = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
+  const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "quota", config })
+  const small = yield* cluster.awaitLeader()
+  const [large, unset] = cluster.nodeIds.filter((nodeId) => nodeId !== small) as [NodeId, NodeId]
+  for (const [nodeId, options] of [
+    [small, { quotaBytes: mebibyte }],
+    [large, { quotaBytes: 2 * mebibyte }]
+  ] as const)
+    yield* Layer.build(
+      Kv.layerWith(options).pipe(Layer.provide(Layer.succeed(KvMachine.Raft, cluster.raft(nodeId))))
+    )
+  yield* cluster.advance("200 millis")
+  const put = (key: string) =>
+    Effect.map(cluster.propose({ _tag: "Put", key, value: new Uint8Array(100 * 1024) }), ({ _tag }) => _tag)
+  const fill = Effect.forEach(
+    Array.from({ length: 12 }, (_, at) => `${at}`),
+    put
+  )
+  return { ...cluster, small, large, unset, put, fill }
+})
+
+it.effect("all nodes refuse the same writes whatever their settings are, also after a snapshot", () =>
+  Effect.gen(function* () {
+    const { advance, drive, fill, large, nodeIds, put, raft, read, restart, small, unset } = yield* start
+    assert.deepStrictEqual((yield* fill).slice(9), ["Written", "StoreFull", "StoreFull"])
+    yield* advance("1 second")
+    yield* restart(unset)
+    yield* advance("1 second")
+    assert.isAbove((yield* raft(unset).log).baseIndex, 2, "only its snapshot has the quota")
+    assert.strictEqual(yield* put("more"), "StoreFull")
+    for (const nodeId of nodeIds)
+      assert.deepStrictEqual(yield* read((view) => [view.size, view.usage().quotaBytes], nodeId), [
+        10,
+        mebibyte
+      ])
+
+    yield* drive(raft(small).transferLeadership({ to: large }))
+    yield* advance("200 millis")
+    assert.strictEqual(yield* put("more"), "Written")
+  })
+)
+
+it.effect("each node warns once at 80% and once at 95% of the quota", () => {
+  const lines: Array<string> = []
+  return Effect.gen(function* () {
+    const { advance, put } = yield* start
+    for (let key = 0; key < 12; key++) yield* Effect.andThen(put(`${key}`), advance("2 seconds"))
+    const percents = lines.flatMap(
+      (line) => /^The store uses (\d+)% of its quota of 1 MiB/.exec(line)?.[1] ?? []
+    )
+    assert.deepStrictEqual(percents, ["87", "87", "97", "97"])
+  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])))
+})
