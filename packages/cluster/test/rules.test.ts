@@ -37,6 +37,16 @@ const make = () => {
   }
 }
 
+describe("the lock of a dead runner", () => {
+  it("ends after its duration although a new term begins before that", () => {
+    const { locks } = new ClusterState()
+    const at = (millis: number) => ({ ...metaAt(millis, 1), termStartMillis: millis - (millis % 30_000) })
+    locks.acquire("dead", ["s"], 35_000, at(0))
+    assert.deepStrictEqual(locks.acquire("alive", ["s"], 35_000, at(34_999)), [])
+    assert.deepStrictEqual(locks.acquire("alive", ["s"], 35_000, at(35_000)), ["s"])
+  })
+})
+
 describe("machine ids", () => {
   const register = ({ meta, state }: ReturnType<typeof make>, host: number) =>
     state.runners.register(

@@ -66,7 +66,7 @@ export type {
 } from "./machine/Definition.ts"
 export type { Change } from "./machine/StateReplay.ts"
 export type { Settings } from "./machine/Settings.ts"
-export { hasLeaseEnded } from "./model/Machine.ts"
+export { hasLeaseEnded, leaseRemainingMillis } from "./model/Machine.ts"
 export type { ApplyMeta } from "./model/Machine.ts"
 
 /** The methods of every state machine whose state has a Schema. */

@@ -60,6 +60,7 @@ const run = (options: {
         lastEntry: { index: index(applied), term: term(1), timestampMillis: 0 },
         snapshot: () => ({
           termStartMillis: 0,
+          uptimeMillis: 0,
           sessionBytes: 0,
           machineVersion: 0,
           pieces: [new Uint8Array(bytes)]
@@ -128,7 +129,13 @@ it.effect("after each failure it waits twice as long, up to five minutes", () =>
       snapshotter.consider({
         log,
         lastEntry: { index: index(400), term: term(1), timestampMillis: 0 },
-        snapshot: () => ({ sessionBytes: 0, machineVersion: 0, termStartMillis: 0, pieces: [] })
+        snapshot: () => ({
+          sessionBytes: 0,
+          machineVersion: 0,
+          termStartMillis: 0,
+          uptimeMillis: 0,
+          pieces: []
+        })
       })
       yield* TestClock.adjust("1 second")
     }

@@ -22,6 +22,8 @@ type Events = ReadonlyArray<TraceEvent>
 /** A run with all kinds of events: elections, a conflict, waiting reads, a crash and a shutdown. */
 const eventfulRun = (seed: string) =>
   Effect.gen(function* () {
+    // A fiber yields after a number of operations, so what it did before would change the order in which the nodes start.
+    yield* Effect.yieldNow
     const config = RaftConfig.make({
       maxUncommittedBytes: 200,
       snapshotEveryEntries: 4,

@@ -32,6 +32,7 @@ export const make: Effect.Effect<LocalNode> = Effect.gen(function* () {
         term: 1 as Term,
         timestampMillis,
         termStartMillis,
+        uptimeMillis: timestampMillis - termStartMillis,
         machineVersion: 0
       }
       return machine.reply.decode(machine.reply.encode(instance.apply(machine.command.decode(bytes), meta)))

@@ -1,9 +1,11 @@
 /**
  * Ends leases that were not renewed: the leader proposes the command `LeaseExpire` when the next one is due.
  *
+ * While there are leases, it also proposes it once a second. A term counts only up to its last entry, so
+ * otherwise the time of an idle cluster would be lost with each election.
+ *
  * Only the log's time counts, so the command removes nothing if it comes too early, and another node may propose it too.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
@@ -25,7 +27,7 @@ export const run = (raft: KvRaft): Effect.Effect<void> =>
     Effect.annotateLogs({ fiber: "leaseExpiry" })
   )
 
-/** A lease that is granted during a pause is not due at its end. */
+/** The time between two commands while there are leases. A lease that is granted during a pause is not due at its end. */
 const longestPauseMillis = minTtlMillis
 
 /** The log's time can be slower than the clock. */
@@ -34,23 +36,15 @@ const shortestPauseMillis = 20
 /** Ends leases that are due. */
 export const whileLeader = (raft: Pick<KvRaft, "propose" | "read">): Effect.Effect<never, RaftError> =>
   Effect.gen(function* () {
-    /** What the log's time is ahead of the monotonic clock. The first command shows it. */
-    let aheadMillis = Infinity
+    const read = raft.read(({ leases }) => leases.remainingMillis(), { consistency: "stale" })
     while (true) {
-      const { endMillis, timeMillis } = yield* raft.read(
-        ({ leases }) => ({ endMillis: leases.nextEndMillis(), timeMillis: leases.timeMillis }),
-        { consistency: "stale" }
-      )
-      const nowMillis = yield* Monotonic.currentMillis
-      // After the wall clock was set ahead, the log's time runs faster for long. Each renewal shows it.
-      aheadMillis = Math.max(aheadMillis, timeMillis - nowMillis)
-      const pauseMillis = endMillis === Infinity ? longestPauseMillis : endMillis - aheadMillis - nowMillis
-      if (pauseMillis > 0) {
-        yield* Effect.sleep(Math.min(Math.max(pauseMillis, shortestPauseMillis), longestPauseMillis))
-      } else {
-        const reply = yield* raft.propose({ _tag: "LeaseExpire" })
-        if (reply._tag === "LeasesExpired")
-          aheadMillis = reply.timestampMillis - (yield* Monotonic.currentMillis)
+      let remainingMillis = yield* read
+      if (remainingMillis !== Infinity) {
+        yield* raft.propose({ _tag: "LeaseExpire" })
+        remainingMillis = yield* read
       }
+      // With 0, more leases have ended than one command removes.
+      if (remainingMillis > 0)
+        yield* Effect.sleep(Math.min(Math.max(remainingMillis, shortestPauseMillis), longestPauseMillis))
     }
   }).pipe(Effect.retry(Schedule.spaced(longestPauseMillis)))

@@ -54,16 +54,30 @@ describe("a lease that is not renewed", () => {
     })
   )
 
-  it.effect("gets its whole duration again from the next leader, which ends it", () =>
+  it.effect("gets two seconds from the next leader, which ends it", () =>
     Effect.gen(function* () {
       const cluster = yield* start
       yield* cluster.put("a", yield* cluster.grant(10_000))
-      yield* cluster.advance("9 seconds")
+      yield* cluster.advance("9900 millis")
       yield* cluster.kill(yield* cluster.awaitLeader())
       yield* cluster.awaitLeader()
-      yield* cluster.advance("9 seconds")
+      yield* cluster.advance("1800 millis")
       assert.isTrue(yield* cluster.has("a"))
-      yield* cluster.advance("2 seconds")
+      yield* cluster.advance("400 millis")
+      assert.isFalse(yield* cluster.has("a"))
+    })
+  )
+
+  it.effect("ends although the leader changes more often than it lasts, and not early", () =>
+    Effect.gen(function* () {
+      const cluster = yield* start
+      yield* cluster.put("a", yield* cluster.grant(30_000))
+      for (let seconds = 5; seconds <= 45; seconds += 5) {
+        yield* cluster.advance("5 seconds")
+        if (seconds < 30) assert.isTrue(yield* cluster.has("a"))
+        yield* cluster.drive(cluster.raft(yield* cluster.awaitLeader()).transferLeadership())
+      }
+      yield* cluster.awaitLeader()
       assert.isFalse(yield* cluster.has("a"))
     })
   )
@@ -89,7 +103,7 @@ describe("a lease in memory", () => {
 })
 
 describe("the leader", () => {
-  it.effect("adds nothing to the log while there is no lease, and little while leases are renewed", () =>
+  it.effect("adds nothing to the log while there is no lease, and an entry a second while there is one", () =>
     Effect.gen(function* () {
       const { advance, grant, lastIndex, propose } = yield* start
       const before = lastIndex()
@@ -100,8 +114,8 @@ describe("the leader", () => {
         yield* advance("3 seconds")
         yield* propose({ _tag: "LeaseKeepAlive", lease })
       }
-      // The grant, the renewals, and the command that shows the log's time.
-      assert.strictEqual(lastIndex(), before + 22)
+      // The grant, the renewals, and the commands that record the time.
+      assert.closeTo(lastIndex(), before + 21 + 60, 2)
     })
   )
 })

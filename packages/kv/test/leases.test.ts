@@ -28,7 +28,9 @@ class Model {
   ended(nowMillis: number, termStartMillis: number): ReadonlyArray<number> {
     return this.leases
       .filter(
-        ({ renewedMillis, ttlMillis }) => nowMillis - Math.max(renewedMillis, termStartMillis) >= ttlMillis
+        ({ renewedMillis, ttlMillis }) =>
+          nowMillis - renewedMillis >= ttlMillis &&
+          nowMillis - termStartMillis >= Math.min(2000, ttlMillis / 2)
       )
       .map(({ id }) => id)
   }
@@ -66,7 +68,11 @@ describe("leases", () => {
           break
         case 3: {
           const ids = model.ended(nowMillis, termStartMillis)
-          const found = store.leases.ended({ timestampMillis: nowMillis, termStartMillis })
+          const found = store.leases.ended({
+            timestampMillis: nowMillis,
+            uptimeMillis: nowMillis,
+            termStartMillis
+          })
           assert.deepStrictEqual(
             found.map(({ id }) => id),
             ids
@@ -83,11 +89,7 @@ describe("leases", () => {
           store.put(key, value, revision, lease)
           model.keys.set(key, lease)
       }
-      if (dice(100) === 0) {
-        // A new leader, whose clock may be ahead.
-        nowMillis += dice(20_000)
-        termStartMillis = nowMillis
-      }
+      if (dice(100) === 0) termStartMillis = nowMillis
       if (dice(50) === 0) {
         store = restored(store)
         restores++
@@ -109,7 +111,7 @@ describe("leases", () => {
 
   it("that end together with many keys are removed in several steps", () => {
     const store = new KvStore()
-    const meta = { timestampMillis: 2000, termStartMillis: 0 }
+    const meta = { timestampMillis: 2000, uptimeMillis: 2000, termStartMillis: 0 }
     for (const id of [1, 2, 3]) {
       store.leases.grant(id, 1000, 0)
       for (let at = 0; at < 2000; at++) store.put(`${id}/${at}`, value, 4, id)

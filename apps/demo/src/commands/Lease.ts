@@ -24,7 +24,7 @@ const grant = Command.make(
     json,
     seconds: Argument.Int("seconds").pipe(
       Argument.withDescription(
-        "How long the lease lasts after it was granted or renewed, or after a new leader was elected: from a second to a year"
+        "How long the lease lasts after it was granted or renewed, not counting time without a leader: from a second to a year"
       )
     )
   },

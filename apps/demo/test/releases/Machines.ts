@@ -51,6 +51,7 @@ const metaAt = (index: number) => ({
   term: Term.make(1),
   timestampMillis: 1000 * index,
   termStartMillis: 0,
+  uptimeMillis: 1000 * index,
   machineVersion: 0
 })
 

@@ -85,7 +85,7 @@ export class Runners {
     }
     const isPresent = !this.isTaken(registration, meta)
     const machineId = this.byProcess.get(processOf(registration))?.machineId ?? this.takeMachineId()
-    const renewedMillis = meta.timestampMillis
+    const renewedMillis = meta.uptimeMillis
     this.restore({ _tag: "Runner", ...registration, isPresent, machineId, renewedMillis })
     return machineId
   }
@@ -110,7 +110,7 @@ export class Runners {
 
   /** The process is alive. A runner that was silent for too long has to register again. */
   renew(sender: Sender, meta: ApplyMeta): void {
-    this.change(sender, { renewedMillis: meta.timestampMillis })
+    this.change(sender, { renewedMillis: meta.uptimeMillis })
     this.removeSilent(meta)
   }
 

@@ -51,7 +51,7 @@ export class ShardLocks {
     ttlMillis: number,
     meta: ApplyMeta
   ): ReadonlyArray<string> {
-    const renewedMillis = meta.timestampMillis
+    const renewedMillis = meta.uptimeMillis
     return shards.filter((shard) => {
       const lock = this.byShard.get(shard)
       if (lock !== undefined && lock.holder !== holder && !hasLeaseEnded(lock, meta)) return false
@@ -62,7 +62,7 @@ export class ShardLocks {
 
   /** Renews the locks that `holder` still has, and returns their shards. A lock that it has lost is not taken back. */
   renew(holder: string, shards: ReadonlyArray<string>, meta: ApplyMeta): ReadonlyArray<string> {
-    const renewedMillis = meta.timestampMillis
+    const renewedMillis = meta.uptimeMillis
     return shards.filter((shard) => {
       const lock = this.byShard.get(shard)
       if (lock?.holder !== holder) return false

@@ -1,7 +1,7 @@
 /**
  * The elements of Effect's `PersistedQueue`, and the consumers that work on them.
  */
-import { type ApplyMeta, hasLeaseEnded } from "@effect-raft/core/StateMachine"
+import { type ApplyMeta, hasLeaseEnded, leaseRemainingMillis } from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 import { PendingElements } from "./PendingElements.ts"
 import {
@@ -31,7 +31,7 @@ export class QueuesFull extends Schema.TaggedError<QueuesFull>()("QueuesFull", {
   }
 }
 
-type Time = Pick<ApplyMeta, "index" | "termStartMillis" | "timestampMillis">
+type Time = Pick<ApplyMeta, "index" | "termStartMillis" | "timestampMillis" | "uptimeMillis">
 
 export class Queues {
   private readonly elements = new Map<string, QueueElement>()
@@ -83,7 +83,7 @@ export class Queues {
     this.endClaims(meta)
     const isRepeated = claim <= (this.consumers.get(consumer)?.claim ?? -1)
     if (!isRepeated) {
-      const renewedMillis = meta.timestampMillis
+      const renewedMillis = meta.uptimeMillis
       this.consumers.set(consumer, QueueConsumer.make({ consumer, queue, claim, renewedMillis, ttlMillis }))
     }
     const elements = isRepeated ? this.claimedBy(consumer, claim) : this.take(request, meta)
@@ -116,7 +116,7 @@ export class Queues {
   }
 
   /** These consumers are alive, and keep their claims. */
-  renew(consumers: ReadonlyArray<string>, { timestampMillis: renewedMillis }: Time): void {
+  renew(consumers: ReadonlyArray<string>, { uptimeMillis: renewedMillis }: Time): void {
     for (const id of consumers) {
       const consumer = this.consumers.get(id)
       if (consumer !== undefined) this.consumers.set(id, { ...consumer, renewedMillis })
@@ -202,12 +202,12 @@ export class Queues {
   }
 
   /** The time until an element is due, or until the claims of a consumer end if it is dead. */
-  private waitMillis(queue: string, { termStartMillis, timestampMillis }: Time): number | null {
-    let next = this.pending.nextMillis(queue)
-    for (const { consumer, queue: its, renewedMillis, ttlMillis } of this.consumers.values())
-      if (its === queue && this.claims.has(consumer))
-        next = Math.min(next, Math.max(renewedMillis, termStartMillis) + ttlMillis)
-    return next === Infinity ? null : Math.max(0, next - timestampMillis)
+  private waitMillis(queue: string, meta: Time): number | null {
+    let millis = this.pending.nextMillis(queue) - meta.timestampMillis
+    for (const consumer of this.consumers.values())
+      if (consumer.queue === queue && this.claims.has(consumer.consumer))
+        millis = Math.min(millis, leaseRemainingMillis(consumer, meta))
+    return millis === Infinity ? null : Math.max(0, millis)
   }
 
   private put(element: QueueElement): void {

@@ -9,6 +9,7 @@ export const metaAt = (timestampMillis: number, index: number): ApplyMeta => ({
   term: Term.next(Term.zero),
   timestampMillis,
   termStartMillis: 0,
+  uptimeMillis: timestampMillis,
   machineVersion: 0
 })
 

@@ -10,7 +10,7 @@
  * the allowance of lease reads, and allows more.
  *
  * Only the first entry of a new leader may be far ahead of the entry before it, because the time without a leader is
- * unknown. Leases and sessions restart with it (`Machine.hasLeaseEnded`).
+ * unknown. Leases and sessions do not count that gap (`ApplyMeta.uptimeMillis`).
  */
 import type { LogTime, NodeState, Readings } from "./NodeState.ts"
 import * as RaftLog from "./RaftLog.ts"

@@ -35,6 +35,7 @@ const update = binaryCodec(
           term: Term,
           timestampMillis: Schema.Finite,
           termStartMillis: Schema.Finite,
+          uptimeMillis: Schema.Finite,
           machineVersion: Schema.Natural
         }),
         bytes: Schema.Uint8Array

@@ -27,28 +27,51 @@ export interface ApplyMeta {
   readonly termStartMillis: number
 
   /**
+   * The clock for leases: how long the group has had a leader, in milliseconds. It advances with `timestampMillis`,
+   * except from the last entry of a term to the first of the next, so no leader's wall clock can make it jump.
+   */
+  readonly uptimeMillis: number
+
+  /**
    * The group's current version of the state machine, 0 at first. A program that has changed how it applies a command
    * must apply it in the old way until the group has changed to the new version.
    */
   readonly machineVersion: number
 }
 
+/** How long after the start of a term no lease ends, so that clients can find the new leader and renew. */
+const leaseGraceMillis = 2_000
+
+interface Lease {
+  /** The `meta.uptimeMillis` of the command that granted or last renewed it. */
+  readonly renewedMillis: number
+  readonly ttlMillis: number
+}
+
+/** The parts of {@link ApplyMeta} by which leases end. */
+export type LeaseTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis" | "uptimeMillis">
+
+/** The time until a lease ends if it is not renewed, in milliseconds; 0 if it has ended. See {@link hasLeaseEnded}. */
+export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: LeaseTime): number => {
+  const graceMillis = meta.termStartMillis + Math.min(leaseGraceMillis, ttlMillis / 2) - meta.timestampMillis
+  return Math.max(0, graceMillis, renewedMillis + ttlMillis - meta.uptimeMillis)
+}
+
 /**
- * Whether a lease in the state of a state machine has ended. `renewedMillis` is the `meta.timestampMillis` of the
- * command that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` is that of the command
- * that is being applied. The result is the same on every node.
+ * Whether a lease in the state of a state machine has ended. `renewedMillis` is the `meta.uptimeMillis` of the command
+ * that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` is that of the command that
+ * is being applied. The result is the same on every node.
  *
  * - It does not end early: since the client sent its last renewal, at least 9/10 of `ttlMillis` have passed, less a
  *   millisecond of rounding. Wall clocks may be wrong and may jump. Monotonic clocks are assumed to run at most 1 % fast.
- * - It ends: while one leader is in office, at the first command after twice `ttlMillis` at the latest.
- * - Time without a leader does not count, because clients cannot renew it: it restarts when a new leader's term begins.
+ * - It ends, also while leaders change: each term counts from its first entry to its last, at least half as fast as
+ *   true time. Time without a leader does not count, because clients cannot renew a lease then.
+ * - It does not end in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
  *
- * So remove a lease that has ended from the state. In a later term the result for it may be `false` again.
+ * So remove a lease that has ended from the state. At the start of a later term the result for it is `false` again.
  */
-export const hasLeaseEnded = (
-  lease: { readonly renewedMillis: number; readonly ttlMillis: number },
-  meta: Pick<ApplyMeta, "timestampMillis" | "termStartMillis">
-): boolean => meta.timestampMillis >= Math.max(lease.renewedMillis, meta.termStartMillis) + lease.ttlMillis
+export const hasLeaseEnded = (lease: Lease, meta: LeaseTime): boolean =>
+  leaseRemainingMillis(lease, meta) === 0
 
 /**
  * The error that `apply` throws when a command has failed and the state is unchanged. The caller gets the message,

@@ -24,6 +24,8 @@ export const SnapshotMeta = Schema.Struct({
   lastTimestampMillis: Schema.Finite,
   /** The timestamp of the first entry of `lastTerm` (see `ApplyMeta`). */
   termStartMillis: Schema.Finite,
+  /** The clock for leases at that entry (see `ApplyMeta`). Absent if it is 0. */
+  uptimeMillis: Schema.optionalKey(Schema.Finite),
   /** The membership as of that entry. */
   membership: Membership,
   /**

@@ -58,6 +58,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
     term: Term.zero,
     timestampMillis: 0,
     termStartMillis: 0,
+    uptimeMillis: 0,
     machineVersion: 0
   }
 
@@ -66,6 +67,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
     term,
     timestampMillis,
     termStartMillis: term === last.term ? last.termStartMillis : timestampMillis,
+    uptimeMillis: last.uptimeMillis + (term === last.term ? timestampMillis - last.timestampMillis : 0),
     machineVersion: version
   })
 
@@ -117,6 +119,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
       const pieces = instance.snapshot()
       return {
         termStartMillis: last.termStartMillis,
+        uptimeMillis: last.uptimeMillis,
         sessionBytes: section?.byteLength ?? 0,
         machineVersion: version,
         pieces: section === undefined ? pieces : prepend(section, pieces)
@@ -156,6 +159,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
             term: meta.lastTerm,
             timestampMillis: meta.lastTimestampMillis,
             termStartMillis: meta.termStartMillis,
+            uptimeMillis: meta.uptimeMillis ?? 0,
             machineVersion: to
           }
         }

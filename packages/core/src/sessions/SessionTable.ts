@@ -13,7 +13,13 @@
 import * as Schema from "effect/Schema"
 import type { EntryId } from "../model/LogEntry.ts"
 import { LogIndex } from "../model/LogIndex.ts"
-import { type ApplyMeta, binaryCodec, CommandFailed, hasLeaseEnded } from "../model/Machine.ts"
+import {
+  type ApplyMeta,
+  binaryCodec,
+  CommandFailed,
+  hasLeaseEnded,
+  type LeaseTime
+} from "../model/Machine.ts"
 import { SessionId, SessionLimits } from "../model/SessionId.ts"
 import { Term } from "../model/Term.ts"
 import type { SessionAnswer } from "./SessionRecord.ts"
@@ -33,7 +39,7 @@ const KeptReply = Schema.Struct({
 const SavedSession = Schema.Struct({
   id: SessionId,
   limits: SessionLimits,
-  /** The timestamp of the last entry from the client. */
+  /** The `uptimeMillis` of the last entry from the client. */
   lastActiveMillis: Schema.mutableKey(Schema.Finite),
   /** The client has acknowledged all commands with lower numbers. */
   acknowledgedBelow: Schema.mutableKey(Schema.Natural),
@@ -53,8 +59,6 @@ const savedTable = binaryCodec(SavedTable)
 /** Applies an encoded command to the state machine, and returns the encoded reply. */
 export type Run = (command: Uint8Array) => Uint8Array | CommandFailed
 
-type LogTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis">
-
 /** The interval of the search for expired sessions, in milliseconds of the log's time. */
 const sweepEveryMillis = 1_000
 
@@ -70,7 +74,7 @@ const keptReplyOverheadBytes = 128
 const bytesOf = ({ replies, replyBytes }: OpenSession): number =>
   replyBytes + replies.size * keptReplyOverheadBytes
 
-const intervalOf = ({ timestampMillis }: LogTime): number => Math.floor(timestampMillis / sweepEveryMillis)
+const intervalOf = ({ timestampMillis }: LeaseTime): number => Math.floor(timestampMillis / sweepEveryMillis)
 
 export class SessionTable {
   private sessions = new Map<LogIndex, OpenSession>()
@@ -82,9 +86,8 @@ export class SessionTable {
   }
 
   /** Removes expired sessions now and then. Call it for every entry, with the time of the entry before it. */
-  passTime(from: LogTime, to: LogTime): void {
-    // `hasLeaseEnded` counts from the start of the term at the earliest, so in a new term an expired session would seem to
-    // be open again.
+  passTime(from: LeaseTime, to: LeaseTime): void {
+    // During the grace period of a new term, an expired session would seem to be open again.
     const isNewTerm = to.termStartMillis !== from.termStartMillis
     if (isNewTerm || intervalOf(to) !== intervalOf(from)) this.sweep(from)
   }
@@ -93,7 +96,7 @@ export class SessionTable {
     if (record._tag === "Open") return this.open(record, at)
     const session = this.live(record.session, at)
     if (session === undefined) return { _tag: "Expired" }
-    session.lastActiveMillis = at.timestampMillis
+    session.lastActiveMillis = at.uptimeMillis
     if (record._tag === "Close") {
       this.remove(session)
       return { _tag: "Done" }
@@ -118,7 +121,7 @@ export class SessionTable {
     this.sessions.set(at.index, {
       id,
       limits,
-      lastActiveMillis: at.timestampMillis,
+      lastActiveMillis: at.uptimeMillis,
       acknowledgedBelow: 0,
       replies: new Map(),
       replyBytes: 0
@@ -127,7 +130,7 @@ export class SessionTable {
   }
 
   /** The session, unless it has expired. */
-  private live(id: SessionId, at: LogTime): OpenSession | undefined {
+  private live(id: SessionId, at: LeaseTime): OpenSession | undefined {
     const session = this.sessions.get(id.index)
     if (session === undefined || session.id.term !== id.term) return undefined
     if (!hasExpired(session, at)) return session
@@ -136,7 +139,7 @@ export class SessionTable {
   }
 
   /** Removes the sessions that have expired at an entry. */
-  private sweep(at: LogTime): void {
+  private sweep(at: LeaseTime): void {
     for (const session of this.sessions.values()) {
       if (hasExpired(session, at)) this.remove(session)
     }
@@ -158,7 +161,7 @@ export class SessionTable {
   }
 }
 
-const hasExpired = ({ lastActiveMillis, limits }: OpenSession, at: LogTime): boolean =>
+const hasExpired = ({ lastActiveMillis, limits }: OpenSession, at: LeaseTime): boolean =>
   hasLeaseEnded({ renewedMillis: lastActiveMillis, ttlMillis: limits.timeoutMillis }, at)
 
 /** "If the serial number has already been executed, the server responds without executing it again." */

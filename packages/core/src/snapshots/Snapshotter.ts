@@ -222,13 +222,14 @@ export const metaOf = (
   number: number,
   configurations: Configurations.Configurations,
   { index, term, timestampMillis }: AppliedEntry,
-  { machineVersion, sessionBytes, termStartMillis }: ReplicaSnapshot
+  { machineVersion, sessionBytes, termStartMillis, uptimeMillis }: ReplicaSnapshot
 ): SnapshotMeta => ({
   id: `${nodeId}-${index}-${number.toString(36)}`,
   lastIndex: index,
   lastTerm: term,
   lastTimestampMillis: timestampMillis,
   termStartMillis,
+  ...(uptimeMillis === 0 ? undefined : { uptimeMillis }),
   membership: Configurations.at(configurations, index),
   ...(sessionBytes === 0 ? undefined : { sessionBytes }),
   ...(machineVersion === 0 ? undefined : { machineVersion })
@@ -238,6 +239,8 @@ export const metaOf = (
 export interface ReplicaSnapshot {
   /** The timestamp of the first entry of the last entry's term. */
   readonly termStartMillis: number
+  /** The clock for leases at the last entry. */
+  readonly uptimeMillis: number
   /** The number of bytes at the beginning that contain the sessions. */
   readonly sessionBytes: number
   readonly machineVersion: number

@@ -16,7 +16,7 @@ class Owner extends StateMachine.Service<Owner>()("app/Owner", {
       apply: (owner, { client }, meta) => {
         const isOwned = owner !== null && !StateMachine.hasLeaseEnded({ ...owner, ttlMillis }, meta)
         if (isOwned && owner.client !== client) return { state: owner, success: owner.client }
-        return { state: { client, renewedMillis: meta.timestampMillis }, success: client }
+        return { state: { client, renewedMillis: meta.uptimeMillis }, success: client }
       }
     }
   }

@@ -31,7 +31,7 @@ export class Leases extends ReducerMachine.Service<Leases>()("test/Leases", {
   apply: (leases, command, meta) => {
     const { [command.resource]: known, ...others } = leases
     const current = known === undefined || hasLeaseEnded(known, meta) ? undefined : known
-    const next = after(current, command, meta.timestampMillis)
+    const next = after(current, command, meta.uptimeMillis)
     return {
       state: next === undefined ? others : { ...others, [command.resource]: next },
       reply: next?.holder ?? null

@@ -13,10 +13,10 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a new leader's clock ends leases",
-    claim: "a lease restarts when a leader's term begins (docs/decisions/0047)",
-    file: "model/Machine.ts",
-    find: "Math.max(lease.renewedMillis, meta.termStartMillis)",
-    replace: "lease.renewedMillis",
+    claim: "the gap between two terms does not count for a lease (docs/decisions/0047)",
+    file: "node/Replica.ts",
+    find: "(term === last.term ? timestampMillis - last.timestampMillis : 0)",
+    replace: "(timestampMillis - last.timestampMillis)",
     machine: "Leases"
   },
   {
@@ -28,11 +28,11 @@ export const leaseBugs: ReadonlyArray<Bug> = [
     machine: "Leases"
   },
   {
-    name: "a restored node does not know when the term began",
+    name: "a restored node does not know the uptime",
     claim: "a lease ends at the same entry on every node (docs/decisions/0047)",
     file: "node/Replica.ts",
-    find: "termStartMillis: meta.termStartMillis,",
-    replace: "termStartMillis: 0,",
+    find: "uptimeMillis: meta.uptimeMillis ?? 0,",
+    replace: "uptimeMillis: 0,",
     machine: "Leases"
   }
 ]

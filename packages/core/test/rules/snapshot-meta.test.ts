@@ -17,6 +17,7 @@ const placeAt = (place: number) => ({ index: index(place), term: term(1), timest
 const metaAt = (place: number, sessionBytes = 0, machineVersion = 0) =>
   Snapshotter.metaOf(Build.id("n1"), 7, configurations, placeAt(place), {
     termStartMillis: 0,
+    uptimeMillis: 0,
     sessionBytes,
     machineVersion,
     pieces: []

@@ -19,6 +19,7 @@ export class TableDriver {
     term: Term.make(1),
     timestampMillis: 0,
     termStartMillis: 0,
+    uptimeMillis: 0,
     machineVersion: 0
   }
   private index = 0
@@ -52,7 +53,9 @@ export class TableDriver {
   /** Time passes until an entry. A no-op begins a leader's term, which here keeps its number. */
   passTo({ index, kind, term, timestampMillis }: LogEntry): ApplyMeta {
     const termStartMillis = kind === "NoOp" ? timestampMillis : this.last.termStartMillis
-    const meta = { index, term, timestampMillis, termStartMillis, machineVersion: 0 }
+    const uptimeMillis =
+      this.last.uptimeMillis + (kind === "NoOp" ? 0 : timestampMillis - this.last.timestampMillis)
+    const meta = { index, term, timestampMillis, termStartMillis, uptimeMillis, machineVersion: 0 }
     this.table.passTime(this.last, meta)
     this.last = meta
     return meta

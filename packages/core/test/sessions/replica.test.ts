@@ -82,14 +82,16 @@ describe("Replica", () => {
     }
   })
 
-  it("gives commands the time at which their term began, also after a snapshot", () => {
+  it("gives commands the time at which their term began and the uptime, also after a snapshot", () => {
     const times: Array<number> = []
+    const uptimes: Array<number> = []
     const timed = {
       ...machine,
       make: () => {
         const instance = machine.make()
         const apply: typeof instance.apply = (command, meta) => {
           times.push(meta.termStartMillis)
+          uptimes.push(meta.uptimeMillis)
           return instance.apply(command, meta)
         }
         return { ...instance, apply }
@@ -100,12 +102,17 @@ describe("Replica", () => {
     // A recovered node's term begins with a configuration.
     const begin = inTerm(2, entry(3, "Configuration", new Uint8Array(0)))
     for (const each of [plain(1, "a"), plain(2, "b"), begin, inTerm(2, plain(4, "c"))]) one.apply(each)
-    const { pieces, termStartMillis } = one.snapshot()
+    const { pieces, termStartMillis, uptimeMillis } = one.snapshot()
     const other = Replica.make(timed)
-    restore(other, { ...metaOf(0), lastTerm: Term.make(2), termStartMillis }, pieces)
+    restore(
+      other,
+      { ...metaOf(0), lastTerm: Term.make(2), lastTimestampMillis: 4, termStartMillis, uptimeMillis },
+      pieces
+    )
     other.apply(inTerm(2, plain(10, "d")))
     other.apply(inTerm(3, plain(11, "e")))
     assert.deepStrictEqual(times, [1, 1, 3, 3, 11])
+    assert.deepStrictEqual(uptimes, [0, 1, 2, 8, 8])
   })
 
   it("later commands do not change a snapshot", () => {
@@ -136,6 +143,7 @@ describe("Replica", () => {
       term: Term.make(1),
       timestampMillis: 1,
       termStartMillis: 1,
+      uptimeMillis: 0,
       machineVersion: 0
     })
     const one = Replica.make(machine)

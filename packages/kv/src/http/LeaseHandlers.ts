@@ -1,10 +1,9 @@
 /**
  * The handlers of leases.
  *
- * A `GET` must not add an entry to the log, because a client that may only read could fill it. So it cannot have the log's time, and the remaining
- * time of a lease is by the clock of this node.
+ * A `GET` must not add an entry to the log, because a client that may only read could fill it. So the remaining time of a lease is as of the
+ * last command for leases, which is at most a second old (`LeaseExpiry`).
  */
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
@@ -34,10 +33,9 @@ const handlers = HttpApiBuilder.group(
         }),
       list: () => read((all) => ({ leases: Array.from(all.all(), ({ id }) => id) })),
       show: Effect.fnUntraced(function* ({ params }) {
-        const timestampMillis = yield* Clock.currentTimeMillis
         const found = yield* read((all) => {
           const lease = all.get(params.lease)
-          return lease && LeaseCommand.statusOf(lease, { timestampMillis, termStartMillis: 0 })
+          return lease && LeaseCommand.statusOf(lease, all.time)
         })
         return found ?? (yield* Effect.fail(Failures.leaseNotFound(params.lease)))
       }),

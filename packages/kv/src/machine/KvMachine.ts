@@ -23,7 +23,7 @@ export interface KvView {
   readonly size: number
   /** The revision of the last write or deletion; 0 if there was none. */
   readonly revision: number
-  readonly leases: Pick<Leases, "all" | "get" | "nextEndMillis" | "timeMillis">
+  readonly leases: Pick<Leases, "all" | "get" | "remainingMillis" | "time">
   /** The size of all records, its limit, and the numbers of leases and of this node's watches. */
   readonly usage: () => Record<"bytes" | "quotaBytes" | "leases" | "watches", number>
   /** Reads a range, at an older revision if `revision` is given. */

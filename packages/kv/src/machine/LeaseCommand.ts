@@ -1,5 +1,5 @@
 /** The commands for leases, their replies, and how they are applied. */
-import type { ApplyMeta } from "@effect-raft/core/Machine"
+import { type ApplyMeta, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/Machine"
 import * as Schema from "effect/Schema"
 import { Key, Revision } from "../store/Entry.ts"
 import type { KvStore } from "../store/KvStore.ts"
@@ -38,8 +38,8 @@ export type LeaseCommand = typeof LeaseCommand.Type
 /** The lease was granted, renewed or revoked. */
 export const LeaseDone = Schema.TaggedStruct("LeaseDone", { lease: Revision })
 
-/** No lease that has ended is left, unless there were too many keys. `timestampMillis` is the log's time. */
-export const LeasesExpired = Schema.TaggedStruct("LeasesExpired", { timestampMillis: Schema.Finite })
+/** No lease that has ended is left, unless there were too many keys. */
+export const LeasesExpired = Schema.TaggedStruct("LeasesExpired", {})
 
 export const LeaseStatus = Schema.TaggedStruct("LeaseStatus", {
   lease: Revision,
@@ -71,14 +71,14 @@ export type LeaseReply = typeof LeaseReply.Type
 
 export const apply = (store: KvStore, command: LeaseCommand, meta: ApplyMeta): LeaseReply => {
   const { leases } = store
-  leases.timeMillis = meta.timestampMillis
+  leases.time = meta
   switch (command._tag) {
     case "LeaseGrant":
       if (leases.size === maxLeases) return { _tag: "TooManyLeases" }
-      leases.grant(meta.index, command.ttlMillis, meta.timestampMillis)
+      leases.grant(meta.index, command.ttlMillis, meta.uptimeMillis)
       return { _tag: "LeaseDone", lease: meta.index }
     case "LeaseKeepAlive": {
-      const lease = leases.renew(command.lease, meta.timestampMillis)
+      const lease = leases.renew(command.lease, meta.uptimeMillis)
       return { _tag: lease === undefined ? "LeaseNotFound" : "LeaseDone", lease: command.lease }
     }
     case "LeaseRevoke": {
@@ -88,7 +88,7 @@ export const apply = (store: KvStore, command: LeaseCommand, meta: ApplyMeta): L
     }
     case "LeaseExpire":
       for (const lease of leases.ended(meta)) store.endLease(lease, meta.index)
-      return { _tag: "LeasesExpired", timestampMillis: meta.timestampMillis }
+      return { _tag: "LeasesExpired" }
     case "LeaseGet": {
       const lease = leases.get(command.lease)
       return lease === undefined
@@ -100,16 +100,10 @@ export const apply = (store: KvStore, command: LeaseCommand, meta: ApplyMeta): L
   }
 }
 
-export const statusOf = (
-  { id, keys, renewedMillis, ttlMillis }: Lease,
-  meta: Pick<ApplyMeta, "timestampMillis" | "termStartMillis">
-): Omit<typeof LeaseStatus.Type, "_tag"> => {
-  const endMillis = Math.max(renewedMillis, meta.termStartMillis) + ttlMillis
-  return {
-    lease: id,
-    ttlMillis,
-    remainingMillis: Math.max(0, endMillis - meta.timestampMillis),
-    // Nodes that were restored from a snapshot have them in another order.
-    keys: Array.from(keys).toSorted()
-  }
-}
+export const statusOf = (lease: Lease, time: LeaseTime): Omit<typeof LeaseStatus.Type, "_tag"> => ({
+  lease: lease.id,
+  ttlMillis: lease.ttlMillis,
+  remainingMillis: leaseRemainingMillis(lease, time),
+  // Nodes that were restored from a snapshot have them in another order.
+  keys: Array.from(lease.keys).toSorted()
+})

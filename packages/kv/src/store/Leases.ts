@@ -4,7 +4,7 @@
  * A lease is granted for a time, and its keys are deleted when it was not renewed for so long. A key belongs to the lease that its last write
  * named, if any. A lease that has ended stays until the command `LeaseExpire` removes it, so a renewal that comes before is in time.
  */
-import { type ApplyMeta, hasLeaseEnded } from "@effect-raft/core/Machine"
+import { hasLeaseEnded, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/Machine"
 import { reject } from "./Invalid.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 
@@ -22,7 +22,7 @@ export interface Lease {
   /** The revision of the command that granted it. */
   readonly id: number
   readonly ttlMillis: number
-  /** The log's time when it was granted or last renewed, or when a later leader's term began. */
+  /** The `uptimeMillis` of the command that granted or last renewed it. */
   readonly renewedMillis: number
   readonly keys: ReadonlySet<string>
 }
@@ -44,8 +44,8 @@ export class Leases {
   /** By id, in ascending order. */
   private readonly leases = new Map<number, MutableLease>()
   private readonly ofKeys = new Map<string, MutableLease>()
-  /** The log's time at the last command for leases. */
-  timeMillis = -Infinity
+  /** The time of the last command for leases. It is not in snapshots, so no reply may depend on it. */
+  time: LeaseTime = { timestampMillis: 0, termStartMillis: -Infinity, uptimeMillis: 0 }
 
   /** The number of leases. */
   get size(): number {
@@ -108,17 +108,12 @@ export class Leases {
     this.ofKeys.set(key, lease)
   }
 
-  /**
-   * The leases that have ended, as many as have at most `maxLeaseKeys` keys together. For the others, time begins again with the term of a
-   * new leader.
-   */
-  ended(meta: Pick<ApplyMeta, "timestampMillis" | "termStartMillis">): ReadonlyArray<Lease> {
+  /** The leases that have ended, as many as have at most `maxLeaseKeys` keys together. */
+  ended(meta: LeaseTime): ReadonlyArray<Lease> {
     const ended: Array<Lease> = []
     let keys = 0
     for (const lease of this.leases.values()) {
-      if (!hasLeaseEnded(lease, meta)) {
-        lease.renewedMillis = Math.max(lease.renewedMillis, meta.termStartMillis)
-      } else if (keys + lease.keys.size <= maxLeaseKeys) {
+      if (hasLeaseEnded(lease, meta) && keys + lease.keys.size <= maxLeaseKeys) {
         keys += lease.keys.size
         ended.push(lease)
       }
@@ -126,11 +121,10 @@ export class Leases {
     return ended
   }
 
-  /** The log's time at which the next lease ends if it is not renewed; infinity if there is none. */
-  nextEndMillis(): number {
+  /** The time from `time` until the next lease ends if it is not renewed; infinity if there is none. */
+  remainingMillis(): number {
     let next = Infinity
-    for (const { renewedMillis, ttlMillis } of this.leases.values())
-      next = Math.min(next, renewedMillis + ttlMillis)
+    for (const lease of this.leases.values()) next = Math.min(next, leaseRemainingMillis(lease, this.time))
     return next
   }
 
@@ -156,6 +150,10 @@ export class Leases {
         RecordFormat.read(bytes, at + 8),
         RecordFormat.read(bytes, at + 16)
       )
+    // An estimate until the next command.
+    let uptimeMillis = 0
+    for (const { renewedMillis } of this.leases.values()) uptimeMillis = Math.max(uptimeMillis, renewedMillis)
+    this.time = { ...this.time, uptimeMillis }
   }
 
   /** Adds a key of a snapshot to its lease. */

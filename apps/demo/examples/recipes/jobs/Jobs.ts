@@ -38,17 +38,17 @@ export class Jobs extends StateMachine.Service<Jobs>()("app/Jobs", {
           (job) => job.attempt === 0 || StateMachine.hasLeaseEnded({ ...job, ttlMillis }, meta)
         )
         if (free === undefined) return { state: queue, success: null }
-        const job = { ...free, attempt: free.attempt + 1, renewedMillis: meta.timestampMillis }
+        const job = { ...free, attempt: free.attempt + 1, renewedMillis: meta.uptimeMillis }
         return { state: { ...queue, jobs: queue.jobs.with(queue.jobs.indexOf(free), job) }, success: job }
       }
     },
     Renew: {
       payload: claim,
       error: LeaseLost,
-      apply: (queue, { attempt, id }, { timestampMillis }) => {
+      apply: (queue, { attempt, id }, { uptimeMillis }) => {
         const at = queue.jobs.findIndex((job) => job.id === id && job.attempt === attempt)
         if (at === -1) return { error: new LeaseLost({ id }) }
-        const job = { ...queue.jobs[at]!, renewedMillis: timestampMillis }
+        const job = { ...queue.jobs[at]!, renewedMillis: uptimeMillis }
         return { state: { ...queue, jobs: queue.jobs.with(at, job) } }
       }
     },

@@ -47,6 +47,7 @@ export const metaAt = (position: number): ApplyMeta => ({
   term: 1 as Term,
   timestampMillis: 1_700_000_000_000 + position * 7,
   termStartMillis: 1_700_000_000_000,
+  uptimeMillis: position * 7,
   machineVersion: 0
 })
 

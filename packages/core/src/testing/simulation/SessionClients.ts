@@ -35,6 +35,7 @@ interface Session {
 export class SessionModel {
   private sessions: ReadonlyArray<Session> = []
   private termStartMillis = 0
+  private lastMillis = 0
   /** Size of the machine's reply at an index. */
   private readonly replyBytes = new Map<LogIndex, number>()
 
@@ -46,8 +47,12 @@ export class SessionModel {
   /** Applies the next entry. Returns the expected result if it belongs to a session. */
   apply(entry: LogEntry): Expected | undefined {
     const { kind, timestampMillis } = entry
-    if (kind === "NoOp") this.termStartMillis = timestampMillis
-    else this.sessions = this.sessions.filter((session) => !this.isOverdue(session, timestampMillis))
+    if (kind === "NoOp") {
+      this.termStartMillis = timestampMillis
+      // The time between two terms does not count.
+      for (const session of this.sessions) session.lastActiveMillis += timestampMillis - this.lastMillis
+    } else this.sessions = this.sessions.filter((session) => !this.isOverdue(session, timestampMillis))
+    this.lastMillis = timestampMillis
     return kind === "Session" ? this.applyRecord(SessionRecord.decode(entry.payload), entry) : undefined
   }
 
@@ -59,7 +64,7 @@ export class SessionModel {
   private isOverdue({ lastActiveMillis, limits }: Session, nowMillis: number): boolean {
     return (
       nowMillis >= lastActiveMillis + limits.timeoutMillis &&
-      nowMillis >= this.termStartMillis + limits.timeoutMillis
+      nowMillis >= this.termStartMillis + Math.min(2_000, limits.timeoutMillis / 2)
     )
   }
 
