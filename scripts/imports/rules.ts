@@ -79,8 +79,8 @@ const tellTime = new Set([
   "packages/dashboard/src/Events.ts",
   "packages/dashboard/src/Notes.ts",
   "packages/kv/src/http/Backups.ts",
-  "packages/kv/src/http/LeaseHandlers.ts",
   "packages/storage-file/src/admin/Recover.ts",
+  "packages/storage-file/src/admin/Restore.ts",
   "packages/transport-tcp/src/tls/Credentials.ts"
 ])
 

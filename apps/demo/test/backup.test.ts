@@ -174,7 +174,7 @@ describe("a restore", () => {
       const named = yield* run([...restoreArgs(file, place!), "--cluster-name", "second", "--json"])
       expect(named.code, named.errorLines.join()).toBe(0)
       expect(JSON.parse(String(named.outputLines))).toMatchObject({
-        continuesAfter: expect.any(Number),
+        continuesAfter: expect.any(Number) as number,
         directory: place!.directory,
         owner: { clusterName: "second", nodeId: place!.id }
       })

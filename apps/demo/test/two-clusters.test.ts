@@ -42,3 +42,20 @@ scenario("commands refuse endpoints of two clusters, and --cluster-id selects on
       expect((yield* InProcess.run([...command, "--cluster-id", b.id, "-e", a.url])).code).toBe(2)
   })
 )
+
+scenario("the dashboard does not pass an operation on to another cluster at the leader's URL", () =>
+  Effect.gen(function* () {
+    const other = yield* cluster
+    const [n1, n2] = yield* Serving.places(2)
+    yield* Effect.all([InProcess.serve(n1!), InProcess.serve(n2!, ["--http-url", other.url])], {
+      concurrency: 2
+    })
+    expect((yield* InProcess.run(["transfer", "--to", "n2", "-e", `${n1!.url},${n2!.url}`])).code).toBe(0)
+    yield* Http.put(n1!.url, "key", "value")
+    const headers = { "content-type": "application/json" }
+    const { status } = yield* Effect.promise(() =>
+      fetch(`${n1!.url}/leader/leadership`, { method: "POST", headers, body: "{}" })
+    )
+    expect(status).toBe(421)
+  })
+)

@@ -5,14 +5,15 @@
  * must continue above them. A log has no gaps, except before a snapshot. The operator's tool cannot take one, because
  * it does not have the state machine.
  */
+import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
+import * as Configurations from "../consensus/Configurations.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import type { Machine } from "../model/Machine.ts"
 import * as Membership from "../model/Membership.ts"
 import type { LogStore } from "../ports/RaftStorage.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
-import * as Configurations from "../consensus/Configurations.ts"
 import * as Replica from "./Replica.ts"
 
 /**
@@ -60,7 +61,7 @@ export const complete = Effect.fnUntraced(function* <Command, Reply, View>(
   }
   yield* writer.commit
   yield* Effect.logWarning(
-    `This node was recovered as a cluster of one on ${new Date(recovery.atMillis).toISOString()}. ` +
+    `This node was recovered as a cluster of one on ${DateTime.formatIso(DateTime.makeUnsafe(recovery.atMillis))}. ` +
       `Its log ended at index ${last.index}, and continues after ${meta.lastIndex}`
   )
   return meta
