@@ -21,7 +21,11 @@ export const run = (): void => {
 }
 
 const teardown: Runtime.Teardown = (exit, onExit) => {
-  const end = () => onExit(StandardOutput.failure() ?? ExitCode.codeOf(exit))
+  const end = () => {
+    onExit(StandardOutput.failure() ?? ExitCode.codeOf(exit))
+    // After a success, `onExit` waits for the event loop, which `fetch` keeps alive for 10 s while it connects to a machine that is off.
+    process.stderr.write("", () => process.exit())
+  }
   // A signal does not wait for a slow reader.
   if (Exit.isFailure(exit) && Cause.hasInterruptsOnly(exit.cause)) end()
   else StandardOutput.whenWritten(end)

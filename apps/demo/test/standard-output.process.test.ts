@@ -84,6 +84,18 @@ describe("a command whose reader has stopped reading", () => {
   )
 })
 
+describe("a command that is done", () => {
+  Command.scenario(
+    "exits although something keeps the event loop alive, as a connection attempt that fetch has abandoned does",
+    () =>
+      Effect.gen(function* () {
+        const preload = "data:text/javascript,setTimeout(() => process.exit(9), 20_000)"
+        const { code, stdout } = yield* Command.run(["--version"], "", { preload })
+        expect([code, stdout]).toEqual([0, expect.stringContaining("effect-raft")])
+      })
+  )
+})
+
 describe("a value from standard input", () => {
   Command.scenario("is refused if that is a directory, which Node reads as an empty file", () =>
     Effect.gen(function* () {

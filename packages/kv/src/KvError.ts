@@ -127,12 +127,13 @@ export class LeaseLost extends Schema.TaggedError<LeaseLost>()("LeaseLost", {
 /** Another program held the lock for as long as the caller wanted to wait. */
 export class LockBusy extends Schema.TaggedError<LockBusy>()("LockBusy", {
   lock: Schema.String,
-  /** The value of the holder's key when the wait began. */
+  /** The value of the holder's key when the wait began; empty if it could not be read. */
   holder: Schema.String,
   waitedMillis: Schema.Finite
 }) {
   override get message() {
-    return `The lock ${JSON.stringify(this.lock)} is held by ${JSON.stringify(this.holder)}, and was not free within ${this.waitedMillis} ms`
+    const holder = this.holder === "" ? "another program" : JSON.stringify(this.holder)
+    return `The lock ${JSON.stringify(this.lock)} is held by ${holder}, and was not free within ${this.waitedMillis} ms`
   }
 }
 

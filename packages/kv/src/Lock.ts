@@ -34,7 +34,7 @@ export interface Options {
   readonly value?: string
   /** How long to wait while others hold the lock, before the call fails with `LockBusy`. 0 does not wait. Default: no limit. */
   readonly wait?: Duration.Input
-  /** Runs once if the call has to wait, with the value of the holder's key. */
+  /** Runs once if the call has to wait, with the value of the holder's key, or an empty one if that could not be read. */
   readonly onWait?: (holder: string) => Effect.Effect<void>
 }
 

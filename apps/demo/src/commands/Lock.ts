@@ -73,7 +73,9 @@ const runIn = (
     value,
     wait: Option.getOrElse(waitSeconds, () => Infinity) * 1000,
     onWait: (holder) =>
-      Console.error(`effect-raft: waiting for ${name}, which is held by ${JSON.stringify(holder)}`)
+      Console.error(
+        `effect-raft: waiting for ${name}, which is held by ${holder === "" ? "another program" : JSON.stringify(holder)}`
+      )
   })(run).pipe(
     Effect.catchTag("KvError", ({ message, reason }) => {
       const notRun = reason._tag === "LockBusy" ? ofLock.busy : ofLock.notRun
