@@ -55,7 +55,6 @@ const acceptTls = Effect.fnUntraced(function* (raw: Net.Socket, credentials: Cre
 })
 
 const secure = (socket: Tls.TLSSocket, credentials: Credentials.Credentials): CheckedSocket => {
-  // First, because on a dialled socket Node drops the chain when `proofOf` reads the certificate.
   credentials.supervise(socket)
   return { socket, proof: Credentials.proofOf(socket, credentials.roleOf) }
 }
