@@ -183,6 +183,9 @@ const simulate = <Self, Command, Reply, View>(
       seed: plan.seed,
       network: linkSettings(plan),
       notifyLost: plan.notifyLost,
+      // The checks read the disks through the cluster, and on slow disks the first nodes vote before the last has started.
+      startDown: true,
+      isCreated: false,
       config: { ...plan.config, ...plan.sessions },
       disk: notes.disks({
         seed: plan.seed,
@@ -205,6 +208,7 @@ const simulate = <Self, Command, Reply, View>(
     })
     notes.trace = cluster.trace
     notes.traceEvents = cluster.traceEvents
+    yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
     const recorder = yield* History.make<Request<Command, View>, Answer>()
     notes.history = () => Effect.runSync(recorder.operations)
 
