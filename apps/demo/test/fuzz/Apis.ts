@@ -9,16 +9,10 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as NodeHttp from "node:http"
 import type { Place } from "../Serving.ts"
-import type { Operation } from "./Extremes.ts"
+import type { JsonRequest, Operation } from "./Extremes.ts"
 
 /** What the answer to a write says. */
 export type Outcome = "applied" | "none" | "unknown"
-
-export interface JsonRequest {
-  readonly method: string
-  readonly path: string
-  readonly body?: unknown
-}
 
 export interface Api {
   readonly name: string

@@ -1,11 +1,16 @@
 /** Draws valid requests of the key-value store at and around its limits. The data stays below `maxDataBytes`. */
 import { Dice } from "@effect-raft/core/testing/network/LinkFaults"
-import type { JsonRequest } from "./Apis.ts"
 
 const largeKeys = 24
 export const largeValueBytes = 1_040_000
 export const smallKeys = 10_000
 export const maxDataBytes = 32 * 1024 * 1024
+
+export interface JsonRequest {
+  readonly method: string
+  readonly path: string
+  readonly body?: unknown
+}
 
 export interface Range {
   readonly from: string
