@@ -140,9 +140,9 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "11-cond-as-latch",
-    file: `${core}/node/Applier.ts`,
-    name: "appliedBeyond",
-    uses: "until(this.node.applied",
+    file: `${core}/model/Condition.ts`,
+    name: "until",
+    uses: "SubscriptionRef.changes",
     text: "Many fibers wait for the applied index, so it is a `SubscriptionRef`: each sees the current value first."
   },
   {

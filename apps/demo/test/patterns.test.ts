@@ -256,6 +256,10 @@ describe("11 sync.Cond as a Latch", () => {
       assert.deepEqual(value, [])
     })
   )
+
+  it.effect("a SubscriptionRef wakes the waiters whose condition holds, also those that come late", () =>
+    Effect.map(timed(CondAsLatch.manyWaiters), ({ value }) => assert.deepEqual(value, [1, 2]))
+  )
 })
 
 describe("12 sync.Cond as a Deferred", () => {

@@ -263,7 +263,7 @@ export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("Ve
   current: Schema.Natural
 }) {
   override get message() {
-    return `The command needs version ${this.needed} of the state machine, but the group runs version ${this.current} until every member has the new program`
+    return `The command needs version ${this.needed} of the state machine, but the group runs version ${this.current}. It switches when every member has the new binary and the upgrade succeeds; the leader logs an upgrade that fails`
   }
 }
 

@@ -6,11 +6,13 @@
  *
  * Effect: there is no mutex, and the runtime may preempt a fiber between its check and its `yield*`. `Latch.release`
  * wakes only fibers that already wait, so that wake-up is lost. `Latch.open` stays open: close the latch, check, then
- * wait. Only one fiber may close it; for several waiters see the next pattern.
+ * wait. Only one fiber may close it. Several waiters use a `SubscriptionRef`, whose changes begin with the current value.
  */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
 import { runAlone } from "./runAlone.ts"
 
 export interface Cond {
@@ -57,4 +59,23 @@ const missesCommit = Effect.fnUntraced(function* (cond: Cond, steps: number) {
 export const lostWakeUps = (cond: Cond) =>
   Effect.filter(Arr.range(2030, 2060), (steps) => missesCommit(cond, steps), { concurrency: "unbounded" })
 
-runAlone(import.meta, Effect.all({ released: lostWakeUps(released), staysOpen: lostWakeUps(staysOpen) }))
+/** Readers wait for different indexes. Returns those that have continued when the applied index is 2. */
+export const manyWaiters = Effect.gen(function* () {
+  const applied = yield* SubscriptionRef.make(0)
+  const continued: Array<number> = []
+  const read = (index: number) =>
+    SubscriptionRef.changes(applied).pipe(
+      Stream.takeUntil((last) => last >= index),
+      Stream.runDrain,
+      Effect.map(() => continued.push(index))
+    )
+  for (const index of [1, 2, 3]) yield* Effect.forkChild(read(index))
+  yield* SubscriptionRef.set(applied, 2)
+  yield* Effect.sleep("100 millis")
+  return continued
+})
+
+runAlone(
+  import.meta,
+  Effect.all({ released: lostWakeUps(released), staysOpen: lostWakeUps(staysOpen), manyWaiters })
+)
