@@ -5,6 +5,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Scheduler from "effect/Scheduler"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../src/RaftError.ts"
@@ -290,6 +291,29 @@ clusterTest("a forwarded proposal ends with the node that waits for it", { size:
     assert.isUndefined(call.pollUnsafe())
     yield* cluster.stop(follower)
     assert.strictEqual(yield* Fiber.join(call), "OutcomeUnknown")
+  })
+)
+
+clusterTest("a proposal that is about to be forwarded ends with its node", { size: 3 }, (cluster) =>
+  Effect.gen(function* () {
+    for (let steps = 3; steps <= 8; steps++) {
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      yield* cluster.propose("before", follower)
+      const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, steps)
+      // One after the other, so that the node stops between any two steps of a call.
+      const calls = yield* Effect.forEach(
+        Array.from({ length: 30 }, (_, times) => Effect.repeat(Effect.yieldNow, { times })),
+        (delay) =>
+          Effect.forkChild(Effect.andThen(delay, preempted(ending(cluster.raft(follower).propose("x")))))
+      )
+      yield* Effect.repeat(Effect.yieldNow, { times: 15 })
+      yield* preempted(cluster.stop(follower))
+      yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
+        within: "100 millis"
+      })
+      yield* cluster.start(follower)
+    }
   })
 )
 
