@@ -92,7 +92,7 @@ export const make: (options: Options) => Effect.Effect<TcpClientServer, Transpor
   Effect.fnUntraced(function* (options) {
     const settings = { ...defaults, maxConnections: ConnectionLimit.maxConnections("clients"), ...options }
     const warn = RateLimitedWarning.make()
-    const connections = ClientConnections.make({ ...settings, warn })
+    const connections = yield* ClientConnections.make({ ...settings, warn })
     const { address, security } = yield* Listener.make(
       { ...settings, connectionsFrom: "clients", warn },
       (socket, security) => ClientConnections.accept(connections, socket, security)
@@ -103,10 +103,6 @@ export const make: (options: Options) => Effect.Effect<TcpClientServer, Transpor
         ? Effect.void
         : Effect.logError(`Clients will refuse this node: ${problem}`)
     }
-    yield* ClientConnections.watchdog(connections).pipe(
-      Effect.annotateLogs({ fiber: "client listener" }),
-      Effect.forkScoped
-    )
     const listener: ClientListener = {
       address: options.address ?? (isEveryAddress(address) ? null : address),
       serve: (group) =>

@@ -5,13 +5,17 @@
  * completed the handshake, its time and memory are limited, and a failure is logged in one line.
  */
 import type * as Net from "node:net"
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import type {
+  AcceptedConnection,
   ClientRequest,
   RaftClientService,
   Room,
   ServerHandshake
 } from "@effect-raft/core/RaftClientTransport"
 import { Overloaded } from "@effect-raft/core/RaftError"
+import * as TimeSlice from "@effect-raft/core/model/TimeSlice"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { type FrameReader, MalformedFrame, printable } from "../frames/FrameReader.ts"
@@ -50,6 +54,9 @@ interface Client {
 /** Items of streams are sent while fewer bytes than this are unsent. */
 const drainedBytes = 64 * 1024
 
+/** Requests are passed on in parts of this size, because a full frame takes far longer than a time slice. */
+const partRequests = 256
+
 export interface ClientConnections {
   readonly options: ClientConnectionsOptions
   /** The groups that are open now. */
@@ -57,13 +64,23 @@ export interface ClientConnections {
   readonly clients: Set<Client>
   /** Sums over all clients. */
   readonly total: { unsentBytes: number; unfinishedBytes: number }
+  /** One poll of the event loop reads from all sockets, so their readers share the time for passing on requests. */
+  readonly slices: TimeSlice.Shared
 }
 
-export const make = (options: ClientConnectionsOptions): ClientConnections => ({
-  options,
-  groups: new Set(),
-  clients: new Set(),
-  total: { unsentBytes: 0, unfinishedBytes: 0 }
+/** Starts the fibers that all connections share. They end with the Scope. */
+export const make = Effect.fnUntraced(function* (options: ClientConnectionsOptions) {
+  const clock = yield* Clock.Clock
+  const all: ClientConnections = {
+    options,
+    groups: new Set(),
+    clients: new Set(),
+    total: { unsentBytes: 0, unfinishedBytes: 0 },
+    slices: yield* TimeSlice.makeShared(() => Monotonic.millisOf(clock))
+  }
+  for (const fiber of [watchdog(all), all.slices.serve])
+    yield* Effect.forkScoped(Effect.annotateLogs(fiber, { fiber: "client listener" }))
+  return all
 })
 
 /** Serves the clients of a group until the Scope closes. */
@@ -127,20 +144,30 @@ const exchange = Effect.fnUntraced(function* (all: ClientConnections, client: Cl
   )
 
   connection.reader.limit(ClientFrame.maxBodyBytes(handshake.maxCommandBytes))
+  const arrived: Array<ClientRequest> = []
+  const mayRead = Effect.suspend(() => {
+    limitUnfinished(all, client)
+    // Backpressure: nothing more is read from a client that does not read its answers.
+    return isBehind() ? outbox.drained.await : Effect.void
+  })
   return yield* Connection.run(connection, {
     onFrame: (reader) =>
       reader.type === ClientFrame.frameTypes.Requests
-        ? accepted.take(requestsIn(reader, handshake))
+        ? addRequests(arrived, reader, handshake)
         : ClientFrame.handlePing(reader, outbox),
-    beforeRead: Effect.suspend(() => {
-      limitUnfinished(all, client)
-      // Backpressure: nothing more is read from a client that does not read its answers.
-      return isBehind() ? outbox.drained.await : Effect.void
-    }),
+    beforeRead: Effect.andThen(passOn(all, arrived, accepted), mayRead),
     outbox,
     onDrained: () => accepted.resume()
   })
 })
+
+/** Empties `arrived`. */
+const passOn = (all: ClientConnections, arrived: Array<ClientRequest>, to: AcceptedConnection) =>
+  Effect.whileLoop({
+    while: () => arrived.length > 0,
+    body: () => all.slices.run(() => to.take(arrived.splice(0, partRequests))),
+    step: () => undefined
+  })
 
 const remove = (all: ClientConnections, client: Client): void => {
   if (all.clients.delete(client)) all.total.unfinishedBytes -= client.unfinishedBytes
@@ -173,7 +200,7 @@ const limitUnfinished = (all: ClientConnections, client: Client): void => {
 }
 
 /** Closes the connections of clients that send nothing, or do not read. One fiber for all: there may be thousands. */
-export const watchdog = (all: ClientConnections): Effect.Effect<never> => {
+const watchdog = (all: ClientConnections): Effect.Effect<never> => {
   const { handshakeTimeoutMillis, silenceMillis } = all.options
   const checkMillis = Math.max(1, Math.floor(Math.min(handshakeTimeoutMillis, silenceMillis) / 4))
   const checkAll = Effect.sync(() => {
@@ -196,13 +223,16 @@ const check = (all: ClientConnections, client: Client, passedMillis: number): vo
   close(`${isReading ? "nothing was received" : "it read none of its answers"} for ${client.silentMillis} ms`)
 }
 
-const requestsIn = (reader: FrameReader, { maxClientRequests }: ServerHandshake): Array<ClientRequest> => {
-  const requests: Array<ClientRequest> = []
+const addRequests = (
+  arrived: Array<ClientRequest>,
+  reader: FrameReader,
+  { maxClientRequests }: ServerHandshake
+): void => {
+  const end = arrived.length + maxClientRequests
   ClientFrame.decode(reader, (id, kind, bytes) => {
     // A frame has room for millions of empty requests, and refusing each takes time.
-    if (requests.length === maxClientRequests)
+    if (arrived.length === end)
       throw new MalformedFrame({ detail: `a frame of more than ${maxClientRequests} requests` })
-    requests.push(ClientFrame.requestOf(id, kind, bytes))
+    arrived.push(ClientFrame.requestOf(id, kind, bytes))
   })
-  return requests
 }
