@@ -63,3 +63,18 @@ it.effect("a waiter that has no other node leaves the queue, so that the next on
     assert.strictEqual((yield* drive(Fiber.join(waiter))).reason._tag, "LeaseLost")
   })
 )
+
+it.effect("a watch of quiet keys learns the node's last revision before it ends", () =>
+  Effect.gen(function* () {
+    const { advance, drive, fallBehind, kvAt, raft, sick } = yield* start
+    let known = 0
+    const watch = (yield* kvAt(sick)).watch("config", { progress: true })
+    const end = yield* fork(
+      Effect.flip(Stream.runForEach(watch, ({ revision }) => Effect.sync(() => (known = revision))))
+    )
+    yield* advance("1 second")
+    yield* fallBehind
+    yield* drive(Fiber.join(end))
+    assert.strictEqual(known, (yield* raft(sick).readStale((view) => view.revision)).value)
+  })
+)
