@@ -6,12 +6,13 @@
  */
 import type * as Net from "node:net"
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import type {
-  AcceptedConnection,
-  ClientRequest,
-  RaftClientService,
-  Room,
-  ServerHandshake
+import {
+  type AcceptedConnection,
+  type ClientRequest,
+  isStreamRequest,
+  type RaftClientService,
+  type Room,
+  type ServerHandshake
 } from "@effect-raft/core/RaftClientTransport"
 import { Overloaded } from "@effect-raft/core/RaftError"
 import * as TimeSlice from "@effect-raft/core/model/TimeSlice"
@@ -49,6 +50,9 @@ interface Client {
   unfinishedBytes: number
   /** How long the client has sent nothing, or has not read what waits for it. */
   silentMillis: number
+  readonly outbox: Outbox.Outbox<ClientFrame.Outgoing>
+  /** The number of requests that have arrived and have no answer yet, without those of streams. */
+  unanswered: number
 }
 
 /** Items of streams are sent while fewer bytes than this are unsent. */
@@ -83,17 +87,32 @@ export const make = Effect.fnUntraced(function* (options: ClientConnectionsOptio
   return all
 })
 
-/** Serves the clients of a group until the Scope closes. */
+/** Serves the clients of a group until the Scope closes, and then for at most `drainMillis`. */
 export const serve = (all: ClientConnections, group: Group): Effect.Effect<void, never, Scope.Scope> =>
   Effect.acquireRelease(
     Effect.sync(() => void all.groups.add(group)),
-    () =>
-      Effect.sync(() => {
-        all.groups.delete(group)
-        for (const client of all.clients)
-          if (client.group === group) client.connection.close(Connection.closedByThisEnd)
-      })
+    () => closeGroup(all, group)
   )
+
+/** How long a group that closes may still answer. */
+const drainMillis = 500
+
+/** Answers first: a leader that has handed over refuses commands, and without that answer their outcome is unknown. */
+const closeGroup = Effect.fnUntraced(function* (all: ClientConnections, group: Group) {
+  all.groups.delete(group)
+  const isWithin = yield* Monotonic.within(drainMillis)
+  while (true) {
+    const open = Array.from(all.clients).filter(
+      (client) => client.group === group && client.connection.isOpen()
+    )
+    const busy = new Set(isWithin() ? open.filter(isBusy) : [])
+    for (const client of open) if (!busy.has(client)) client.connection.close(Connection.closedByThisEnd)
+    if (busy.size === 0) return
+    yield* Effect.sleep(TimeSlice.sliceMillis)
+  }
+})
+
+const isBusy = ({ outbox, unanswered }: Client): boolean => unanswered > 0 || outbox.length > 0
 
 /** Serves a client until its connection ends. */
 export const accept = (all: ClientConnections, raw: Net.Socket, security: Security): Effect.Effect<void> => {
@@ -104,7 +123,7 @@ export const accept = (all: ClientConnections, raw: Net.Socket, security: Securi
     Handshake.timeout(handshakeTimeoutMillis),
     Effect.flatMap((welcomed) =>
       Effect.catchIf(
-        exchange(all, { ...welcomed, unfinishedBytes: 0, silentMillis: 0 }),
+        exchange(all, welcomed),
         // After the handshake, either end may close the connection at any time.
         ({ detail }) => detail === Connection.closedByOtherEnd || detail === Connection.closedByThisEnd,
         () => Effect.void
@@ -117,10 +136,14 @@ export const accept = (all: ClientConnections, raw: Net.Socket, security: Securi
 }
 
 /** Passes requests to the client's group, and writes its answers. */
-const exchange = Effect.fnUntraced(function* (all: ClientConnections, client: Client) {
-  const { connection, group, handshake } = client
+const exchange = Effect.fnUntraced(function* (
+  all: ClientConnections,
+  welcomed: Pick<Client, "connection" | "group" | "handshake">
+) {
+  const { connection, group, handshake } = welcomed
   const { maxAnswerBytes, maxUnsentBytes } = all.options
   const outbox = yield* Outbox.make(ClientFrame.format(ClientFrame.frameTypes.Answers), all.total)
+  const client: Client = { ...welcomed, outbox, unfinishedBytes: 0, silentMillis: 0, unanswered: 0 }
   const isBehind = () => outbox.bytes >= maxUnsentBytes
 
   yield* Effect.acquireRelease(
@@ -137,7 +160,10 @@ const exchange = Effect.fnUntraced(function* (all: ClientConnections, client: Cl
         isDrained: () => outbox.bytes < drainedBytes && connection.isOpen(),
         maxAnswerBytes,
         role: connection.proof.role,
-        answer: (answer) => void outbox.offer(ClientFrame.answerToItem(answer))
+        answer: (answer) => {
+          if (answer._tag === "Done" || answer._tag === "Failed") client.unanswered -= 1
+          outbox.offer(ClientFrame.answerToItem(answer))
+        }
       })
     ),
     (ended) => Effect.sync(() => ended.end())
@@ -153,7 +179,7 @@ const exchange = Effect.fnUntraced(function* (all: ClientConnections, client: Cl
   return yield* Connection.run(connection, {
     onFrame: (reader) =>
       reader.type === ClientFrame.frameTypes.Requests
-        ? addRequests(arrived, reader, handshake)
+        ? addRequests(arrived, reader, client)
         : ClientFrame.handlePing(reader, outbox),
     beforeRead: Effect.andThen(passOn(all, arrived, accepted), mayRead),
     outbox,
@@ -223,16 +249,15 @@ const check = (all: ClientConnections, client: Client, passedMillis: number): vo
   close(`${isReading ? "nothing was received" : "it read none of its answers"} for ${client.silentMillis} ms`)
 }
 
-const addRequests = (
-  arrived: Array<ClientRequest>,
-  reader: FrameReader,
-  { maxClientRequests }: ServerHandshake
-): void => {
+const addRequests = (arrived: Array<ClientRequest>, reader: FrameReader, client: Client): void => {
+  const { maxClientRequests } = client.handshake
   const end = arrived.length + maxClientRequests
   ClientFrame.decode(reader, (id, kind, bytes) => {
     // A frame has room for millions of empty requests, and refusing each takes time.
     if (arrived.length === end)
       throw new MalformedFrame({ detail: `a frame of more than ${maxClientRequests} requests` })
-    arrived.push(ClientFrame.requestOf(id, kind, bytes))
+    const request = ClientFrame.requestOf(id, kind, bytes)
+    if (!isStreamRequest(request)) client.unanswered += 1
+    arrived.push(request)
   })
 }
