@@ -3,6 +3,7 @@
  * missing.
  */
 import { describe, expect } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as NodeFs from "node:fs"
@@ -44,6 +45,7 @@ describe("a backup", () => {
 
       const others = yield* Serving.places(3)
       const members = others.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
+      const now = yield* Clock.currentTimeMillis
       const restored = yield* Effect.forEach(others, ({ directory, id }) =>
         InProcess.run([
           "restore",
@@ -54,7 +56,7 @@ describe("a backup", () => {
           id,
           ...members,
           "--continue-after",
-          "1000000000"
+          `${now}000`
         ])
       )
       for (const { code, errorLines } of restored) expect(code, errorLines.join()).toBe(0)

@@ -1,5 +1,6 @@
 /** `backup`, `restore` and `inspect` of a backup: what they refuse, and that a refusal changes nothing. */
 import { describe, expect } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
@@ -134,7 +135,7 @@ describe("a restore", () => {
         expect(second.term).toBeGreaterThan(first.term)
         const [place] = yield* Serving.places(1)
         const args = restoreArgs(file, place!)
-        expectRefused(yield* run([...args, "--continue-after", "0"]), 2, /expected an integer from/)
+        expectRefused(yield* run([...args, "--continue-after", "0"]), 2, /is too old/)
         expectRefused(yield* run([...args, "--member", "n2=127.0.0.1:1"]), 2, /several members need the same/)
       })
   )
@@ -142,6 +143,7 @@ describe("a restore", () => {
   scenario("with different --continue-after on two members gives nodes that refuse each other", () =>
     Effect.gen(function* () {
       const { file } = yield* smallBackup
+      const now = yield* Clock.currentTimeMillis
       const places = yield* Serving.places(2)
       const members = places.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
       for (const [at, { directory, id }] of places.entries())
@@ -154,12 +156,12 @@ describe("a restore", () => {
           id,
           ...members,
           "--continue-after",
-          `${at + 1}000`
+          `${now + at}000`
         ])
       const nodes = yield* Effect.forEach(places, (place) => InProcess.serve(place))
       yield* until(
         Effect.map(nodes[0]!.errorLines, (lines) =>
-          /at index 1000.*Restore the same backup/.test(lines.join("\n"))
+          new RegExp(`at index ${now}000.*Restore the same backup`).test(lines.join("\n"))
         )
       )
     })

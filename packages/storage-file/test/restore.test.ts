@@ -64,7 +64,7 @@ describe("a restored store", () => {
     })
   )
 
-  it.live("is the same on a disk", () =>
+  it.effect("is the same on a disk", () =>
     Effect.gen(function* () {
       const path = `${yield* temporaryDirectory}/deep/down`
       yield* Restore.restore({ directory: path, owner, meta, contents, continueAfter })
@@ -85,6 +85,27 @@ describe("a restore", () => {
         assert.match(message, /continueAfter.*nothing was changed.*: 1800000000000000$/)
       }
       assert.strictEqual(files.operations(), 0)
+    })
+  )
+
+  it.effect("refuses a continueAfter from before the backup or more than 30 minutes ago", () =>
+    Effect.gen(function* () {
+      const now = 1_800_000_000_000
+      yield* TestClock.setTime(now)
+      const isAccepted = (continueAfter: number, lastTimestampMillis = 0) =>
+        Restore.restore({
+          ...options,
+          owner,
+          meta: { ...meta, lastTimestampMillis },
+          contents,
+          continueAfter
+        }).pipe(Effect.provide(MemoryLogFileSystem.make().layer), Effect.isSuccess)
+      const minutesAgo = (minutes: number) => (now - minutes * 60_000) * 1000
+      assert.isFalse(yield* isAccepted(now / 1000), "in seconds")
+      assert.isFalse(yield* isAccepted(minutesAgo(31)))
+      assert.isTrue(yield* isAccepted(minutesAgo(29)))
+      assert.isFalse(yield* isAccepted(minutesAgo(2), now - 60_000))
+      assert.isTrue(yield* isAccepted(minutesAgo(1), now - 59_500), "in the same second as the backup")
     })
   )
 

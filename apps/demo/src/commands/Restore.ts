@@ -31,10 +31,10 @@ const flags = {
     Flag.optional
   ),
   continueAfter: Flag.Int("continue-after").pipe(
-    Flag.withMetavar("REVISION"),
+    Flag.withMetavar("MICROS"),
     Flag.withDescription(
-      "Revisions, lease ids and fencing tokens continue after this number, which must be above all that clients have seen. By default it is " +
-        "the current time in microseconds. Several members need the same number: take `$(date +%s)000000` once, and give it to each"
+      "Revisions, lease ids and fencing tokens continue after this number, the current time in microseconds; one that is older than " +
+        "the backup or than 30 minutes is refused. Only a single member can omit it. Several members need the same number: take `$(date +%s)000000` once, and give it to each"
     ),
     Flag.optional
   ),

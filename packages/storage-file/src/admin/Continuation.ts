@@ -26,3 +26,16 @@ export const indexAfter = (
 /** The term of a log that continues after `index`. It is after `currentTerm`, so no other entry has it. */
 export const termAt = (index: number, currentTerm: Term): Term =>
   Term.make(Math.max(Math.floor(index / 1000), currentTerm + 1))
+
+/** How long a number from the clock stays valid, so that all members can be restored with it. */
+export const maxAgeMinutes = 30
+
+/** The lowest index that an operator may choose. A lower one was not read from the clock for this restore. */
+export const minIndex = (
+  { lastIndex, lastTimestampMillis }: { readonly lastIndex: number; readonly lastTimestampMillis: number },
+  nowMillis: number
+): number => {
+  // Whole seconds, as from `date +%s`.
+  const seconds = Math.floor(Math.max(lastTimestampMillis, nowMillis - maxAgeMinutes * 60_000) / 1000)
+  return Math.max(lastIndex + 1, seconds * 1_000_000)
+}

@@ -33,11 +33,11 @@ export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("
   }
 }
 
-/** `continueAfter` is out of its range, or missing for a cluster of several members. Nothing was changed. */
+/** `continueAfter` is too old, out of its range, or missing for a cluster of several members. Nothing was changed. */
 export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvalid>()("ContinueAfterInvalid", {
   continueAfter: Schema.UndefinedOr(Schema.Number),
-  /** The index of the backup. */
-  lastIndex: Schema.Natural,
+  /** The lowest valid value. */
+  minIndex: Schema.Natural,
   /** A valid value, from the clock. */
   suggested: Schema.Natural
 }) {
@@ -45,7 +45,10 @@ export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvali
     const problem =
       this.continueAfter === undefined
         ? "several members need the same continueAfter (--continue-after)"
-        : `invalid continueAfter (--continue-after) ${this.continueAfter}: expected an integer from ${this.lastIndex + 1} to ${Continuation.maxIndex}`
+        : this.continueAfter < this.minIndex
+          ? `continueAfter (--continue-after) ${this.continueAfter} is too old, so fencing tokens could repeat: ` +
+            `expected a time after the backup and within the last ${Continuation.maxAgeMinutes} minutes`
+          : `invalid continueAfter (--continue-after) ${this.continueAfter}: expected an integer up to ${Continuation.maxIndex}`
     return `${problem}; nothing was changed. Give every member the current time in microseconds: ${this.suggested}`
   }
 }
@@ -63,7 +66,7 @@ export interface RestoreOptions<E, R> {
   /**
    * The index after which the new log continues. It must be above every index that a client has seen, or revisions and fencing tokens
    * would be issued twice. Default: the current time in microseconds, which is. Several members need the same number, so there it is
-   * required.
+   * required. A time before the backup or more than 30 minutes ago is refused.
    */
   readonly continueAfter?: number | undefined
   /** As in {@link FileStorage.FileStorageOptions}. */
@@ -94,18 +97,19 @@ const continuationOf = Effect.fnUntraced(function* ({
   continueAfter,
   meta
 }: Pick<RestoreOptions<never, never>, "continueAfter" | "meta">) {
-  const { lastIndex, membership } = meta
-  const suggested = Continuation.indexAfter(meta, yield* Clock.currentTimeMillis)
+  const nowMillis = yield* Clock.currentTimeMillis
+  const minIndex = Continuation.minIndex(meta, nowMillis)
+  const suggested = Continuation.indexAfter(meta, nowMillis)
   if (continueAfter === undefined) {
-    if (allMembers(membership).length === 1) return suggested
+    if (allMembers(meta.membership).length === 1) return suggested
   } else if (
     Number.isInteger(continueAfter) &&
-    continueAfter > lastIndex &&
+    continueAfter >= minIndex &&
     continueAfter <= Continuation.maxIndex
   ) {
     return LogIndex.make(continueAfter)
   }
-  return yield* new ContinueAfterInvalid({ continueAfter, lastIndex, suggested })
+  return yield* new ContinueAfterInvalid({ continueAfter, minIndex, suggested })
 })
 
 const expectEmpty = Effect.fnUntraced(function* (directory: LogDirectory) {
