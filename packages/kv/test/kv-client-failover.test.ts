@@ -162,9 +162,28 @@ describe("a watch over HTTP", () => {
       assert.strictEqual(result.message, `Refused: ${one}: another cluster`)
     })
   )
+
+  it.effect("fails with Refused when its node comes back in another cluster, and the others are down", () =>
+    Effect.gen(function* () {
+      const closing = new Response(Frames.alive.slice(), binary)
+      const down = () => refusedConnection
+      const script = [atRevision(7), closing, ...forEver(down, down, wrongCluster)]
+      const { result } = yield* within(15, script, (kv) => Effect.flip(firstChange(kv)))
+      assert.strictEqual(result.message, `Refused: ${one}: another cluster`)
+    })
+  )
 })
 
 describe("a call over HTTP", () => {
+  it.effect("fails with Refused when the last node of its cluster has gone meanwhile", () =>
+    Effect.gen(function* () {
+      const down = () => refusedConnection
+      const script = [unavailable(), ...forEver(wrongCluster, down, down)]
+      const { result } = yield* within(15, script, (kv) => Effect.flip(kv.put("a", value)))
+      assert.strictEqual(result.message, `Refused: ${two}: another cluster`)
+    })
+  )
+
   it.effect("fails as Unavailable, not as Refused, while a node of its cluster answers", () =>
     Effect.gen(function* () {
       const script = forEver(unavailable, wrongCluster, () => refusedConnection)

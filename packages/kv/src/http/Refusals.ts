@@ -18,21 +18,22 @@ export const make = <E>(endpoints: number) => {
   type Failure = E | RequestFailed
   const refusing = new Set<number>()
   let refusal: Failure | undefined
-  /** The last failure at a node that has accepted the request. */
-  let other: Failure | undefined
+  /** The last failure of each node that still accepts the request. A retry may succeed there. */
+  const accepting = new Map<number, Failure>()
   const isByAll = (): boolean => refusing.size === endpoints
   return {
     add: (endpoint: number, failure: Failure): void => {
+      accepting.delete(endpoint)
       if (isRefusal(failure)) {
         refusing.add(endpoint)
         refusal = failure
-      } else if (!isNotSent(failure)) other = failure
+      } else if (!isNotSent(failure) && !refusing.has(endpoint)) accepting.set(endpoint, failure)
     },
     isByAll,
     /** The failure to report for a call whose last one is `failure`. */
     settle: (failure: Failure): Failure =>
       refusal === undefined || isByAll() || !(isRefusal(failure) || isNotSent(failure))
         ? failure
-        : (other ?? refusal)
+        : ([...accepting.values()].at(-1) ?? refusal)
   }
 }
