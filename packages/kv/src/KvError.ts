@@ -182,7 +182,7 @@ export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("Result
 /** The store has no room for a value that is new or has grown. Nothing was changed. */
 export class StoreFull extends Schema.TaggedError<StoreFull>()("StoreFull", {}) {
   override get message() {
-    return "The store is full. Delete keys, write smaller values, or raise the quota"
+    return "The write does not fit into the store's quota. Delete keys, write smaller values, or raise the quota"
   }
 }
 

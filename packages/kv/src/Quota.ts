@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import type { KvMachine, KvView } from "./machine/KvMachine.ts"
+import { headerBytes } from "./store/RecordFormat.ts"
 
 type KvRaft = (typeof KvMachine.Raft)["Service"]
 
@@ -44,7 +45,7 @@ export const enforce = (raft: KvRaft, bytes: number): Effect.Effect<void> => {
 }
 
 /** The percentages of the quota at which a node warns. */
-const thresholds = [80, 95]
+const thresholds = [80, 95, 100]
 
 /** A warning is repeated only after the usage was so many percentage points below its threshold. */
 const hysteresis = 5
@@ -54,14 +55,15 @@ export const warn = (raft: KvRaft): Effect.Effect<void> =>
   Effect.suspend(() => {
     let warned = 0
     const check = ({ bytes, quotaBytes }: ReturnType<KvView["usage"]>) => {
-      const percent = Math.floor((100 * bytes) / quotaBytes)
+      const isFull = quotaBytes - bytes <= headerBytes
+      const percent = isFull ? 100 : Math.floor((100 * bytes) / quotaBytes)
       const passed = thresholds.findLast((threshold) => percent >= threshold) ?? 0
       if (percent < warned - hysteresis) warned = passed
       if (passed <= warned) return Effect.void
       warned = passed
       return Effect.logWarning(
-        `The store uses ${percent}% of its quota of ${inMebibytes(quotaBytes)}. When it is full, new keys and locks are refused: ` +
-          "delete keys, or raise the quota"
+        `The store ${isFull ? "is full: it uses all" : `uses ${percent}%`} of its quota of ${inMebibytes(quotaBytes)}. ` +
+          "Writes and locks that do not fit are refused: delete keys, or raise the quota"
       )
     }
     return usageOf(raft).pipe(

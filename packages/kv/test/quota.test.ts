@@ -54,14 +54,21 @@ it.effect("all nodes refuse the same writes whatever their settings are, also af
   })
 )
 
-it.effect("each node warns once at 80% and once at 95% of the quota", () => {
+it.effect("each node warns once at 80% and at 95% of the quota, and when no key fits", () => {
   const lines: Array<string> = []
   return Effect.gen(function* () {
-    const { advance, put } = yield* start
+    const { advance, propose, put, read } = yield* start
     for (let key = 0; key < 12; key++) yield* Effect.andThen(put(`${key}`), advance("2 seconds"))
     const percents = lines.flatMap(
       (line) => /^The store uses (\d+)% of its quota of 1 MiB/.exec(line)?.[1] ?? []
     )
     assert.deepStrictEqual(percents, ["87", "87", "97", "97"])
+    const free = mebibyte - (yield* read((view) => view.usage().bytes))
+    yield* propose({ _tag: "Put", key: "a", value: new Uint8Array(free - 50) })
+    yield* advance("2 seconds")
+    assert.lengthOf(
+      lines.filter((line) => line.startsWith("The store is full")),
+      2
+    )
   }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])))
 })

@@ -106,14 +106,19 @@ describe("a transaction changes nothing", () => {
     assert.strictEqual(view.size, 1)
   })
 
-  it("if the store is full, unless no value grows", () => {
+  it("if the records would grow beyond the quota, to the byte", () => {
     const store = new KvStore(20_000)
     const tag = (...operations: ReadonlyArray<TxnCommand.Operation>) =>
       TxnApply.apply(store, txn(operations), 7)._tag
-    for (let key = 0; key < 18; key++) assert.strictEqual(tag(put(`k${key}`, 1000)), "TxnDone")
-    assert.strictEqual(tag(put("new", 1000)), "StoreFull")
-    assert.strictEqual(tag(put("k1", 1001), put("k2", 1)), "StoreFull")
-    assert.strictEqual(tag(put("k1", 1000), remove("k2")), "TxnDone")
+    for (let key = 0; key < 19; key++) assert.strictEqual(tag(put(`k${key}`, 1000)), "TxnDone")
+    const free = 20_000 - store.present.index.byteLength
+    assert.strictEqual(tag(put("é", free - 39)), "StoreFull")
+    assert.strictEqual(tag(put("é", free - 41)), "TxnDone")
+    assert.strictEqual(tag(put("k1", 1002)), "StoreFull")
+    assert.strictEqual(tag(put("k1", 1001)), "TxnDone")
+    assert.strictEqual(store.present.index.byteLength, 20_000)
+    store.quotaBytes = 19_000
+    assert.strictEqual(tag(put("k1", 1002), put("k2", 999)), "TxnDone")
     assert.strictEqual(tag(remove("k3"), remove("k4")), "TxnDone")
     assert.strictEqual(tag(put("new", 1000)), "TxnDone")
   })

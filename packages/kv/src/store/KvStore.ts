@@ -16,6 +16,8 @@ class PresentState extends Records {
 /** The highest quota, which is also that of a new store. */
 export const maxQuotaBytes = 2 * 1024 ** 3
 
+const encoder = new TextEncoder()
+
 export class KvStore {
   /** The most bytes that all records may take. Part of the replicated state. */
   quotaBytes: number
@@ -28,17 +30,23 @@ export class KvStore {
     this.quotaBytes = quotaBytes
   }
 
-  /** Whether there is room for these values. If the store is full, only records that do not grow can be written. */
+  /** Whether the records stay within the quota after these writes, or at least do not grow. A `null` value keeps the current one. */
   hasRoomFor(writes: ReadonlyArray<{ readonly key: string; readonly value: Uint8Array | null }>): boolean {
-    const { index } = this.present
+    const freeBytes = Math.max(0, this.quotaBytes - this.present.index.byteLength)
+    // An upper bound first, because it needs no lookups.
     let bytes = 0
     for (const { value } of writes)
       bytes += RecordFormat.headerBytes + KvKey.maxKeyBytes + (value?.byteLength ?? 0)
-    if (index.byteLength + bytes <= this.quotaBytes) return true
-    return writes.every(({ key, value }) => {
-      const entry = this.present.get(key)
-      return entry !== undefined && (value?.byteLength ?? 0) <= entry.value.byteLength
-    })
+    if (bytes <= freeBytes) return true
+    let growth = 0
+    for (const { key, value } of writes) {
+      if (value === null) continue
+      const current = this.present.get(key)?.value
+      growth +=
+        value.byteLength +
+        (current === undefined ? RecordFormat.headerBytes + encoder.encode(key).length : -current.byteLength)
+    }
+    return growth <= freeBytes
   }
 
   /** Reports each change from now on. */
