@@ -103,6 +103,7 @@ export const layerWakeUps: Layer.Layer<never, never, Sharding | LocalRunner | Cl
             })
           )
         ),
+        Effect.tapError((error) => Effect.logWarning("Cannot follow the new messages of this runner", error)),
         Effect.retry(Schedule.spaced("1 second")),
         Effect.forkScoped
       )

@@ -1,5 +1,5 @@
 /** What wakes a runner that looks for messages only every 10 seconds. */
-import { NoLeader, RaftError } from "@effect-raft/core/RaftError"
+import { NoLeader, RaftError, Unreachable } from "@effect-raft/core/RaftError"
 import { NodeClock } from "@effect-raft/core/testing/simulation/Nemesis"
 import { assert, it } from "@effect/vitest"
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
@@ -10,8 +10,10 @@ import { Sharding } from "effect/cluster/Sharding"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
 import * as Rpc from "effect/rpc/Rpc"
 import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as EncodedMessage from "../src/storage/EncodedMessage.ts"
@@ -139,3 +141,22 @@ it.effect("a runner processes delayed messages in time after its wall clock was 
     assert.isAtMost(rung[0]![1] - dueMillis, 100)
   })
 )
+
+it.effect("a runner logs why it cannot follow new messages", () => {
+  const lines: Array<string> = []
+  const refused = new RaftError({ reason: new Unreachable({ waitedMillis: 0, detail: "another cluster" }) })
+  const machine = Layer.effect(
+    ClusterMachine,
+    Effect.map(ClusterMachine, (service) => ({
+      ...service,
+      LastPosition: Object.assign(service.LastPosition.bind(undefined), service.LastPosition, {
+        changes: () => Stream.fail(refused)
+      })
+    }))
+  ).pipe(Layer.provide(ClusterMachine.layerMemory))
+  const logger = Logger.layer([Logger.make((entry) => void lines.push(Logger.formatSimple.log(entry)))])
+  return Effect.gen(function* () {
+    yield* pass(3000)
+    assert.match(lines.join("\n"), /Cannot follow the new messages.*another cluster/)
+  }).pipe(Effect.provide(Layer.provide(layerOn(machine), logger)))
+})
