@@ -49,7 +49,7 @@ export const refusalOf = (one: PeerIdentity, other: PeerIdentity): Refusal | und
   if (one.introduction.cluster === null) return toMember(one, other)
   if (other.introduction.cluster === null) return toMember(other, one)
   if (one.introduction.cluster.id === other.introduction.cluster.id) return undefined
-  const clusters = `node ${one.nodeId} belongs to cluster ${short(one.introduction.cluster.id)}, node ${other.nodeId} to cluster ${short(other.introduction.cluster.id)}`
+  const clusters = `node ${one.nodeId} belongs to cluster ${one.introduction.cluster.id}, node ${other.nodeId} to cluster ${other.introduction.cluster.id}`
   return refuse(
     one.introduction.cluster.isCreated || other.introduction.cluster.isCreated
       ? `${clusters}. Check the addresses of the members. To move a node to another cluster, start it with join on an empty directory`

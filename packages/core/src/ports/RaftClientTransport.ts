@@ -11,7 +11,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { CertificateRole } from "../CertificateRole.ts"
 import { AnswerTooLarge, type Overloaded, type RaftErrorReason } from "../RaftError.ts"
-import { type ClusterId, short } from "../model/ClusterIdentity.ts"
+import type { ClusterId } from "../model/ClusterIdentity.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { TraceParent } from "../model/Spans.ts"
 
@@ -309,7 +309,7 @@ export const refusalOf = (
   if (wanted.clusterName !== clusterName)
     return `node ${nodeId} belongs to cluster ${clusterName}, but the client expects cluster ${wanted.clusterName}`
   if (wanted.clusterId !== null && clusterId !== null && wanted.clusterId !== clusterId)
-    return `node ${nodeId} belongs to cluster ${short(clusterId)}, but the client expects cluster ${short(wanted.clusterId)}. Check the endpoints. If the cluster was restored, recovered or replaced, restart the client`
+    return `node ${nodeId} belongs to cluster ${clusterId}, but the client expects cluster ${wanted.clusterId}. Check the endpoints. If the cluster was restored, recovered or replaced, restart the client`
   if (wanted.groupId !== groupId)
     return `node ${nodeId} belongs to group ${groupId}, but the client expects group ${wanted.groupId}`
   return wanted.machineName === machineName

@@ -195,7 +195,7 @@ clientTest(
         handshake: () => ({ ...clientService.handshake(), clusterId: ClusterId.make("d".repeat(32)) })
       })
       const { message } = yield* cluster.drive(Effect.flip(client.propose("y")), { within: "30 seconds" })
-      assert.include(message, "belongs to cluster dddddddd, but the client expects cluster")
+      assert.include(message, `belongs to cluster ${"d".repeat(32)}, but the client expects cluster`)
       assert.strictEqual(yield* cluster.propose("z"), 2)
     })
 )

@@ -65,8 +65,8 @@ describe("two nodes", () => {
 
   it("of different clusters refuse each other, and the error names both clusters", () => {
     const detail = refusal(created, { cluster: { id: otherId, isCreated: true } })?.detail
-    assert.include(detail, id.slice(0, 8))
-    assert.include(detail, otherId.slice(0, 8))
+    assert.include(detail, id)
+    assert.include(detail, otherId)
   })
 
   it("with different state machines refuse each other, and the error names both", () => {
