@@ -43,6 +43,15 @@ describe("effect-raft lock", () => {
     })
   )
 
+  scenario("asks for whole seconds", () =>
+    Effect.gen(function* () {
+      for (const flag of ["--wait=2s", "--wait=1.5", "--ttl=0"]) {
+        const { code, errorLines } = yield* InProcess.run(["lock", "job", flag, "--", "true"])
+        expect([code, errorLines.join()]).toEqual([125, expect.stringContaining("whole seconds")])
+      }
+    })
+  )
+
   scenario("exits with 125 to 127 if the command never ran, and otherwise as the command does", () =>
     Effect.gen(function* () {
       const { cli, ran } = yield* start

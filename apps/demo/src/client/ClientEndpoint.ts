@@ -2,13 +2,19 @@
  * The clients behind `--endpoint`: HTTP for `http://` and `https://`, the native protocol for `raft://`.
  */
 import type * as NodeHttps from "node:https"
+import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import { ClusterName, defaultGroup } from "@effect-raft/core/model/NodeId"
 import type { Kv } from "@effect-raft/kv/Kv"
 import * as KvClient from "@effect-raft/kv/KvClient"
+import type { Pin } from "@effect-raft/kv/http/ClusterHeader"
+import * as Endpoint from "@effect-raft/kv/http/Endpoint"
+import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as Address from "@effect-raft/transport-tcp/net/Address"
 import * as Credentials from "@effect-raft/transport-tcp/tls/Credentials"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
@@ -96,6 +102,43 @@ export const layerNative = (options: {
     )
   )
 }
+
+/** The cluster of the node at an endpoint; `null` if it does not say. Why not is left to the call that follows. */
+export const clusterAt = Effect.fnUntraced(function* (
+  endpoint: string,
+  tls: TlsFlags.Flags | undefined,
+  timeoutMillis: number
+) {
+  const native = parse(endpoint)
+  if (native === undefined) {
+    // From the header, which also a client that may not read the status gets.
+    const pin: Pin = { clusterId: undefined }
+    return yield* Endpoint.make(endpoint, pin).pipe(
+      Effect.tap(({ request }) =>
+        Effect.ignore(request(({ node }) => node.status({}), timeoutMillis, { preflight: false }))
+      ),
+      Effect.map(({ url }) => ({ url, clusterId: pin.clusterId ?? null })),
+      Effect.provide(layerHttp(tls))
+    )
+  }
+  const clusterId = yield* RaftClientTransport.use(({ connect }) =>
+    connect({
+      endpoint: native.address,
+      clusterName: ClusterName.make(native.cluster),
+      clusterId: null,
+      groupId: defaultGroup,
+      machineName: KvMachine.machine.name,
+      handler: { onAnswers: constVoid, onLost: constVoid }
+    })
+  ).pipe(
+    Effect.map(({ handshake }) => handshake.clusterId),
+    Effect.timeout(timeoutMillis),
+    Effect.scoped,
+    Effect.provide(transportOf(tls)),
+    Effect.orElseSucceed(() => null)
+  )
+  return { url: endpoint, clusterId }
+})
 
 const transportOf = (flags: TlsFlags.Flags | undefined) =>
   flags === undefined

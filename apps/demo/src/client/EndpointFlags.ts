@@ -9,7 +9,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Flag from "effect/cli/Flag"
 import * as ClientEndpoint from "./ClientEndpoint.ts"
-import { intAtLeast, isHttpUrl } from "./Flags.ts"
+import { isHttpUrl, millisAtLeast } from "./Flags.ts"
 import * as TlsFlags from "./TlsFlags.ts"
 
 /** The first node of `effect-raft up`. */
@@ -67,15 +67,14 @@ export const httpNodes = {
   clusterId: Flag.String("cluster-id").pipe(
     Flag.withMetavar("ID"),
     Flag.withDescription(
-      "Use only nodes of the cluster with this id, as in `status --json`. By default that in EFFECT_RAFT_CLUSTER_ID, or that of the first node that answers"
+      "Use only nodes of the cluster with this id, as in `status --json`. By default that in EFFECT_RAFT_CLUSTER_ID, or that of the endpoints, which must agree"
     ),
     Flag.withFallbackConfig(Config.String("EFFECT_RAFT_CLUSTER_ID")),
     Flag.filter(Schema.is(ClusterId), () => "32 hexadecimal digits"),
     Flag.optional,
     Flag.map(Option.getOrUndefined<string>)
   ),
-  timeoutMillis: intAtLeast("timeout", 1).pipe(
-    Flag.withMetavar("MILLIS"),
+  timeoutMillis: millisAtLeast("timeout", 1).pipe(
     Flag.withDescription("How long to retry, for all endpoints together; 10000 by default"),
     Flag.withDefault(10_000)
   ),

@@ -89,26 +89,40 @@ const troubleWithDirectory = (path: string) =>
     )
   )
 
+/** Reads a whole number. `Flag.Int` would not name the unit or the range when it gets `2s` or `1.5`. */
+export const wholeNumber =
+  (expected: string, least: number, most = Number.MAX_SAFE_INTEGER) =>
+  (text: string): number => {
+    const value = text.trim() === "" ? NaN : Number(text)
+    if (Number.isInteger(value) && value >= least && value <= most) return value
+    throw new Error(expected)
+  }
+
+const numberFlag = (flag: string, metavar: string, read: (text: string) => number) =>
+  Flag.String(flag).pipe(Flag.withMetavar(metavar), Flag.mapTryCatch(read, messageOf))
+
 /** A flag that takes a whole number of at least `least`. */
 export const intAtLeast = (flag: string, least: number) =>
-  Flag.Int(flag).pipe(
-    Flag.filter(
-      (value) => value >= least,
-      () => `a whole number of at least ${least}`
-    )
-  )
+  numberFlag(flag, "integer", wholeNumber(`a whole number of at least ${least}`, least))
 
 /** A flag that takes a whole number from `least` to `most`. */
 export const intBetween = (flag: string, least: number, most: number) =>
-  Flag.Int(flag).pipe(
-    Flag.filter(
-      (value) => value >= least && value <= most,
-      () => `a whole number from ${least} to ${most}`
-    )
-  )
+  numberFlag(flag, "integer", wholeNumber(`a whole number from ${least} to ${most}`, least, most))
 
-/** A flag that takes a time in milliseconds. Node's timers fire at once if they are longer than 2^31 - 1 ms, 24 days. */
-export const millisAtLeast = (flag: string, least: number) => intBetween(flag, least, 1_000_000_000)
+/** A flag that takes a time in seconds. */
+export const secondsAtLeast = (flag: string, least: number) =>
+  numberFlag(flag, "SECONDS", wholeNumber(`whole seconds, at least ${least}`, least))
+
+/** Node's timers fire at once if they are longer than 2^31 - 1 ms, 24 days. */
+const maxMillis = 1_000_000_000
+
+/** A flag that takes a time in milliseconds. */
+export const millisAtLeast = (flag: string, least: number) =>
+  numberFlag(
+    flag,
+    "MILLIS",
+    wholeNumber(`whole milliseconds, from ${least} to ${maxMillis}`, least, maxMillis)
+  )
 
 const parseDuration = (text: string): number => {
   const [, amount, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(text) ?? []
@@ -250,14 +264,12 @@ export const argument = <A>(name: string, read: (text: string) => A) =>
 /** Election timeout and heartbeat interval, in milliseconds. */
 export const timing = {
   electionTimeoutMillis: millisAtLeast("election-timeout", 20).pipe(
-    Flag.withMetavar("MILLIS"),
     Flag.withDescription(
       "How long a follower waits for its leader before it starts an election: at least this time, and less than twice of it; 500 by default"
     ),
     Flag.withDefault(500)
   ),
   heartbeatIntervalMillis: millisAtLeast("heartbeat", 1).pipe(
-    Flag.withMetavar("MILLIS"),
     Flag.withDescription("The interval of heartbeats, at most half of --election-timeout; 100 by default"),
     Flag.withDefault(100)
   )

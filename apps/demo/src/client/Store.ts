@@ -8,6 +8,7 @@ import type { KvError } from "@effect-raft/kv/KvError"
 import * as Endpoint from "@effect-raft/kv/http/Endpoint"
 import type { Status } from "@effect-raft/kv/http/KvApi"
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
@@ -35,24 +36,54 @@ export const use = <A>(
   f: (kv: Kv["Service"]) => Effect.Effect<A, KvError>
 ): Effect.Effect<A, ExitCode.CommandFailed> => run(nodes, Kv.use(f))
 
-/** Runs an effect with the store at these nodes. */
+/**
+ * Runs an effect with the store at these nodes, unless they belong to several clusters. After the first node has named its
+ * cluster, the others have `graceMillis` to do so. The default is short, so that a silent node does not slow every command.
+ */
 export const run = <A, R>(
-  { clusterId, endpoints, timeoutMillis, tls }: Nodes,
-  effect: Effect.Effect<A, KvError | ExitCode.CommandFailed, R | Kv>
+  nodes: Nodes,
+  effect: Effect.Effect<A, KvError | ExitCode.CommandFailed, R | Kv>,
+  graceMillis = 50
 ): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Kv>> =>
-  effect.pipe(
-    Effect.provide(
-      endpoints.every(ClientEndpoint.is)
-        ? ClientEndpoint.layerNative({ endpoints, clusterId, timeoutMillis, tls })
-        : KvClient.layer({
-            endpoints,
-            clusterId,
-            ...(timeoutMillis === undefined ? {} : { timeoutMillis })
-          }).pipe(Layer.provide(ClientEndpoint.layerHttp(tls)))
-    ),
-    Effect.mapError(commandFailed),
-    Effect.mapError((error) => withTlsHint(error, tls))
+  commonCluster(nodes, graceMillis).pipe(
+    Effect.flatMap((clusterId) => Effect.provide(effect, layer({ ...nodes, clusterId }))),
+    Effect.mapError((error) => withTlsHint(commandFailed(error), nodes.tls))
   )
+
+const layer = ({
+  clusterId,
+  endpoints,
+  timeoutMillis,
+  tls
+}: Nodes): Layer.Layer<Kv, Endpoint.EndpointsInvalid | ExitCode.CommandFailed> =>
+  endpoints.every(ClientEndpoint.is)
+    ? ClientEndpoint.layerNative({ endpoints, clusterId, timeoutMillis, tls })
+    : KvClient.layer({
+        endpoints,
+        clusterId,
+        ...(timeoutMillis === undefined ? {} : { timeoutMillis })
+      }).pipe(Layer.provide(ClientEndpoint.layerHttp(tls)))
+
+/** The configured cluster, or else that of all endpoints that answer. */
+const commonCluster = Effect.fnUntraced(function* (nodes: Nodes, graceMillis: number) {
+  const { clusterId, endpoints, timeoutMillis = statusMillis, tls } = nodes
+  if (clusterId !== undefined || endpoints.length === 1) return clusterId
+  const answered = yield* Latch.make()
+  const late = Effect.as(answered.whenOpen(Effect.sleep(graceMillis)), [])
+  const ask = Effect.fnUntraced(function* (endpoint: string) {
+    const { url, ...status } = yield* ClientEndpoint.clusterAt(
+      endpoint,
+      tls,
+      Math.min(timeoutMillis, statusMillis)
+    )
+    if (status.clusterId !== null) yield* answered.open
+    return [{ url, status }]
+  })
+  const answers = yield* Effect.forEach(endpoints, (endpoint) => Effect.raceFirst(ask(endpoint), late), {
+    concurrency: 16
+  })
+  return yield* clusterOf(answers.flat())
+})
 
 /** Commands trust only public authorities if no flag names another one. */
 const withTlsHint = (
@@ -105,20 +136,20 @@ const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
   OutcomeUnknown: ExitCode.outcomeUnknown
 }
 
-/** The timeout for a node's status. */
-const statusMillis = 1_000
+/** The default timeout for a node's status. */
+export const statusMillis = 1_000
 
 /** The status of the node at this URL; `undefined` if it does not answer. */
 export const status = (url: string): Effect.Effect<NodeStatus | undefined> =>
   Endpoint.make(url).pipe(
-    Effect.flatMap(statusOf),
+    Effect.flatMap((endpoint) => statusOf(endpoint)),
     Effect.orElseSucceed(() => undefined),
     Effect.provide(FetchHttpClient.layer)
   )
 
 /** The status of a node. */
-export const statusOf = ({ request }: Endpoint.KvEndpoint) =>
-  request<NodeStatus, never>(({ node }) => node.status({}), statusMillis)
+export const statusOf = ({ request }: Endpoint.KvEndpoint, timeoutMillis = statusMillis) =>
+  request<NodeStatus, never>(({ node }) => node.status({}), timeoutMillis, { preflight: false })
 
 /** The endpoint at a URL of the user. With a `clusterId`, nodes of other clusters refuse its requests. */
 export const endpointAt = (url: string, clusterId?: string) =>
@@ -128,7 +159,7 @@ export const endpointAt = (url: string, clusterId?: string) =>
 
 /** The cluster of these nodes, if one of them has one. Fails if they belong to several, or to another than `expected`. */
 export const clusterOf = (
-  nodes: ReadonlyArray<{ readonly url: string; readonly status: NodeStatus }>,
+  nodes: ReadonlyArray<{ readonly url: string; readonly status: Pick<NodeStatus, "clusterId"> }>,
   expected?: string
 ): Effect.Effect<string | undefined, ExitCode.CommandFailed> => {
   const members = nodes.flatMap(({ status: { clusterId }, url }) =>

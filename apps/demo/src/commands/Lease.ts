@@ -22,7 +22,7 @@ const grant = Command.make(
   {
     ...EndpointFlags.store,
     json,
-    seconds: Argument.Int("seconds").pipe(
+    seconds: Flags.argument("seconds", Flags.wholeNumber("whole seconds", 0)).pipe(
       Argument.withDescription(
         "How long the lease lasts after it was granted or renewed, not counting time without a leader: from a second to a year"
       )

@@ -20,8 +20,7 @@ import * as Store from "../client/Store.ts"
 /** The flags and arguments of both commands. `of` is what the name names. */
 const parametersOf = (of: string) => ({
   ...EndpointFlags.store,
-  ttlSeconds: Flags.intAtLeast("ttl", 1).pipe(
-    Flag.withMetavar("SECONDS"),
+  ttlSeconds: Flags.secondsAtLeast("ttl", 1).pipe(
     Flag.withDescription(
       "How long others wait after this program was killed or has lost its connection; 10 by default"
     ),
@@ -86,7 +85,7 @@ const runIn = (
     Effect.map(idle.await, () => exitCode),
     // The client itself fails before the command runs, for example because a certificate cannot be read.
     Effect.mapError(
-      Store.run(nodes, held),
+      Store.run(nodes, held, Store.statusMillis),
       ({ exitCode, message }) =>
         new CommandFailed({ message, exitCode: exitCode < ofLock.lost ? ofLock.notRun : exitCode })
     )
@@ -101,15 +100,14 @@ const commandHelp =
 
 const codesHelp =
   "Exit codes: that of the command, if it has ended by itself; 123 the lock was lost, and the command was stopped. " +
-  "The command never ran: 124 the lock was not free within --wait; 125 wrong usage, no node answers, or the lease was lost " +
-  "while waiting; 126 it cannot be executed; 127 it was not found; 130 a signal has ended the wait."
+  "The command never ran: 124 the lock was not free within --wait; 126 it cannot be executed; 127 it was not found; " +
+  "130 a signal has ended the wait; 125 any other reason."
 
 export const lock = Command.make(
   "lock",
   {
     ...parametersOf("lock"),
-    waitSeconds: Flags.intAtLeast("wait", 0).pipe(
-      Flag.withMetavar("SECONDS"),
+    waitSeconds: Flags.secondsAtLeast("wait", 0).pipe(
       Flag.withDescription(
         "How long to wait while another program holds the lock; 0 does not wait. By default there is no limit"
       ),
@@ -161,8 +159,8 @@ export const elect = Command.make(
     "Take part in an election, and run a command while this program is the leader. If it loses the leadership, the command is stopped, and it " +
       "is started again when this program is the leader the next time. Without a command, print the leader, now and after each change. " +
       commandHelp +
-      "Exit codes: that of the command; 125 wrong usage, or the election is refused; 126 the command cannot be executed; 127 it was " +
-      "not found. Without a command: 0 stopped; 3 no node answers."
+      "Exit codes: that of the command; 126 it cannot be executed; 127 it was not found; 125 it cannot run for any other " +
+      "reason. Without a command: 0 stopped; 3 no node answers."
   ),
   Command.withShortDescription("Run a command on one of several machines"),
   Command.withExamples([

@@ -49,7 +49,6 @@ const flags = {
     Flag.atLeast(0)
   ),
   keepAliveTimeoutMillis: Flags.millisAtLeast("keep-alive-timeout", 1).pipe(
-    Flag.withMetavar("MILLIS"),
     Flag.withDescription(
       "How long an idle HTTP connection stays open. Use more than the load balancer's timeout, or requests can be lost. " +
         `${HttpServer.defaultKeepAliveMillis} by default`

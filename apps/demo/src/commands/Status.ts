@@ -4,6 +4,7 @@ import * as Endpoint from "@effect-raft/kv/http/Endpoint"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
 import * as ClientEndpoint from "../client/ClientEndpoint.ts"
 import * as Colours from "../client/Colours.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
@@ -28,16 +29,20 @@ export const status = Command.make(
   {
     endpoints: EndpointFlags.endpoints,
     clusterId: EndpointFlags.httpNodes.clusterId,
+    timeoutMillis: Flags.millisAtLeast("timeout", 1).pipe(
+      Flag.withDescription(`How long to wait for each node; ${Store.statusMillis} by default`),
+      Flag.withDefault(Store.statusMillis)
+    ),
     tls: EndpointFlags.httpNodes.tls,
     json: Flags.json(
       "Print JSON: an array with endpoint and status of each node. If a node does not answer, status is null and problem " +
         "has the reason. Nodes that were found through another node also have member"
     )
   },
-  Effect.fnUntraced(function* ({ clusterId, endpoints, json, tls }) {
+  Effect.fnUntraced(function* ({ clusterId, endpoints, json, timeoutMillis, tls }) {
     const answers = yield* Effect.gen(function* () {
-      const named = yield* Effect.forEach(endpoints, ask, { concurrency: 16 })
-      const others = yield* Effect.forEach(otherMembers(named), askMember, { concurrency: 16 })
+      const named = yield* Effect.forEach(endpoints, ask(timeoutMillis), { concurrency: 16 })
+      const others = yield* Effect.forEach(otherMembers(named), askMember(timeoutMillis), { concurrency: 16 })
       return [...named, ...others]
     }).pipe(Effect.provide(ClientEndpoint.layerHttp(tls)))
     yield* Console.log(
@@ -69,10 +74,11 @@ export const status = Command.make(
   Command.withShortDescription("Show the state of the nodes")
 )
 
-const ask = (text: string) => Effect.flatMap(Store.endpointAt(text), answerOf)
+const ask = (timeoutMillis: number) => (text: string) =>
+  Effect.flatMap(Store.endpointAt(text), answerOf(timeoutMillis))
 
-const answerOf = (endpoint: Endpoint.KvEndpoint) =>
-  Store.statusOf(endpoint).pipe(
+const answerOf = (timeoutMillis: number) => (endpoint: Endpoint.KvEndpoint) =>
+  Store.statusOf(endpoint, timeoutMillis).pipe(
     Effect.map((status): Answer => ({ endpoint: endpoint.url, status })),
     Effect.catch(({ detail }) =>
       Effect.succeed<Answer>({ endpoint: endpoint.url, status: null, problem: detail })
@@ -89,7 +95,7 @@ const otherMembers = (answers: ReadonlyArray<Answer>) => {
   )
 }
 
-const askMember = (member: Store.NodeStatus["members"][number]) =>
+const askMember = (timeoutMillis: number) => (member: Store.NodeStatus["members"][number]) =>
   member.http === null
     ? Effect.succeed<Answer>({
         endpoint: null,
@@ -101,7 +107,7 @@ const askMember = (member: Store.NodeStatus["members"][number]) =>
             : `the URL of its HTTP API is not known, because the nodes refuse to connect: ${member.refusal}`
       })
     : Endpoint.make(member.http).pipe(
-        Effect.flatMap(answerOf),
+        Effect.flatMap(answerOf(timeoutMillis)),
         Effect.catch(({ message }) =>
           Effect.succeed<Answer>({ endpoint: member.http, status: null, problem: message })
         ),

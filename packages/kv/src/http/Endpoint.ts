@@ -46,10 +46,11 @@ export type Api = Effect.Success<ReturnType<typeof apiAt>>
 export interface KvEndpoint {
   /** Without credentials, for messages. */
   readonly url: string
-  /** Calls the API. The timeout includes a `Preflight`, unless the node has answered within the last second. */
+  /** Calls the API. The timeout includes a `Preflight`, unless that is turned off or the node has answered within the last second. */
   readonly request: <A, E>(
     call: (api: Api) => Effect.Effect<A, E | Undeclared>,
-    timeoutMillis: number
+    timeoutMillis: number,
+    options?: { readonly preflight: boolean }
   ) => Effect.Effect<A, E | RequestFailed>
 }
 
@@ -93,10 +94,11 @@ export const make = Effect.fnUntraced(function* (text: string, pin?: ClusterHead
 
   const request: KvEndpoint["request"] = Effect.fnUntraced(function* <A, E>(
     call: (api: Api) => Effect.Effect<A, E | Undeclared>,
-    timeoutMillis: number
+    timeoutMillis: number,
+    options = { preflight: true }
   ) {
     const startedMillis = yield* Monotonic.currentMillis
-    if (startedMillis - answeredMillis > aliveMillis)
+    if (options.preflight && startedMillis - answeredMillis > aliveMillis)
       yield* preflight(Math.min(preflightMillis, timeoutMillis))
     return yield* call(api).pipe(
       Effect.catch((error): Effect.Effect<never, E | RequestFailed> =>
