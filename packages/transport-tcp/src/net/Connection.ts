@@ -146,6 +146,8 @@ const readFrames = Effect.fnUntraced(function* <A>(
   }
 })
 
+const partBytes = 256 * 1024
+
 /** The writer fiber. Whatever was offered while it waited or wrote leaves together. */
 const writeFrames = Effect.fnUntraced(function* <A>(
   connection: Connection,
@@ -157,22 +159,17 @@ const writeFrames = Effect.fnUntraced(function* <A>(
     while (queued.length > 0) {
       if (connection.isFlushed()) writer.reuse()
       const batch = outbox.encodeBatch(writer, queued)
-      yield* writeInParts(connection, writer.take())
+      const bytes = writer.take()
+      // In parts, because the system reports only whole writes, and a slow reader must not look like one that has stopped.
+      for (let at = 0; at < bytes.byteLength; at += partBytes) {
+        yield* connection.write(bytes.byteLength > partBytes ? bytes.subarray(at, at + partBytes) : bytes)
+        connection.activity.hasWritten = true
+      }
       outbox.release(batch)
       if (outbox.length === 0) onDrained?.()
       // Writes to a fast reader never wait, and would block the event loop.
       if (outbox.length > 0) yield* Effect.yieldNow
     }
-  }
-})
-
-const partBytes = 256 * 1024
-
-/** The system reports only that it has taken a whole write, and a slow reader must not look like one that has stopped. */
-const writeInParts = Effect.fnUntraced(function* (connection: Connection, bytes: Uint8Array) {
-  for (let at = 0; at < bytes.byteLength; at += partBytes) {
-    yield* connection.write(bytes.subarray(at, at + partBytes))
-    connection.activity.hasWritten = true
   }
 })
 
