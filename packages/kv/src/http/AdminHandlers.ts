@@ -100,7 +100,7 @@ export const layerNode = (options: { readonly url: string | null }) =>
             failure === undefined ? serving(status) : unhealthy(status.leader, failure.message)
           ),
         livez: () => probe(running),
-        readyz: () => probe(Effect.all([running, healthy, caughtUp])),
+        readyz: () => probe(Effect.all([running, caughtUp, healthy])),
         metrics: () =>
           raft
             .read((view) => Metrics.recordStore(raft.nodeId, view), { consistency: "stale" })
