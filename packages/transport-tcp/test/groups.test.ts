@@ -4,6 +4,7 @@ import type { HandshakeRefusal } from "@effect-raft/core/RaftTransport"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Equal from "effect/Equal"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
@@ -28,7 +29,12 @@ const connect = (one: Node, other: Node) =>
       other.send(a, message(0))
       yield* Effect.sleep(1)
     }
-    yield* Effect.all([Queue.clear(one.received), Queue.clear(other.received)])
+    // More of them may be under way. Messages arrive in order, so none follows this one.
+    const last = message(999)
+    one.send(b, last)
+    other.send(a, last)
+    for (const { received } of [one, other])
+      yield* Effect.repeat(Queue.take(received), { until: (taken) => Equal.equals(taken, last) })
   })
 
 /** Two transports. Node a listens, and node b has it as a peer and dials. */
