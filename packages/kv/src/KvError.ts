@@ -77,7 +77,7 @@ export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
       return `Revision ${future} is after the current revision ${oldest}: it is of another cluster, or was lost in a restore or recovery. Read the current entries, and continue after the revision of the answer`
     const history =
       newest === undefined ? `begins at revision ${oldest}` : `has the revisions ${oldest} to ${newest}`
-    return `The history ${history}. After a restore or recovery, it lacks the revisions that were lost. Read the present entries, and continue after the revision of the answer`
+    return `The history ${history}. After a restore or recovery, it lacks the revisions that were lost. Read the current entries, and continue after the revision of the answer`
   }
 }
 

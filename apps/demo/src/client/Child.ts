@@ -63,7 +63,7 @@ export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }
 }, Effect.scoped)
 
 /**
- * Without a listener, SIGQUIT would end this program alone, and SIGTSTP would stop it: the lease would end while the command goes on. So
+ * Without a listener, SIGQUIT would end this program alone, and SIGTSTP would stop it: the lease would end while the command continues. So
  * the listeners are there before the command starts.
  */
 const alwaysForwarded = ["SIGTERM", "SIGQUIT", ...Signals.free] as const
