@@ -121,49 +121,6 @@ importers:
         specifier: 26.10.0
         version: 26.10.0
 
-  apps/bench:
-    dependencies:
-      '@effect-raft/cluster':
-        specifier: workspace:*
-        version: link:../../packages/cluster
-      '@effect-raft/core':
-        specifier: workspace:*
-        version: link:../../packages/core
-      '@effect-raft/demo':
-        specifier: workspace:*
-        version: link:../demo
-      '@effect-raft/kv':
-        specifier: workspace:*
-        version: link:../../packages/kv
-      '@effect-raft/node':
-        specifier: workspace:*
-        version: link:../../packages/node
-      '@effect-raft/storage-file':
-        specifier: workspace:*
-        version: link:../../packages/storage-file
-      '@effect-raft/transport-tcp':
-        specifier: workspace:*
-        version: link:../../packages/transport-tcp
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.1(effect@4.2.1)(redis@6.3.1)
-      '@effect/sql-pg':
-        specifier: 'catalog:'
-        version: 4.2.1(effect@4.2.1)
-      effect:
-        specifier: 'catalog:'
-        version: 4.2.1
-    devDependencies:
-      '@effect/vitest':
-        specifier: 'catalog:'
-        version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1)))
-      '@types/node':
-        specifier: 'catalog:'
-        version: 26.6.12
-      vitest:
-        specifier: 'catalog:'
-        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1))
-
   apps/demo:
     devDependencies:
       '@effect-raft/cluster':
@@ -186,7 +143,10 @@ importers:
         version: link:../../packages/storage-file
       '@effect-raft/test-certificates':
         specifier: workspace:*
-        version: link:../../packages/test-certificates
+        version: link:../../tools/test-certificates
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../../packages/testing
       '@effect-raft/transport-tcp':
         specifier: workspace:*
         version: link:../../packages/transport-tcp
@@ -214,6 +174,9 @@ importers:
       '@effect-raft/dashboard':
         specifier: workspace:*
         version: link:../../packages/dashboard
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../../packages/testing
       '@preact/signals':
         specifier: 'catalog:'
         version: 2.11.4(preact@11.3.0)
@@ -224,6 +187,9 @@ importers:
         specifier: 'catalog:'
         version: 11.3.0
     devDependencies:
+      '@effect/vitest':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1)))
       '@types/node':
         specifier: 'catalog:'
         version: 26.6.12
@@ -243,6 +209,9 @@ importers:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../node
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../testing
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(redis@6.3.1)
@@ -267,6 +236,9 @@ importers:
       '@effect-raft/storage-file':
         specifier: workspace:*
         version: link:../storage-file
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../testing
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1)))
@@ -286,6 +258,9 @@ importers:
         specifier: workspace:*
         version: link:../kv
     devDependencies:
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../testing
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(redis@6.3.1)
@@ -326,6 +301,9 @@ importers:
         specifier: workspace:*
         version: link:../core
     devDependencies:
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../testing
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(redis@6.3.1)
@@ -373,6 +351,9 @@ importers:
         specifier: workspace:*
         version: link:../core
     devDependencies:
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../testing
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1)))
@@ -386,18 +367,21 @@ importers:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1))
 
-  packages/test-certificates:
+  packages/testing:
     dependencies:
-      node-forge:
-        specifier: 'catalog:'
-        version: 1.4.5
+      '@effect-raft/core':
+        specifier: workspace:*
+        version: link:../core
     devDependencies:
-      '@types/node':
+      '@effect/vitest':
         specifier: 'catalog:'
-        version: 26.6.12
-      '@types/node-forge':
+        version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1)))
+      effect:
         specifier: 'catalog:'
-        version: 1.3.14
+        version: 4.2.1
+      vitest:
+        specifier: 'catalog:'
+        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1))
 
   packages/transport-tcp:
     dependencies:
@@ -410,7 +394,10 @@ importers:
     devDependencies:
       '@effect-raft/test-certificates':
         specifier: workspace:*
-        version: link:../test-certificates
+        version: link:../../tools/test-certificates
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../testing
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1)))
@@ -423,6 +410,65 @@ importers:
       vitest:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1))
+
+  tools/bench:
+    dependencies:
+      '@effect-raft/cluster':
+        specifier: workspace:*
+        version: link:../../packages/cluster
+      '@effect-raft/core':
+        specifier: workspace:*
+        version: link:../../packages/core
+      '@effect-raft/demo':
+        specifier: workspace:*
+        version: link:../../apps/demo
+      '@effect-raft/kv':
+        specifier: workspace:*
+        version: link:../../packages/kv
+      '@effect-raft/node':
+        specifier: workspace:*
+        version: link:../../packages/node
+      '@effect-raft/storage-file':
+        specifier: workspace:*
+        version: link:../../packages/storage-file
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../../packages/testing
+      '@effect-raft/transport-tcp':
+        specifier: workspace:*
+        version: link:../../packages/transport-tcp
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(redis@6.3.1)
+      '@effect/sql-pg':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)
+      effect:
+        specifier: 'catalog:'
+        version: 4.2.1
+    devDependencies:
+      '@effect/vitest':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1)))
+      '@types/node':
+        specifier: 'catalog:'
+        version: 26.6.12
+      vitest:
+        specifier: 'catalog:'
+        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1))
+
+  tools/test-certificates:
+    dependencies:
+      node-forge:
+        specifier: 'catalog:'
+        version: 1.4.5
+    devDependencies:
+      '@types/node':
+        specifier: 'catalog:'
+        version: 26.6.12
+      '@types/node-forge':
+        specifier: 'catalog:'
+        version: 1.3.14
 
 packages:
 

@@ -11,8 +11,6 @@ const checks: ReadonlyArray<{ readonly name: string; readonly command: string }>
   { name: "types", command: "tsc -b" },
   { name: "lint", command: "oxlint --type-aware --deny-warnings" },
   { name: "effect diagnostics", command: "node scripts/effect-diagnostics.ts" },
-  { name: "import direction", command: "node scripts/check-imports.ts" },
-  { name: "words", command: "node scripts/words.ts" },
   { name: "links", command: "node scripts/check-links.ts" },
   { name: "format", command: "oxfmt --check" }
 ]

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as ManagedRuntime from "effect/ManagedRuntime"
 import { Kv } from "../../packages/kv/src/Kv.ts"
-import * as KvRemote from "../../packages/kv/src/KvRemote.ts"
+import * as KvRemote from "../../packages/kv/src/internal/KvRemote.ts"
 import * as TcpClientTransport from "../../packages/transport-tcp/src/TcpClientTransport.ts"
 import type { Node } from "./Nodes.ts"
 

@@ -20,7 +20,7 @@ export interface Place {
   readonly text: string
 }
 
-const core = "packages/core/src"
+const core = "packages/core/src/internal"
 
 export const places: ReadonlyArray<Place> = [
   {
@@ -39,7 +39,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "02-wait-for-all",
-    file: "packages/transport-tcp/src/net/Connection.ts",
+    file: "packages/transport-tcp/src/internal/net/Connection.ts",
     name: "run",
     uses: "Effect.raceAllFirst",
     text: "Each connection has a reader fiber and a writer fiber. Here the first that fails ends the others."
@@ -67,7 +67,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "04-critical-section",
-    file: "packages/storage-file/src/snapshots/Snapshots.ts",
+    file: "packages/storage-file/src/internal/snapshots/Snapshots.ts",
     name: "commit",
     uses: "withPermit",
     text: "A lock is needed only across a wait. Here a `Semaphore` keeps readers out while a snapshot file is renamed."

@@ -6,7 +6,7 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Operator from "../../apps/demo/src/client/Operator.ts"
-import { NodeId } from "../../packages/core/src/model/NodeId.ts"
+import { NodeId } from "../../packages/core/src/internal/model/NodeId.ts"
 import * as Counting from "./Counting.ts"
 import { operatorOf } from "./OperatorOf.ts"
 import * as Processes from "./Processes.ts"

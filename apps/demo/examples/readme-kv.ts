@@ -1,11 +1,11 @@
 import { Effect, Layer } from "effect"
 import { FetchHttpClient } from "effect/http"
 import { NodeHttpServer } from "@effect/platform-node"
-import * as Raft from "@effect-raft/core/Raft"
+import * as Raft from "@effect-raft/core/internal/Raft"
 import { Kv, putText } from "@effect-raft/kv/Kv"
 import * as KvClient from "@effect-raft/kv/KvClient"
-import * as KvServer from "@effect-raft/kv/http/KvServer"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { createServer } from "node:http"
 
 // On a node: the store and its HTTP API. Like every node, it needs a transport and a storage.

@@ -1,5 +1,5 @@
 /** The events of a dashboard, as its page reads them, and the requests of its buttons. */
-import * as Contract from "@effect-raft/dashboard/Contract"
+import * as Contract from "@effect-raft/dashboard/internal/Contract"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"

@@ -1,5 +1,5 @@
 /** What `effect-raft chaos` finds in a history. */
-import type { KvInput, KvOperation, KvOutput } from "@effect-raft/core/testing/linearizability/KvModel"
+import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/internal/linearizability/KvModel"
 import { describe, expect, it } from "@effect/vitest"
 import * as Report from "../src/chaos/Report.ts"
 

@@ -3,12 +3,12 @@
  * connections, its data directory and its port for clients.
  */
 import * as NodePath from "node:path"
-import { NodeId } from "@effect-raft/core/model/NodeId"
-import * as Raft from "@effect-raft/core/Raft"
-import type { Options } from "@effect-raft/core/Raft"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as Raft from "@effect-raft/core/internal/Raft"
+import type { Options } from "@effect-raft/core/internal/Raft"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvClient from "@effect-raft/kv/KvClient"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as NodeServices from "@effect/platform-node/NodeServices"

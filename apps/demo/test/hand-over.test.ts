@@ -1,6 +1,6 @@
 /** A leader that is stopped transfers its leadership first, and waits for the transfer at most an election timeout. */
 import { fromReason, NoLeader } from "@effect-raft/core/RaftError"
-import { NodeId } from "@effect-raft/core/model/NodeId"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

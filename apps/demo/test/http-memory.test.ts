@@ -3,7 +3,7 @@
  * waiting for answers.
  */
 import * as NodeNet from "node:net"
-import { ReserveValueBytes } from "@effect-raft/kv/KvLocal"
+import { ReserveValueBytes } from "@effect-raft/kv/internal/KvLocal"
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

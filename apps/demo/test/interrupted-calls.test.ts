@@ -3,11 +3,11 @@
  * start, where each call that waits for a leader has a timer: afterwards this process has no more sockets and timers
  * than before, and every slot is free.
  */
-import * as Raft from "@effect-raft/core/Raft"
-import * as MemoryStorage from "@effect-raft/core/memory/MemoryStorage"
+import * as Raft from "@effect-raft/core/internal/Raft"
+import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvClient from "@effect-raft/kv/KvClient"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"

@@ -1,5 +1,5 @@
 /** The lin-kv machine fulfils the contract of state machines, and its compare-and-set works as specified. */
-import * as StateMachineContract from "@effect-raft/core/testing/contracts/StateMachineContract"
+import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { describe, expect, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { type LinKvCommand, LinKvMachine, type LinKvReply } from "../src/maelstrom/LinKv.ts"

@@ -2,9 +2,9 @@
  * The Maelstrom transport fulfils the transport contract as far as a network without connections can: lost peers and
  * attributes are not reported, and there is one cluster.
  */
-import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/model/RaftMessage"
-import * as RaftTransportContract from "@effect-raft/core/testing/contracts/RaftTransportContract"
+import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import * as RaftTransportContract from "@effect-raft/testing/RaftTransportContract"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"

@@ -5,8 +5,8 @@
  * A failure prints the seed; `MAELSTROM_SEED=17 vitest run …/maelstrom.process.test.ts` repeats its faults and
  * requests.
  */
-import * as Linearizability from "@effect-raft/core/testing/linearizability/Linearizability"
-import { RegisterModel } from "@effect-raft/core/testing/linearizability/RegisterModel"
+import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
+import { RegisterModel } from "@effect-raft/testing/internal/linearizability/RegisterModel"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { describe, expect, it } from "@effect/vitest"
 import * as Console from "effect/Console"

@@ -2,11 +2,11 @@
  * Nodes that restart at other addresses than those in their log, over real sockets, because the simulated network has
  * no addresses.
  */
-import * as Raft from "@effect-raft/core/Raft"
+import * as Raft from "@effect-raft/core/internal/Raft"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
-import { NodeId } from "@effect-raft/core/model/NodeId"
-import * as MemoryDisk from "@effect-raft/core/testing/disk/MemoryDisk"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { expect, it } from "@effect/vitest"
 import * as Context from "effect/Context"

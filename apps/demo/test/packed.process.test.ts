@@ -103,7 +103,7 @@ scenario(
           NodePath.join(directory, file),
           text.replaceAll(/\b7(\d{3})\b/g, (_, port) => String(base + Number(port)))
         )
-      const imports = [...names.filter((name) => name !== undefined), "core/testing"]
+      const imports = [...names.filter((name) => name !== undefined), "testing"]
       NodeFs.writeFileSync(
         NodePath.join(directory, "all.ts"),
         imports.map((name, at) => `export * as m${at} from "@effect-raft/${name}"\n`).join("")

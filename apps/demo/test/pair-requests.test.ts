@@ -1,9 +1,9 @@
 /** The simulator's check of transactions and ranges finds a store that applies only a part of some transactions. */
-import * as StateMachineContract from "@effect-raft/core/testing/contracts/StateMachineContract"
-import { Dice } from "@effect-raft/core/testing/network/LinkFaults"
-import type { Completed } from "@effect-raft/core/testing/simulation/Workload"
-import type { KvCommand } from "@effect-raft/kv/machine/KvCommand"
-import { KvMachine, type KvView } from "@effect-raft/kv/machine/KvMachine"
+import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
+import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
+import type { Completed } from "@effect-raft/testing/internal/simulation/Workload"
+import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
+import { KvMachine, type KvView } from "@effect-raft/kv/KvMachine"
 import { assert, it } from "@effect/vitest"
 import { workload } from "../src/sim/KvWorkload.ts"
 

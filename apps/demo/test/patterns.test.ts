@@ -2,7 +2,7 @@
  * The patterns of the lecture, each asserted: what the wrong version shows, what the right one does, and in
  * which (virtual) time.
  */
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"

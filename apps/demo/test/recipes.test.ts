@@ -1,5 +1,5 @@
 /** The queue of docs/guides/recipes.md while its workers and leaders crash. */
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { Jobs, LeaseLost } from "../examples/recipes/jobs/Jobs.ts"

@@ -1,8 +1,8 @@
 /** What clients may do with the role of their certificate, over HTTP and the native protocol. */
 import { type ClientAnswer, neededRoles, RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import { ClusterName, defaultGroup } from "@effect-raft/core/model/NodeId"
-import * as SessionRecord from "@effect-raft/core/sessions/SessionRecord"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
+import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { describe, expect } from "@effect/vitest"

@@ -1,5 +1,5 @@
 /** The writer of `serve --trace` has a bounded buffer and never blocks the node. */
-import * as TraceEvent from "@effect-raft/core/trace/TraceEvent"
+import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
 import { describe, expect, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -1,7 +1,7 @@
 /** `serve --trace`: the file has the events of a real node. */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import * as TraceEvent from "@effect-raft/core/trace/TraceEvent"
+import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { scenario } from "./Command.ts"

@@ -2,8 +2,8 @@
  * What the page shows, as the fragment of its address, so that a copied link opens the same run at the same moment:
  * `#two-leaders?at=1200`, or `#try?run=…` for a simulated cluster.
  */
-import type { Recording } from "@effect-raft/core/testing/recording/Recording"
-import * as SimulatedRun from "@effect-raft/core/testing/recording/SimulatedRun"
+import type { Recording } from "./recording/Recording.ts"
+import * as SimulatedRun from "./recording/SimulatedRun.ts"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 

@@ -1,5 +1,5 @@
 /** Buttons for each node: crash it, cut it off, let it time out, write a command. */
-import type { Moment } from "@effect-raft/core/testing/recording/Recording"
+import type { Moment } from "./recording/Recording.ts"
 import * as state from "./state.ts"
 
 /** The next letter that is in no log. */

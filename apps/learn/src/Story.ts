@@ -2,8 +2,8 @@
  * The stories are scripts: text, and commands for a cluster. A reader can change a story from any moment. The changed story
  * has the commands until that moment, and then the reader's.
  */
-import * as ScriptRecording from "@effect-raft/core/testing/recording/ScriptRecording"
-import type { Act } from "@effect-raft/core/testing/recording/SimulatedRun"
+import * as ScriptRecording from "./recording/ScriptRecording.ts"
+import type { Act } from "./recording/SimulatedRun.ts"
 
 export interface Story {
   /** The name in the address of the page. */

@@ -1,5 +1,5 @@
 /** The buttons of the player, and the diagram of the run, on which any moment can be chosen. */
-import { stepMillis } from "@effect-raft/core/testing/recording/ScriptRecording"
+import { stepMillis } from "./recording/ScriptRecording.ts"
 import { computed, signal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
 import { format } from "./Address.ts"

@@ -2,9 +2,9 @@
  * What the page shows, as signals, and what a reader can do: open something, let time pass, and change what happens from
  * any moment.
  */
-import * as Recording from "@effect-raft/core/testing/recording/Recording"
-import type { Section } from "@effect-raft/core/testing/recording/ScriptRecording"
-import * as SimulatedRun from "@effect-raft/core/testing/recording/SimulatedRun"
+import * as Recording from "./recording/Recording.ts"
+import type { Section } from "./recording/ScriptRecording.ts"
+import * as SimulatedRun from "./recording/SimulatedRun.ts"
 import { batch, computed, effect, type ReadonlySignal, signal } from "@preact/signals"
 import * as Address from "./Address.ts"
 import * as Story from "./Story.ts"

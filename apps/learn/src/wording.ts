@@ -1,5 +1,5 @@
 /** Messages in the words of a beginner. */
-import type { Flight } from "@effect-raft/core/testing/recording/Recording"
+import type { Flight } from "./recording/Recording.ts"
 
 /** Joins words: `a, b and c`. */
 const list = (words: ReadonlyArray<string>): string =>

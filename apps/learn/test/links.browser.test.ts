@@ -1,7 +1,7 @@
 /** A copied link opens the same run, in a browser and in Node. */
 import { createHash } from "node:crypto"
-import { NodeId } from "@effect-raft/core/model/NodeId"
-import * as SimulatedRun from "@effect-raft/core/testing/recording/SimulatedRun"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
 import { it } from "@effect-raft/dashboard/test/browser/Browser"
 import type { Page } from "playwright-core"
 import { assert, describe, expect } from "vitest"

@@ -1,8 +1,8 @@
 /** The stories can be played, and changed from any moment. The address of the page carries what a reader did. */
-import * as Recording from "@effect-raft/core/testing/recording/Recording"
-import { stepMillis } from "@effect-raft/core/testing/recording/ScriptRecording"
-import * as SimulatedRun from "@effect-raft/core/testing/recording/SimulatedRun"
-import { NodeId } from "@effect-raft/core/model/NodeId"
+import * as Recording from "../src/recording/Recording.ts"
+import { stepMillis } from "../src/recording/ScriptRecording.ts"
+import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { readdirSync, readFileSync } from "node:fs"
 import { assert, describe, it } from "vitest"
 import * as Address from "../src/Address.ts"

@@ -10,12 +10,12 @@
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
-import * as ClusterSnapshot from "./machine/ClusterSnapshot.ts"
-import { ClusterState } from "./machine/ClusterState.ts"
-import { NewReply, NewRequest, NewSignal, Reply, Request, Signal } from "./machine/Message.ts"
-import { IdTaken, MessagesFull, ReplyRefused } from "./machine/MessageError.ts"
-import { AddressTaken, processOf, Sender } from "./machine/Runners.ts"
-import * as Persistence from "./persistence/PersistenceCommands.ts"
+import * as ClusterSnapshot from "./internal/machine/ClusterSnapshot.ts"
+import { ClusterState } from "./internal/machine/ClusterState.ts"
+import { NewReply, NewRequest, NewSignal, Reply, Request, Signal } from "./internal/machine/Message.ts"
+import { IdTaken, MessagesFull, ReplyRefused } from "./internal/machine/MessageError.ts"
+import { AddressTaken, processOf, Sender } from "./internal/machine/Runners.ts"
+import * as Persistence from "./internal/persistence/PersistenceCommands.ts"
 
 const Strings = Schema.Array(Schema.String)
 

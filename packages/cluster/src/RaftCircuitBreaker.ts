@@ -18,8 +18,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as CircuitBreaker from "effect/persistence/CircuitBreaker"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import { limited, toMillis } from "./persistence/Calls.ts"
-import { type Circuit, matters, probeMillis } from "./persistence/Circuits.ts"
+import { limited, toMillis } from "./internal/persistence/Calls.ts"
+import { type Circuit, matters, probeMillis } from "./internal/persistence/Circuits.ts"
 
 type Store = CircuitBreaker.CircuitBreakerStore["Service"]
 

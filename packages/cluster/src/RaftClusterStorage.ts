@@ -26,7 +26,7 @@ import * as Stream from "effect/Stream"
 import { ClusterMachine } from "./ClusterMachine.ts"
 import * as RaftMessageStorage from "./RaftMessageStorage.ts"
 import * as RaftRunnerStorage from "./RaftRunnerStorage.ts"
-import { LocalRunner } from "./storage/LocalRunner.ts"
+import { LocalRunner } from "./internal/storage/LocalRunner.ts"
 
 /** The storage of a runner, or of a process that only sends. */
 export const layerWith = (

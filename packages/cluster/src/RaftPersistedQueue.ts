@@ -18,10 +18,10 @@ import * as Layer from "effect/Layer"
 import * as RcMap from "effect/RcMap"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import { limited, toMillis } from "./persistence/Calls.ts"
-import * as QueueClaims from "./persistence/QueueClaims.ts"
-import type { Outcome } from "./persistence/QueueRecords.ts"
-import * as QueueTakers from "./persistence/QueueTakers.ts"
+import { limited, toMillis } from "./internal/persistence/Calls.ts"
+import * as QueueClaims from "./internal/persistence/QueueClaims.ts"
+import type { Outcome } from "./internal/persistence/QueueRecords.ts"
+import * as QueueTakers from "./internal/persistence/QueueTakers.ts"
 
 const make = Effect.gen(function* () {
   const machine = yield* ClusterMachine

@@ -22,8 +22,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Persistence from "effect/persistence/Persistence"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import { limited, partsOf, toMillis } from "./persistence/Calls.ts"
-import type { EntriesFull, NewEntry } from "./persistence/PersistedEntries.ts"
+import { limited, partsOf, toMillis } from "./internal/persistence/Calls.ts"
+import type { EntriesFull, NewEntry } from "./internal/persistence/PersistedEntries.ts"
 
 /** The entries of caches and stores, in the state machine. */
 export const layer: Layer.Layer<Persistence.BackingPersistence, never, ClusterMachine> = Layer.effect(

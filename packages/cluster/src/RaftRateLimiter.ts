@@ -12,7 +12,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RateLimiter from "effect/persistence/RateLimiter"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import { limited, toMillis } from "./persistence/Calls.ts"
+import { limited, toMillis } from "./internal/persistence/Calls.ts"
 
 /** The rate limits of all processes, in the state machine. */
 export const layer: Layer.Layer<RateLimiter.RateLimiterStore, never, ClusterMachine> = Layer.effect(

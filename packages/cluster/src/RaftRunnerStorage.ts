@@ -13,10 +13,10 @@ import * as Equal from "effect/Equal"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import { call } from "./persistence/Calls.ts"
-import { expirationMillis, LocalRunner } from "./storage/LocalRunner.ts"
+import { call } from "./internal/persistence/Calls.ts"
+import { expirationMillis, LocalRunner } from "./internal/storage/LocalRunner.ts"
 
-export { AddressTaken } from "./machine/Runners.ts"
+export { AddressTaken } from "./internal/machine/Runners.ts"
 
 const make = Effect.gen(function* () {
   const cluster = yield* ClusterMachine

@@ -22,7 +22,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as RaftMessageStorage from "../src/RaftMessageStorage.ts"
-import { LocalRunner } from "../src/storage/LocalRunner.ts"
+import { LocalRunner } from "../src/internal/storage/LocalRunner.ts"
 import { acknowledge, address, chunk, exit, id, request } from "./support/Messages.ts"
 import * as VirtualRunner from "./support/VirtualRunner.ts"
 

@@ -1,9 +1,9 @@
 /** The rules of the cluster's state, without storages. */
 import { assert, describe, it } from "vitest"
-import { IdTaken, MessagesFull } from "../src/machine/MessageError.ts"
-import { ClusterState } from "../src/machine/ClusterState.ts"
-import type { Wanted } from "../src/machine/Messages.ts"
-import * as EncodedMessage from "../src/storage/EncodedMessage.ts"
+import { IdTaken, MessagesFull } from "../src/internal/machine/MessageError.ts"
+import { ClusterState } from "../src/internal/machine/ClusterState.ts"
+import type { Wanted } from "../src/internal/machine/Messages.ts"
+import * as EncodedMessage from "../src/internal/storage/EncodedMessage.ts"
 import { address, chunk, exit, interrupt, request } from "./support/Messages.ts"
 import { limits, metaAt } from "./support/Meta.ts"
 

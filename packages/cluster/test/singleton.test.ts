@@ -1,5 +1,5 @@
 /** A singleton of Effect's cluster, when its runner loses the majority of the Raft nodes. */
-import * as TestCluster from "@effect-raft/core/testing/cluster/TestCluster"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
 import * as Singleton from "effect/cluster/Singleton"
 import * as Effect from "effect/Effect"

@@ -2,9 +2,9 @@
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import * as Bytes from "effect/Bytes"
 import { assert, describe, it } from "vitest"
-import { structure } from "../src/machine/ClusterSnapshot.ts"
-import { ClusterState } from "../src/machine/ClusterState.ts"
-import * as EncodedMessage from "../src/storage/EncodedMessage.ts"
+import { structure } from "../src/internal/machine/ClusterSnapshot.ts"
+import { ClusterState } from "../src/internal/machine/ClusterState.ts"
+import * as EncodedMessage from "../src/internal/storage/EncodedMessage.ts"
 import { acknowledge, address, chunk, exit, interrupt, request } from "./support/Messages.ts"
 import { limits, metaAt } from "./support/Meta.ts"
 

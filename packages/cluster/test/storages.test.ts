@@ -13,7 +13,7 @@ import * as TestClock from "effect/testing/TestClock"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as RaftMessageStorage from "../src/RaftMessageStorage.ts"
 import * as RaftRunnerStorage from "../src/RaftRunnerStorage.ts"
-import { LocalRunner } from "../src/storage/LocalRunner.ts"
+import { LocalRunner } from "../src/internal/storage/LocalRunner.ts"
 import { describeStorage } from "./support/StorageSuite.ts"
 
 describeStorage(

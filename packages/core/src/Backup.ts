@@ -34,8 +34,8 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
-import { ClusterName, GroupId, NodeId } from "./model/NodeId.ts"
-import { SnapshotMeta } from "./model/Snapshot.ts"
+import { ClusterName, GroupId, NodeId } from "./internal/model/NodeId.ts"
+import { SnapshotMeta } from "./internal/model/Snapshot.ts"
 
 /** The next digest of the chain. */
 const chain = (before: Uint8Array, ...parts: ReadonlyArray<Uint8Array>) =>

@@ -5,7 +5,7 @@ import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import type { RaftStatus } from "./Raft.ts"
+import type { RaftStatus } from "./internal/Raft.ts"
 import { RaftError } from "./RaftError.ts"
 import type { Class, NodeOf } from "./StateMachine.ts"
 

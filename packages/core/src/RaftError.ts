@@ -7,12 +7,12 @@
  */
 import * as Schema from "effect/Schema"
 import { CertificateRole } from "./CertificateRole.ts"
-import { LogIndex } from "./model/LogIndex.ts"
-import { CommandFailed } from "./model/Machine.ts"
-import { describe, MembershipRejection } from "./model/Membership.ts"
-import { NodeId } from "./model/NodeId.ts"
-import { SessionId, show } from "./model/SessionId.ts"
-import { Term } from "./model/Term.ts"
+import { LogIndex } from "./internal/model/LogIndex.ts"
+import { CommandFailed } from "./internal/model/Machine.ts"
+import { describe, MembershipRejection } from "./internal/model/Membership.ts"
+import { NodeId } from "./internal/model/NodeId.ts"
+import { SessionId, show } from "./internal/model/SessionId.ts"
+import { Term } from "./internal/model/Term.ts"
 
 /** This node is not the leader, or is transferring its leadership. The call had no effect. */
 export class NotLeader extends Schema.TaggedError<NotLeader>()("NotLeader", {

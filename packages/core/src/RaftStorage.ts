@@ -2,5 +2,5 @@
  * The storage of a node: its log, its votes and its snapshots. `layerMemory` keeps them in memory, for tests; the package
  * `@effect-raft/storage-file` writes files. An implementation has to pass `testing/contracts/RaftStorageContract`.
  */
-export * from "./ports/RaftStorage.ts"
-export { layer as layerMemory } from "./memory/MemoryStorage.ts"
+export * from "./internal/ports/RaftStorage.ts"
+export { layer as layerMemory } from "./internal/memory/MemoryStorage.ts"

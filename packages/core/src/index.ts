@@ -4,7 +4,7 @@
 export * as Backup from "./Backup.ts"
 export * as CertificateRole from "./CertificateRole.ts"
 export * as Leadership from "./Leadership.ts"
-export * as Membership from "./model/Membership.ts"
+export * as Membership from "./internal/model/Membership.ts"
 export * as RaftClientTransport from "./RaftClientTransport.ts"
 export * as RaftConfig from "./RaftConfig.ts"
 export * as RaftError from "./RaftError.ts"

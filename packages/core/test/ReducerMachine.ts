@@ -1,7 +1,7 @@
 /** State machines for the tests of the layers below `StateMachine`: a reducer with a command, a reply and queries. */
 import type * as Schema from "effect/Schema"
-import * as Machine from "../src/Machine.ts"
-import type { RemoteMachineClass } from "../src/RaftClient.ts"
+import * as Machine from "../src/internal/MachineClass.ts"
+import type { RemoteMachineClass } from "../src/internal/RaftClient.ts"
 
 export const Service =
   <Self>() =>

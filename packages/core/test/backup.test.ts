@@ -5,10 +5,10 @@ import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import * as Backup from "../src/Backup.ts"
-import { LogIndex } from "../src/model/LogIndex.ts"
-import { ofVoters } from "../src/model/Membership.ts"
-import { ClusterName, defaultGroup, NodeId } from "../src/model/NodeId.ts"
-import { Term } from "../src/model/Term.ts"
+import { LogIndex } from "../src/internal/model/LogIndex.ts"
+import { ofVoters } from "../src/internal/model/Membership.ts"
+import { ClusterName, defaultGroup, NodeId } from "../src/internal/model/NodeId.ts"
+import { Term } from "../src/internal/model/Term.ts"
 
 const header: Backup.BackupHeader = {
   clusterName: ClusterName.make("shop"),

@@ -5,11 +5,11 @@ import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as RaftMetrics from "../src/RaftMetrics.ts"
-import * as LogIndex from "../src/model/LogIndex.ts"
-import * as Membership from "../src/model/Membership.ts"
-import { NodeId } from "../src/model/NodeId.ts"
-import * as ConsistencyCheck from "../src/node/ConsistencyCheck.ts"
-import type { DigestAt } from "../src/node/ConsistencyCheck.ts"
+import * as LogIndex from "../src/internal/model/LogIndex.ts"
+import * as Membership from "../src/internal/model/Membership.ts"
+import { NodeId } from "../src/internal/model/NodeId.ts"
+import * as ConsistencyCheck from "../src/internal/node/ConsistencyCheck.ts"
+import type { DigestAt } from "../src/internal/node/ConsistencyCheck.ts"
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((id) => NodeId.make(id)) as [NodeId, NodeId, NodeId]
 const membership = Membership.ofVoters({ n1: "memory:1", n2: "memory:2", n3: "memory:3" })

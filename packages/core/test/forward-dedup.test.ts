@@ -1,8 +1,8 @@
 /** A leader accepts each forwarded command once, however often and in whatever order it arrives. */
 import { describe, expect, it } from "@effect/vitest"
-import { ForwardDedup, type Decision } from "../src/calls/ForwardDedup.ts"
-import type { NodeId } from "../src/model/NodeId.ts"
-import type { Term } from "../src/model/Term.ts"
+import { ForwardDedup, type Decision } from "../src/internal/calls/ForwardDedup.ts"
+import type { NodeId } from "../src/internal/model/NodeId.ts"
+import type { Term } from "../src/internal/model/Term.ts"
 import { Dice } from "./rules/Dice.ts"
 
 const term = 3 as Term

@@ -1,7 +1,7 @@
 /** The recorder, and the file format of histories. */
-import * as History from "@effect-raft/core/testing/linearizability/History"
-import * as KvModel from "@effect-raft/core/testing/linearizability/KvModel"
-import type { KvInput, KvOperation, KvOutput } from "@effect-raft/core/testing/linearizability/KvModel"
+import * as History from "@effect-raft/testing/internal/linearizability/History"
+import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/internal/linearizability/KvModel"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

@@ -6,8 +6,8 @@ import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
 import { globSync, readFileSync } from "node:fs"
 import * as StateMachine from "../src/StateMachine.ts"
-import * as DroppedMessages from "../src/node/DroppedMessages.ts"
-import * as RaftTest from "../src/testing/RaftTest.ts"
+import * as DroppedMessages from "../src/internal/node/DroppedMessages.ts"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { Bank } from "./machine/Bank.ts"
 
 /** The present values of a node's series, by name and further attributes: `raft_role Leader`. */

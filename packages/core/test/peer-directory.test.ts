@@ -3,14 +3,14 @@
  * again.
  */
 import { RaftConfig } from "@effect-raft/core/RaftConfig"
-import * as Configurations from "../src/consensus/Configurations.ts"
-import * as NodeState from "../src/consensus/NodeState.ts"
-import * as LogEntry from "@effect-raft/core/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/model/LogIndex"
-import * as Membership from "@effect-raft/core/model/Membership"
-import { NodeId } from "@effect-raft/core/model/NodeId"
-import * as Term from "@effect-raft/core/model/Term"
-import * as PeerDirectory from "../src/node/PeerDirectory.ts"
+import * as Configurations from "../src/internal/consensus/Configurations.ts"
+import * as NodeState from "../src/internal/consensus/NodeState.ts"
+import * as LogEntry from "../src/internal/model/LogEntry.ts"
+import * as LogIndex from "../src/internal/model/LogIndex.ts"
+import * as Membership from "../src/internal/model/Membership.ts"
+import { NodeId } from "../src/internal/model/NodeId.ts"
+import * as Term from "../src/internal/model/Term.ts"
+import * as PeerDirectory from "../src/internal/node/PeerDirectory.ts"
 import { assert, describe, it } from "@effect/vitest"
 
 const addressOf = (id: string) => `memory:${id}`

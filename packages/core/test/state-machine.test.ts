@@ -5,9 +5,9 @@
 import { assert, describe, expectTypeOf, it } from "@effect/vitest"
 import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import type * as Raft from "../src/Raft.ts"
+import type * as Raft from "../src/internal/Raft.ts"
 import type { RaftError } from "../src/RaftError.ts"
-import * as StateMachineContract from "../src/testing/contracts/StateMachineContract.ts"
+import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import * as ReducerMachine from "./ReducerMachine.ts"
 
 const CounterCommand = Schema.TaggedUnion({ Increment: { by: Schema.Int }, Reset: {} })

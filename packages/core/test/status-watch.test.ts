@@ -5,8 +5,8 @@ import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as TestClock from "effect/testing/TestClock"
-import { makeStatusWatch } from "../src/calls/AtLeader.ts"
-import { statusOf } from "../src/node/Node.ts"
+import { makeStatusWatch } from "../src/internal/calls/AtLeader.ts"
+import { statusOf } from "../src/internal/node/Node.ts"
 import { follower } from "./rules/Harness.ts"
 
 const setUp = Effect.gen(function* () {

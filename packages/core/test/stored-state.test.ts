@@ -1,7 +1,7 @@
 /** The state of a store after very many batches. */
 import { describe, expect, it } from "vitest"
 import * as RaftStorage from "../src/RaftStorage.ts"
-import type { EntryBlock } from "../src/model/LogEntry.ts"
+import type { EntryBlock } from "../src/internal/model/LogEntry.ts"
 import * as Build from "./rules/Build.ts"
 import { index } from "./rules/Harness.ts"
 

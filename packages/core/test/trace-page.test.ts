@@ -1,8 +1,8 @@
 /** The page about the trace has every event in it, and every field. */
 import { readFileSync } from "node:fs"
 import { assert, describe, it } from "@effect/vitest"
-import { TracedMessage, TraceEvent } from "../src/trace/TraceEvent.ts"
-import * as TraceEvents from "../src/trace/TraceEvent.ts"
+import { TracedMessage, TraceEvent } from "../src/internal/trace/TraceEvent.ts"
+import * as TraceEvents from "../src/internal/trace/TraceEvent.ts"
 
 describe("docs/trace.md", () => {
   const page = readFileSync(new URL("../../../docs/trace.md", import.meta.url), "utf8")

@@ -1,14 +1,14 @@
 /** The events that a recorder emits for one node. */
 import { assert, describe, it } from "@effect/vitest"
 import { RaftConfig } from "../src/RaftConfig.ts"
-import * as NodeState from "../src/consensus/NodeState.ts"
-import * as LogIndex from "../src/model/LogIndex.ts"
-import * as Membership from "../src/model/Membership.ts"
-import { NodeId } from "../src/model/NodeId.ts"
-import * as Term from "../src/model/Term.ts"
-import type { TraceEvent } from "../src/trace/TraceEvent.ts"
-import * as TraceEvents from "../src/trace/TraceEvent.ts"
-import * as TraceRecorder from "../src/trace/TraceRecorder.ts"
+import * as NodeState from "../src/internal/consensus/NodeState.ts"
+import * as LogIndex from "../src/internal/model/LogIndex.ts"
+import * as Membership from "../src/internal/model/Membership.ts"
+import { NodeId } from "../src/internal/model/NodeId.ts"
+import * as Term from "../src/internal/model/Term.ts"
+import type { TraceEvent } from "../src/internal/trace/TraceEvent.ts"
+import * as TraceEvents from "../src/internal/trace/TraceEvent.ts"
+import * as TraceRecorder from "../src/internal/trace/TraceRecorder.ts"
 
 describe("a recorder", () => {
   const [n1, n2] = [NodeId.make("n1"), NodeId.make("n2")]

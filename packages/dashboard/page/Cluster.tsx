@@ -1,5 +1,5 @@
 /** The picture of the cluster: its nodes, which of them reach each other, and what passes between them. */
-import type { Frame, Hello, NodeFrame } from "@effect-raft/dashboard/Contract"
+import type { Frame, Hello, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import { useMemo } from "preact/hooks"
 import * as Actions from "./actions.ts"
 import { before, isCut } from "./frames.ts"

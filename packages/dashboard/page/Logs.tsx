@@ -1,5 +1,5 @@
 /** A row for each node: its state, the end of its log, and what can be done to it. */
-import type { Frame, Hello, Member, NodeFrame } from "@effect-raft/dashboard/Contract"
+import type { Frame, Hello, Member, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import * as Actions from "./actions.ts"
 import { commitOf } from "./frames.ts"
 import * as NodeDialog from "./NodeDialog.tsx"

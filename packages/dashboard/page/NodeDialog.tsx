@@ -2,7 +2,7 @@
  * More about one node, in a dialog: its own page, its links, and what an operator can change. Changes of the members and of the leader ask first,
  * and the question names the node.
  */
-import type { Frame, Hello, Member } from "@effect-raft/dashboard/Contract"
+import type { Frame, Hello, Member } from "@effect-raft/dashboard/internal/Contract"
 import { batch, signal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
 import * as Actions from "./actions.ts"

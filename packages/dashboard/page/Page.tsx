@@ -1,5 +1,5 @@
 /** The page: a sentence, the cluster with its logs, the last two minutes, and the keys. */
-import type { Frame, Hello } from "@effect-raft/dashboard/Contract"
+import type { Frame, Hello } from "@effect-raft/dashboard/internal/Contract"
 import { Cluster } from "./Cluster.tsx"
 import * as Actions from "./actions.ts"
 import { leaderOf } from "./frames.ts"

@@ -1,5 +1,5 @@
 /** The last two minutes: the leaders as a ribbon, and under it writes and durations on the same axis of time. */
-import type { Frame, Note } from "@effect-raft/dashboard/Contract"
+import type { Frame, Note } from "@effect-raft/dashboard/internal/Contract"
 import { signal } from "@preact/signals"
 import { durationMillis, reignsOf, windowMillis, writesPerSecond } from "./frames.ts"
 import { colourOf } from "./picture/shapes.tsx"

@@ -2,7 +2,7 @@
  * What the frames of the last two minutes show: writes, durations, and the nodes that led. Numbers of events are counted since the server started
  * to watch, so all of them are differences between two frames.
  */
-import type { Frame, Note } from "@effect-raft/dashboard/Contract"
+import type { Frame, Note } from "@effect-raft/dashboard/internal/Contract"
 
 export const windowMillis = 120_000
 /** Of frames that follow each other faster, not all are kept. */

@@ -1,5 +1,13 @@
 /** What the page says about the cluster in words: which node leads, how many may still fail, and what has happened last. */
-import type { Fault, Frame, Hello, Link, Member, NodeFrame, Note } from "@effect-raft/dashboard/Contract"
+import type {
+  Fault,
+  Frame,
+  Hello,
+  Link,
+  Member,
+  NodeFrame,
+  Note
+} from "@effect-raft/dashboard/internal/Contract"
 import { isCut, knownLeaderOf, leaderOf } from "./frames.ts"
 
 export const counted = (count: number, one: string, many = `${one}s`): string =>

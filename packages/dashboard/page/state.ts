@@ -1,5 +1,5 @@
 /** What the server has told, as signals. */
-import type * as Contract from "@effect-raft/dashboard/Contract"
+import type * as Contract from "@effect-raft/dashboard/internal/Contract"
 import { batch, computed, signal } from "@preact/signals"
 import { problem } from "./actions.ts"
 import * as Frames from "./frames.ts"

@@ -13,8 +13,8 @@
  * )
  * ```
  */
-import * as Routes from "@effect-raft/kv/http/Routes"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import * as Routes from "@effect-raft/kv/internal/http/Routes"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Layer from "effect/Layer"
@@ -22,7 +22,7 @@ import * as Scope from "effect/Scope"
 import type { HttpClient } from "effect/http/HttpClient"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import * as Notes from "./Notes.ts"
+import * as Notes from "./internal/Notes.ts"
 
 /** The node that serves the page. */
 export interface Options {
@@ -58,7 +58,7 @@ export const layer = (options: Options) =>
         Effect.forkScoped
       )
       const load = Effect.gen(function* () {
-        const { layer } = yield* Effect.promise(() => import("./NodeRoutes.ts"))
+        const { layer } = yield* Effect.promise(() => import("./internal/NodeRoutes.ts"))
         const client = yield* options.client
         return yield* HttpRouter.toHttpEffect(layer({ ...options, client, notes }))
       }).pipe(Scope.provide(scope), Effect.provideContext(yield* Effect.context()))

@@ -1,7 +1,7 @@
 /** The routes of a node's dashboard on a server without those of the key-value store. */
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
-import * as Routes from "@effect-raft/kv/http/Routes"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as Routes from "@effect-raft/kv/internal/http/Routes"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { assert, it } from "@effect/vitest"

@@ -1,4 +1,4 @@
-import type { Frame, Note } from "@effect-raft/dashboard/Contract"
+import type { Frame, Note } from "../src/internal/Contract.ts"
 import { assert, describe, it } from "vitest"
 import * as Frames from "../page/frames.ts"
 import * as Squares from "../page/squares.ts"

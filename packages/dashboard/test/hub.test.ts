@@ -5,9 +5,9 @@ import * as Fiber from "effect/Fiber"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
-import * as Hub from "../src/Hub.ts"
-import * as Notes from "../src/Notes.ts"
-import type { Report } from "../src/Report.ts"
+import * as Hub from "../src/internal/Hub.ts"
+import * as Notes from "../src/internal/Notes.ts"
+import type { Report } from "../src/internal/Report.ts"
 
 const members = ["n1", "n2", "n3"].map((id) => ({ id, url: `http://${id}`, membership: "voter" as const }))
 

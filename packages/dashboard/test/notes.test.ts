@@ -1,11 +1,11 @@
 /** What a node notes while no page is open, and what is left of it later. */
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import type { Note } from "../src/Contract.ts"
-import * as Notes from "../src/Notes.ts"
+import type { Note } from "../src/internal/Contract.ts"
+import * as Notes from "../src/internal/Notes.ts"
 
 const timesOf = (notes: ReadonlyArray<Note>) => notes.map(({ atMillis }) => atMillis)
 

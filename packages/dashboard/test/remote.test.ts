@@ -10,7 +10,7 @@ import * as HttpClientResponse from "effect/http/HttpClientResponse"
 import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as TestClock from "effect/testing/TestClock"
-import * as Remote from "../src/Remote.ts"
+import * as Remote from "../src/internal/Remote.ts"
 
 /** A node that sends the beginning of an answer, and nothing after it. */
 const silent = (contentType: string) =>

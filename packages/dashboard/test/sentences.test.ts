@@ -1,4 +1,4 @@
-import type { Frame, Hello, Note } from "@effect-raft/dashboard/Contract"
+import type { Frame, Hello, Note } from "../src/internal/Contract.ts"
 import { assert, describe, it } from "vitest"
 import * as Sentences from "../page/sentences.ts"
 import * as moments from "./support/moments.ts"

@@ -7,7 +7,7 @@ import * as FileSystem from "effect/FileSystem"
 import * as Layer from "effect/Layer"
 import * as HttpClient from "effect/http/HttpClient"
 import * as HttpRouter from "effect/http/HttpRouter"
-import * as Site from "../src/Site.ts"
+import * as Site from "../src/internal/Site.ts"
 
 /** A directory with a page, and a file beside it that does not belong to it. */
 const directory = Effect.gen(function* () {

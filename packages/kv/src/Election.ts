@@ -15,8 +15,8 @@ import * as Stream from "effect/Stream"
 import { Kv } from "./Kv.ts"
 import * as KvError from "./KvError.ts"
 import * as Lock from "./Lock.ts"
-import type { Entry } from "./store/Entry.ts"
-import type { Changes, Reset } from "./Changes.ts"
+import type { Entry } from "./internal/store/Entry.ts"
+import type { Changes, Reset } from "./internal/Changes.ts"
 
 /**
  * Runs a task while this program is the leader. If it loses the leadership, the task is interrupted, and begins again when the program is the leader

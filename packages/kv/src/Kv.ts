@@ -4,7 +4,7 @@
  * `Kv.layer` uses a node in this process, `KvClient.layer` a cluster over the network. Neither retries a write with an unknown
  * outcome, because that could overwrite a later write of another client. To write again, read first, or use a condition.
  */
-import type { Consistency } from "@effect-raft/core/Raft"
+import type { Consistency } from "@effect-raft/core/internal/Raft"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -12,31 +12,31 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
-import type { Access, ToResult } from "./Access.ts"
+import type { Access, ToResult } from "./internal/Access.ts"
 import * as KvError from "./KvError.ts"
 import * as Lease from "./Lease.ts"
-import * as LeaseExpiry from "./LeaseExpiry.ts"
+import * as LeaseExpiry from "./internal/LeaseExpiry.ts"
 import {
   type Condition,
   defaultMaxCommandBytes,
   type KvWrite,
   maxOverheadBytes,
   QuotaBytes
-} from "./machine/KvCommand.ts"
-import { KvMachine } from "./machine/KvMachine.ts"
-import * as KvLocal from "./KvLocal.ts"
-import * as KvMemory from "./KvMemory.ts"
-import * as Quota from "./Quota.ts"
-import type { RangeAnswer, RangeQuery } from "./machine/KvQuery.ts"
-import { isNoLimit } from "./machine/RangeRequest.ts"
-import * as TxnCommand from "./machine/TxnCommand.ts"
-import { type Entry, isRevision, isStateRevision, type Revision } from "./store/Entry.ts"
-import * as KeyRange from "./store/KeyRange.ts"
-import * as KvKey from "./store/KvKey.ts"
+} from "./internal/machine/KvCommand.ts"
+import { KvMachine } from "./KvMachine.ts"
+import * as KvLocal from "./internal/KvLocal.ts"
+import * as KvMemory from "./internal/KvMemory.ts"
+import * as Quota from "./internal/Quota.ts"
+import type { RangeAnswer, RangeQuery } from "./internal/machine/KvQuery.ts"
+import { isNoLimit } from "./internal/machine/RangeRequest.ts"
+import * as TxnCommand from "./internal/machine/TxnCommand.ts"
+import { type Entry, isRevision, isStateRevision, type Revision } from "./internal/store/Entry.ts"
+import * as KeyRange from "./internal/store/KeyRange.ts"
+import * as KvKey from "./internal/store/KvKey.ts"
 import * as Txn from "./Txn.ts"
-import type { Changes, Reset } from "./Changes.ts"
-import * as WatchStreams from "./WatchStreams.ts"
-import type { WatchOptions } from "./WatchStreams.ts"
+import type { Changes, Reset } from "./internal/Changes.ts"
+import * as WatchStreams from "./internal/WatchStreams.ts"
+import type { WatchOptions } from "./internal/WatchStreams.ts"
 
 /** The options of a put, with at most one condition. */
 export type PutOptions = {

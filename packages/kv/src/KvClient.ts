@@ -7,7 +7,7 @@
  * decides: read and look, or write on a condition. A node that has not answered within the last second must first
  * answer a preflight, so a machine that is off delays a call by a second and does not fail it.
  */
-import type { Consistency } from "@effect-raft/core/Raft"
+import type { Consistency } from "@effect-raft/core/internal/Raft"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { Forbidden } from "@effect-raft/core/RaftError"
 import * as Duration from "effect/Duration"
@@ -19,13 +19,19 @@ import * as Schedule from "effect/Schedule"
 import type { HttpClient } from "effect/http/HttpClient"
 import { defaultMaxValueBytes, fromAccess, Kv } from "./Kv.ts"
 import * as KvError from "./KvError.ts"
-import * as KvRemote from "./KvRemote.ts"
-import * as Endpoint from "./http/Endpoint.ts"
-import type * as ApiError from "./http/ApiError.ts"
-import * as Refusals from "./http/Refusals.ts"
-import * as Subscriptions from "./http/Subscriptions.ts"
-import { commandCodec, type KvCommand, type KvReply, type KvWrite, replyCodec } from "./machine/KvCommand.ts"
-import { type KvAnswer, type KvQuery, answerCodec, queryCodec } from "./machine/KvQuery.ts"
+import * as KvRemote from "./internal/KvRemote.ts"
+import * as Endpoint from "./internal/http/Endpoint.ts"
+import type * as ApiError from "./internal/http/ApiError.ts"
+import * as Refusals from "./internal/http/Refusals.ts"
+import * as Subscriptions from "./internal/http/Subscriptions.ts"
+import {
+  commandCodec,
+  type KvCommand,
+  type KvReply,
+  type KvWrite,
+  replyCodec
+} from "./internal/machine/KvCommand.ts"
+import { type KvAnswer, type KvQuery, answerCodec, queryCodec } from "./internal/machine/KvQuery.ts"
 
 /** Settings of a client. Times are in milliseconds. */
 export interface Options {

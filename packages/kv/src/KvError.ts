@@ -3,15 +3,15 @@
  * taken effect.
  */
 import { Forbidden, type Outcome, type RaftError, RaftErrorReason } from "@effect-raft/core/RaftError"
-import { LogIndex } from "@effect-raft/core/model/LogIndex"
-import { Term } from "@effect-raft/core/model/Term"
+import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import { Term } from "@effect-raft/core/internal/model/Term"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { type KvCommand, type KvReply, maxOverheadBytes } from "./machine/KvCommand.ts"
-import { maxAnswerBytes } from "./machine/RangeRequest.ts"
-import { maxRemovedKeys, type TxnProblem } from "./machine/TxnCommand.ts"
-import { Revision } from "./store/Entry.ts"
-import { maxLeaseKeys, maxLeases } from "./store/Leases.ts"
+import { type KvCommand, type KvReply, maxOverheadBytes } from "./internal/machine/KvCommand.ts"
+import { maxAnswerBytes } from "./internal/machine/RangeRequest.ts"
+import { maxRemovedKeys, type TxnProblem } from "./internal/machine/TxnCommand.ts"
+import { Revision } from "./internal/store/Entry.ts"
+import { maxLeaseKeys, maxLeases } from "./internal/store/Leases.ts"
 
 /** The condition of the write does not hold. Nothing was changed. */
 export class ConditionFailed extends Schema.TaggedError<ConditionFailed>()("ConditionFailed", {

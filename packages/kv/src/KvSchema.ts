@@ -12,8 +12,8 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { Kv, type PutOptions } from "./Kv.ts"
 import * as KvError from "./KvError.ts"
-import type { Entry as StoredEntry, Revision } from "./store/Entry.ts"
-import type { Changes as StoredChanges, Reset as StoredReset } from "./Changes.ts"
+import type { Entry as StoredEntry, Revision } from "./internal/store/Entry.ts"
+import type { Changes as StoredChanges, Reset as StoredReset } from "./internal/Changes.ts"
 
 /** An entry with its decoded key, without the prefix, and value. */
 export interface Entry<Key, Value> extends Omit<StoredEntry, "key" | "value"> {

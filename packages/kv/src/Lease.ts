@@ -17,11 +17,11 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
-import type { Access } from "./Access.ts"
+import type { Access } from "./internal/Access.ts"
 import * as KvError from "./KvError.ts"
-import type { LeaseCommand } from "./machine/LeaseCommand.ts"
-import { isRevision, type Revision } from "./store/Entry.ts"
-import { maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
+import type { LeaseCommand } from "./internal/machine/LeaseCommand.ts"
+import { isRevision, type Revision } from "./internal/store/Entry.ts"
+import { maxTtlMillis, minTtlMillis } from "./internal/store/Leases.ts"
 
 /** A lease that is renewed in the background. */
 export interface Lease {

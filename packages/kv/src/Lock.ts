@@ -22,8 +22,8 @@ import * as Stream from "effect/Stream"
 import { Kv } from "./Kv.ts"
 import * as KvError from "./KvError.ts"
 import * as Lease from "./Lease.ts"
-import type { Entry, Revision } from "./store/Entry.ts"
-import * as KeyRange from "./store/KeyRange.ts"
+import type { Entry, Revision } from "./internal/store/Entry.ts"
+import * as KeyRange from "./internal/store/KeyRange.ts"
 import * as Txn from "./Txn.ts"
 
 /** The options of a lock, and of an election. */

@@ -12,10 +12,10 @@
  * All comparisons, also those of nested transactions, are decided on the state before the transaction. Operations see the writes of those before
  * them. All writes have the same revision, so a transaction can write a key only once.
  */
-import * as RangeRequest from "./machine/RangeRequest.ts"
-import type * as TxnCommand from "./machine/TxnCommand.ts"
-import type { Entry, Revision } from "./store/Entry.ts"
-import * as KeyRange from "./store/KeyRange.ts"
+import * as RangeRequest from "./internal/machine/RangeRequest.ts"
+import type * as TxnCommand from "./internal/machine/TxnCommand.ts"
+import type { Entry, Revision } from "./internal/store/Entry.ts"
+import * as KeyRange from "./internal/store/KeyRange.ts"
 
 /** A condition of a transaction. The functions below make them: `hasRevision`, for example. */
 export type Comparison = TxnCommand.Comparison

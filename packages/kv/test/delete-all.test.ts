@@ -3,8 +3,8 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { fromAccess } from "../src/Kv.ts"
 import { because, Unavailable } from "../src/KvError.ts"
-import * as KvLocal from "../src/KvLocal.ts"
-import * as KvMemory from "../src/KvMemory.ts"
+import * as KvLocal from "../src/internal/KvLocal.ts"
+import * as KvMemory from "../src/internal/KvMemory.ts"
 import * as Txn from "../src/Txn.ts"
 
 it.effect("a deletion that fails after its first step says that keys may be gone", () =>

@@ -1,8 +1,8 @@
 /** A hash table that can be forked behaves like a `Map`, also if many keys have the same hash. */
 import { assert, describe, it } from "@effect/vitest"
-import { HashIndex } from "../src/store/HashIndex.ts"
-import { KeyProbe } from "../src/store/KvKey.ts"
-import { Page } from "../src/store/Page.ts"
+import { HashIndex } from "../src/internal/store/HashIndex.ts"
+import { KeyProbe } from "../src/internal/store/KvKey.ts"
+import { Page } from "../src/internal/store/Page.ts"
 import { diceFrom } from "./dice.ts"
 import { recordsOf } from "./records.ts"
 

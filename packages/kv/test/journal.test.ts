@@ -1,10 +1,10 @@
 /** The journal of changes, compared with an array of all changes. */
 import { assert, describe, it } from "@effect/vitest"
-import type { Entry } from "../src/store/Entry.ts"
-import { Journal } from "../src/store/Journal.ts"
-import { ByteRange } from "../src/store/JournalPage.ts"
-import * as KeyRange from "../src/store/KeyRange.ts"
-import * as RecordFormat from "../src/store/RecordFormat.ts"
+import type { Entry } from "../src/internal/store/Entry.ts"
+import { Journal } from "../src/internal/store/Journal.ts"
+import { ByteRange } from "../src/internal/store/JournalPage.ts"
+import * as KeyRange from "../src/internal/store/KeyRange.ts"
+import * as RecordFormat from "../src/internal/store/RecordFormat.ts"
 import { diceFrom } from "./dice.ts"
 
 const encoder = new TextEncoder()

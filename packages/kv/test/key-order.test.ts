@@ -1,8 +1,8 @@
 /** Keys in the order of their UTF-8 bytes, and ranges of them, compared with sorted arrays of bytes. */
 import { assert, describe, it } from "@effect/vitest"
-import { KeyOrder } from "../src/store/KeyOrder.ts"
-import * as KeyRange from "../src/store/KeyRange.ts"
-import * as KvKey from "../src/store/KvKey.ts"
+import { KeyOrder } from "../src/internal/store/KeyOrder.ts"
+import * as KeyRange from "../src/internal/store/KeyRange.ts"
+import * as KvKey from "../src/internal/store/KvKey.ts"
 import { diceFrom } from "./dice.ts"
 
 // In the order of UTF-16 code units, the characters above U+FFFF come before U+E000.

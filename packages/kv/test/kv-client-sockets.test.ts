@@ -14,7 +14,7 @@ import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as HttpServer from "effect/http/HttpServer"
 import { getText, Kv, putText } from "../src/Kv.ts"
 import * as KvClient from "../src/KvClient.ts"
-import * as KvServer from "../src/http/KvServer.ts"
+import * as KvServer from "../src/internal/http/KvServer.ts"
 import { created } from "./records.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
 

@@ -2,7 +2,7 @@
  * The client: which node it uses, which requests it repeats, and that every call ends. The nodes' answers are scripted,
  * and the clock is a TestClock.
  */
-import { NodeClock } from "@effect-raft/core/testing/simulation/Nemesis"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -14,11 +14,11 @@ import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
 import * as KvClient from "../src/KvClient.ts"
 import type * as KvError from "../src/KvError.ts"
-import * as Frames from "../src/http/Frames.ts"
-import * as MachineApi from "../src/http/MachineApi.ts"
-import * as WatchResponse from "../src/http/WatchResponse.ts"
-import { answerCodec } from "../src/machine/KvQuery.ts"
-import * as WatchCodec from "../src/watch/WatchCodec.ts"
+import * as Frames from "../src/internal/http/Frames.ts"
+import * as MachineApi from "../src/internal/http/MachineApi.ts"
+import * as WatchResponse from "../src/internal/http/WatchResponse.ts"
+import { answerCodec } from "../src/internal/machine/KvQuery.ts"
+import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 import {
   brokenConnection,
   found,

@@ -3,10 +3,10 @@
  * a client that can use all of them.
  */
 import { createServer } from "node:http"
-import * as Raft from "@effect-raft/core/Raft"
+import * as Raft from "@effect-raft/core/internal/Raft"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import * as MemoryStorage from "@effect-raft/core/memory/MemoryStorage"
-import * as MemoryTransport from "@effect-raft/core/memory/MemoryTransport"
+import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
+import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -20,8 +20,8 @@ import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as HttpServer from "effect/http/HttpServer"
 import { getText, Kv, putText } from "../src/Kv.ts"
 import * as KvClient from "../src/KvClient.ts"
-import * as KvServer from "../src/http/KvServer.ts"
-import { KvMachine } from "../src/machine/KvMachine.ts"
+import * as KvServer from "../src/internal/http/KvServer.ts"
+import { KvMachine } from "../src/KvMachine.ts"
 import * as HttpProbe from "./support/HttpProbe.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }

@@ -1,11 +1,11 @@
 /** The binary form of commands and replies, invalid bytes, and the limits of keys. */
-import * as Machine from "@effect-raft/core/Machine"
-import * as StateMachineContract from "@effect-raft/core/testing/contracts/StateMachineContract"
+import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import * as KvCommand from "../src/machine/KvCommand.ts"
-import { KvMachine } from "../src/machine/KvMachine.ts"
-import * as KvKey from "../src/store/KvKey.ts"
+import * as KvCommand from "../src/internal/machine/KvCommand.ts"
+import { KvMachine } from "../src/KvMachine.ts"
+import * as KvKey from "../src/internal/store/KvKey.ts"
 import * as Commands from "./support/Commands.ts"
 
 const { machine } = KvMachine

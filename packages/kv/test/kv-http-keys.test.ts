@@ -6,7 +6,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as KvKey from "../src/store/KvKey.ts"
+import * as KvKey from "../src/internal/store/KvKey.ts"
 import { everyByte, serving } from "./support/Serving.ts"
 
 describe("values", () => {

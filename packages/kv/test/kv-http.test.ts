@@ -3,8 +3,8 @@
  * the documentation, and invalid requests.
  */
 import { fromReason, NoLeader, OutcomeUnknown, StorageFailure } from "@effect-raft/core/RaftError"
-import * as LogIndex from "@effect-raft/core/model/LogIndex"
-import { NodeId } from "@effect-raft/core/model/NodeId"
+import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FakeRaft from "./support/FakeRaft.ts"

@@ -1,7 +1,7 @@
 /** The codecs of queries and answers, and the slab from which their bytes are allocated. */
-import { ByteSlab } from "@effect-raft/core/model/ByteSlab"
-import * as KvCommand from "@effect-raft/kv/machine/KvCommand"
-import * as KvQuery from "@effect-raft/kv/machine/KvQuery"
+import { ByteSlab } from "@effect-raft/core/internal/model/ByteSlab"
+import * as KvCommand from "../src/internal/machine/KvCommand.ts"
+import * as KvQuery from "../src/internal/machine/KvQuery.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { created } from "./records.ts"

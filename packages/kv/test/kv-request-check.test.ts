@@ -1,7 +1,7 @@
 /** Which requests a node refuses, because a page of another site may have made a browser send them. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Routes from "../src/http/Routes.ts"
+import * as Routes from "../src/internal/http/Routes.ts"
 import { serving } from "./support/Serving.ts"
 
 const json = { "content-type": "application/json" }

@@ -1,6 +1,6 @@
 /** The end of leases in a cluster: the leader removes those that were not renewed. */
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
-import { NodeClock } from "@effect-raft/core/testing/simulation/Nemesis"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -9,7 +9,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
-import { KvMachine } from "../src/machine/KvMachine.ts"
+import { KvMachine } from "../src/KvMachine.ts"
 
 /** A cluster whose nodes provide `Kv`. */
 const start = Effect.gen(function* () {

@@ -1,8 +1,8 @@
 /** The leases of the store, compared with a simple model, also after restores from snapshots. */
 import { assert, describe, it } from "@effect/vitest"
-import * as KvSnapshot from "../src/machine/KvSnapshot.ts"
-import { KvStore } from "../src/store/KvStore.ts"
-import * as Leases from "../src/store/Leases.ts"
+import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
+import { KvStore } from "../src/internal/store/KvStore.ts"
+import * as Leases from "../src/internal/store/Leases.ts"
 import { diceFrom } from "./dice.ts"
 
 const restored = (store: KvStore): KvStore => {

@@ -1,6 +1,6 @@
 /** Locks and elections in a cluster in virtual time. */
-import type { NodeId } from "@effect-raft/core/model/NodeId"
-import { NodeClock } from "@effect-raft/core/testing/simulation/Nemesis"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

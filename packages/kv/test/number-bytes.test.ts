@@ -1,5 +1,5 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as RecordFormat from "../src/store/RecordFormat.ts"
+import * as RecordFormat from "../src/internal/store/RecordFormat.ts"
 
 describe("RecordFormat", () => {
   it("writes and reads numbers like a little-endian DataView, at any offset", () => {

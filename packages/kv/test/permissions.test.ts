@@ -1,7 +1,7 @@
 /** What a client may ask for over HTTPS, by the role of its certificate. */
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { assert, it, onTestFinished, vi } from "vitest"
-import * as Permissions from "../src/http/Permissions.ts"
+import * as Permissions from "../src/internal/http/Permissions.ts"
 
 const validToDate = new Date(Date.now() + 24 * 3_600_000)
 const certificate = (subject: string) => ({

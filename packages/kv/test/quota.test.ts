@@ -1,12 +1,12 @@
 /** The quota of the store, in a cluster in virtual time. */
-import type { NodeId } from "@effect-raft/core/model/NodeId"
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import { Kv } from "../src/Kv.ts"
-import { KvMachine } from "../src/machine/KvMachine.ts"
+import { KvMachine } from "../src/KvMachine.ts"
 
 const mebibyte = 1024 * 1024
 

@@ -3,11 +3,11 @@
  * bytes.
  */
 import { assert, describe, it } from "@effect/vitest"
-import * as KvSnapshot from "../src/machine/KvSnapshot.ts"
-import type { HashIndex } from "../src/store/HashIndex.ts"
-import { KeyProbe } from "../src/store/KvKey.ts"
-import { KvStore } from "../src/store/KvStore.ts"
-import type { Records } from "../src/store/Records.ts"
+import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
+import type { HashIndex } from "../src/internal/store/HashIndex.ts"
+import { KeyProbe } from "../src/internal/store/KvKey.ts"
+import { KvStore } from "../src/internal/store/KvStore.ts"
+import type { Records } from "../src/internal/store/Records.ts"
 import { diceFrom } from "./dice.ts"
 import { created, heldBytes, recordsOf } from "./records.ts"
 

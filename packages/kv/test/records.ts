@@ -1,7 +1,7 @@
 /** Entries and records for tests. */
-import type { Entry } from "../src/store/Entry.ts"
-import type { HashIndex } from "../src/store/HashIndex.ts"
-import type { Page } from "../src/store/Page.ts"
+import type { Entry } from "../src/internal/store/Entry.ts"
+import type { HashIndex } from "../src/internal/store/HashIndex.ts"
+import type { Page } from "../src/internal/store/Page.ts"
 
 /** The entry of a key after its first write. */
 export const created = (key: string, value: Uint8Array, revision: number): Entry => ({

@@ -1,17 +1,17 @@
 /**
  * What went wrong in other stores, according to public bug reports, tried here. Each test names one or two of them.
  */
-import * as Machine from "@effect-raft/core/Machine"
-import * as StateMachineContract from "@effect-raft/core/testing/contracts/StateMachineContract"
+import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { Kv } from "../src/Kv.ts"
-import type { KvCommand } from "../src/machine/KvCommand.ts"
-import { KvMachine } from "../src/machine/KvMachine.ts"
+import type { KvCommand } from "../src/internal/machine/KvCommand.ts"
+import { KvMachine } from "../src/KvMachine.ts"
 import * as Txn from "../src/Txn.ts"
-import * as WatchCodec from "../src/watch/WatchCodec.ts"
+import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 
 const value = new Uint8Array(1)
 const all = { from: "", to: null }

@@ -1,15 +1,15 @@
 /** Limits that keep a single request cheap are checked by the node, whichever API the request has come through. */
-import { binaryCodec } from "@effect-raft/core/Machine"
+import { binaryCodec } from "@effect-raft/core/internal/MachineClass"
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import * as KvCommand from "../src/machine/KvCommand.ts"
-import { KvMachine } from "../src/machine/KvMachine.ts"
-import * as KvQuery from "../src/machine/KvQuery.ts"
-import * as KeyRange from "../src/store/KeyRange.ts"
-import * as KvKey from "../src/store/KvKey.ts"
-import { KvStore } from "../src/store/KvStore.ts"
-import * as WatchCodec from "../src/watch/WatchCodec.ts"
-import { Watches } from "../src/watch/Watches.ts"
+import * as KvCommand from "../src/internal/machine/KvCommand.ts"
+import { KvMachine } from "../src/KvMachine.ts"
+import * as KvQuery from "../src/internal/machine/KvQuery.ts"
+import * as KeyRange from "../src/internal/store/KeyRange.ts"
+import * as KvKey from "../src/internal/store/KvKey.ts"
+import { KvStore } from "../src/internal/store/KvStore.ts"
+import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
+import { Watches } from "../src/internal/watch/Watches.ts"
 
 const range = { from: "\uffff".repeat(683), to: null }
 const tooLong = /the bound of a range takes 2049 bytes/

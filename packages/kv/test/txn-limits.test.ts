@@ -1,12 +1,12 @@
 /** The limits of transactions and ranges: what is above them is refused, and nothing is changed. */
-import * as StateMachineContract from "@effect-raft/core/testing/contracts/StateMachineContract"
+import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
-import type { KvReply } from "../src/machine/KvCommand.ts"
-import { KvMachine } from "../src/machine/KvMachine.ts"
-import * as RangeRequest from "../src/machine/RangeRequest.ts"
-import * as TxnApply from "../src/machine/TxnApply.ts"
-import * as TxnCommand from "../src/machine/TxnCommand.ts"
-import { KvStore } from "../src/store/KvStore.ts"
+import type { KvReply } from "../src/internal/machine/KvCommand.ts"
+import { KvMachine } from "../src/KvMachine.ts"
+import * as RangeRequest from "../src/internal/machine/RangeRequest.ts"
+import * as TxnApply from "../src/internal/machine/TxnApply.ts"
+import * as TxnCommand from "../src/internal/machine/TxnCommand.ts"
+import { KvStore } from "../src/internal/store/KvStore.ts"
 
 const all = { from: "", to: null }
 const put = (key: string, valueBytes = 1): TxnCommand.Operation => ({

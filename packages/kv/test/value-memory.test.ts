@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { Kv } from "../src/Kv.ts"
-import { largeValueBytes, ReserveValueBytes } from "../src/KvLocal.ts"
+import { largeValueBytes, ReserveValueBytes } from "../src/internal/KvLocal.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
 
 describe("a reader without memory", () => {

@@ -3,13 +3,13 @@
  * stop reading, and continue at other nodes.
  */
 import { assert, describe, it } from "@effect/vitest"
-import type { Subscription } from "@effect-raft/core/Machine"
-import * as KvSnapshot from "../src/machine/KvSnapshot.ts"
-import type { Entry } from "../src/store/Entry.ts"
-import * as KeyRange from "../src/store/KeyRange.ts"
-import { KvStore } from "../src/store/KvStore.ts"
-import * as WatchCodec from "../src/watch/WatchCodec.ts"
-import { Watches } from "../src/watch/Watches.ts"
+import type { Subscription } from "@effect-raft/core/internal/MachineClass"
+import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
+import type { Entry } from "../src/internal/store/Entry.ts"
+import * as KeyRange from "../src/internal/store/KeyRange.ts"
+import { KvStore } from "../src/internal/store/KvStore.ts"
+import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
+import { Watches } from "../src/internal/watch/Watches.ts"
 import { diceFrom } from "./dice.ts"
 import { HistoryModel, type Write } from "./support/HistoryModel.ts"
 

@@ -16,8 +16,8 @@
  * ```
  */
 import * as Leadership from "@effect-raft/core/Leadership"
-import { InvalidOptions, type RaftStartError } from "@effect-raft/core/Raft"
-import type { InvalidClientOptions } from "@effect-raft/core/RaftClient"
+import { InvalidOptions, type RaftStartError } from "@effect-raft/core/internal/Raft"
+import type { InvalidClientOptions } from "@effect-raft/core/internal/RaftClient"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import type { RaftTransport, TransportError } from "@effect-raft/core/RaftTransport"
@@ -28,11 +28,11 @@ import type {
   NodeOptions
 } from "@effect-raft/core/StateMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import type { CredentialsInvalid, TlsFiles } from "@effect-raft/transport-tcp/tls/Credentials"
+import type { CredentialsInvalid, TlsFiles } from "@effect-raft/transport-tcp/internal/tls/Credentials"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 

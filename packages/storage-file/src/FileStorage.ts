@@ -15,16 +15,16 @@ import {
   type StoreOwner,
   StoreLocked
 } from "@effect-raft/core/RaftStorage"
-import type { GroupId } from "@effect-raft/core/model/NodeId"
+import type { GroupId } from "@effect-raft/core/internal/model/NodeId"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RcMap from "effect/RcMap"
 import type * as Scope from "effect/Scope"
-import * as GroupDirectory from "./fs/GroupDirectory.ts"
-import { type LogDirectory, LogFileSystem, type ReadableDirectory } from "./fs/LogFileSystem.ts"
-import * as StoreDirectory from "./fs/StoreDirectory.ts"
-import * as WriteAheadLog from "./log/WriteAheadLog.ts"
-import * as Snapshots from "./snapshots/Snapshots.ts"
+import * as GroupDirectory from "./internal/fs/GroupDirectory.ts"
+import { type LogDirectory, LogFileSystem, type ReadableDirectory } from "./internal/fs/LogFileSystem.ts"
+import * as StoreDirectory from "./internal/fs/StoreDirectory.ts"
+import * as WriteAheadLog from "./internal/log/WriteAheadLog.ts"
+import * as Snapshots from "./internal/snapshots/Snapshots.ts"
 
 /** Where the files are, and how large. */
 export interface FileStorageOptions {

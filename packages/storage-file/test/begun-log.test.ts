@@ -1,8 +1,8 @@
 /** The first start of a store reads only the beginning of the segment that it has just created. */
-import { writeAll } from "@effect-raft/core/testing/contracts/StorageContractKit"
-import { append, block } from "@effect-raft/core/testing/contracts/StorageScripts"
-import { LogFileSystem, type ReadableFile } from "@effect-raft/storage-file/fs/LogFileSystem"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
+import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { LogFileSystem, type ReadableFile } from "../src/internal/fs/LogFileSystem.ts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

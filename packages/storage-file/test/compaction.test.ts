@@ -4,10 +4,10 @@ import {
   sumOf,
   takeSnapshot,
   writeAll
-} from "@effect-raft/core/testing/contracts/StorageContractKit"
-import * as StorageModel from "@effect-raft/core/testing/contracts/StorageModel"
-import { append, beginAfter, block, vote } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
+} from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
+import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { directory, withStore } from "./support.ts"

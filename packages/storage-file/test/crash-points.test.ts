@@ -7,9 +7,15 @@
  */
 import { createHash } from "node:crypto"
 import type { LogStore, WriteBatch } from "@effect-raft/core/RaftStorage"
-import { type Snapshot, snapshotOf } from "@effect-raft/core/testing/contracts/StorageContractKit"
-import { append, beginAfter, block, truncate, vote } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
+import { type Snapshot, snapshotOf } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import {
+  append,
+  beginAfter,
+  block,
+  truncate,
+  vote
+} from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"

@@ -1,7 +1,7 @@
 /** After an error of the disk the store accepts no more writes, and repeats no operation. */
-import { append, block, vote } from "@effect-raft/core/testing/contracts/StorageScripts"
-import { LogFileSystem } from "@effect-raft/storage-file/fs/LogFileSystem"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
+import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { LogFileSystem } from "../src/internal/fs/LogFileSystem.ts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

@@ -1,6 +1,6 @@
 /** What can become of bytes and names that were not synced when the power fails. */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import type { RestartOptions } from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
+import type { RestartOptions } from "../src/internal/testing/MemoryLogFileSystem.ts"
 
 export const fates: ReadonlyArray<readonly [name: string, RestartOptions]> = [
   ["all lost", { bytes: { firstBytes: 0 }, names: "Lost" }],

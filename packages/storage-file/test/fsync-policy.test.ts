@@ -1,5 +1,5 @@
 import { describe, expect, it } from "@effect/vitest"
-import { FsyncPolicy, maxLoopBytes, slowMillis } from "../src/fs/FsyncPolicy.ts"
+import { FsyncPolicy, maxLoopBytes, slowMillis } from "../src/internal/fs/FsyncPolicy.ts"
 
 const quick = slowMillis / 10
 

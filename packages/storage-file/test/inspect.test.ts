@@ -2,14 +2,24 @@
 import { readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import type { LogStore } from "@effect-raft/core/RaftStorage"
-import { newStore } from "@effect-raft/core/model/ClusterIdentity"
-import { snapshotOf, takeSnapshot, writeAll } from "@effect-raft/core/testing/contracts/StorageContractKit"
-import { append, beginAfter, block, truncate, vote } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as Inspect from "@effect-raft/storage-file/admin/Inspect"
-import { InspectionReport } from "@effect-raft/storage-file/admin/Inspect"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
-import * as SegmentHeader from "@effect-raft/storage-file/log/SegmentHeader"
+import { newStore } from "@effect-raft/core/internal/model/ClusterIdentity"
+import {
+  snapshotOf,
+  takeSnapshot,
+  writeAll
+} from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import {
+  append,
+  beginAfter,
+  block,
+  truncate,
+  vote
+} from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as Inspect from "../src/internal/admin/Inspect.ts"
+import { InspectionReport } from "../src/internal/admin/Inspect.ts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
+import * as SegmentHeader from "../src/internal/log/SegmentHeader.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"

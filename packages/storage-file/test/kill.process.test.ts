@@ -1,7 +1,7 @@
 /** A real process that writes to real files is killed: what it acknowledged is there, and the lock is free. */
 import { join } from "node:path"
-import * as StorageModel from "@effect-raft/core/testing/contracts/StorageModel"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
+import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { segmentBytes, temporaryDirectory, withStore } from "./support.ts"

@@ -1,8 +1,8 @@
 /** Two real processes and one directory with a broken lock: only one of them writes. */
 import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { vote } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+import { vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { segmentBytes, temporaryDirectory, withStore } from "./support.ts"

@@ -3,11 +3,11 @@
  * one flush, and then the full one is sealed. A crash at any point in between loses nothing.
  */
 import type { LogStore, StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
-import { writeAll } from "@effect-raft/core/testing/contracts/StorageContractKit"
-import { append, beginAfter, block } from "@effect-raft/core/testing/contracts/StorageScripts"
-import { inspect } from "@effect-raft/storage-file/admin/Inspect"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
-import { offsetOf } from "@effect-raft/storage-file/log/SectorFormat"
+import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import { append, beginAfter, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { inspect } from "../src/internal/admin/Inspect.ts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import { offsetOf } from "../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

@@ -1,9 +1,9 @@
 /** How disk blocks are allocated for a file of the log. */
 import { statSync } from "node:fs"
 import { join } from "node:path"
-import { LogFileSystem } from "@effect-raft/storage-file/fs/LogFileSystem"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
-import { pieceBytes, zerosAfter } from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+import { LogFileSystem } from "../src/internal/fs/LogFileSystem.ts"
+import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
+import { pieceBytes, zerosAfter } from "../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { temporaryDirectory } from "./support.ts"

@@ -1,7 +1,7 @@
 /** The memory that is in use after a log was read. */
-import { writeAll } from "@effect-raft/core/testing/contracts/StorageContractKit"
-import { append, block } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { prefixOf, temporaryDirectory, withStore } from "./support.ts"

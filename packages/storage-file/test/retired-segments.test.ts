@@ -1,9 +1,9 @@
 /** Segments that are no longer needed after a snapshot: some of their files are reused, also after a restart. */
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
-import { sumOf, writeAll } from "@effect-raft/core/testing/contracts/StorageContractKit"
-import * as StorageModel from "@effect-raft/core/testing/contracts/StorageModel"
-import { append, beginAfter, block } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
+import { sumOf, writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
+import { append, beginAfter, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { directory, withStore } from "./support.ts"

@@ -2,7 +2,7 @@
  * The layout of records in sectors. It does not depend on the portions in which it is written, and a large batch needs
  * no more memory than a small one.
  */
-import * as SectorFormat from "@effect-raft/storage-file/log/SectorFormat"
+import * as SectorFormat from "../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { fileOf } from "./support.ts"

@@ -2,12 +2,12 @@
  * The simulator on the write-ahead log: whole clusters of nodes on files that lose and tear writes, and fail. All
  * checks pass, all kinds of failures occur, and a seed gives the same run again.
  */
-import * as Machine from "@effect-raft/core/Machine"
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
-import * as DrawPlan from "@effect-raft/core/testing/simulation/DrawPlan"
-import * as Simulation from "@effect-raft/core/testing/simulation/Simulation"
-import * as TraceEvent from "@effect-raft/core/trace/TraceEvent"
-import * as SimulatedFiles from "@effect-raft/storage-file/testing/SimulatedFiles"
+import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
+import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
+import * as SimulatedFiles from "../src/internal/testing/SimulatedFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"

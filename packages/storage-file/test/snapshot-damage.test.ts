@@ -5,11 +5,11 @@ import {
   snapshotOf,
   sumOf,
   writeAll
-} from "@effect-raft/core/testing/contracts/StorageContractKit"
-import * as StorageModel from "@effect-raft/core/testing/contracts/StorageModel"
-import { append, beginAfter, block, vote } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
-import * as SnapshotFormat from "@effect-raft/storage-file/snapshots/SnapshotFormat"
+} from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
+import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import * as SnapshotFormat from "../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

@@ -1,8 +1,8 @@
 /** Snapshots on a disk that fails while a snapshot is committed, or loses power after that. */
-import { snapshotOf, takeSnapshot } from "@effect-raft/core/testing/contracts/StorageContractKit"
-import { append, block } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
-import * as SnapshotFormat from "@effect-raft/storage-file/snapshots/SnapshotFormat"
+import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import * as SnapshotFormat from "../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

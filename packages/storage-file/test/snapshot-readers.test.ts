@@ -7,8 +7,8 @@ import {
   type Snapshot,
   snapshotOf,
   takeSnapshot
-} from "@effect-raft/core/testing/contracts/StorageContractKit"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+} from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

@@ -7,12 +7,12 @@ import {
   expectNewest,
   snapshotOf,
   takeSnapshot
-} from "@effect-raft/core/testing/contracts/StorageContractKit"
-import * as StorageWitness from "@effect-raft/core/testing/disk/StorageWitness"
+} from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import * as StorageWitness from "@effect-raft/testing/internal/disk/StorageWitness"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
-import * as SnapshotFile from "@effect-raft/storage-file/snapshots/SnapshotFile"
-import * as SnapshotFormat from "@effect-raft/storage-file/snapshots/SnapshotFormat"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import * as SnapshotFile from "../src/internal/snapshots/SnapshotFile.ts"
+import * as SnapshotFormat from "../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

@@ -4,10 +4,10 @@ import {
   type Snapshot,
   snapshotOf,
   takeSnapshot
-} from "@effect-raft/core/testing/contracts/StorageContractKit"
-import { beginAfter, block, vote } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
-import * as SnapshotFormat from "@effect-raft/storage-file/snapshots/SnapshotFormat"
+} from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import { beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import * as SnapshotFormat from "../src/internal/snapshots/SnapshotFormat.ts"
 import * as Effect from "effect/Effect"
 import { directory, withStore } from "./support.ts"
 

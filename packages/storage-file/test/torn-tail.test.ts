@@ -1,8 +1,8 @@
 /** A torn write is removed and reported wherever it was torn, in new and in reused segment files. */
-import { append, block } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
-import { offsetOf, sectorBytes } from "@effect-raft/storage-file/log/SectorFormat"
-import * as SegmentHeader from "@effect-raft/storage-file/log/SegmentHeader"
+import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import { offsetOf, sectorBytes } from "../src/internal/log/SectorFormat.ts"
+import * as SegmentHeader from "../src/internal/log/SegmentHeader.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

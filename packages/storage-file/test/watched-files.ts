@@ -1,6 +1,6 @@
 /** Files in memory that record the operations on them. */
-import { type LogFile, LogFileSystem } from "@effect-raft/storage-file/fs/LogFileSystem"
-import type { MemoryLogFileSystem } from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
+import { type LogFile, LogFileSystem } from "../src/internal/fs/LogFileSystem.ts"
+import type { MemoryLogFileSystem } from "../src/internal/testing/MemoryLogFileSystem.ts"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 

@@ -1,8 +1,8 @@
 /** The process that `writer-process.ts` starts: appends one entry after the other and prints each that is durable. */
 import { writeSync } from "node:fs"
-import * as StorageModel from "@effect-raft/core/testing/contracts/StorageModel"
-import { append, block } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
+import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import * as Effect from "effect/Effect"
 import { withStore } from "./support.ts"
 

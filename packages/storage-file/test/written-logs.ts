@@ -3,11 +3,17 @@
  * segment is in a new file or in a reused one.
  */
 import type { StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
-import { writeAll } from "@effect-raft/core/testing/contracts/StorageContractKit"
-import { append, beginAfter, block, truncate, vote } from "@effect-raft/core/testing/contracts/StorageScripts"
-import * as MemoryLogFileSystem from "@effect-raft/storage-file/testing/MemoryLogFileSystem"
-import * as Record from "@effect-raft/storage-file/log/Record"
-import { offsetOf, sectorBytes } from "@effect-raft/storage-file/log/SectorFormat"
+import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import {
+  append,
+  beginAfter,
+  block,
+  truncate,
+  vote
+} from "@effect-raft/testing/internal/contracts/StorageScripts"
+import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import * as Record from "../src/internal/log/Record.ts"
+import { offsetOf, sectorBytes } from "../src/internal/log/SectorFormat.ts"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { directory, endOf, isInReusedFile, lastSegment, prefixOf, withStore } from "./support.ts"

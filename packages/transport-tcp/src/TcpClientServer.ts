@@ -11,8 +11,8 @@
  */
 import { type ClientListener, RaftClientListener } from "@effect-raft/core/RaftClientTransport"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
-import type { PeerAddress } from "@effect-raft/core/model/Membership"
-import type { NodeId } from "@effect-raft/core/model/NodeId"
+import type { PeerAddress } from "@effect-raft/core/internal/model/Membership"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -20,11 +20,11 @@ import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
-import * as ClientConnections from "./clients/ClientConnections.ts"
-import * as ConnectionLimit from "./net/ConnectionLimit.ts"
-import * as Listener from "./net/Listener.ts"
-import * as RateLimitedWarning from "./net/RateLimitedWarning.ts"
-import type { TlsFiles } from "./tls/Credentials.ts"
+import * as ClientConnections from "./internal/clients/ClientConnections.ts"
+import * as ConnectionLimit from "./internal/net/ConnectionLimit.ts"
+import * as Listener from "./internal/net/Listener.ts"
+import * as RateLimitedWarning from "./internal/net/RateLimitedWarning.ts"
+import type { TlsFiles } from "./internal/tls/Credentials.ts"
 
 /** Settings of a listener; all but `listen` have a default. */
 export interface Options {

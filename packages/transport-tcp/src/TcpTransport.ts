@@ -19,20 +19,20 @@ import {
   RaftTransport,
   TransportError
 } from "@effect-raft/core/RaftTransport"
-import type { PeerAddress } from "@effect-raft/core/model/Membership"
+import type { PeerAddress } from "@effect-raft/core/internal/model/Membership"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
-import * as ConnectionLimit from "./net/ConnectionLimit.ts"
-import * as Handshake from "./net/Handshake.ts"
-import * as Listener from "./net/Listener.ts"
-import * as RateLimitedWarning from "./net/RateLimitedWarning.ts"
-import * as HandshakeFrames from "./peers/HandshakeFrames.ts"
-import * as PeerLinks from "./peers/PeerLinks.ts"
-import * as PeerListener from "./peers/PeerListener.ts"
-import * as TcpEndpoint from "./peers/TcpEndpoint.ts"
-import type { TcpOptions } from "./peers/TcpSettings.ts"
+import * as ConnectionLimit from "./internal/net/ConnectionLimit.ts"
+import * as Handshake from "./internal/net/Handshake.ts"
+import * as Listener from "./internal/net/Listener.ts"
+import * as RateLimitedWarning from "./internal/net/RateLimitedWarning.ts"
+import * as HandshakeFrames from "./internal/peers/HandshakeFrames.ts"
+import * as PeerLinks from "./internal/peers/PeerLinks.ts"
+import * as PeerListener from "./internal/peers/PeerListener.ts"
+import * as TcpEndpoint from "./internal/peers/TcpEndpoint.ts"
+import type { TcpOptions } from "./internal/peers/TcpSettings.ts"
 
 const defaults = {
   insecure: false,

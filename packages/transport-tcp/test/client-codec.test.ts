@@ -1,11 +1,11 @@
 /** Encoding and decoding of requests and answers, and the detection of damaged frames. */
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
 import { RaftErrorReason } from "@effect-raft/core/RaftError"
-import { NodeId } from "@effect-raft/core/model/NodeId"
-import { TraceParent } from "@effect-raft/core/model/Spans"
-import * as ClientFrame from "@effect-raft/transport-tcp/clients/ClientFrame"
-import { FrameReader, MalformedFrame } from "@effect-raft/transport-tcp/frames/FrameReader"
-import { FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { TraceParent } from "@effect-raft/core/internal/model/Spans"
+import * as ClientFrame from "../src/internal/clients/ClientFrame.ts"
+import { FrameReader, MalformedFrame } from "../src/internal/frames/FrameReader.ts"
+import { FrameWriter } from "../src/internal/frames/FrameWriter.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 

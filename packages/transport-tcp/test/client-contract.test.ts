@@ -1,5 +1,5 @@
 /** The contract of a client transport, over real sockets. */
-import * as RaftClientTransportContract from "@effect-raft/core/testing/contracts/RaftClientTransportContract"
+import * as RaftClientTransportContract from "@effect-raft/testing/RaftClientTransportContract"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

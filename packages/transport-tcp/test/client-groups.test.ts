@@ -1,6 +1,6 @@
 /** Several groups behind one port for clients. */
 import type { ConnectFailed, RaftClientService } from "@effect-raft/core/RaftClientTransport"
-import { GroupId } from "@effect-raft/core/model/NodeId"
+import { GroupId } from "@effect-raft/core/internal/model/NodeId"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { assert, describe, it } from "@effect/vitest"

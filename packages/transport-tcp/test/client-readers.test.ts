@@ -1,17 +1,17 @@
 /** Clients that send requests but do not read: how much the node buffers for them, and for how long. */
 import * as Net from "node:net"
 import type { AcceptOptions, Room } from "@effect-raft/core/RaftClientTransport"
-import { defaultGroup } from "@effect-raft/core/model/NodeId"
+import { defaultGroup } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import type * as TcpClientServer from "../src/TcpClientServer.ts"
-import * as ClientFrame from "../src/clients/ClientFrame.ts"
-import * as ClientHandshake from "../src/clients/ClientHandshake.ts"
-import { frame, frameHeaderBytes } from "../src/frames/FrameWriter.ts"
-import * as Preamble from "../src/frames/Preamble.ts"
+import * as ClientFrame from "../src/internal/clients/ClientFrame.ts"
+import * as ClientHandshake from "../src/internal/clients/ClientHandshake.ts"
+import { frame, frameHeaderBytes } from "../src/internal/frames/FrameWriter.ts"
+import * as Preamble from "../src/internal/frames/Preamble.ts"
 import { clientService, listen, welcome } from "./support/SilentNode.ts"
 
 const hello = Buffer.concat([

@@ -2,7 +2,7 @@
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { Authority, type Wanted } from "@effect-raft/test-certificates/Authority"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
-import type { TlsFiles } from "@effect-raft/transport-tcp/tls/Credentials"
+import type { TlsFiles } from "../src/internal/tls/Credentials.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { captureLog, logged } from "./support/Peers.ts"

@@ -3,11 +3,11 @@ import * as NodeEvents from "node:events"
 import * as NodeNet from "node:net"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as ClientFrame from "../src/clients/ClientFrame.ts"
-import { FrameReader } from "../src/frames/FrameReader.ts"
-import * as Connection from "../src/net/Connection.ts"
-import * as Outbox from "../src/net/Outbox.ts"
-import { notRequired } from "../src/tls/Credentials.ts"
+import * as ClientFrame from "../src/internal/clients/ClientFrame.ts"
+import { FrameReader } from "../src/internal/frames/FrameReader.ts"
+import * as Connection from "../src/internal/net/Connection.ts"
+import * as Outbox from "../src/internal/net/Outbox.ts"
+import { notRequired } from "../src/internal/tls/Credentials.ts"
 
 const { frameTypes } = ClientFrame
 

@@ -1,5 +1,5 @@
 /** How many connections a node accepts, depending on how many files its process may open. */
-import * as ConnectionLimit from "@effect-raft/transport-tcp/net/ConnectionLimit"
+import * as ConnectionLimit from "../src/internal/net/ConnectionLimit.ts"
 import { assert, describe, it } from "@effect/vitest"
 
 const limits = `Limit                     Soft Limit           Hard Limit           Units

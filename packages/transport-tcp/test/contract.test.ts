@@ -2,7 +2,7 @@
 import * as NodeFs from "node:fs"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
-import * as RaftTransportContract from "@effect-raft/core/testing/contracts/RaftTransportContract"
+import * as RaftTransportContract from "@effect-raft/testing/RaftTransportContract"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { afterAll, beforeAll, describe, it } from "@effect/vitest"

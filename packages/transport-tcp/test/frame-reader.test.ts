@@ -1,8 +1,8 @@
 /** Frames are the same in chunks of any size, and use no more memory than they need. */
-import type { RaftMessage } from "@effect-raft/core/model/RaftMessage"
-import { Term } from "@effect-raft/core/model/Term"
-import { FrameReader, MalformedFrame } from "@effect-raft/transport-tcp/frames/FrameReader"
-import * as MessageCodec from "@effect-raft/transport-tcp/frames/MessageCodec"
+import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import { Term } from "@effect-raft/core/internal/model/Term"
+import { FrameReader, MalformedFrame } from "../src/internal/frames/FrameReader.ts"
+import * as MessageCodec from "../src/internal/frames/MessageCodec.ts"
 import { assert, describe, it } from "@effect/vitest"
 import { decode, encode, show, vote } from "./support/Frames.ts"
 

@@ -1,5 +1,5 @@
 /** Several groups of two nodes: they share a connection, and do not disturb each other. */
-import { GroupId, type NodeId } from "@effect-raft/core/model/NodeId"
+import { GroupId, type NodeId } from "@effect-raft/core/internal/model/NodeId"
 import type { HandshakeRefusal } from "@effect-raft/core/RaftTransport"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { assert, describe, it } from "@effect/vitest"

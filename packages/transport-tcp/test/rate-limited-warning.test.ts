@@ -1,6 +1,6 @@
 /** The same warning is logged once a minute, also if the wall clock changes. */
-import { NodeClock } from "@effect-raft/core/testing/simulation/Nemesis"
-import * as RateLimitedWarning from "@effect-raft/transport-tcp/net/RateLimitedWarning"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import * as RateLimitedWarning from "../src/internal/net/RateLimitedWarning.ts"
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

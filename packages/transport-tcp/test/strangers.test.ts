@@ -1,7 +1,7 @@
 /** Programs at the port for peers that are not peers: they are disconnected, logged in one line, and do no harm. */
-import { ClusterName, NodeId } from "@effect-raft/core/model/NodeId"
+import { ClusterName, NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import * as Preamble from "@effect-raft/transport-tcp/frames/Preamble"
+import * as Preamble from "../src/internal/frames/Preamble.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"

@@ -8,8 +8,8 @@
  * `applyCh` as a `Stream`. This example runs three real nodes. Applications usually call `raft.propose`, which does
  * both steps and returns the reply of the state machine.
  */
-import * as Machine from "@effect-raft/core/Machine"
-import * as Raft from "@effect-raft/core/Raft"
+import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as Raft from "@effect-raft/core/internal/Raft"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import * as Context from "effect/Context"

@@ -2,8 +2,8 @@
  * Clients that read and write a few keys through all nodes, and record their calls with the results.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import * as History from "@effect-raft/core/testing/linearizability/History"
-import type { KvInput, KvOperation, KvOutput } from "@effect-raft/core/testing/linearizability/KvModel"
+import * as History from "@effect-raft/testing/internal/linearizability/History"
+import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/internal/linearizability/KvModel"
 import { Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
 import * as Effect from "effect/Effect"

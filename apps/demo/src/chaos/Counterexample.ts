@@ -1,8 +1,8 @@
 /**
  * The shortest proof that a history is not linearizable: a few of its operations that already have no valid order.
  */
-import * as KvModel from "@effect-raft/core/testing/linearizability/KvModel"
-import * as Linearizability from "@effect-raft/core/testing/linearizability/Linearizability"
+import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
 
 type Operations = ReadonlyArray<KvModel.KvOperation>
 

@@ -1,8 +1,8 @@
 /**
  * What `effect-raft chaos` has found out, as sentences and as JSON.
  */
-import * as KvModel from "@effect-raft/core/testing/linearizability/KvModel"
-import * as Linearizability from "@effect-raft/core/testing/linearizability/Linearizability"
+import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
 import * as Schema from "effect/Schema"
 import * as Table from "../client/Table.ts"
 import type { NodePlan } from "../cluster/ClusterPlan.ts"

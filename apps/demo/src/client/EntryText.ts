@@ -1,7 +1,7 @@
 /** Entries and changes as lines of text. */
-import * as JsonEntry from "@effect-raft/kv/http/JsonEntry"
-import type { Entry } from "@effect-raft/kv/store/Entry"
-import type { Change } from "@effect-raft/kv/Changes"
+import * as JsonEntry from "@effect-raft/kv/internal/http/JsonEntry"
+import type { Entry } from "@effect-raft/kv/internal/store/Entry"
+import type { Change } from "@effect-raft/kv/internal/Changes"
 
 const hasControls = /\p{Cc}/u
 

@@ -1,7 +1,7 @@
 /**
  * The exit codes of the `effect-raft` command. Errors for the user are {@link CommandFailed}, with a message and an exit code.
  */
-import * as FileErrors from "@effect-raft/storage-file/fs/FileErrors"
+import * as FileErrors from "@effect-raft/storage-file/internal/fs/FileErrors"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

@@ -2,9 +2,9 @@
  * Flags that several commands use, with their parsing. Checks that need more than one flag are in the commands.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
-import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/model/NodeId"
-import type { KeyRange } from "@effect-raft/kv/store/KeyRange"
-import * as KvKey from "@effect-raft/kv/store/KvKey"
+import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { KeyRange } from "@effect-raft/kv/internal/store/KeyRange"
+import * as KvKey from "@effect-raft/kv/internal/store/KvKey"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as Option from "effect/Option"

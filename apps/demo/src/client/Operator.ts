@@ -3,8 +3,8 @@
  * effect.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import type * as Endpoint from "@effect-raft/kv/http/Endpoint"
-import type { MemberStatus } from "@effect-raft/kv/http/KvApi"
+import type * as Endpoint from "@effect-raft/kv/internal/http/Endpoint"
+import type { MemberStatus } from "@effect-raft/kv/internal/http/KvApi"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import type * as Option from "effect/Option"

@@ -4,8 +4,8 @@
  * The plan is stored in the cluster's directory as `cluster.json`, so that a later start has the same nodes and ports. A flag
  * that contradicts it is an error.
  */
-import * as FileErrors from "@effect-raft/storage-file/fs/FileErrors"
-import * as StoreDirectory from "@effect-raft/storage-file/fs/StoreDirectory"
+import * as FileErrors from "@effect-raft/storage-file/internal/fs/FileErrors"
+import * as StoreDirectory from "@effect-raft/storage-file/internal/fs/StoreDirectory"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

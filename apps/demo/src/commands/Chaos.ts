@@ -1,5 +1,5 @@
 /** `effect-raft chaos`: breaks a cluster while clients use it, and checks what they have seen. */
-import * as KvModel from "@effect-raft/core/testing/linearizability/KvModel"
+import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"

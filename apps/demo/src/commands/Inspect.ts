@@ -1,11 +1,15 @@
 /**
  * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It only reads.
  */
-import type { GroupId } from "@effect-raft/core/model/NodeId"
-import * as Inspect from "@effect-raft/storage-file/admin/Inspect"
-import { type EntryRange, InspectionReport, type Verdict } from "@effect-raft/storage-file/admin/Inspect"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
-import { headerBytes } from "@effect-raft/storage-file/log/SegmentHeader"
+import type { GroupId } from "@effect-raft/core/internal/model/NodeId"
+import * as Inspect from "@effect-raft/storage-file/internal/admin/Inspect"
+import {
+  type EntryRange,
+  InspectionReport,
+  type Verdict
+} from "@effect-raft/storage-file/internal/admin/Inspect"
+import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
+import { headerBytes } from "@effect-raft/storage-file/internal/log/SegmentHeader"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"

@@ -1,9 +1,9 @@
 /** `effect-raft put`, `get`, `delete` and `cas`. */
 import * as NodeFs from "node:fs"
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
-import * as JsonEntry from "@effect-raft/kv/http/JsonEntry"
-import type { Entry } from "@effect-raft/kv/store/Entry"
-import type { KeyRange } from "@effect-raft/kv/store/KeyRange"
+import * as JsonEntry from "@effect-raft/kv/internal/http/JsonEntry"
+import type { Entry } from "@effect-raft/kv/internal/store/Entry"
+import type { KeyRange } from "@effect-raft/kv/internal/store/KeyRange"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"

@@ -1,6 +1,6 @@
 /** `effect-raft recover`: continues with one remaining node after a majority of the voters was lost for good. */
-import * as Recover from "@effect-raft/storage-file/admin/Recover"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+import * as Recover from "@effect-raft/storage-file/internal/admin/Recover"
+import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"

@@ -1,7 +1,7 @@
 /**
  * `effect-raft serve`: runs one node in this process.
  */
-import * as Credentials from "@effect-raft/transport-tcp/tls/Credentials"
+import * as Credentials from "@effect-raft/transport-tcp/internal/tls/Credentials"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Latch from "effect/Latch"

@@ -1,7 +1,7 @@
 /** `effect-raft sim`: runs the key-value store on simulated clusters with faults. */
 import * as NodeOs from "node:os"
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import * as Simulate from "@effect-raft/core/testing/simulation/Simulate"
+import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
 import * as Clock from "effect/Clock"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"

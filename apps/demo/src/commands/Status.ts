@@ -1,6 +1,6 @@
 /** `effect-raft status`: shows the state of the nodes. */
-import { describeHealth } from "@effect-raft/core/model/RaftStatus"
-import * as Endpoint from "@effect-raft/kv/http/Endpoint"
+import { describeHealth } from "@effect-raft/core/internal/model/RaftStatus"
+import * as Endpoint from "@effect-raft/kv/internal/http/Endpoint"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"

@@ -1,5 +1,5 @@
 /** `effect-raft txn`: applies a transaction. */
-import * as JsonTxn from "@effect-raft/kv/http/JsonTxn"
+import * as JsonTxn from "@effect-raft/kv/internal/http/JsonTxn"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"

@@ -1,6 +1,6 @@
 /** `effect-raft watch`: prints changes as they happen. */
-import * as JsonEntry from "@effect-raft/kv/http/JsonEntry"
-import type { Changes } from "@effect-raft/kv/Changes"
+import * as JsonEntry from "@effect-raft/kv/internal/http/JsonEntry"
+import type { Changes } from "@effect-raft/kv/internal/Changes"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"

@@ -1,8 +1,8 @@
 /**
  * What the buttons of the dashboard do to a cluster of `effect-raft up`.
  */
-import { NodeId } from "@effect-raft/core/model/NodeId"
-import type { Fault, Link } from "@effect-raft/dashboard/Contract"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { Fault, Link } from "@effect-raft/dashboard/internal/Contract"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
 import * as SubscriptionRef from "effect/SubscriptionRef"

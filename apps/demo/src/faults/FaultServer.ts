@@ -4,14 +4,14 @@
  * It runs in the process that has started the nodes, so it can kill them, and the page outlives each of them. All that the page asks of a
  * node goes through this server, because a page may only ask the server from which it came.
  */
-import { Fault, faultsPath, type Refusal } from "@effect-raft/dashboard/Contract"
-import * as Events from "@effect-raft/dashboard/Events"
-import * as Hub from "@effect-raft/dashboard/Hub"
-import * as Notes from "@effect-raft/dashboard/Notes"
-import * as Remote from "@effect-raft/dashboard/Remote"
-import * as Site from "@effect-raft/dashboard/Site"
-import * as KvServer from "@effect-raft/kv/http/KvServer"
-import * as Routes from "@effect-raft/kv/http/Routes"
+import { Fault, faultsPath, type Refusal } from "@effect-raft/dashboard/internal/Contract"
+import * as Events from "@effect-raft/dashboard/internal/Events"
+import * as Hub from "@effect-raft/dashboard/internal/Hub"
+import * as Notes from "@effect-raft/dashboard/internal/Notes"
+import * as Remote from "@effect-raft/dashboard/internal/Remote"
+import * as Site from "@effect-raft/dashboard/internal/Site"
+import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
+import * as Routes from "@effect-raft/kv/internal/http/Routes"
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

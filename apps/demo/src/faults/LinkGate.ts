@@ -4,8 +4,8 @@
  * Only nodes that `effect-raft up` or `chaos` has started load this module. They read from standard input which messages to lose.
  */
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import * as Credentials from "@effect-raft/transport-tcp/tls/Credentials"
-import * as Report from "@effect-raft/dashboard/Report"
+import * as Credentials from "@effect-raft/transport-tcp/internal/tls/Credentials"
+import * as Report from "@effect-raft/dashboard/internal/Report"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"

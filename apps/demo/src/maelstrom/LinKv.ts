@@ -1,9 +1,9 @@
 /**
  * The store of Maelstrom's lin-kv workload. Every request gets exactly one answer.
  */
-import type { Consistency, Raft } from "@effect-raft/core/Raft"
+import type { Consistency, Raft } from "@effect-raft/core/internal/Raft"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as Machine from "@effect-raft/core/Machine"
+import * as Machine from "@effect-raft/core/internal/MachineClass"
 import * as Effect from "effect/Effect"
 import * as HashMap from "effect/HashMap"
 import * as Option from "effect/Option"

@@ -11,10 +11,10 @@ import {
   RaftTransport,
   TransportError
 } from "@effect-raft/core/RaftTransport"
-import * as LogEntry from "@effect-raft/core/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/model/NodeId"
-import { RaftMessage } from "@effect-raft/core/model/RaftMessage"
+import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
+import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

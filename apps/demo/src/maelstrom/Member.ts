@@ -2,13 +2,13 @@
  * The Raft node of a Maelstrom process, which starts after `init`.
  */
 import * as NodePath from "node:path"
-import * as Raft from "@effect-raft/core/Raft"
+import * as Raft from "@effect-raft/core/internal/Raft"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import * as MemoryStorage from "@effect-raft/core/memory/MemoryStorage"
-import type { NodeId } from "@effect-raft/core/model/NodeId"
+import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/fs/NodeLogFileSystem"
+import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

@@ -9,8 +9,8 @@
  */
 import type { IncomingMessage } from "node:http"
 import type { Socket } from "node:net"
-import { ReserveValueBytes } from "@effect-raft/kv/KvLocal"
-import * as Permissions from "@effect-raft/kv/http/Permissions"
+import { ReserveValueBytes } from "@effect-raft/kv/internal/KvLocal"
+import * as Permissions from "@effect-raft/kv/internal/http/Permissions"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"

@@ -3,9 +3,9 @@
  *
  * A restarted node continues the file. If the last line is incomplete because the node was killed, it starts a new line.
  */
-import { RaftTrace } from "@effect-raft/core/trace/RaftTrace"
-import * as TraceEvent from "@effect-raft/core/trace/TraceEvent"
-import * as TraceRecorder from "@effect-raft/core/trace/TraceRecorder"
+import { RaftTrace } from "@effect-raft/core/internal/trace/RaftTrace"
+import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
+import * as TraceRecorder from "@effect-raft/core/internal/trace/TraceRecorder"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

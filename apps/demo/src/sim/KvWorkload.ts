@@ -5,12 +5,12 @@
  * Every value is written only once. So a revision identifies a value, and compare-and-set on a revision can be checked as
  * compare-and-set on the value.
  */
-import * as KvModel from "@effect-raft/core/testing/linearizability/KvModel"
-import * as Linearizability from "@effect-raft/core/testing/linearizability/Linearizability"
-import type { Dice } from "@effect-raft/core/testing/network/LinkFaults"
-import type { Completed, Request, Turn, Workload } from "@effect-raft/core/testing/simulation/Workload"
-import type { KvCommand, KvReply, KvWrite } from "@effect-raft/kv/machine/KvCommand"
-import { KvMachine, type KvView } from "@effect-raft/kv/machine/KvMachine"
+import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
+import type { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
+import type { Completed, Request, Turn, Workload } from "@effect-raft/testing/internal/simulation/Workload"
+import type { KvCommand, KvReply, KvWrite } from "@effect-raft/kv/internal/machine/KvCommand"
+import { KvMachine, type KvView } from "@effect-raft/kv/KvMachine"
 import * as PairRequests from "./PairRequests.ts"
 import type { Found } from "./PairRequests.ts"
 import * as Text from "./Text.ts"

@@ -4,10 +4,10 @@
  * Each write puts the same value to both keys, so they are one object for the checker. A request that sees only one of two writes returns a text
  * that no client wrote.
  */
-import type { KvReply } from "@effect-raft/kv/machine/KvCommand"
-import type { KvView } from "@effect-raft/kv/machine/KvMachine"
-import type { TxnOperation } from "@effect-raft/kv/machine/TxnCommand"
-import type { Entry } from "@effect-raft/kv/store/Entry"
+import type { KvReply } from "@effect-raft/kv/internal/machine/KvCommand"
+import type { KvView } from "@effect-raft/kv/KvMachine"
+import type { TxnOperation } from "@effect-raft/kv/internal/machine/TxnCommand"
+import type { Entry } from "@effect-raft/kv/internal/store/Entry"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Text from "./Text.ts"
 

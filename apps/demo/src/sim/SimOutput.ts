@@ -1,12 +1,12 @@
 /**
  * The output of `effect-raft sim`: the files for trace and history, the progress line and the summary.
  */
-import * as KvModel from "@effect-raft/core/testing/linearizability/KvModel"
-import type { Summary } from "@effect-raft/core/testing/simulation/Simulate"
-import type * as Simulation from "@effect-raft/core/testing/simulation/Simulation"
-import * as TraceEvent from "@effect-raft/core/trace/TraceEvent"
-import type { KvCommand } from "@effect-raft/kv/machine/KvCommand"
-import type { KvView } from "@effect-raft/kv/machine/KvMachine"
+import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import type { Summary } from "@effect-raft/testing/internal/simulation/Simulate"
+import type * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
+import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
+import type { KvView } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import { type CommandFailed, fail } from "../client/ExitCode.ts"

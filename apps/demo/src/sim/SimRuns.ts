@@ -4,7 +4,7 @@
  */
 import * as NodePath from "node:path"
 import { Worker } from "node:worker_threads"
-import * as Simulate from "@effect-raft/core/testing/simulation/Simulate"
+import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
 import * as NodeWorker from "@effect/platform-node/NodeWorker"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

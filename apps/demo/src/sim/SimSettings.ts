@@ -1,13 +1,13 @@
 /**
  * The settings of simulated runs: storage, faults and size. Together with a seed they determine a run.
  */
-import type * as FaultyDisk from "@effect-raft/core/testing/disk/FaultyDisk"
-import * as MemoryDisk from "@effect-raft/core/testing/disk/MemoryDisk"
-import { hashText } from "@effect-raft/core/testing/network/LinkFaults"
-import type * as Simulate from "@effect-raft/core/testing/simulation/Simulate"
-import type { KvCommand } from "@effect-raft/kv/machine/KvCommand"
-import type { KvView } from "@effect-raft/kv/machine/KvMachine"
-import * as SimulatedFiles from "@effect-raft/storage-file/testing/SimulatedFiles"
+import type * as FaultyDisk from "@effect-raft/testing/internal/disk/FaultyDisk"
+import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
+import { hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import type * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
+import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
+import type { KvView } from "@effect-raft/kv/KvMachine"
+import * as SimulatedFiles from "@effect-raft/storage-file/internal/testing/SimulatedFiles"
 import * as Schema from "effect/Schema"
 
 export const kinds = ["memory", "wal", "mixed"] as const

@@ -2,13 +2,13 @@
  * Programs in the simulator that watch ranges. They move from node to node, and every node has a short history. Each must receive every
  * change once and in order, or learn that some are missing.
  */
-import { oneOf } from "@effect-raft/core/testing/simulation/DrawPlan"
-import type { CheckSubscribers, SubscribedNodes } from "@effect-raft/core/testing/simulation/Workload"
-import type { Entry } from "@effect-raft/kv/store/Entry"
-import * as KeyRange from "@effect-raft/kv/store/KeyRange"
-import type { Change, Changes, Reset } from "@effect-raft/kv/Changes"
-import * as WatchCodec from "@effect-raft/kv/watch/WatchCodec"
-import * as WatchStreams from "@effect-raft/kv/WatchStreams"
+import { oneOf } from "@effect-raft/testing/internal/simulation/DrawPlan"
+import type { CheckSubscribers, SubscribedNodes } from "@effect-raft/testing/internal/simulation/Workload"
+import type { Entry } from "@effect-raft/kv/internal/store/Entry"
+import * as KeyRange from "@effect-raft/kv/internal/store/KeyRange"
+import type { Change, Changes, Reset } from "@effect-raft/kv/internal/Changes"
+import * as WatchCodec from "@effect-raft/kv/internal/watch/WatchCodec"
+import * as WatchStreams from "@effect-raft/kv/internal/WatchStreams"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"

@@ -5,7 +5,7 @@
  * nothing arrives for a while, so that the demo does not wait for ever.
  */
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
-import * as KvKey from "@effect-raft/kv/store/KvKey"
+import * as KvKey from "@effect-raft/kv/internal/store/KvKey"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Pull from "effect/Pull"

@@ -1,5 +1,5 @@
 /** Draws valid requests of the key-value store at and around its limits. The data stays below `maxDataBytes`. */
-import { Dice } from "@effect-raft/core/testing/network/LinkFaults"
+import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
 
 const largeKeys = 24
 export const largeValueBytes = 1_040_000

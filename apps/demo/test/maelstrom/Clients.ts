@@ -4,9 +4,12 @@
  * As with Maelstrom's clients, the outcome of an operation is an answer, a definite error, which means that the
  * operation did not take place, or unknown.
  */
-import * as Recording from "@effect-raft/core/testing/linearizability/History"
-import type { Operation } from "@effect-raft/core/testing/linearizability/History"
-import type { RegisterInput, RegisterOutput } from "@effect-raft/core/testing/linearizability/RegisterModel"
+import * as Recording from "@effect-raft/testing/internal/linearizability/History"
+import type { Operation } from "@effect-raft/testing/internal/linearizability/History"
+import type {
+  RegisterInput,
+  RegisterOutput
+} from "@effect-raft/testing/internal/linearizability/RegisterModel"
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"

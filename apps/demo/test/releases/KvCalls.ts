@@ -1,8 +1,8 @@
 /** Commands, queries and subscriptions of each kind for the key-value store. The revision of a command is its position, from 1. */
-import type { KvCommand } from "@effect-raft/kv/machine/KvCommand"
-import type { KvQuery } from "@effect-raft/kv/machine/KvQuery"
-import * as KeyRange from "@effect-raft/kv/store/KeyRange"
-import * as WatchCodec from "@effect-raft/kv/watch/WatchCodec"
+import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
+import type { KvQuery } from "@effect-raft/kv/internal/machine/KvQuery"
+import * as KeyRange from "@effect-raft/kv/internal/store/KeyRange"
+import * as WatchCodec from "@effect-raft/kv/internal/watch/WatchCodec"
 
 const text = (value: string) => new TextEncoder().encode(value)
 const all = KeyRange.from({ prefix: "" })

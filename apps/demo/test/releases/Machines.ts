@@ -4,13 +4,13 @@
  * A recording is repeated with the present program. Old commands must give the same replies and the same state as then, or nodes that
  * read an old log differ from those that have read it before.
  */
-import { binaryCodec, type RemoteMachine } from "@effect-raft/core/Machine"
+import { binaryCodec, type RemoteMachine } from "@effect-raft/core/internal/MachineClass"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { LogIndex } from "@effect-raft/core/model/LogIndex"
-import { restoreFrom } from "@effect-raft/core/model/Machine"
-import { Term } from "@effect-raft/core/model/Term"
+import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import { restoreFrom } from "@effect-raft/core/internal/model/Machine"
+import { Term } from "@effect-raft/core/internal/model/Term"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import * as ClusterCalls from "./ClusterCalls.ts"

@@ -7,7 +7,7 @@
 import * as fs from "node:fs"
 import * as path from "node:path"
 import { Kv } from "@effect-raft/kv/Kv"
-import { KvMachine } from "@effect-raft/kv/machine/KvMachine"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as ClientFormats from "./ClientFormats.ts"

@@ -1,5 +1,5 @@
 /** The cluster at a moment of a run: the nodes on a ring, their patience, and the messages between them. */
-import type { Flight, Moment, Picture } from "@effect-raft/core/testing/recording/Recording"
+import type { Flight, Moment, Picture } from "../recording/Recording.ts"
 import { type Geometry, geometryOf, onTheWay, Ring } from "@effect-raft/dashboard/picture/Ring"
 import { colourOf, cross } from "@effect-raft/dashboard/picture/shapes"
 import { computed, type ReadonlySignal } from "@preact/signals"

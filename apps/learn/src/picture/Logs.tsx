@@ -1,5 +1,5 @@
 /** The logs under each other. A filled entry is committed, an open one may still be lost. */
-import type { Moment } from "@effect-raft/core/testing/recording/Recording"
+import type { Moment } from "../recording/Recording.ts"
 import { colourOf } from "@effect-raft/dashboard/picture/shapes"
 import type { ReadonlySignal } from "@preact/signals"
 import { useMemo } from "preact/hooks"

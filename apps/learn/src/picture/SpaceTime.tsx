@@ -2,8 +2,8 @@
  * The whole run: time goes to the right, each node has a lane, and a message is a line from lane to lane. A lane is thick
  * while its node leads.
  */
-import type { Flight, Moment, RecordedNode } from "@effect-raft/core/testing/recording/Recording"
-import { type Section, stepMillis } from "@effect-raft/core/testing/recording/ScriptRecording"
+import type { Flight, Moment, RecordedNode } from "../recording/Recording.ts"
+import { type Section, stepMillis } from "../recording/ScriptRecording.ts"
 import { colourOf } from "@effect-raft/dashboard/picture/shapes"
 
 /** The part of the run that is visible. */

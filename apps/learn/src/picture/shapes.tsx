@@ -1,5 +1,5 @@
 /** The shapes of entries and messages. */
-import type { Entry, Flight } from "@effect-raft/core/testing/recording/Recording"
+import type { Entry, Flight } from "../recording/Recording.ts"
 import { colourOf, cross, tick } from "@effect-raft/dashboard/picture/shapes"
 
 /** A command, or a dot for an entry that begins a term. An entry that was there before the story shows its term. */

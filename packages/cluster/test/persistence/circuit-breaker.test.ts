@@ -1,5 +1,5 @@
 /** `CircuitBreakerStore`: our store must behave like that of Effect in memory. */
-import { Dice } from "@effect-raft/core/testing/network/LinkFaults"
+import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"

@@ -1,8 +1,8 @@
 /** Effect's persistence in processes that run a node, and in others that are clients, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import * as MemoryClientTransport from "@effect-raft/core/memory/MemoryClientTransport"
-import type { NodeId } from "@effect-raft/core/model/NodeId"
-import * as TestCluster from "@effect-raft/core/testing/cluster/TestCluster"
+import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
 import type * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -21,7 +21,7 @@ import * as RaftCircuitBreaker from "../../src/RaftCircuitBreaker.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
 import * as RaftPersistence from "../../src/RaftPersistence.ts"
 import * as RaftRateLimiter from "../../src/RaftRateLimiter.ts"
-import type { ClusterState } from "../../src/machine/ClusterState.ts"
+import type { ClusterState } from "../../src/internal/machine/ClusterState.ts"
 
 const { machine, methodsAt } = ClusterMachine.internals
 

@@ -1,13 +1,22 @@
 /** The parts of the state behind Effect's persistence, without a cluster. */
-import { Dice } from "@effect-raft/core/testing/network/LinkFaults"
+import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import { assert, describe, it } from "@effect/vitest"
-import { type Circuit, Circuits } from "../../src/persistence/Circuits.ts"
-import { EntriesFull, PersistedEntries, type PersistedEntry } from "../../src/persistence/PersistedEntries.ts"
-import { PriorityQueue } from "../../src/persistence/PriorityQueue.ts"
-import type { ClaimRequest, OfferRequest, Outcome, QueueRecord } from "../../src/persistence/QueueRecords.ts"
-import { Queues, QueuesFull } from "../../src/persistence/Queues.ts"
-import { type RateLimit, RateLimits, RateLimitsFull } from "../../src/persistence/RateLimits.ts"
+import { type Circuit, Circuits } from "../../src/internal/persistence/Circuits.ts"
+import {
+  EntriesFull,
+  PersistedEntries,
+  type PersistedEntry
+} from "../../src/internal/persistence/PersistedEntries.ts"
+import { PriorityQueue } from "../../src/internal/persistence/PriorityQueue.ts"
+import type {
+  ClaimRequest,
+  OfferRequest,
+  Outcome,
+  QueueRecord
+} from "../../src/internal/persistence/QueueRecords.ts"
+import { Queues, QueuesFull } from "../../src/internal/persistence/Queues.ts"
+import { type RateLimit, RateLimits, RateLimitsFull } from "../../src/internal/persistence/RateLimits.ts"
 import { metaAt } from "../support/Meta.ts"
 
 const at = (timestampMillis: number, index = 0) => metaAt(timestampMillis, index)

@@ -1,5 +1,5 @@
 /** `RateLimiterStore`: our store must give the same answers as that of Effect in memory. */
-import { Dice } from "@effect-raft/core/testing/network/LinkFaults"
+import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"

@@ -9,11 +9,11 @@
  * - A singleton runs on one runner at a time. Runners that were suspended do not count until their singletons have ended.
  * - The same question to an entity has one answer, also if several runners have worked on it. No request has two final replies.
  */
-import type { NodeId } from "@effect-raft/core/model/NodeId"
-import { Dice, hashText } from "@effect-raft/core/testing/network/LinkFaults"
-import * as DrawPlan from "@effect-raft/core/testing/simulation/DrawPlan"
-import { NodeClock } from "@effect-raft/core/testing/simulation/Nemesis"
-import * as Simulation from "@effect-raft/core/testing/simulation/Simulation"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
 import * as Entity from "effect/cluster/Entity"
 import * as Singleton from "effect/cluster/Singleton"
@@ -25,7 +25,7 @@ import * as Rpc from "effect/rpc/Rpc"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
-import type { ClusterState } from "../../src/machine/ClusterState.ts"
+import type { ClusterState } from "../../src/internal/machine/ClusterState.ts"
 import * as VirtualRunner from "./VirtualRunner.ts"
 
 const { machine, methodsAt, nodeOf } = ClusterMachine.internals

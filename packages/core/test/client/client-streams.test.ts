@@ -2,8 +2,8 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { type AcceptOptions, type ClientAnswer, creditOf } from "../../src/RaftClientTransport.ts"
-import * as Feed from "../../src/testing/Feed.ts"
-import type * as RaftTest from "../../src/testing/RaftTest.ts"
+import * as Feed from "@effect-raft/testing/internal/Feed"
+import type * as RaftTest from "@effect-raft/testing/RaftTest"
 import { clientTestOf } from "./ClientTest.ts"
 
 const feedTest = clientTestOf(Feed.Feed)

@@ -1,8 +1,8 @@
 /** The client transport in memory meets the contract of client transports. */
 import { describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as MemoryClientTransport from "../../src/memory/MemoryClientTransport.ts"
-import * as RaftClientTransportContract from "../../src/testing/contracts/RaftClientTransportContract.ts"
+import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
+import * as RaftClientTransportContract from "@effect-raft/testing/RaftClientTransportContract"
 
 describe("MemoryClientTransport", () => {
   const site = Effect.map(

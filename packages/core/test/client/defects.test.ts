@@ -6,10 +6,10 @@ import * as Exit from "effect/Exit"
 import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftClient from "../../src/RaftClient.ts"
+import * as RaftClient from "../../src/internal/RaftClient.ts"
 import { RaftClientTransport } from "../../src/RaftClientTransport.ts"
-import * as Session from "../../src/Session.ts"
-import * as LocalSessions from "../../src/testing/cluster/LocalSessions.ts"
+import * as Session from "../../src/internal/Session.ts"
+import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
 import { Tally } from "./Tally.ts"
 
 const defect = new Error("a bug")

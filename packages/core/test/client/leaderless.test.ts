@@ -6,7 +6,7 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
-import type { NodeId } from "../../src/model/NodeId.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { addressOf, clientTest, type TallyCluster } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 

@@ -4,8 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as Feed from "../../src/testing/Feed.ts"
-import type * as RaftTest from "../../src/testing/RaftTest.ts"
+import * as Feed from "@effect-raft/testing/internal/Feed"
+import type * as RaftTest from "@effect-raft/testing/RaftTest"
 import { clusterTestOf } from "../cluster/ClusterTest.ts"
 
 const feedTest = clusterTestOf(Feed.Feed)

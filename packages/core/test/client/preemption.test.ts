@@ -4,8 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Scheduler from "effect/Scheduler"
 import * as Stream from "effect/Stream"
-import * as Session from "../../src/Session.ts"
-import * as Feed from "../../src/testing/Feed.ts"
+import * as Session from "../../src/internal/Session.ts"
+import * as Feed from "@effect-raft/testing/internal/Feed"
 import { addressOf, clientTestOf } from "./ClientTest.ts"
 
 for (const steps of [3, 4, 7, 16]) {

@@ -3,9 +3,9 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
-import * as Session from "../../src/Session.ts"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import * as SessionRecord from "../../src/sessions/SessionRecord.ts"
+import * as Session from "../../src/internal/Session.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import { addressOf, clientTest, whileLeaderCrashes } from "./ClientTest.ts"
 
 clientTest(

@@ -6,10 +6,10 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import type { RaftClient } from "../../src/RaftClient.ts"
+import type { RaftClient } from "../../src/internal/RaftClient.ts"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as Feed from "../../src/testing/Feed.ts"
-import type * as RaftTest from "../../src/testing/RaftTest.ts"
+import * as Feed from "@effect-raft/testing/internal/Feed"
+import type * as RaftTest from "@effect-raft/testing/RaftTest"
 import { addressOf, clientTestOf } from "./ClientTest.ts"
 
 const feedTest = clientTestOf(Feed.Feed)

@@ -5,7 +5,7 @@ import { assert, describe, expectTypeOf, it } from "@effect/vitest"
 import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { RaftError } from "../../src/RaftError.ts"
-import type { ClientOf } from "../../src/RaftClient.ts"
+import type { ClientOf } from "../../src/internal/RaftClient.ts"
 import { Tally } from "./Tally.ts"
 import * as ReducerMachine from "../ReducerMachine.ts"
 

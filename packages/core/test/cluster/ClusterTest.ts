@@ -7,8 +7,8 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftTest from "../../src/testing/RaftTest.ts"
-import type { MachineClass } from "../../src/Raft.ts"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import type { MachineClass } from "../../src/internal/Raft.ts"
 import { Journal } from "./Journal.ts"
 
 export type ClusterOptions = Omit<RaftTest.Options, "seed">

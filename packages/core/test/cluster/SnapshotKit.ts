@@ -2,9 +2,9 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { IoFailed, StorageError } from "../../src/RaftStorage.ts"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import type { FaultyDisk } from "../../src/testing/disk/FaultyDisk.ts"
-import * as MemoryDisk from "../../src/testing/disk/MemoryDisk.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { FaultyDisk } from "@effect-raft/testing/internal/disk/FaultyDisk"
+import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import type { JournalCluster } from "./ClusterTest.ts"
 
 /** A snapshot every five entries, and no trailing entries. */

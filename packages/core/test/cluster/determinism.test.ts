@@ -2,8 +2,8 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftTest from "../../src/testing/RaftTest.ts"
-import * as LinkFaults from "../../src/testing/network/LinkFaults.ts"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { Journal } from "./Journal.ts"
 
 const run = (seed: string) =>

@@ -4,8 +4,8 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
-import * as Machine from "../../src/Machine.ts"
-import * as RaftTest from "../../src/testing/RaftTest.ts"
+import * as Machine from "../../src/internal/MachineClass.ts"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { clusterTestOf, virtually } from "./ClusterTest.ts"
 
 let copies = 0

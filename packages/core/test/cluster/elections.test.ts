@@ -1,12 +1,12 @@
 /** Elections with network faults: nodes that return with a high term, and links that work in one direction. */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as RaftLog from "../../src/consensus/RaftLog.ts"
-import * as LogIndex from "../../src/model/LogIndex.ts"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import * as TermModule from "../../src/model/Term.ts"
-import type { Term } from "../../src/model/Term.ts"
-import type { MemoryNetwork } from "../../src/testing/network/MemoryNetwork.ts"
+import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
+import * as LogIndex from "../../src/internal/model/LogIndex.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as TermModule from "../../src/internal/model/Term.ts"
+import type { Term } from "../../src/internal/model/Term.ts"
+import type { MemoryNetwork } from "@effect-raft/testing/internal/network/MemoryNetwork"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 import * as FakeNode from "./FakeNode.ts"
 

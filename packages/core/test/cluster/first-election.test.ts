@@ -4,10 +4,10 @@
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import type { RaftStorage } from "../../src/ports/RaftStorage.ts"
-import type { FaultyDisk } from "../../src/testing/disk/FaultyDisk.ts"
-import * as MemoryDisk from "../../src/testing/disk/MemoryDisk.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { RaftStorage } from "../../src/internal/ports/RaftStorage.ts"
+import type { FaultyDisk } from "@effect-raft/testing/internal/disk/FaultyDisk"
+import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 
 const config = { heartbeatIntervalMillis: 50, electionTimeoutMillis: 2_000 }

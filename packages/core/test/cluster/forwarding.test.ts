@@ -6,8 +6,8 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import * as LinkFaults from "../../src/testing/network/LinkFaults.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 
 /** The request timeout, and the time until the node's next turn. */

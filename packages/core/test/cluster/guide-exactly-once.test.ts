@@ -52,7 +52,7 @@ const countOnce = Effect.gen(function* () {
 })
 // guide: end
 
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import { readFileSync } from "node:fs"
 

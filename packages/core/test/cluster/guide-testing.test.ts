@@ -34,7 +34,7 @@ class Bank extends StateMachine.Service<Bank>()("app/Bank", {
 // guide: end
 
 // guide: first
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 
@@ -87,7 +87,7 @@ it.effect("an acknowledged deposit is on two of three disks", () =>
 // guide: end
 
 // guide: seeds
-import * as LinkFaults from "@effect-raft/core/testing/network/LinkFaults"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 
 const seeds = Array.from({ length: 20 }, (_, i) => `transfers ${i}`)
 

@@ -23,7 +23,7 @@ class Owner extends StateMachine.Service<Owner>()("app/Owner", {
 }) {}
 // guide: end
 
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { readFileSync } from "node:fs"

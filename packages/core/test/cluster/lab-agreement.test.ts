@@ -3,9 +3,9 @@
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type { LogIndex } from "../../src/model/LogIndex.ts"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import * as LinkFaults from "../../src/testing/network/LinkFaults.ts"
+import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { lab, type Lab, labElectionTimeoutMillis, next } from "./LabHarness.ts"
 
 const everywhere = (lab: Lab) => ({ expectedServers: lab.servers.length, retry: true })

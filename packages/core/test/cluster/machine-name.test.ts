@@ -1,8 +1,8 @@
 /** Members whose programs run state machines with different names. */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import * as RaftTest from "../../src/testing/RaftTest.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { virtually } from "./ClusterTest.ts"
 import { Journal } from "./Journal.ts"
 

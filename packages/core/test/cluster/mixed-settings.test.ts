@@ -5,7 +5,7 @@
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { NodeId } from "../../src/model/NodeId.ts"
+import { NodeId } from "../../src/internal/model/NodeId.ts"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 
 const within = "10 seconds"

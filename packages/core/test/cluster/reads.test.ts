@@ -7,8 +7,8 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import * as LinkFaults from "../../src/testing/network/LinkFaults.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 
 const journal = (all: ReadonlyArray<string>) => all

@@ -6,8 +6,8 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import { RaftConfig } from "../../src/RaftConfig.ts"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import * as LinkFaults from "../../src/testing/network/LinkFaults.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest } from "./ClusterTest.ts"
 
 const defaults = RaftConfig.make({})

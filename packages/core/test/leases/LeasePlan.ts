@@ -2,10 +2,10 @@
  * Plans for leases: wall clocks are wrong and jump, monotonic clocks run up to 1 % fast or slow, leaders change, nodes
  * restart, and snapshots are frequent. The faults end before the clients do, so that there is time for leases to end.
  */
-import type { NodeId } from "../../src/model/NodeId.ts"
-import { Dice, hashText } from "../../src/testing/network/LinkFaults.ts"
-import * as DrawPlan from "../../src/testing/simulation/DrawPlan.ts"
-import type { Fault, Plan, ScheduledFault } from "../../src/testing/simulation/Plan.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
+import type { Fault, Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
 
 const { oneOf } = DrawPlan
 

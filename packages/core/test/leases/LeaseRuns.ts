@@ -1,5 +1,5 @@
 /** Simulates clusters with leases, one run for each seed. */
-import * as Simulation from "../../src/testing/simulation/Simulation.ts"
+import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as LeasePlan from "./LeasePlan.ts"
 import * as LeaseWorkload from "./LeaseWorkload.ts"
 import { Leases } from "./Leases.ts"

@@ -2,8 +2,8 @@
  * Clients that acquire, renew, release and abandon leases, and the promises of `hasLeaseEnded`, checked by the times at
  * which the clients sent their commands and received the answers. These are true times: only the nodes' clocks are wrong.
  */
-import { oneOf } from "../../src/testing/simulation/DrawPlan.ts"
-import type { Completed, Request, Turn, Workload } from "../../src/testing/simulation/Workload.ts"
+import { oneOf } from "@effect-raft/testing/internal/simulation/DrawPlan"
+import type { Completed, Request, Turn, Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import { calmFromMillis } from "./LeasePlan.ts"
 import type { Command, State } from "./Leases.ts"
 

@@ -1,6 +1,6 @@
 /** A state machine with leases: clients acquire, renew and release resources, and a lease ends without a renewal. */
 import * as Schema from "effect/Schema"
-import { hasLeaseEnded } from "../../src/model/Machine.ts"
+import { hasLeaseEnded } from "../../src/internal/model/Machine.ts"
 import * as ReducerMachine from "../ReducerMachine.ts"
 
 /** `holder` is new for each acquisition, so a late copy of a command has no effect on a later lease. */

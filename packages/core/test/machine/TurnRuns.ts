@@ -10,12 +10,12 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Leadership from "../../src/Leadership.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import type { History } from "../../src/machine/History.ts"
-import type { Reply, Tagged } from "../../src/machine/Implementation.ts"
-import type { Cluster } from "../../src/testing/cluster/TestCluster.ts"
-import * as DrawPlan from "../../src/testing/simulation/DrawPlan.ts"
-import * as Simulation from "../../src/testing/simulation/Simulation.ts"
-import type { Workload } from "../../src/testing/simulation/Workload.ts"
+import type { History } from "../../src/internal/machine/History.ts"
+import type { Reply, Tagged } from "../../src/internal/machine/Implementation.ts"
+import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
+import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 
 export class Turns extends StateMachine.Service<Turns>()("test/Turns", {
   state: Schema.Struct({

@@ -5,7 +5,7 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as RaftTest from "../../src/testing/RaftTest.ts"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as StateMachine from "../../src/StateMachine.ts"
 
 interface List {

@@ -6,7 +6,7 @@ import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import * as Leadership from "../../src/Leadership.ts"
-import type { RaftStatus } from "../../src/Raft.ts"
+import type { RaftStatus } from "../../src/internal/Raft.ts"
 
 const status = (role: RaftStatus["role"], term: number) => ({ nodeId: "n1", role, term }) as RaftStatus
 

@@ -2,10 +2,10 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Leadership from "../../src/Leadership.ts"
-import type { RaftStatus } from "../../src/Raft.ts"
+import type { RaftStatus } from "../../src/internal/Raft.ts"
 import { fromReason, StaleToken } from "../../src/RaftError.ts"
 import type { Node } from "../../src/StateMachine.ts"
-import type { Term } from "../../src/model/Term.ts"
+import type { Term } from "../../src/internal/model/Term.ts"
 import { Bank } from "./Bank.ts"
 
 const staleToken = (token: number) => fromReason(new StaleToken({ token, term: 9 as Term }))

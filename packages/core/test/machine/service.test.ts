@@ -4,10 +4,10 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as LinkFaults from "../../src/testing/network/LinkFaults.ts"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as RemoteStreams from "../../src/machine/RemoteStreams.ts"
-import * as RaftTest from "../../src/testing/RaftTest.ts"
+import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { Bank, InsufficientFunds } from "./Bank.ts"
 
 /** The same program runs in a cluster and without one. */

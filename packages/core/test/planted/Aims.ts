@@ -2,11 +2,11 @@
  * Ways to aim a plan at bugs that are rare: more of the trouble in which they show. What an aim adds is drawn
  * from the plan's own seed, so that seeds stay different from each other.
  */
-import type { MembershipChange } from "../../src/model/Membership.ts"
-import { NodeId } from "../../src/model/NodeId.ts"
-import { Dice, hashText } from "../../src/testing/network/LinkFaults.ts"
-import { oneOf } from "../../src/testing/simulation/DrawPlan.ts"
-import type { Fault, Plan, ScheduledFault, Victim } from "../../src/testing/simulation/Plan.ts"
+import type { MembershipChange } from "../../src/internal/model/Membership.ts"
+import { NodeId } from "../../src/internal/model/NodeId.ts"
+import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import { oneOf } from "@effect-raft/testing/internal/simulation/DrawPlan"
+import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"
 
 export type Aim = (drawn: Plan) => Plan
 

@@ -1,7 +1,7 @@
 /** A planted bug: a change at one place in one source file, to test which checks detect it. */
 import { readFileSync } from "node:fs"
 import { fileURLToPath } from "node:url"
-import type * as Plan from "../../src/testing/simulation/Plan.ts"
+import type * as Plan from "@effect-raft/testing/internal/simulation/Plan"
 
 export interface Bug {
   /** What the broken code does. */
@@ -10,7 +10,7 @@ export interface Bug {
   readonly claim: string
   /** The package that it is in. The core unless told; the write-ahead log is hunted on itself. */
   readonly package?: "core" | "storage-file"
-  /** The source file, below the package's `src`. */
+  /** The source file, below the package's `src/internal`. */
   readonly file: string
   /** Stands in the file exactly once. */
   readonly find: string
@@ -28,7 +28,7 @@ export interface Bug {
 
 /** The address of the file that a bug is in. */
 export const addressOf = (bug: Bug): string =>
-  new URL(`../../../${bug.package ?? "core"}/src/${bug.file}`, import.meta.url).href
+  new URL(`../../../${bug.package ?? "core"}/src/internal/${bug.file}`, import.meta.url).href
 
 /** The file's text with the bug in it. The code moves on: a bug that no longer fits says so. */
 export const plant = (bug: Bug): string => {

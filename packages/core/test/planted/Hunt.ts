@@ -2,10 +2,10 @@
  * Looks for what is planted with the simulator, seed after seed. To be imported as a copy with a bug in it:
  * see `PlantedModules`.
  */
-import * as SimulatedFiles from "@effect-raft/storage-file/testing/SimulatedFiles"
-import * as DrawPlan from "../../src/testing/simulation/DrawPlan.ts"
-import type * as Plan from "../../src/testing/simulation/Plan.ts"
-import * as Simulation from "../../src/testing/simulation/Simulation.ts"
+import * as SimulatedFiles from "@effect-raft/storage-file/internal/testing/SimulatedFiles"
+import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
+import type * as Plan from "@effect-raft/testing/internal/simulation/Plan"
+import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import type { Bug } from "./Bug.ts"
 import * as LeasePlan from "../leases/LeasePlan.ts"
 import * as LeaseWorkload from "../leases/LeaseWorkload.ts"

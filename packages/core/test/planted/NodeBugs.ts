@@ -77,7 +77,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   {
     name: "a restarted node applies its log to the state from before",
     claim: "a restarted machine begins where lastApplied says (paper, figure 2)",
-    file: "node/RaftNode.ts",
+    file: "node/Wiring.ts",
     find: "Applier.make(node, machine)",
     replace:
       'Applier.make(node, { ...machine, make: ((kept) => () => (kept[options.nodeId] ??= machine.make()))((yield* Effect.context<RaftTransport>()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<typeof machine.make>>) })'

@@ -2,9 +2,9 @@
  * Clients of the key-value machine. The history of each key must be linearizable. Each value is written once, so that
  * no result is correct by accident.
  */
-import * as KvModel from "../../src/testing/linearizability/KvModel.ts"
-import * as Linearizability from "../../src/testing/linearizability/Linearizability.ts"
-import type { Completed, Request, Turn, Workload } from "../../src/testing/simulation/Workload.ts"
+import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
+import type { Completed, Request, Turn, Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import type { Command, Texts } from "./Shelf.ts"
 
 const keys = ["a", "b", "c"] as const

@@ -1,13 +1,13 @@
 /** Short constructors for messages, snapshots and memberships, in addition to those of the scripts. */
-import * as LogEntry from "../../src/model/LogEntry.ts"
-import type { LogIndex } from "../../src/model/LogIndex.ts"
-import * as Membership from "../../src/model/Membership.ts"
-import type * as RaftMessage from "../../src/model/RaftMessage.ts"
-import type { SnapshotMeta } from "../../src/model/Snapshot.ts"
-import type { Term } from "../../src/model/Term.ts"
-import { blocks, id, membership, type Place } from "../../src/testing/scripts/Build.ts"
+import * as LogEntry from "../../src/internal/model/LogEntry.ts"
+import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
+import * as Membership from "../../src/internal/model/Membership.ts"
+import type * as RaftMessage from "../../src/internal/model/RaftMessage.ts"
+import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
+import type { Term } from "../../src/internal/model/Term.ts"
+import { blocks, id, membership, type Place } from "@effect-raft/testing/internal/scripts/Build"
 
-export * from "../../src/testing/scripts/Build.ts"
+export * from "@effect-raft/testing/internal/scripts/Build"
 
 /** A snapshot that ends at an entry; `by` is the node that took it. */
 export const snapshot = (

@@ -5,14 +5,19 @@
  * the frequency of crashes. Quiet phases let the logs grow. At the end the faults stop, and the cluster must elect a
  * leader, commit, and finish all membership changes.
  */
-import type { Event } from "../../src/consensus/Event.ts"
-import { peersOf, replicationTargets } from "../../src/consensus/NodeState.ts"
-import * as Membership from "../../src/model/Membership.ts"
-import type { MembershipChange } from "../../src/model/Membership.ts"
-import type { NodeId } from "../../src/model/NodeId.ts"
-import { type Envelope, leaderOf, type Observer, PureCluster } from "../../src/testing/scripts/PureCluster.ts"
-import { PureInvariants } from "../../src/testing/scripts/PureInvariants.ts"
-import type { SimulatedNode } from "../../src/testing/scripts/SimulatedNode.ts"
+import type { Event } from "../../src/internal/consensus/Event.ts"
+import { peersOf, replicationTargets } from "../../src/internal/consensus/NodeState.ts"
+import * as Membership from "../../src/internal/model/Membership.ts"
+import type { MembershipChange } from "../../src/internal/model/Membership.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import {
+  type Envelope,
+  leaderOf,
+  type Observer,
+  PureCluster
+} from "@effect-raft/testing/internal/scripts/PureCluster"
+import { PureInvariants } from "@effect-raft/testing/internal/scripts/PureInvariants"
+import type { SimulatedNode } from "@effect-raft/testing/internal/scripts/SimulatedNode"
 import * as Build from "./Build.ts"
 import { Dice } from "./Dice.ts"
 

@@ -4,10 +4,10 @@
  */
 import { describe, expect, it } from "vitest"
 import type { RaftConfig } from "../../src/RaftConfig.ts"
-import * as Compaction from "../../src/consensus/Compaction.ts"
-import * as Progress from "../../src/consensus/Progress.ts"
-import * as RaftLog from "../../src/consensus/RaftLog.ts"
-import * as LogEntry from "../../src/model/LogEntry.ts"
+import * as Compaction from "../../src/internal/consensus/Compaction.ts"
+import * as Progress from "../../src/internal/consensus/Progress.ts"
+import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
+import * as LogEntry from "../../src/internal/model/LogEntry.ts"
 import * as Build from "./Build.ts"
 import { index, leader, type Subject, term } from "./Harness.ts"
 

@@ -1,8 +1,8 @@
 /** Majorities, compared with a naive search (paper, sections 5.2 and 6). */
 import { describe, expect, it } from "vitest"
-import * as Quorum from "../../src/consensus/Quorum.ts"
-import * as Membership from "../../src/model/Membership.ts"
-import type { NodeId } from "../../src/model/NodeId.ts"
+import * as Quorum from "../../src/internal/consensus/Quorum.ts"
+import * as Membership from "../../src/internal/model/Membership.ts"
+import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as Build from "./Build.ts"
 import { Dice } from "./Dice.ts"
 

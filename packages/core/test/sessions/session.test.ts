@@ -18,10 +18,10 @@ import {
   type RaftError,
   ShuttingDown
 } from "../../src/RaftError.ts"
-import * as Session from "../../src/Session.ts"
-import type { SessionRecord } from "../../src/sessions/SessionRecord.ts"
-import * as LocalSessions from "../../src/testing/cluster/LocalSessions.ts"
-import { NodeClock } from "../../src/testing/simulation/Nemesis.ts"
+import * as Session from "../../src/internal/Session.ts"
+import type { SessionRecord } from "../../src/internal/sessions/SessionRecord.ts"
+import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import * as ReducerMachine from "../ReducerMachine.ts"
 import { Journal } from "../cluster/Journal.ts"
 

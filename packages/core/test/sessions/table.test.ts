@@ -5,11 +5,11 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
-import type { LogIndex } from "../../src/model/LogIndex.ts"
-import type { SessionId } from "../../src/model/SessionId.ts"
-import type { Term } from "../../src/model/Term.ts"
-import * as SessionRecord from "../../src/sessions/SessionRecord.ts"
-import { SessionModel, toExpected } from "../../src/testing/simulation/SessionClients.ts"
+import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
+import type { SessionId } from "../../src/internal/model/SessionId.ts"
+import type { Term } from "../../src/internal/model/Term.ts"
+import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
+import { SessionModel, toExpected } from "@effect-raft/testing/internal/simulation/SessionClients"
 import { limits, TableDriver } from "./TableDriver.ts"
 
 const expectPart = (answer: SessionRecord.SessionAnswer, part: object) =>

@@ -6,8 +6,8 @@ import * as fs from "node:fs"
 import * as http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as path from "node:path"
-import type { Frame, Hello, Note } from "@effect-raft/dashboard/Contract"
-import type { JsonEntry } from "@effect-raft/kv/http/JsonEntry"
+import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
+import type { JsonEntry } from "@effect-raft/kv/internal/http/JsonEntry"
 
 const site = path.resolve(import.meta.dirname, "../../dist/page")
 

@@ -1,5 +1,5 @@
 /** What a server would tell about a cluster of five under load, two minutes long: two elections, of which the last one was after a crash. */
-import type { Frame, Hello, Note } from "@effect-raft/dashboard/Contract"
+import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
 
 export const startMillis = 1_700_000_000_000
 const stepMillis = 500

@@ -1,8 +1,8 @@
 /** Random commands. */
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
-import * as KvCommand from "../../src/machine/KvCommand.ts"
-import * as LeaseCommand from "../../src/machine/LeaseCommand.ts"
+import * as KvCommand from "../../src/internal/machine/KvCommand.ts"
+import * as LeaseCommand from "../../src/internal/machine/LeaseCommand.ts"
 
 // Few keys and low revisions, so that some conditions hold.
 const FewKeys = Schema.Literals(["a", "b", "a/b", "ключ", "\u{1F511}"])

@@ -1,7 +1,7 @@
 /** The state of a store and its changes at each revision, kept in the simplest way. */
-import type { Entry } from "../../src/store/Entry.ts"
-import * as KeyRange from "../../src/store/KeyRange.ts"
-import type { Change } from "../../src/Changes.ts"
+import type { Entry } from "../../src/internal/store/Entry.ts"
+import * as KeyRange from "../../src/internal/store/KeyRange.ts"
+import type { Change } from "../../src/internal/Changes.ts"
 
 export interface Write {
   readonly revision: number

@@ -10,22 +10,22 @@
  * - After a holder has written with `held.condition`, no holder before it does, also if it was suspended.
  * - When the faults are over, all leases of programs that have crashed end, and the lock can be had.
  */
-import { Dice, hashText } from "@effect-raft/core/testing/network/LinkFaults"
-import type { Cluster } from "@effect-raft/core/testing/cluster/TestCluster"
-import * as DrawPlan from "@effect-raft/core/testing/simulation/DrawPlan"
-import { NodeClock } from "@effect-raft/core/testing/simulation/Nemesis"
-import * as Simulation from "@effect-raft/core/testing/simulation/Simulation"
-import type { Workload } from "@effect-raft/core/testing/simulation/Workload"
+import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
+import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
+import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
 import { Kv } from "../../src/Kv.ts"
-import * as LeaseExpiry from "../../src/LeaseExpiry.ts"
+import * as LeaseExpiry from "../../src/internal/LeaseExpiry.ts"
 import * as Lock from "../../src/Lock.ts"
-import type { KvCommand, KvReply } from "../../src/machine/KvCommand.ts"
-import { KvMachine, type KvView } from "../../src/machine/KvMachine.ts"
+import type { KvCommand, KvReply } from "../../src/internal/machine/KvCommand.ts"
+import { KvMachine, type KvView } from "../../src/KvMachine.ts"
 import * as Txn from "../../src/Txn.ts"
 
 const ttlMillis = 1000

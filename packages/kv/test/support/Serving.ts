@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as HttpServer from "effect/http/HttpServer"
 import { Kv } from "../../src/Kv.ts"
-import * as KvServer from "../../src/http/KvServer.ts"
+import * as KvServer from "../../src/internal/http/KvServer.ts"
 import * as FakeRaft from "./FakeRaft.ts"
 import * as HttpProbe from "./HttpProbe.ts"
 

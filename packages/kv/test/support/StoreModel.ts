@@ -1,11 +1,11 @@
 /**
  * The store as a list of entries, written as simply as possible: what each command must answer, and what a range has at each revision.
  */
-import type { KvCommand, KvReply } from "../../src/machine/KvCommand.ts"
-import * as RangeRequest from "../../src/machine/RangeRequest.ts"
-import type * as TxnCommand from "../../src/machine/TxnCommand.ts"
-import type { Entry } from "../../src/store/Entry.ts"
-import type { Bounds } from "../../src/store/KeyRange.ts"
+import type { KvCommand, KvReply } from "../../src/internal/machine/KvCommand.ts"
+import * as RangeRequest from "../../src/internal/machine/RangeRequest.ts"
+import type * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
+import type { Entry } from "../../src/internal/store/Entry.ts"
+import type { Bounds } from "../../src/internal/store/KeyRange.ts"
 
 export interface RangeAnswer {
   readonly revision: number

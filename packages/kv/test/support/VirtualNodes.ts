@@ -1,8 +1,8 @@
 /** A cluster of the key-value machine in virtual time, with remote clients. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import * as MemoryClientTransport from "@effect-raft/core/memory/MemoryClientTransport"
-import type { NodeId } from "@effect-raft/core/model/NodeId"
-import * as RaftTest from "@effect-raft/core/testing/RaftTest"
+import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -10,7 +10,7 @@ import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
 import { Kv } from "../../src/Kv.ts"
 import * as KvClient from "../../src/KvClient.ts"
-import { KvMachine } from "../../src/machine/KvMachine.ts"
+import { KvMachine } from "../../src/KvMachine.ts"
 
 /** Starts three nodes whose history takes at most `historyBytes`. */
 export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: number) {

@@ -1,10 +1,10 @@
 /** Encodes messages to bytes, and decodes such bytes in chunks. */
-import type { RaftMessage } from "@effect-raft/core/model/RaftMessage"
-import { Term } from "@effect-raft/core/model/Term"
-import { fingerprint } from "@effect-raft/core/testing/contracts/RaftMessageArbitrary"
-import { FrameReader, MalformedFrame } from "@effect-raft/transport-tcp/frames/FrameReader"
-import { FrameWriter } from "@effect-raft/transport-tcp/frames/FrameWriter"
-import * as MessageCodec from "@effect-raft/transport-tcp/frames/MessageCodec"
+import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import { Term } from "@effect-raft/core/internal/model/Term"
+import { fingerprint } from "@effect-raft/testing/internal/contracts/RaftMessageArbitrary"
+import { FrameReader, MalformedFrame } from "../../src/internal/frames/FrameReader.ts"
+import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
+import * as MessageCodec from "../../src/internal/frames/MessageCodec.ts"
 
 export const encode = (messages: ReadonlyArray<RaftMessage>): Buffer => {
   const writer = new FrameWriter()

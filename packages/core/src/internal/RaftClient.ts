@@ -1,0 +1,220 @@
+/**
+ * A client of a cluster, for a process that need not be one of its nodes.
+ *
+ * It gets the addresses of some nodes, finds the leader through any of them, follows it when it changes, and uses one
+ * connection for all calls. A call is only retried if that is safe: always for a query, and for a command only while it
+ * certainly had no effect. Otherwise the call fails with `OutcomeUnknown`, and the caller decides.
+ *
+ * ```ts
+ * const program = Effect.gen(function* () {
+ *   const counter = yield* Counter.Client
+ *   return yield* counter.propose({ _tag: "Increment", by: 1 })
+ * })
+ *
+ * const client = RaftClient.layer(Counter, { endpoints: ["127.0.0.1:7201", "127.0.0.1:7202"] }).pipe(
+ *   Layer.provide(TcpClientTransport.layer())
+ * )
+ * ```
+ *
+ * Interruption ends only the wait: a command that was already sent may still be applied.
+ */
+import type * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as MutableRef from "effect/MutableRef"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import type * as Stream from "effect/Stream"
+import type { MachineClass } from "./Raft.ts"
+import { type QueryConsistency, RaftClientTransport } from "./ports/RaftClientTransport.ts"
+import type { RaftError } from "../RaftError.ts"
+import * as Requests from "./client/Requests.ts"
+import * as Router from "./client/Router.ts"
+import * as Subscriptions from "./client/Subscriptions.ts"
+import { ClusterId } from "./model/ClusterIdentity.ts"
+import type { RemoteMachine } from "./model/Machine.ts"
+import { ClusterName, GroupId } from "./model/NodeId.ts"
+import type { SessionOperations } from "./sessions/SessionOperations.ts"
+
+/** A remote client of a group. */
+export interface RaftClient<Command, Reply, Query, Answer> {
+  /**
+   * Replicates a command, and returns the state machine's reply when the command is durable on a quorum and applied by
+   * the leader. If the call fails, `error.outcome` says whether the command may have taken effect.
+   */
+  readonly propose: (command: Command) => Effect.Effect<Reply, RaftError>
+
+  /** Sends a query to the state machine. Linearizable by default. */
+  readonly query: (
+    query: Query,
+    options?: { readonly consistency?: QueryConsistency }
+  ) => Effect.Effect<Answer, RaftError>
+
+  /**
+   * Subscribes to items of the state machine, at any node. `request` returns the bytes for the machine's `subscribe`. It
+   * is called again after the connection was lost, when the consumer waits for the next item, so it must say from which
+   * item to continue. Then no item is lost or repeated, unless an operator between the stream and its consumer, such as
+   * `Stream.buffer`, reads ahead.
+   *
+   * The node sends only a limited number of bytes before the consumer takes them. Fails with `InvalidQuery` if the
+   * machine refuses the request, with `AnswerTooLarge` if an item is too large for the transport, with `Overloaded` above
+   * the node's `maxClientStreams`, and with `Unreachable` if no node serves it within the timeout of a call.
+   */
+  readonly subscribe: (options: {
+    readonly request: () => Uint8Array
+    /**
+     * Whether an item says that this node lacks what the request needs. Then the other endpoints are tried, and the item
+     * is emitted only if none of them does better.
+     */
+    readonly isMiss?: ((item: Uint8Array) => boolean) | undefined
+  }) => Stream.Stream<Uint8Array, RaftError>
+
+  /**
+   * The operations for exactly-once commands. `Session.open(client.sessions)` opens a session. It retries a command
+   * after its reply was lost, and the command is applied once.
+   */
+  readonly sessions: SessionOperations<Command, Reply>
+
+  /** The number of pending calls. */
+  readonly callsUnderWay: Effect.Effect<number>
+}
+
+/** Options of a client. Times are in milliseconds. */
+export interface Options {
+  /** Addresses at which nodes listen for clients, in the format of the transport. A part of the nodes is sufficient. */
+  readonly endpoints: ReadonlyArray<string>
+  /** The client refuses nodes of other clusters. Default: "effect-raft". */
+  readonly clusterName?: string
+  /**
+   * The id of the cluster, as in its status. The client refuses nodes of other clusters, also of a restored or recovered
+   * one. Default: that of the first node that answers.
+   */
+  readonly clusterId?: string | undefined
+  /** Default: "default". */
+  readonly groupId?: string
+  /** The timeout of a call, including all retries. Default: 10,000. */
+  readonly timeoutMillis?: number
+  /** The timeout for connecting to a node. Default: 1,000. */
+  readonly connectTimeoutMillis?: number
+  /**
+   * After this time without any reply from the leader, the client asks another node for the current leader, and changes
+   * to it if there is a new one. Default: 50.
+   */
+  readonly stallTimeoutMillis?: number
+  /** The delay before the first retry. It doubles with each further one. Default: 4. */
+  readonly firstPauseMillis?: number
+  /** The longest delay before a retry. Default: 250. */
+  readonly maxPauseMillis?: number
+  /** The largest number of pending calls. Further ones fail with `Overloaded`. Default: 16,384. */
+  readonly maxCalls?: number
+  /**
+   * The node that answers queries. "leader" has the shortest delay. "any" uses the first node that responds and
+   * relieves the leader, but linearizable queries still need a round of the leader. Default: "leader".
+   */
+  readonly queryAt?: "leader" | "any"
+}
+
+/** The names of the options in milliseconds. */
+export const durations: ReadonlyArray<keyof Options> = [
+  "timeoutMillis",
+  "connectTimeoutMillis",
+  "stallTimeoutMillis",
+  "firstPauseMillis",
+  "maxPauseMillis"
+]
+
+/** The options of a client are invalid. Nothing was connected. */
+export class InvalidClientOptions extends Schema.TaggedError<InvalidClientOptions>()("InvalidClientOptions", {
+  option: Schema.String,
+  detail: Schema.String
+}) {
+  override get message() {
+    return `${this.option}: ${this.detail}`
+  }
+}
+
+/** Provides the client of `machine` as the service `machine.Client`. */
+export const layer = <Self, Command, Reply, View, Query, Answer>(
+  machine: RemoteMachineClass<Self, Command, Reply, View, Query, Answer>,
+  options: Options
+): Layer.Layer<ClientOf<Self>, InvalidClientOptions, RaftClientTransport> =>
+  Layer.effect(machine.Client, make(machine.machine, options))
+
+/** Creates a client that is closed with the Scope. It connects with the first call. */
+export const make = <Command, Reply, View, Query, Answer>(
+  machine: RemoteMachine<Command, Reply, View, Query, Answer>,
+  options: Options
+): Effect.Effect<
+  RaftClient<Command, Reply, Query, Answer>,
+  InvalidClientOptions,
+  RaftClientTransport | Scope.Scope
+> =>
+  Effect.gen(function* () {
+    const transport = yield* RaftClientTransport
+    const settings = { ...(yield* check(options, transport)), machineName: machine.name, transport }
+    const leader = yield* Router.make(settings, "leader")
+    const reader = options.queryAt === "any" ? yield* Router.make(settings, "any") : leader
+    return {
+      propose: (command) => Requests.propose(leader, machine, command),
+      query: (query, options) =>
+        Requests.query(reader, machine, query, options?.consistency ?? "linearizable"),
+      subscribe: yield* Subscriptions.make(settings),
+      sessions: Requests.makeSessions(leader, machine),
+      callsUnderWay: Effect.sync(() => (leader === reader ? leader.size : leader.size + reader.size))
+    }
+  })
+
+const check = Effect.fnUntraced(function* (options: Options, transport: RaftClientTransport["Service"]) {
+  const { endpoints } = options
+  if (endpoints.length === 0) return yield* invalid("endpoints", "expected the address of at least one node")
+  for (const endpoint of endpoints) {
+    const problem = transport.problemWith(endpoint)
+    if (problem !== undefined) return yield* invalid("endpoints", `invalid address "${endpoint}": ${problem}`)
+  }
+  const settings = {
+    timeoutMillis: options.timeoutMillis ?? 10_000,
+    connectTimeoutMillis: options.connectTimeoutMillis ?? 1000,
+    stallTimeoutMillis: options.stallTimeoutMillis ?? 50,
+    firstPauseMillis: options.firstPauseMillis ?? 4,
+    maxPauseMillis: options.maxPauseMillis ?? 250,
+    maxCalls: options.maxCalls ?? 16_384
+  }
+  for (const [option, value] of Object.entries(settings)) {
+    if (!Number.isInteger(value) || value <= 0)
+      return yield* invalid(option, `expected a whole number above 0, got ${value}`)
+  }
+  return {
+    ...settings,
+    endpoints,
+    clusterName: yield* decodeName("clusterName", ClusterName, options.clusterName ?? "effect-raft"),
+    clusterId: MutableRef.make(
+      yield* decodeName("clusterId", Schema.NullOr(ClusterId), options.clusterId ?? null)
+    ),
+    groupId: yield* decodeName("groupId", GroupId, options.groupId ?? "default")
+  }
+})
+
+const invalid = (option: string, detail: string) => Effect.fail(new InvalidClientOptions({ option, detail }))
+
+const decodeName = <A>(option: string, schema: Schema.ConstraintDecoder<A>, value: string | null) =>
+  Effect.mapError(
+    Schema.decodeUnknownEffect(schema)(value),
+    (error) => new InvalidClientOptions({ option, detail: `invalid value "${value}": ${error.message}` })
+  )
+
+/** Represents the {@link RaftClient} of a state machine in the requirements of an effect. */
+export interface ClientOf<Self> {
+  readonly "~effect-raft/ClientOf": Self
+}
+
+/** A {@link MachineClass} that also provides the key of the client service for other processes. */
+export interface RemoteMachineClass<Self, Command, Reply, View, Query, Answer> extends MachineClass<
+  Self,
+  Command,
+  Reply,
+  View
+> {
+  readonly machine: RemoteMachine<Command, Reply, View, Query, Answer>
+  /** `yield* Counter.Client` returns the {@link RaftClient} with the types of this state machine. */
+  readonly Client: Context.Service<ClientOf<Self>, RaftClient<Command, Reply, Query, Answer>>
+}

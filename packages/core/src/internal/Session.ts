@@ -1,0 +1,355 @@
+/**
+ * Exactly-once commands: a client's session with the group (thesis, section 6.3).
+ *
+ * If the reply to a command is lost, the command may or may not have been applied. In a session the client sends it
+ * again with the same sequence number. The group applies it once and repeats the first reply.
+ *
+ * ```ts
+ * const session = yield* Session.open(raft.sessions)
+ * const total = yield* session.propose({ _tag: "Increment", by: 2 })   // applied once, even if nodes fail meanwhile
+ * ```
+ *
+ * The methods of a `StateMachine` use this module by default, without further code. Import it only for a state machine
+ * that was made with `Machine.Service`.
+ *
+ * A session is kept alive in the background and closed with its Scope. If the group receives nothing from the client
+ * for the session's timeout, the session expires: calls fail with `SessionExpired`, and the outcome of pending
+ * commands is unknown. Commands of one session that are pending at the same time may be applied in any order.
+ */
+import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import * as Monotonic from "../Monotonic.ts"
+import {
+  fromReason,
+  type Outcome,
+  OutcomeUnknown,
+  Overloaded,
+  type RaftError,
+  SessionExpired
+} from "../RaftError.ts"
+import * as Shared from "./client/Shared.ts"
+import type { SessionId, SessionLimits } from "./model/SessionId.ts"
+import type { Applied, SessionOperations } from "./sessions/SessionOperations.ts"
+
+export type { Applied, Opened, Request, SessionOperations } from "./sessions/SessionOperations.ts"
+
+/** An open session. Several fibers may use it at the same time. */
+export interface Session<Command, Reply> {
+  readonly id: SessionId
+  readonly limits: SessionLimits
+
+  /**
+   * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried. If the call
+   * fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
+   *
+   * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
+   * applied once a later command has succeeded that was sent while no earlier one was pending.
+   */
+  readonly propose: (command: Command, options?: ProposeOptions) => Effect.Effect<Reply, RaftError>
+
+  /** Like `propose`, but also returns the index and term at which the command was applied. */
+  readonly proposeAt: (command: Command, options?: ProposeOptions) => Effect.Effect<Applied<Reply>, RaftError>
+
+  /** Never succeeds. Fails with `SessionExpired` when the client learns that the session has expired. */
+  readonly expired: Effect.Effect<never, RaftError>
+}
+
+/** The options of one command. */
+export interface ProposeOptions {
+  /**
+   * A fencing token: the term of the leader that the command belongs to. If the term has ended, the command is not
+   * applied and fails with `StaleToken`. Default: none.
+   */
+  readonly token?: number | undefined
+}
+
+/** The options of a session. */
+export interface Options {
+  /**
+   * The limit for each of these, in milliseconds: opening a session, waiting for earlier commands to end, retrying a
+   * command. Default: 30,000. The last attempt may take the request timeout longer.
+   */
+  readonly retryForMillis?: number
+}
+
+const defaultRetryMillis = 30_000
+
+/** Opens a session that is closed with the Scope. */
+export const open = <Command, Reply>(
+  operations: SessionOperations<Command, Reply>,
+  options?: Options
+): Effect.Effect<Session<Command, Reply>, RaftError, Scope.Scope> =>
+  Effect.gen(function* () {
+    const retryForMillis = options?.retryForMillis ?? defaultRetryMillis
+    const expiry = Deferred.makeUnsafe<never, RaftError>()
+    const { limits, session: id } = yield* Effect.acquireRelease(
+      Effect.interruptible(retry(operations.open, retryForMillis)),
+      ({ session }) => (Deferred.isDoneUnsafe(expiry) ? Effect.void : close(operations, session))
+    )
+    const sequences = new Sequences(limits.maxReplies)
+    /** Whether the group has replied since the last check of `keepAlive`. */
+    let hasReplied = true
+
+    const observe = (exit: Exit.Exit<unknown, RaftError>): Effect.Effect<void> => {
+      if (Exit.isSuccess(exit)) hasReplied = true
+      else if (hasExpired(exit.cause)) Deferred.doneUnsafe(expiry, Exit.fail(expired(id, "none")))
+      return Effect.void
+    }
+
+    /** Fails if no earlier command ends for a while. */
+    const waitForRoom = (sequence: number): Effect.Effect<void, RaftError> => {
+      const { acknowledgedBelow } = sequences
+      return Effect.timeoutOrElse(sequences.room(sequence), {
+        duration: retryForMillis,
+        orElse: () =>
+          sequences.acknowledgedBelow > acknowledgedBelow
+            ? Effect.void
+            : Effect.fail(
+                fromReason(new Overloaded({ bound: "maxSessionReplies", limit: limits.maxReplies }))
+              )
+      })
+    }
+
+    // The retries are set up only after the first attempt has failed, which is rare.
+    const proposeAt = (
+      command: Command,
+      options?: ProposeOptions
+    ): Effect.Effect<Applied<Reply>, RaftError> =>
+      Effect.uninterruptibleMask((restore) => {
+        const sequence = sequences.begin()
+        const attempt: Effect.Effect<Applied<Reply>, RaftError> = Effect.suspend(() => {
+          if (Deferred.isDoneUnsafe(expiry)) return Effect.fail(expired(id, "none"))
+          if (!sequences.hasRoom(sequence)) return Effect.andThen(waitForRoom(sequence), attempt)
+          const { acknowledgedBelow } = sequences
+          const sent = operations.propose({
+            session: id,
+            sequence,
+            acknowledgedBelow,
+            token: options?.token,
+            command
+          })
+          return Effect.catch(sent, (error) => {
+            // The group never refuses the lowest command because of `maxSessionReplyBytes`, so the others can wait for it.
+            if (!isOutOfReplyBytes(error) || sequence === acknowledgedBelow) return Effect.fail(error)
+            sequences.refused(sequence, acknowledgedBelow)
+            return attempt
+          })
+        })
+        return Effect.onExit(
+          restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, retryForMillis))),
+          (exit) => {
+            sequences.end(sequence)
+            return observe(exit)
+          }
+        )
+      })
+
+    /** Four times in the session's timeout, sends a message if there was no reply to another one. */
+    const periodMillis = Math.max(1, Math.floor(limits.timeoutMillis / 4))
+    const keepAlive = Effect.suspend(() => {
+      if (hasReplied) {
+        hasReplied = false
+        return Effect.void
+      }
+      const send = Effect.suspend(() =>
+        operations.keepAlive({ session: id, acknowledgedBelow: sequences.acknowledgedBelow })
+      )
+      // After an error, the next period tries again.
+      return Effect.ignore(Effect.onExit(retry(send, periodMillis), observe))
+    })
+    yield* Effect.sleep(periodMillis).pipe(
+      Effect.andThen(keepAlive),
+      Effect.catchDefect((defect) => Effect.logError("A session could not be kept alive", Cause.die(defect))),
+      Effect.repeat({ until: () => Deferred.isDoneUnsafe(expiry) }),
+      Effect.annotateLogs({ fiber: "sessionKeepAlive" }),
+      Effect.forkScoped
+    )
+
+    return {
+      id,
+      limits,
+      proposeAt,
+      propose: (command, options) => Effect.map(proposeAt(command, options), ({ reply }) => reply),
+      expired: Deferred.await(expiry)
+    }
+  })
+
+/**
+ * Returns a function that proposes exactly-once commands without an explicit session. The session is opened with the
+ * first command, closed a minute after the last one or with the Scope, and replaced when it has expired. A
+ * command that certainly was not applied in an expired session is retried in the next one.
+ */
+export const proposer = <Command, Reply>(
+  operations: SessionOperations<Command, Reply>,
+  options?: Options
+): Effect.Effect<Session<Command, Reply>["propose"], never, Scope.Scope> =>
+  Effect.gen(function* () {
+    const shared = yield* Shared.make(open(operations, options), "1 minute")
+    const retryForMillis = options?.retryForMillis ?? defaultRetryMillis
+
+    /** Commands share the attempt to open a session. If it fails, those that have time left wait for the next one. */
+    const session = Effect.flatMap(Monotonic.within(retryForMillis), (isWithin) => {
+      const mayRetry = (error: RaftError) => isTransient(error) && isWithin()
+      return Effect.catchIf(shared, mayRetry, () => Effect.retry(shared, { while: mayRetry }))
+    })
+
+    const propose: Session<Command, Reply>["propose"] = (command, options) =>
+      Effect.scoped(
+        Effect.flatMap(session, ({ invalidate, value }) =>
+          Effect.tapError(value.propose(command, options), (error) =>
+            isExpired(error) ? invalidate : Effect.void
+          )
+        )
+      )
+
+    return (command, options) =>
+      Effect.catchIf(
+        propose(command, options),
+        (error) => isExpired(error) && error.outcome === "none",
+        () => propose(command, options)
+      )
+  })
+
+/**
+ * The sequence numbers of one session's commands. The group keeps the reply to a command until all earlier commands have
+ * ended. So a command is sent only if its number is less than `window` above the lowest pending one.
+ */
+class Sequences {
+  /** The lowest pending number. All lower ones are acknowledged. */
+  acknowledgedBelow = 1
+  private next = 1
+  /** The pending numbers. A command that waits for room has a Deferred. */
+  private readonly pending = new Map<number, Deferred.Deferred<void> | undefined>()
+  private readonly maxWindow: number
+  private window: number
+  /** Commands below this number may be sent. */
+  private sendBelow = 1
+
+  constructor(maxReplies: number) {
+    this.maxWindow = maxReplies
+    this.window = maxReplies
+    this.moveWindow()
+  }
+
+  begin(): number {
+    const sequence = this.next++
+    this.pending.set(sequence, undefined)
+    return sequence
+  }
+
+  end(sequence: number): void {
+    this.pending.delete(sequence)
+    while (this.acknowledgedBelow < this.next && !this.pending.has(this.acknowledgedBelow)) {
+      this.acknowledgedBelow += 1
+    }
+    // Slow growth, because each refused command is an entry in the log.
+    this.window = Math.min(this.maxWindow, this.window + 1 / 8)
+    this.moveWindow()
+  }
+
+  /**
+   * The group refused this command without applying it: the kept replies to the commands from `acknowledgedBelow` up to it
+   * fill `maxSessionReplyBytes`. So fewer commands are sent at a time.
+   */
+  refused(sequence: number, acknowledgedBelow: number): void {
+    this.window = Math.min(this.window, sequence - acknowledgedBelow)
+    this.sendBelow = Math.min(this.sendBelow, sequence)
+    this.moveWindow()
+  }
+
+  hasRoom(sequence: number): boolean {
+    return sequence < this.sendBelow
+  }
+
+  /** Completes when the command may be sent. */
+  room(sequence: number): Effect.Effect<void> {
+    const room = Deferred.makeUnsafe<void>()
+    this.pending.set(sequence, room)
+    // Without the yield, the command would run inside of the call that ended another one.
+    return Effect.andThen(Deferred.await(room), Effect.yieldNow)
+  }
+
+  /** Wakes the commands for which there is room now, in order. */
+  private moveWindow(): void {
+    const end = this.acknowledgedBelow + Math.floor(this.window)
+    while (this.sendBelow < end) {
+      const room = this.pending.get(this.sendBelow++)
+      if (room !== undefined) Deferred.doneUnsafe(room, Exit.void)
+    }
+  }
+}
+
+/** The delays between attempts: short at first, at most about half a second. */
+const firstPauseMillis = 10
+const pauses = Schedule.jittered(Schedule.min([Schedule.exponential(firstPauseMillis), Schedule.spaced(500)]))
+
+/**
+ * Retries transient errors. The outcome of the last error applies to all attempts: if an earlier one may have taken
+ * effect, the outcome stays unknown.
+ */
+const retry = <A>(
+  call: Effect.Effect<A, RaftError>,
+  forMillis: number,
+  earlier?: RaftError
+): Effect.Effect<A, RaftError> =>
+  Effect.flatMap(Monotonic.within(forMillis), (isWithin) => {
+    let mayHaveTakenEffect = earlier?.outcome === "unknown"
+    return call.pipe(
+      Effect.tapError((error) =>
+        Effect.sync(() => {
+          mayHaveTakenEffect ||= error.outcome === "unknown"
+        })
+      ),
+      Effect.retry({ schedule: pauses, while: (error) => isTransient(error) && isWithin() }),
+      Effect.mapError((error) => (mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error))
+    )
+  })
+
+/** The first attempt has failed with `error`. */
+const retryAfter = <A>(
+  error: RaftError,
+  call: Effect.Effect<A, RaftError>,
+  forMillis: number
+): Effect.Effect<A, RaftError> =>
+  isTransient(error) ? Effect.delay(retry(call, forMillis, error), firstPauseMillis) : Effect.fail(error)
+
+const isTransient = ({ reason }: RaftError): boolean =>
+  reason._tag === "OutcomeUnknown" ||
+  reason._tag === "NotLeader" ||
+  reason._tag === "NoLeader" ||
+  // With `maxSessionReplies`, the command has already waited for room.
+  (reason._tag === "Overloaded" && reason.bound !== "maxSessionReplies") ||
+  // The nodes may be starting.
+  (reason._tag === "Unreachable" && reason.waitedMillis > 0)
+
+/** Whether the group's answer holds for earlier attempts too. It remembers that a command has failed. */
+const isFinal = ({ reason }: RaftError): boolean =>
+  reason._tag === "StaleToken" || reason._tag === "CommandFailed"
+
+const isOutOfReplyBytes = ({ reason }: RaftError): boolean =>
+  reason._tag === "Overloaded" && reason.bound === "maxSessionReplyBytes"
+
+const unknownOutcome = (error: RaftError): RaftError => {
+  if (error.outcome === "unknown") return error
+  if (error.reason._tag === "SessionExpired") return expired(error.reason.session, "unknown")
+  const detail = `an earlier attempt may have taken effect; the last one failed: ${error.message}`
+  return fromReason(new OutcomeUnknown({ detail }))
+}
+
+const expired = (session: SessionId, outcome: Outcome) => fromReason(new SessionExpired({ session, outcome }))
+
+const isExpired = ({ reason }: RaftError): boolean => reason._tag === "SessionExpired"
+
+const hasExpired = (cause: Cause.Cause<RaftError>): boolean =>
+  cause.reasons.some((reason) => Cause.isFailReason(reason) && isExpired(reason.error))
+
+/** The timeout for closing the session when its Scope closes. */
+const closeTimeoutMillis = 1_000
+
+/** Closes the session, if possible. Otherwise it expires. */
+const close = <Command, Reply>(operations: SessionOperations<Command, Reply>, session: SessionId) =>
+  operations.close(session).pipe(Effect.timeoutOption(closeTimeoutMillis), Effect.ignore)

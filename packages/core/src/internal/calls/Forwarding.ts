@@ -1,0 +1,181 @@
+/**
+ * Forwards commands to the leader, and handles commands that other nodes have forwarded.
+ *
+ * This is not part of consensus: the leader treats a forwarded command like one of its own clients' commands. If no
+ * reply arrives, the command may or may not have reached the leader, so the call ends with `OutcomeUnknown`.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import { NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../RaftError.ts"
+import type { ProposalKind } from "../model/LogEntry.ts"
+import { CommandFailed } from "../model/Machine.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { ForwardOutcome, ForwardProposal, ForwardReply, RaftMessage } from "../model/RaftMessage.ts"
+import * as Spans from "../model/Spans.ts"
+import type { Term } from "../model/Term.ts"
+import type { ForwardDedup } from "./ForwardDedup.ts"
+import { PendingCalls } from "./PendingCalls.ts"
+import type { Applied, ForwardingNode, Proposal, ProposingNode } from "./Proposals.ts"
+
+/** Encodes a reply, or returns why it cannot be encoded. */
+type EncodeReply = (kind: ProposalKind, applied: Applied) => Uint8Array | CommandFailed
+
+export interface Forwarder {
+  /**
+   * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. It must already lead in `term`: a
+   * candidate would refuse the command, but could accept a copy of the message after it has won.
+   */
+  readonly forward: ForwardingNode["forward"]
+  readonly onMessage: (from: NodeId, message: ForwardingMessage) => void
+  /** Ends the calls for commands that were sent at `sinceMillis` or earlier. */
+  readonly expire: (sinceMillis: number) => void
+  /** When the oldest pending command was sent. */
+  readonly oldestMillis: () => number | undefined
+  /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
+  readonly onPeerLost: (peer: NodeId) => void
+  /** The node stops: ends all calls, and forwards no more commands. */
+  readonly failAll: () => void
+  /** The number of commands that wait for a reply. */
+  readonly size: () => number
+}
+
+/** A message that does not concern the rules. */
+export type ForwardingMessage = ForwardProposal | ForwardReply
+
+export const isForwardingMessage = (message: RaftMessage): message is ForwardingMessage =>
+  message._tag === "ForwardProposal" || message._tag === "ForwardReply"
+
+interface ForwardedCommand {
+  readonly leader: NodeId
+  readonly sentMillis: number
+  readonly outcome: Deferred.Deferred<ForwardOutcome, OutcomeUnknown>
+}
+
+export const make = (options: {
+  readonly nowMillis: () => number
+  readonly firstRequestId: number
+  readonly dedup: ForwardDedup
+  readonly currentTerm: () => Term
+  readonly isLeader: () => boolean
+  /** Whether a node is a member. Commands are only accepted from members. */
+  readonly isMember: (id: NodeId) => boolean
+  /** Why the leader cannot accept the proposal, or `undefined`. */
+  readonly problemWith: (proposal: Proposal) => RaftErrorReason | undefined
+  readonly encodeReply: EncodeReply
+  readonly propose: ProposingNode["propose"]
+  /** Starts a fiber in the Scope of the node. */
+  readonly runFork: (effect: Effect.Effect<void>) => void
+  readonly send: (to: NodeId, message: RaftMessage) => boolean
+}): Forwarder => {
+  const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
+  let hasStopped = false
+
+  const forward: Forwarder["forward"] = Effect.fnUntraced(function* (leader, term, { kind, payload }) {
+    const outcome = yield* Deferred.make<ForwardOutcome, OutcomeUnknown>()
+    // The caller may have been preempted since it looked at the node. Nothing would end its call now.
+    if (hasStopped) return notAccepted
+    // Registered first, because with a transport in memory the reply may arrive before `send` returns.
+    const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
+    const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, payload }
+    const traceParent = Spans.toTraceParent(Spans.current())
+    const isSent = options.send(leader, traceParent === undefined ? message : { ...message, traceParent })
+    // A message that was dropped before it was sent certainly had no effect.
+    return yield* Effect.ensuring(
+      isSent ? Deferred.await(outcome) : Effect.succeed(notAccepted),
+      Effect.sync(() => waiting.take(requestId))
+    )
+  })
+
+  /** Only a reply from the node to which the command was sent counts. */
+  const onReply = (from: NodeId, { outcome, requestId }: ForwardReply): void => {
+    const command = waiting.get(requestId)
+    if (command?.leader === from) Deferred.doneUnsafe(command.outcome, Effect.succeed(outcome))
+  }
+
+  const onRequest = (from: NodeId, message: ForwardProposal): void => {
+    const { kind, payload, requestId, term } = message
+    const reply = (outcome: ForwardOutcome): boolean =>
+      options.send(from, { _tag: "ForwardReply", term: options.currentTerm(), requestId, outcome })
+    const resolve = (outcome: ForwardOutcome): void => {
+      if (!reply(outcome) && outcome._tag === "Applied") reply(withoutReply(outcome))
+    }
+    const [currentTerm, isLeader] = [options.currentTerm(), options.isLeader()]
+    const decision = options.dedup.check({ from, requestId, term, currentTerm, isLeader })
+    if (decision === "Ignore") return
+    // A refused command must stay refused. The sender may have become a member when a copy of the message arrives, so
+    // the membership is checked after the command was recorded.
+    if (decision === "Refuse" || !options.isMember(from)) return resolve(notAccepted)
+    const reason = options.problemWith({ kind, payload })
+    if (reason !== undefined) return resolve({ _tag: "Failed", reason })
+    return options.runFork(
+      Effect.match(options.propose({ kind, payload }, Spans.fromTraceParent(message.traceParent)), {
+        onSuccess: (applied) => resolve(outcomeOf(kind, applied, options.encodeReply)),
+        onFailure: (reason) => resolve({ _tag: "Failed", reason: reasonForSender(reason) })
+      })
+    )
+  }
+
+  const failUnknown = ({ leader, outcome }: ForwardedCommand): void =>
+    void Deferred.doneUnsafe(outcome, Effect.fail(noReply(leader)))
+
+  return {
+    forward,
+    // The ids are in the order in which the commands were sent.
+    expire: (sinceMillis) =>
+      waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failUnknown),
+    oldestMillis: () => waiting.oldest()?.sentMillis,
+    onMessage: (from, message) => {
+      if (message._tag === "ForwardReply") onReply(from, message)
+      else onRequest(from, message)
+    },
+    onPeerLost: (peer) => waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown),
+    failAll: () => {
+      hasStopped = true
+      waiting.takeWhile(() => true).forEach(failUnknown)
+    },
+    size: () => waiting.size
+  }
+}
+
+const outcomeOf = (kind: ProposalKind, applied: Applied, encode: EncodeReply): ForwardOutcome => {
+  const bytes = encode(kind, applied)
+  return bytes instanceof CommandFailed
+    ? { _tag: "Failed", reason: bytes }
+    : { _tag: "Applied", index: applied.index, term: applied.term, reply: bytes }
+}
+
+/**
+ * The reason that the sender gets for a failed command. If the leader has stopped, this is `NotLeader` when the outcome is
+ * `"none"`, so that the sender tries the next leader, and otherwise `OutcomeUnknown`.
+ */
+const reasonForSender = (reason: RaftErrorReason): RaftErrorReason => {
+  switch (reason._tag) {
+    case "ShuttingDown":
+    case "StorageFailure":
+    case "ProgramTooOld":
+    case "StateDiverged":
+    case "DuplicateNode":
+      return new NotLeader({ leader: null })
+    case "MachineFailure":
+    case "InvariantBroken":
+      return new OutcomeUnknown({ detail: `the leader has stopped: ${reason.message}` })
+    default:
+      return reason
+  }
+}
+
+/** Without it, the sender would wait for a reply that is too large for the transport. */
+const withoutReply = ({
+  index,
+  reply,
+  term
+}: Extract<ForwardOutcome, { _tag: "Applied" }>): ForwardOutcome => {
+  const detail = `the leader applied the command, but could not send its reply of ${reply.byteLength} bytes`
+  return { _tag: "Failed", reason: new OutcomeUnknown({ index, term, detail }) }
+}
+
+/** The command is certainly not in the log, so the sender can try again. */
+const notAccepted: ForwardOutcome = { _tag: "Failed", reason: new NotLeader({ leader: null }) }
+
+const noReply = (leader: NodeId) =>
+  new OutcomeUnknown({ detail: `the command was forwarded to ${leader}, which did not reply` })

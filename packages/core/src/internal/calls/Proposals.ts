@@ -1,0 +1,250 @@
+/**
+ * Proposals: entries that a caller wants to append to the log, and the calls that wait for their outcome.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import type * as Tracer from "effect/Tracer"
+import {
+  CommandTooLarge,
+  fromReason,
+  InvalidCommand,
+  messageOf,
+  OutcomeUnknown,
+  type RaftError,
+  type RaftErrorReason,
+  VersionNotActive
+} from "../../RaftError.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import type { EntryId, NewEntry, ProposalKind } from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { ForwardOutcome } from "../model/RaftMessage.ts"
+import * as Spans from "../model/Spans.ts"
+import type { Term } from "../model/Term.ts"
+import { atLeader, type ObservedNode } from "./AtLeader.ts"
+import { PendingCalls, type TimedCalls } from "./PendingCalls.ts"
+
+/** An entry that a client can propose: a command, or a record of its session. */
+export interface Proposal extends NewEntry {
+  readonly kind: ProposalKind
+}
+
+/** The result of a proposal. `reply` is the state machine's reply, or a `SessionAnswer` for a session's entry. */
+export interface Applied extends EntryId {
+  readonly reply: unknown
+}
+
+/** An entry that is proposed. The node itself also proposes entries, of the kind `Upgrade`. */
+export interface PendingProposal extends NewEntry {
+  /** With "Appended", the call ends without a reply when the entry is in this leader's log. */
+  readonly until: "Appended" | "Applied"
+  /** It is also done when the caller does not wait any more. */
+  readonly outcome: Deferred.Deferred<Applied, RaftErrorReason>
+  /** Known as soon as the entry is in this leader's log. */
+  index: LogIndex.LogIndex | undefined
+}
+
+/** A node that accepts proposals. */
+export interface ProposingNode {
+  /**
+   * Proposes an entry on this node and waits. Interruption ends only the wait; the entry may still be applied. `caller` is
+   * the caller's span.
+   */
+  readonly propose: (
+    entry: NewEntry,
+    caller?: Tracer.AnySpan,
+    until?: PendingProposal["until"]
+  ) => Effect.Effect<Applied, RaftErrorReason>
+}
+
+/** A node that can also forward proposals to the leader. */
+export interface ForwardingNode extends ProposingNode, ObservedNode, Pick<CommandLimits, "machineVersion"> {
+  /** Forwards a command to the leader of `term`, and waits for the outcome. */
+  readonly forward: (
+    leader: NodeId,
+    term: Term,
+    proposal: Proposal
+  ) => Effect.Effect<ForwardOutcome, OutcomeUnknown>
+}
+
+/** What a node compares a command with before it accepts it. */
+export interface CommandLimits {
+  readonly state: () => Pick<NodeState, "config">
+  /** The version of the state machine that the group runs, as far as this node has applied the log. */
+  readonly machineVersion: () => number
+}
+
+/** Encodes a command, or returns why the node does not accept it. */
+export const tryEncode = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  node: CommandLimits,
+  command: Command
+): Uint8Array | InvalidCommand | CommandTooLarge | VersionNotActive => {
+  const { config } = node.state()
+  const needed = machine.sinceVersion?.(command) ?? 0
+  if (needed > node.machineVersion()) return new VersionNotActive({ needed, current: node.machineVersion() })
+  let bytes: Uint8Array
+  try {
+    bytes = machine.command.encode(command)
+  } catch (cause) {
+    return new InvalidCommand({ detail: messageOf(cause) })
+  }
+  return bytes.byteLength > config.maxCommandBytes
+    ? new CommandTooLarge({ bytes: bytes.byteLength, maxBytes: config.maxCommandBytes })
+    : bytes
+}
+
+/** {@link tryEncode} as an effect. */
+export const encode = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  node: CommandLimits,
+  command: Command
+): Effect.Effect<Uint8Array, RaftErrorReason> =>
+  Effect.suspend((): Effect.Effect<Uint8Array, RaftErrorReason> => {
+    const bytes = tryEncode(machine, node, command)
+    return bytes instanceof Uint8Array ? Effect.succeed(bytes) : Effect.fail(bytes)
+  })
+
+/** Converts a reply to the result of the call. */
+export interface ReplyConverter<Reply, A> {
+  readonly decodeReply: (bytes: Uint8Array) => Reply
+  readonly toResult: (position: EntryId, reply: Reply) => A
+}
+
+/**
+ * Proposes an entry to the current leader, and waits until it is applied. Forwards it if another node leads; then the
+ * reply comes as bytes, which `decodeReply` decodes.
+ */
+export const propose = <Reply, A>(
+  node: ForwardingNode,
+  proposal: Proposal,
+  { decodeReply, toResult }: ReplyConverter<Reply, A>
+): Effect.Effect<A, RaftError> =>
+  atLeader(node, (leader, term) =>
+    leader === node.state().self
+      ? Effect.map(node.propose(proposal, Spans.current()), (applied) =>
+          toResult(applied, applied.reply as Reply)
+        )
+      : Effect.flatMap(node.forward(leader, term, proposal), (outcome) =>
+          outcome._tag === "Failed"
+            ? Effect.fail(outcome.reason)
+            : Effect.succeed(toResult(outcome, decodeReply(outcome.reply)))
+        )
+  ).pipe(Effect.mapError(fromReason))
+
+/** What the proposals of one turn have in common. One object for all of them saves memory. */
+interface AppendedTurn {
+  readonly term: EntryId["term"]
+  readonly appendedMillis: number
+}
+
+interface AppendedProposal {
+  readonly index: LogIndex.LogIndex
+  readonly turn: AppendedTurn
+  readonly proposal: PendingProposal
+}
+
+/** The proposals in this leader's log that are not applied yet, by index. */
+export class AppendedProposals implements TimedCalls {
+  private readonly byIndex = new PendingCalls<AppendedProposal>()
+  /** The number of proposals that have ended: see `RaftMetrics.proposals`. */
+  readonly outcomes = { applied: 0, none: 0, unknown: 0 }
+
+  get size(): number {
+    return this.byIndex.size
+  }
+
+  /** Adds the proposals of a turn. `first` is the position of the first one's entry. */
+  add(first: EntryId, proposals: ReadonlyArray<PendingProposal>, nowMillis: number): void {
+    const { term } = first
+    const turn = { term, appendedMillis: nowMillis }
+    proposals.forEach((proposal, i) => {
+      const index = LogIndex.plus(first.index, i)
+      proposal.index = index
+      this.byIndex.put(index, { index, turn, proposal })
+    })
+  }
+
+  /** Answers those of the added proposals that wait only until they are in the log. */
+  answerSubmitted(proposals: ReadonlyArray<PendingProposal>, term: Term): void {
+    for (const { index, outcome, until } of proposals) {
+      if (until === "Appended" && index !== undefined && this.byIndex.take(index) !== undefined)
+        Deferred.doneUnsafe(outcome, Effect.succeed({ index, term, reply: undefined }))
+    }
+  }
+
+  /** Waits for the outcome of a proposal. */
+  await(proposal: PendingProposal): Effect.Effect<Applied, RaftErrorReason> {
+    return Effect.onInterrupt(Deferred.await(proposal.outcome), () => {
+      const { index } = proposal
+      if (index !== undefined && this.byIndex.get(index)?.proposal === proposal) this.byIndex.take(index)
+      return Deferred.interrupt(proposal.outcome)
+    })
+  }
+
+  /**
+   * Removes and returns the proposal of an entry that is being applied. If another leader's entry has replaced it, the
+   * proposal fails with `OutcomeUnknown`, and the result is `undefined`.
+   */
+  take(position: EntryId): PendingProposal | undefined {
+    if (this.byIndex.size === 0) return undefined
+    const appended = this.byIndex.take(position.index)
+    if (appended === undefined) return undefined
+    if (appended.turn.term === position.term) {
+      this.outcomes.applied += 1
+      return appended.proposal
+    }
+    this.failUnknown(appended, steppedDown)
+    return undefined
+  }
+
+  /** Fails proposals that are not in the log. */
+  refuse(proposals: ReadonlyArray<PendingProposal>, reason: RaftErrorReason): void {
+    this.outcomes.none += proposals.length
+    for (const { outcome } of proposals) Deferred.doneUnsafe(outcome, Effect.fail(reason))
+  }
+
+  /** This leader has stepped down. Entries after `commitIndex` may or may not be committed later. */
+  failAfter(commitIndex: LogIndex.LogIndex): void {
+    this.byIndex
+      .takeWhere(({ index }) => index > commitIndex)
+      .forEach((appended) => this.failUnknown(appended, steppedDown))
+  }
+
+  /** A snapshot has replaced the entries up to `index`, so their replies are unknown. */
+  failUpTo(index: LogIndex.LogIndex): void {
+    this.byIndex
+      .takeWhile((appended) => appended.index <= index)
+      .forEach((appended) => this.failUnknown(appended, "the command was committed, but its reply is lost"))
+  }
+
+  /** When the oldest pending proposal was appended. */
+  oldestMillis(): number | undefined {
+    return this.byIndex.oldest()?.turn.appendedMillis
+  }
+
+  /**
+   * Fails proposals that were appended at `sinceMillis` or earlier. A leader does not step down while followers answer
+   * its heartbeats, even if their disks hang, so these may never be committed.
+   */
+  expire(sinceMillis: number): void {
+    this.byIndex
+      .takeWhile(({ turn }) => turn.appendedMillis <= sinceMillis)
+      .forEach((appended) => this.failUnknown(appended, "it was not applied within the request timeout"))
+  }
+
+  /** The node stops. */
+  failAll(): void {
+    this.byIndex
+      .takeWhile(() => true)
+      .forEach((appended) => this.failUnknown(appended, "the node stopped before the command was applied"))
+  }
+
+  private failUnknown({ index, proposal, turn }: AppendedProposal, detail: string): void {
+    this.outcomes.unknown += 1
+    Deferred.doneUnsafe(proposal.outcome, Effect.fail(new OutcomeUnknown({ index, term: turn.term, detail })))
+  }
+}
+
+const steppedDown = "the leader stepped down before the command was committed"

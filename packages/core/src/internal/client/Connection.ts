@@ -1,0 +1,204 @@
+/**
+ * A connection to a node, with the calls that were sent on it. Each answer completes the `Deferred` of its call.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import {
+  type ClientAnswer,
+  type ClientConnection,
+  type ClientRequest,
+  type ConnectionHandler,
+  type FailedAnswer,
+  isProposalRequest,
+  type ServerHandshake
+} from "../ports/RaftClientTransport.ts"
+import {
+  CommandTooLarge,
+  fromReason,
+  InvalidQuery,
+  OutcomeUnknown,
+  type RaftErrorReason
+} from "../../RaftError.ts"
+import { PendingCalls } from "../calls/PendingCalls.ts"
+import * as SessionRecord from "../sessions/SessionRecord.ts"
+import type { Dialer } from "./Dialer.ts"
+import type { Departure } from "./Endpoints.ts"
+
+export interface Call {
+  /** Creates the request with its id on the connection. */
+  readonly request: (id: number) => ClientRequest
+  /** Whether it changes nothing, so that it can always be retried. */
+  readonly isQuery: boolean
+  /** The outcome of the current attempt. */
+  answer: Deferred.Deferred<Uint8Array, RaftErrorReason>
+  /** It was sent and not answered yet. */
+  isSent: boolean
+}
+
+/** Why a connection takes no more calls, and where they should go instead, if that is known. */
+export interface Retirement extends Departure {
+  readonly leaderAt?: string | null
+  readonly successor?: Connection
+}
+
+/** Whether an error is one of the node, so that another node may serve the request, and if it may have had an effect. */
+export const nodeFaultOf = (reason: RaftErrorReason): "NoEffect" | "UnknownEffect" | undefined => {
+  switch (reason._tag) {
+    case "NotLeader":
+    case "NoLeader":
+    case "ShuttingDown":
+    case "StorageFailure":
+    case "ProgramTooOld":
+    case "StateDiverged":
+    case "DuplicateNode":
+      return "NoEffect"
+    case "OutcomeUnknown":
+    case "MachineFailure":
+    case "InvariantBroken":
+      return "UnknownEffect"
+    default:
+      return undefined
+  }
+}
+
+/** Why a request is too large for the node, or `undefined`. */
+export const excessOf = (
+  request: ClientRequest,
+  { maxCommandBytes: maxBytes }: ServerHandshake
+): CommandTooLarge | InvalidQuery | undefined => {
+  const bytes = sizeOf(request)
+  if (bytes <= maxBytes) return undefined
+  return isProposalRequest(request)
+    ? new CommandTooLarge({ bytes, maxBytes })
+    : new InvalidQuery({
+        detail: `it takes ${bytes} bytes; at most ${maxBytes} are allowed (maxCommandBytes)`
+      })
+}
+
+const sizeOf = (request: ClientRequest): number => {
+  switch (request._tag) {
+    case "Propose":
+      return request.command.byteLength
+    case "Session":
+      return request.record.byteLength - SessionRecord.commandHeadBytes
+    case "Query":
+      return request.query.byteLength
+    case "Subscribe":
+      return request.request.byteLength
+    default:
+      return 0
+  }
+}
+
+export class Connection implements ConnectionHandler {
+  readonly endpoint: string
+  /** Completes when the connection takes no more calls. It stays open until the pending ones are answered. */
+  readonly retired = Deferred.makeUnsafe<Retirement>()
+  /** Closed from a call that could not be sent until the next answers. */
+  readonly hasRoom = Latch.makeUnsafe(true)
+  /** Open while calls are unanswered. */
+  readonly isBusy = Latch.makeUnsafe(false)
+  /** Opened by every answer. */
+  readonly hasAnswered = Latch.makeUnsafe(false)
+  /** Whether a call has succeeded. */
+  hasServed = false
+  private readonly closed = Deferred.makeUnsafe<void>()
+  /** Includes calls whose caller has left, because they count for the node's `maxClientRequests`. */
+  private readonly pending = new PendingCalls<Call>()
+  private wire: ClientConnection | undefined
+  private lastId = 0
+
+  constructor(endpoint: string) {
+    this.endpoint = endpoint
+  }
+
+  /** What the node has said about itself; `undefined` until `open` has succeeded. */
+  get handshake(): ServerHandshake | undefined {
+    return this.wire?.handshake
+  }
+
+  open(dialer: Dialer) {
+    return Effect.map(
+      dialer.connect(this.endpoint, this, this.closed),
+      (wire) => (this.wire = wire).handshake
+    )
+  }
+
+  /** Sends a call; `false` if it was certainly not sent. If it is too large, it fails as if the node had refused it. */
+  send(call: Call): boolean {
+    const wire = Deferred.isDoneUnsafe(this.retired) ? undefined : this.wire
+    if (wire === undefined || this.pending.size >= wire.handshake.maxClientRequests) {
+      this.hasRoom.closeUnsafe()
+      return false
+    }
+    const id = (this.lastId = this.pending.add(call))
+    // Ids in messages have 32 bits.
+    const request = call.request(id >>> 0)
+    const excess = excessOf(request, wire.handshake)
+    if (excess === undefined && wire.send(request)) {
+      call.isSent = true
+      this.isBusy.openUnsafe()
+      return true
+    }
+    this.pending.take(id)
+    if (excess !== undefined) Deferred.doneUnsafe(call.answer, Effect.fail(excess))
+    else this.retire({ problem: `the connection with ${this.endpoint} is closing`, state: "Down" })
+    return excess !== undefined
+  }
+
+  /** Takes no more calls. Returns `false` if it was retired before. */
+  retire(retirement: Retirement): boolean {
+    const isFirst = Deferred.doneUnsafe(this.retired, Effect.succeed(retirement))
+    this.checkIdle()
+    return isFirst
+  }
+
+  /** Stops waiting for the answers to these calls. They fail with `OutcomeUnknown`. */
+  abandon(detail: string, which: (call: Call) => boolean): void {
+    const failure = Effect.fail(new OutcomeUnknown({ detail }))
+    for (const call of this.pending.takeWhere(which)) Deferred.doneUnsafe(call.answer, failure)
+    this.checkIdle()
+  }
+
+  onAnswers(answers: ReadonlyArray<ClientAnswer>): void {
+    for (const answer of answers) {
+      // Streams have connections of their own.
+      if (answer._tag === "Item" || answer._tag === "End") continue
+      // The last id with these lower 32 bits.
+      const call = this.pending.take(this.lastId - ((this.lastId - answer.id) >>> 0))
+      if (call === undefined) continue
+      call.isSent = false
+      if (answer._tag === "Done") this.hasServed = true
+      // Before the caller continues, because it may send its next call at once.
+      else if (nodeFaultOf(answer.reason) !== undefined) this.retire(retirementOf(answer))
+      const outcome = answer._tag === "Done" ? Effect.succeed(answer.bytes) : Effect.fail(answer.reason)
+      Deferred.doneUnsafe(call.answer, outcome)
+    }
+    this.hasAnswered.openUnsafe()
+    this.hasRoom.openUnsafe()
+    this.checkIdle()
+  }
+
+  onLost(detail: string): void {
+    this.close(`the connection with ${this.endpoint} was lost: ${detail}`)
+  }
+
+  /** Closes the connection without waiting for answers. */
+  close(problem: string): void {
+    this.retire({ problem, state: "Down" })
+    this.abandon(problem, () => true)
+  }
+
+  private checkIdle(): void {
+    if (this.pending.size > 0) return
+    this.isBusy.closeUnsafe()
+    if (Deferred.isDoneUnsafe(this.retired)) Deferred.doneUnsafe(this.closed, Effect.void)
+  }
+}
+
+const retirementOf = ({ leaderAt, reason }: FailedAnswer): Retirement => ({
+  problem: fromReason(reason).message,
+  state: reason._tag === "NotLeader" && reason.leader === null ? "Leaderless" : "Declined",
+  leaderAt
+})

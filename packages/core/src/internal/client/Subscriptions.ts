@@ -1,0 +1,167 @@
+/**
+ * The subscriptions of a remote client, as streams of items.
+ *
+ * They share one connection, which is not the one of the client's calls: any node can serve them, so it need not follow
+ * the leader. It puts the items of each subscription into a `Queue`. When it is lost, it fails the queues, and
+ * `Stream.retry` continues each subscription at the next node.
+ *
+ * A queue fails only after its items were taken, and a stream is pulled only when its consumer has processed all earlier
+ * items. So the request of the retry can say which item is the next: none is lost or repeated.
+ */
+import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
+import * as Data from "effect/Data"
+import * as Deferred from "effect/Deferred"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Random from "effect/Random"
+import * as Schedule from "effect/Schedule"
+import * as Stream from "effect/Stream"
+import * as Monotonic from "../../Monotonic.ts"
+import * as Misses from "../model/Misses.ts"
+import { type ClientAnswer, creditOf } from "../ports/RaftClientTransport.ts"
+import { fromReason, type RaftError, type RaftErrorReason, Unreachable } from "../../RaftError.ts"
+import { excessOf } from "./Connection.ts"
+import * as Dialer from "./Dialer.ts"
+import type { Departure } from "./Endpoints.ts"
+import * as Shared from "./Shared.ts"
+
+/** How much the node may send before the consumer takes it. This bounds the queue of a subscription. */
+const windowBytes = 256 * 1024
+
+/** Opens a subscription; see `RaftClient.subscribe`. */
+export type Subscribe = (options: {
+  readonly request: () => Uint8Array
+  readonly isMiss?: ((item: Uint8Array) => boolean) | undefined
+}) => Stream.Stream<Uint8Array, RaftError>
+
+/** A node does not serve the subscription, but another one may. `hasServed`: it did until now. */
+class Unserved extends Data.TaggedError("Unserved")<{ readonly hasServed: boolean }> {}
+
+type Items = Queue.Queue<Uint8Array, RaftError | Unserved>
+
+/** Serves subscriptions until the Scope closes. It connects with the first one. */
+export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
+  const { timeoutMillis } = settings
+  const clock = yield* Clock.Clock
+  const nowMillis = () => Monotonic.millisOf(clock)
+  // In a random order, so that the clients of a cluster use all of its nodes.
+  const dialer = Dialer.make({ ...settings, endpoints: yield* Random.shuffle(settings.endpoints) })
+  const connected = yield* Shared.make(
+    connect(dialer, settings.connectTimeoutMillis, nowMillis),
+    Duration.infinity
+  )
+
+  const subscribe: Subscribe = ({ isMiss, request }) =>
+    Stream.suspend(() => {
+      let unservedSinceMillis: number | undefined
+      const misses = Misses.make(settings.endpoints.length, isMiss)
+      const atOneNode = Effect.gen(function* () {
+        unservedSinceMillis ??= nowMillis()
+        const { invalidate, value: open } = yield* connected
+        return (yield* open(request())).pipe(
+          misses.failOnMiss(() => new Unserved({ hasServed: true })),
+          // After a miss, the other subscriptions stay on their connection.
+          Stream.tapError(({ _tag }) => (_tag === "Unserved" ? invalidate : Effect.void))
+        )
+      })
+      const mayRetry = (error: RaftError | Unserved) => {
+        if (error._tag !== "Unserved") return false
+        if (error.hasServed) unservedSinceMillis = undefined
+        return unservedSinceMillis === undefined || nowMillis() - unservedSinceMillis < timeoutMillis
+      }
+      return Stream.unwrap(atOneNode).pipe(
+        misses.orLastMiss,
+        // The pauses are in `connect`, because all subscriptions share them.
+        Stream.retry(($) => Schedule.while($(Schedule.forever), ({ input }) => mayRetry(input))),
+        Stream.catchTag("Unserved", () =>
+          Stream.fail(fromReason(dialer.endpoints.unreachable(timeoutMillis, dialer.endpoints.explain())))
+        )
+      )
+    })
+  return subscribe
+})
+
+/** Connects to the next node. Returns the function that opens a stream there, until the Scope of its caller closes. */
+const connect = Effect.fnUntraced(function* (
+  dialer: Dialer.Dialer,
+  lastsMillis: number,
+  nowMillis: () => number
+) {
+  const endpoint = yield* dialer.nextEndpoint
+  const streams = new Map<number, Items>()
+  const closed = yield* Deferred.make<void>()
+  let failure: Unserved | undefined
+  let sinceMillis = Infinity
+  let hasItems = false
+  let lastId = 0
+
+  const leave = (detail: string, state: Departure["state"] = "Down") => {
+    if (failure !== undefined) return
+    // A node that kept the streams open for a while has served them, even without an item.
+    failure = new Unserved({ hasServed: hasItems || nowMillis() - sinceMillis >= lastsMillis })
+    dialer.endpoints.left(endpoint, { problem: `${endpoint}: ${detail}`, state }, failure.hasServed)
+    Deferred.doneUnsafe(closed, Effect.void)
+    for (const items of streams.values()) Queue.failCauseUnsafe(items, Cause.fail(failure))
+  }
+
+  const onAnswer = (answer: ClientAnswer) => {
+    const items = streams.get(answer.id)
+    // A cancelled stream may still get items.
+    if (items === undefined) return
+    if (answer._tag === "Item") {
+      hasItems = true
+      // A copy, because the item may wait for long, and is a part of a larger buffer.
+      Queue.offerUnsafe(items, answer.bytes.slice())
+    } else if (answer._tag === "End") {
+      const error = fromReason(answer.reason)
+      if (isRefusal(answer.reason)) Queue.failCauseUnsafe(items, Cause.fail(error))
+      else leave(error.message, stateAfter(answer.reason))
+    }
+  }
+
+  const { handshake, send } = yield* dialer
+    .connect(endpoint, { onAnswers: (answers) => answers.forEach(onAnswer), onLost: leave }, closed)
+    .pipe(
+      Effect.mapError((error) =>
+        dialer.endpoints.cannotConnect(error)
+          ? fromReason(new Unreachable({ waitedMillis: 0, detail: error.message }))
+          : new Unserved({ hasServed: false })
+      )
+    )
+  sinceMillis = nowMillis()
+  yield* Effect.addFinalizer(() => Effect.sync(() => leave("the client was closed")))
+
+  return Effect.fnUntraced(function* (bytes: Uint8Array) {
+    // Ids in messages have 32 bits.
+    const id = (lastId = (lastId + 1) >>> 0)
+    const request = { _tag: "Subscribe", id, creditBytes: windowBytes, request: bytes } as const
+    const excess = excessOf(request, handshake)
+    if (excess !== undefined) return yield* fromReason(excess)
+    const items: Items = yield* Queue.unbounded<Uint8Array, RaftError | Unserved>()
+    yield* Effect.addFinalizer(() =>
+      Effect.sync(() => streams.delete(id) && failure === undefined && send({ _tag: "Cancel", id }))
+    )
+    streams.set(id, items)
+    if (failure !== undefined) Queue.failCauseUnsafe(items, Cause.fail(failure))
+    else if (!send(request)) leave("the connection is closing")
+    /** Credit for items that were taken, which the node does not know of yet. */
+    let takenBytes = 0
+    return Stream.mapArray(Stream.fromQueue(items), (taken) => {
+      for (const item of taken) takenBytes += creditOf(item)
+      if (takenBytes >= windowBytes / 2 && failure === undefined) {
+        send({ _tag: "Credit", id, creditBytes: takenBytes })
+        takenBytes = 0
+      }
+      return taken
+    })
+  })
+})
+
+const stateAfter = ({ _tag }: RaftErrorReason) =>
+  _tag === "NoLeader" ? "Leaderless" : _tag === "Lagging" ? "Declined" : "Down"
+
+/** Whether the request itself failed. Otherwise another node may serve it. */
+const isRefusal = ({ _tag }: RaftErrorReason): boolean =>
+  _tag === "InvalidQuery" || _tag === "AnswerTooLarge" || _tag === "Overloaded" || _tag === "Unreachable"

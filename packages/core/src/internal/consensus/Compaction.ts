@@ -1,0 +1,130 @@
+/**
+ * How much of the log is removed after a new snapshot (paper, section 7).
+ *
+ * A window of entries before the snapshot's end remains for followers that are a little behind. Its size is
+ * proportional to what the snapshot covers: a small state has frequent snapshots that are quick to send. A leader keeps
+ * at least the entries that a responding follower still needs, up to the configured maximum of the window. When there
+ * are no new writes, the log is emptied: all followers have caught up, and an empty log makes a restart fast.
+ *
+ * While a leader sends a snapshot, it also keeps the entries after it. Otherwise, with many writes, the follower would
+ * install one snapshot after another without ever catching up. These entries are kept back to the previous snapshot, or
+ * for the bytes of the largest window if snapshots are more frequent. So the log stays bounded, and a follower that
+ * does not respond holds nothing back.
+ */
+import type { RaftConfig } from "../../RaftConfig.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { NodeState, Readings } from "./NodeState.ts"
+import type { Progress } from "./Progress.ts"
+import * as RaftLog from "./RaftLog.ts"
+
+/** The newest snapshot, and the one before it. */
+export interface Snapshots {
+  readonly previous: SnapshotMeta | undefined
+  readonly snapshot: SnapshotMeta
+}
+
+/** The last index that can be removed from the log. */
+export const lastToDrop = (state: NodeState, snapshots: Snapshots, context: Readings): LogIndex.LogIndex =>
+  LogIndex.max(
+    state.log.base.index,
+    LogIndex.min(lastToCover(state, snapshots.snapshot, context), lastHeldByPeers(state, snapshots, context))
+  )
+
+/** The last index that can be removed, considering only the snapshot. */
+const lastToCover = (state: NodeState, { lastIndex }: SnapshotMeta, context: Readings): LogIndex.LogIndex =>
+  lastIndex === state.log.lastIndex && !hasUnresponsivePeer(state, context)
+    ? lastIndex
+    : lastBeforeWindow(state, lastIndex)
+
+/** Whether a peer does not respond. It may be restarting, and lack only a few entries. Only a leader knows this. */
+const hasUnresponsivePeer = ({ config, role }: NodeState, context: Readings): boolean =>
+  role._tag === "Leader" && role.progress.values().some((peer) => !isResponding(peer, config, context))
+
+const isResponding = (
+  { contactMillis, isLost }: Progress,
+  { electionTimeoutMillis }: RaftConfig,
+  { nowMillis }: Readings
+): boolean => !isLost && nowMillis - contactMillis < electionTimeoutMillis
+
+/** A smaller window would cover only a moment of a busy leader's writes. */
+const leastWindowBytes = 512 * 1024
+
+/** The window has at most a quarter of the bytes that the snapshot removes. */
+const coveredToWindow = 4
+
+/** How much may remain before the end of a snapshot. */
+interface Window {
+  readonly entries: number
+  readonly bytes: number
+}
+
+/** The last index before the window, without regard to any peer's progress. */
+const lastBeforeWindow = ({ config, log }: NodeState, lastIndex: LogIndex.LogIndex): LogIndex.LogIndex => {
+  const coveredBytes = RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), lastIndex)
+  const proportionBytes = Math.max(leastWindowBytes, coveredBytes / coveredToWindow)
+  return lastBefore(log, lastIndex, {
+    entries: config.snapshotTrailingEntries,
+    bytes: Math.min(config.snapshotTrailingBytes, proportionBytes)
+  })
+}
+
+/** The smallest index after which at most `window` remains up to `lastIndex`. */
+const lastBefore = (
+  log: RaftLog.RaftLog,
+  lastIndex: LogIndex.LogIndex,
+  window: Window
+): LogIndex.LogIndex => {
+  let low = LogIndex.max(log.base.index, LogIndex.plus(lastIndex, -window.entries))
+  let high = lastIndex
+  while (low < high) {
+    const middle = LogIndex.plus(low, Math.floor((high - low) / 2))
+    if (RaftLog.bytesBetween(log, LogIndex.plus(middle, 1), lastIndex) <= window.bytes) high = middle
+    else low = LogIndex.plus(middle, 1)
+  }
+  return low
+}
+
+/** The last indexes that a leader may remove while peers respond. */
+interface Reach {
+  /** For a peer that receives entries. */
+  readonly behind: LogIndex.LogIndex
+  /** For a peer that receives a snapshot. */
+  readonly installing: LogIndex.LogIndex
+}
+
+/** The last index that no responding peer needs, neither as an entry nor after the snapshot that it receives. */
+const lastHeldByPeers = (state: NodeState, snapshots: Snapshots, context: Readings): LogIndex.LogIndex => {
+  const { config, log, role } = state
+  if (role._tag !== "Leader") return log.lastIndex
+  const reach = reachOf(state, snapshots)
+  return role.progress
+    .values()
+    .filter((peer) => isResponding(peer, config, context))
+    .map((peer) => lastHeldBy(peer, reach, log) ?? log.lastIndex)
+    .reduce(LogIndex.min, log.lastIndex)
+}
+
+const reachOf = ({ config, log }: NodeState, { previous, snapshot: { lastIndex } }: Snapshots): Reach => {
+  const bytes = config.snapshotTrailingBytes
+  const byBytes = lastBefore(log, lastIndex, { entries: lastIndex, bytes })
+  return {
+    behind: lastBefore(log, lastIndex, { entries: config.snapshotTrailingEntries, bytes }),
+    installing: previous === undefined ? byBytes : LogIndex.min(previous.lastIndex, byBytes)
+  }
+}
+
+/**
+ * The last index that the peer has, or will have when it has installed the snapshot that it receives. `undefined` if
+ * the peer is so far behind that the log is not kept for it.
+ */
+const lastHeldBy = (
+  { matchIndex, nextIndex, snapshotTransfer }: Progress,
+  reach: Reach,
+  { base }: RaftLog.RaftLog
+): LogIndex.LogIndex | undefined => {
+  if (matchIndex >= reach.behind) return matchIndex
+  // The peer has not reported any progress, but needs removed entries, so the leader is sending it a snapshot.
+  if (snapshotTransfer === undefined) return nextIndex <= base.index ? reach.installing : undefined
+  return LogIndex.max(matchIndex, reach.installing)
+}

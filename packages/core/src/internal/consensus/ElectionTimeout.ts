@@ -1,0 +1,83 @@
+/**
+ * The election timeouts of followers, ordered so that they rarely split the vote.
+ *
+ * The paper draws every timeout from [t, 2t), t being the election timeout (section 5.2, thesis 9.3). With random
+ * draws the first election starts on average a third of t late. Followers of one leader know each other, so they
+ * start elections in the order of their ids instead, one heartbeat interval apart. No follower waits less than t or
+ * more than 2t. If nodes disagree about the order, or the first ones are down, the later ones still time out; a
+ * node's second attempt uses a random timeout.
+ */
+import type { RaftConfig } from "../../RaftConfig.ts"
+import * as Membership from "../model/Membership.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { NodeState, Readings } from "./NodeState.ts"
+
+/** The number of voters before this node in the order, without `leader`; all voters if it is not a voter itself. */
+const slotAfter = ({ membership, self }: NodeState, leader: NodeId | null): number =>
+  slotAmong(Membership.sortedVoterIds(membership), self, leader)
+
+const slotAmong = (voters: ReadonlyArray<NodeId>, self: NodeId, leader: NodeId | null): number => {
+  const position = voters.indexOf(self)
+  if (position === -1) return voters.length
+  const leaderPosition = leader === null ? -1 : voters.indexOf(leader)
+  return leaderPosition !== -1 && leaderPosition < position ? position - 1 : position
+}
+
+/**
+ * How long this node waits, in milliseconds, when all `candidates` may start an election at the same moment: a fifth of
+ * a heartbeat interval for each candidate with a lower id.
+ */
+export const delayAmong = (
+  { config, membership, self }: NodeState,
+  candidates: ReadonlySet<NodeId>
+): number => {
+  const voters = Membership.sortedVoterIds(membership).filter((voter) => candidates.has(voter))
+  return delayOf(slotAmong(voters, self, null), config)
+}
+
+/** The same delay for followers that have just lost `leader`. */
+export const delayAfter = (state: NodeState, leader: NodeId): number =>
+  delayOf(slotAfter(state, leader), state.config)
+
+/** How long a node that has just started waits for the heartbeat of a leader, in milliseconds. */
+export const heartbeatDelay = (config: RaftConfig): number => delayOf(1, config)
+
+const delayOf = (slots: number, { heartbeatIntervalMillis }: RaftConfig): number =>
+  Math.floor((slots * heartbeatIntervalMillis) / 5)
+
+/** The length of one slot: a heartbeat interval, or less if the slots of all voters would exceed [t, 2t). */
+const slotMillis = (voters: number, config: RaftConfig): number =>
+  Math.min(config.heartbeatIntervalMillis, config.electionTimeoutMillis / (voters || 1))
+
+/**
+ * The election deadline of a follower that has just received a message of `leader`. It is drawn from the first half of
+ * the follower's slot; the second half is time for its pre-votes before the next slot begins. A node with an
+ * `electionPriority` of p uses the first slot, and only the first 1/(1+p) of that half.
+ */
+export const deadlineAfter = (state: NodeState, leader: NodeId, { jitter, nowMillis }: Readings): number => {
+  const { electionPriority, electionTimeoutMillis } = state.config
+  const voters = Membership.sortedVoterIds(state.membership)
+  const slot = electionPriority > 0 ? 0 : slotAmong(voters, state.self, leader)
+  const part = jitter / 2 / (1 + electionPriority)
+  return (
+    nowMillis + electionTimeoutMillis + Math.floor((slot + part) * slotMillis(voters.length, state.config))
+  )
+}
+
+/**
+ * The new deadline of a follower that has granted a pre-vote. Its slot is counted from now, because an election takes
+ * some milliseconds and a second candidate would delay it. If its messages are lost, a node may ask for pre-votes again
+ * and again, so a pre-vote postpones the deadline to 2t after the last message of a leader at the latest.
+ */
+export const deadlineAfterPreVote = (
+  state: NodeState,
+  deadlineMillis: number,
+  { jitter, nowMillis }: Readings
+): number => {
+  const { electionTimeoutMillis } = state.config
+  const latest = Math.max(state.lastLeaderContactMillis, state.startMillis) + 2 * electionTimeoutMillis
+  const voters = Membership.sortedVoterIds(state.membership)
+  const slots = slotAmong(voters, state.self, null) + 1 + jitter / 2
+  const next = nowMillis + Math.floor(slots * slotMillis(voters.length, state.config))
+  return Math.max(deadlineMillis, Math.min(next, latest))
+}

@@ -1,0 +1,144 @@
+/**
+ * The methods of a state machine's service. They are the same in a node, in a client and in memory, which differ in their
+ * {@link Access}.
+ */
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as Stream from "effect/Stream"
+import { fromReason, InvalidCommand, InvalidQuery, messageOf, type RaftError } from "../../RaftError.ts"
+import * as Spans from "../model/Spans.ts"
+import * as Answers from "./Answers.ts"
+import type { History } from "./History.ts"
+import type { CommandOptions, QueryOptions } from "./Definition.ts"
+import type { Change } from "./StateReplay.ts"
+import * as Implementation from "./Implementation.ts"
+import type { Reply, Tagged } from "./Implementation.ts"
+import * as MethodSpans from "./MethodSpans.ts"
+
+/** How the methods reach the state machine. */
+export interface Access {
+  readonly propose: (command: Tagged, options: CommandOptions | undefined) => Effect.Effect<Reply, RaftError>
+  readonly query: (query: Tagged, options: QueryOptions | undefined) => Effect.Effect<unknown, RaftError>
+  readonly changes: (after: number | undefined) => Stream.Stream<Change<unknown, Tagged>, RaftError>
+  /** The answer to a query, and then each new one. */
+  readonly answers: (query: Tagged) => Stream.Stream<unknown, RaftError>
+  /** For the spans of methods. */
+  readonly attributes: () => MethodSpans.Attributes
+}
+
+export const make = (
+  implementation: Implementation.Implementation,
+  { commands, queries = {} }: Implementation.AnyDefinition,
+  { answers, attributes, changes, propose, query }: Access
+): Record<string, unknown> => {
+  const spanName = (method: string) => Spans.nameOf(implementation.machine.name, method)
+  const stateSpan = spanName("state")
+  const methods: Record<string, unknown> = {
+    state: (options?: QueryOptions) =>
+      Effect.withFiber((fiber) =>
+        MethodSpans.query(fiber, stateSpan, attributes, query({ _tag: Implementation.stateQuery }, options))
+      ),
+    changes: (options?: { readonly after?: number | undefined }) => changes(options?.after)
+  }
+  for (const tag of Object.keys(commands)) {
+    const makeCommand = makerOf(implementation, tag, InvalidCommand)
+    const toResult = (reply: Reply): Effect.Effect<unknown, unknown> => {
+      const { isError, value } = implementation.resultOf(tag, reply)
+      return isError ? Effect.fail(value) : Effect.succeed(value)
+    }
+    const span = spanName(tag)
+    methods[tag] = (payload?: object, options?: CommandOptions) =>
+      Effect.withFiber((fiber) => {
+        const call = makeCommand(payload).pipe(
+          Effect.flatMap((command) => propose(command, options)),
+          Effect.flatMap(toResult)
+        )
+        return MethodSpans.command(fiber, span, attributes, call)
+      })
+  }
+  for (const tag of Object.keys(queries)) {
+    const makeQuery = makerOf(implementation, tag, InvalidQuery)
+    const span = spanName(tag)
+    const ask = (payload?: object, options?: QueryOptions) =>
+      Effect.withFiber((fiber) =>
+        MethodSpans.query(
+          fiber,
+          span,
+          attributes,
+          Effect.flatMap(makeQuery(payload), (asked) => query(asked, options))
+        )
+      )
+    methods[tag] = Object.assign(ask, {
+      changes: (payload?: object) => Stream.unwrap(Effect.map(makeQuery(payload), answers))
+    })
+  }
+  return methods
+}
+
+/**
+ * Queries for a copy of the state machine in this process. Query and answer pass through their codecs as if they came
+ * from a remote client, so that handlers and callers see the same values everywhere: encoding replaces half of a surrogate
+ * pair, for example. Only the whole state is returned as it is, because it may be large.
+ */
+export const localQueries = (
+  implementation: Implementation.Implementation,
+  read: ReadHere,
+  maxBytes: number
+): Pick<Access, "answers" | "query"> => {
+  const codec = implementation.machine.queries!.query
+  const asDecoded = (query: Tagged) =>
+    Effect.flatMap(
+      attempt(() => codec.encode(query)),
+      (bytes) =>
+        bytes.byteLength > maxBytes
+          ? Effect.fail(
+              invalidQuery(
+                `it takes ${bytes.byteLength} bytes; at most ${maxBytes} are allowed (maxCommandBytes)`
+              )
+            )
+          : attempt(() => codec.decode(bytes))
+    )
+  const answer = (state: unknown, query: Tagged) =>
+    Result.try({
+      try: () => implementation.decodeAnswer(query._tag, implementation.answer(state, query)),
+      catch: invalidQuery
+    })
+  return {
+    query: (query, options) =>
+      query._tag === Implementation.stateQuery
+        ? read(({ state }) => state, options)
+        : asDecoded(query).pipe(
+            Effect.flatMap((decoded) => read(({ state }) => answer(state, decoded), options)),
+            Effect.flatMap((result) => Effect.fromResult(result))
+          ),
+    answers: (query) =>
+      Stream.unwrap(
+        Effect.map(asDecoded(query), (decoded) =>
+          Answers.fromNode(implementation, decoded, (look) => read(look, { consistency: "stale" }))
+        )
+      )
+  }
+}
+
+type ReadHere = <A>(
+  look: (history: History<unknown>) => A,
+  options: QueryOptions | undefined
+) => Effect.Effect<A, RaftError>
+
+const invalidQuery = (cause: unknown) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
+
+const attempt = <A>(code: () => A) => Effect.try({ try: code, catch: invalidQuery })
+
+/** Makes commands or queries of their payloads. */
+const makerOf = (
+  implementation: Implementation.Implementation,
+  tag: string,
+  Invalid: typeof InvalidCommand | typeof InvalidQuery
+) => {
+  const makePayload = implementation.payloadMaker(tag)
+  return (payload: object | undefined): Effect.Effect<Tagged, RaftError> =>
+    Effect.try({
+      try: () => ({ ...makePayload(payload), _tag: tag }),
+      catch: (cause) => fromReason(new Invalid({ detail: messageOf(cause) }))
+    })
+}

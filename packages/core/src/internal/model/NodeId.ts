@@ -1,0 +1,26 @@
+/**
+ * The names of nodes, clusters and groups.
+ *
+ * All three are part of every handshake and of the header of every file, so that a node detects peers and files of
+ * another cluster.
+ */
+import * as Schema from "effect/Schema"
+
+const isName = Schema.isPattern(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, {
+  description: "1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit"
+})
+
+/** The id of a node. It must never be reused for another node of the same cluster (1 to 64 characters). */
+export const NodeId = Schema.String.check(isName)
+export type NodeId = typeof NodeId.Type
+
+/** The name of a cluster. Nodes with different cluster names refuse each other. */
+export const ClusterName = Schema.String.check(isName)
+export type ClusterName = typeof ClusterName.Type
+
+/** The name of a Raft group. Several groups may share a process, a transport and a disk. */
+export const GroupId = Schema.String.check(isName)
+export type GroupId = typeof GroupId.Type
+
+/** The group of an application with a single group. */
+export const defaultGroup: GroupId = GroupId.make("default")

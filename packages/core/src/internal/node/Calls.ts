@@ -1,0 +1,154 @@
+/**
+ * The way of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The actor
+ * completes it if the rules refuse the request, the applier when the entry is applied, and a timer after the timeout.
+ */
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import { NotLeader, Overloaded, type RaftErrorReason } from "../../RaftError.ts"
+import * as AdminCalls from "../calls/AdminCalls.ts"
+import { ForwardDedup } from "../calls/ForwardDedup.ts"
+import * as Forwarding from "../calls/Forwarding.ts"
+import * as PendingCalls from "../calls/PendingCalls.ts"
+import type { PendingProposal, ProposingNode } from "../calls/Proposals.ts"
+import type { ReadingNode } from "../calls/Reads.ts"
+import * as MessageCheck from "../consensus/MessageCheck.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { Applier } from "./Applier.ts"
+import type { Request } from "./Mailbox.ts"
+import type { Node } from "./Node.ts"
+import type { Peers } from "./Peers.ts"
+import * as ProposalCheck from "./ProposalCheck.ts"
+import * as ProposalSpans from "./ProposalSpans.ts"
+import * as Reasons from "./Reasons.ts"
+import { encodeApplied } from "./Replica.ts"
+import type { Turn } from "./Turn.ts"
+
+export interface Calls extends ProposingNode, Pick<ReadingNode<unknown>, "confirmRead"> {
+  readonly admin: AdminCalls.AdminCalls
+  readonly forwarder: Forwarding.Forwarder
+  /** Records where the entries of a turn's calls are in the log, and answers the calls that the turn has ended. */
+  readonly settle: (turn: Turn) => void
+  /** The node stops: closes the mailbox and answers every call. */
+  readonly failAll: (reason: RaftErrorReason) => void
+}
+
+export const make = Effect.fnUntraced(function* <Command, Reply, View>(
+  node: Node,
+  machine: Machine<Command, Reply, View>,
+  peers: Peers,
+  applier: Applier<View>
+) {
+  const { config, mailbox, nowMillis, proposals, reads, supervisor } = node
+  const withSpan = yield* ProposalSpans.make({ machine: machine.name, ...node.owner })
+
+  /** Adds a request to the mailbox, or returns why it is refused. */
+  const enqueue = (request: Request): RaftErrorReason | undefined =>
+    supervisor.stopped() ??
+    (mailbox.offerRequest(request)
+      ? undefined
+      : new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests }))
+
+  const propose: Calls["propose"] = (entry, caller, until = "Applied") => {
+    const call = Effect.suspend(() => {
+      const { kind, payload } = entry
+      const proposal: PendingProposal = {
+        kind,
+        payload,
+        until,
+        outcome: Deferred.makeUnsafe(),
+        index: undefined
+      }
+      const refusal =
+        supervisor.stopped() ??
+        backpressureOf(node.state(), applier.appliedIndex()) ??
+        enqueue({ _tag: "Propose", proposal })
+      if (refusal !== undefined) proposals.refuse([proposal], refusal)
+      return proposals.await(proposal)
+    })
+    return withSpan(call, entry, caller)
+  }
+
+  const admin = AdminCalls.make({ config, enqueue, endpoint: peers.endpoint })
+  const forwarder = Forwarding.make({
+    nowMillis,
+    firstRequestId: node.runId,
+    dedup: new ForwardDedup(node.state().currentTerm),
+    currentTerm: () => node.state().currentTerm,
+    isLeader: () => node.state().role._tag === "Leader",
+    isMember: (id) => MessageCheck.isMember(node.state(), id),
+    problemWith: (proposal) =>
+      ProposalCheck.problemWith(proposal, { config, machine, machineVersion: applier.version }),
+    encodeReply: (kind, applied) => encodeApplied(machine, kind, applied),
+    propose,
+    runFork: supervisor.runFork,
+    send: peers.send
+  })
+  const timeoutMillis = config.requestTimeoutMillis
+  yield* supervisor.fork(
+    "timeouts",
+    PendingCalls.runTimeouts({ timeoutMillis, nowMillis, calls: [proposals, reads, forwarder] })
+  )
+
+  const calls: Calls = {
+    propose,
+    confirmRead: ({ mayUseLease }) =>
+      Effect.suspend(() =>
+        reads.run(nowMillis(), (readId) => enqueue({ _tag: "Read", readId, mayUseLease }))
+      ),
+    admin,
+    forwarder,
+    settle: (turn) => settle(node, admin, turn, applier.appliedIndex()),
+    failAll: (reason) => {
+      const unhandled = mailbox.close()
+      proposals.failAll()
+      for (const mail of unhandled)
+        if (mail._tag === "Propose" && mail.proposal.index === undefined)
+          Deferred.doneUnsafe(mail.proposal.outcome, Effect.fail(reason))
+      reads.failAll(reason)
+      admin.failAll(reason)
+      forwarder.failAll()
+    }
+  }
+  return calls
+})
+
+/**
+ * Refuses proposals while a leader's state machine is slower than the group commits. The entries that wait for it are in
+ * memory, so they have the same limit and the same error as uncommitted ones.
+ */
+const backpressureOf = (state: NodeState.NodeState, applied: LogIndex.LogIndex) => {
+  const { commitIndex, config, log, role } = state
+  const isBehind =
+    role._tag === "Leader" &&
+    applied < commitIndex &&
+    RaftLog.bytesBetween(log, LogIndex.plus(applied, 1), commitIndex) >= config.maxUncommittedBytes
+  return isBehind ? Reasons.refusal("TooMuchUncommitted", state) : undefined
+}
+
+/** Completing a Deferred runs its caller, which may stop the node. So everything is recorded before the first answer. */
+const settle = (node: Node, admin: AdminCalls.AdminCalls, turn: Turn, applied: LogIndex.LogIndex): void => {
+  const { proposals, reads } = node
+  const { actions, after, before, proposed } = turn
+  let block = 0
+  for (const action of actions) {
+    if (action._tag === "MembershipAppended") admin.onAppended(action)
+    else if (action._tag === "ProposalsRefused") block += 1
+    else if (action._tag === "ProposalsAppended")
+      proposals.add({ index: action.firstIndex, term: action.term }, proposed[block++]!, turn.nowMillis)
+  }
+
+  block = 0
+  for (const action of actions) {
+    if (action._tag === "ProposalsAppended") proposals.answerSubmitted(proposed[block++]!, action.term)
+    else if (action._tag === "ProposalsRefused")
+      proposals.refuse(proposed[block++]!, Reasons.refusal(action.reason, after))
+    else if (action._tag === "ReadsConfirmed") reads.confirm(action.readIds, action.readIndex, applied)
+    else if (action._tag === "ReadsRefused")
+      reads.fail(action.readIds, new NotLeader({ leader: NodeState.leaderOf(after) }))
+  }
+  admin.onTurn(before, after, actions)
+  if (before.role._tag === "Leader" && after.role._tag !== "Leader") proposals.failAfter(after.commitIndex)
+}

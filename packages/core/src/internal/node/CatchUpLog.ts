@@ -1,0 +1,58 @@
+/**
+ * Counts and logs how a follower catches up: the appends that it rejects, and the snapshots that it installs. Both are
+ * normal after a restart or an election, so they are not warnings. Each is logged at most once in ten seconds.
+ */
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as RaftMetrics from "../../RaftMetrics.ts"
+import type { Action } from "../consensus/Action.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { AppendEntriesRejected } from "../model/RaftMessage.ts"
+
+const quietMillis = 10_000
+
+/** Returns the report of an action, if it needs one. `state` is that after the action's turn. */
+export type CatchUpLog = (action: Action, state: NodeState) => Effect.Effect<void> | undefined
+
+export const make = (nowMillis: () => number): CatchUpLog => {
+  const reporter = (counter: Metric.Counter<number>) => {
+    let loggedMillis = Number.NEGATIVE_INFINITY
+    let skipped = 0
+    return (line: string): Effect.Effect<void> => {
+      const count = Metric.update(counter, 1)
+      if (nowMillis() - loggedMillis < quietMillis) {
+        skipped += 1
+        return count
+      }
+      const more = skipped === 0 ? "" : ` (and ${skipped} more since the previous line)`
+      loggedMillis = nowMillis()
+      skipped = 0
+      return Effect.andThen(count, Effect.logInfo(line + more))
+    }
+  }
+  const onRejected = reporter(RaftMetrics.appendsRejected)
+  const onInstalled = reporter(RaftMetrics.snapshotsInstalled)
+
+  return (action, { currentTerm }) => {
+    if (action._tag === "RestoreMachine") {
+      const { lastIndex, lastTerm } = action.snapshot
+      return onInstalled(
+        `Installed the leader's snapshot up to index ${lastIndex}, term ${lastTerm}, in term ${currentTerm}`
+      )
+    }
+    const isSent = action._tag === "SendNow" || action._tag === "SendWhenDurable"
+    return isSent && action.message._tag === "AppendEntriesRejected"
+      ? onRejected(describeRejection(action.to, action.message))
+      : undefined
+  }
+}
+
+const describeRejection = (
+  leader: NodeId,
+  { conflictIndex, conflictTerm, prevLogIndex, term }: AppendEntriesRejected
+): string =>
+  `Rejected an append of ${leader} in term ${term} after index ${prevLogIndex}: ` +
+  (conflictTerm === 0
+    ? `this log ends at index ${conflictIndex - 1}`
+    : `this log has term ${conflictTerm} there, from index ${conflictIndex}`)

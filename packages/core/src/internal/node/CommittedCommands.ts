@@ -1,0 +1,80 @@
+/**
+ * A stream of the commands that the state machine has applied, read from the node's log. A command that a session
+ * retried appears once, and a command that the session table rejected does not appear.
+ *
+ * A reader does not prevent compaction. If the log no longer contains the next entry, the stream fails with
+ * `Compacted`, which contains the first index that can be read.
+ */
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import { fromReason, Compacted, type RaftError } from "../../RaftError.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import type { EntryId } from "../model/LogEntry.ts"
+import * as LogEntry from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { SessionId } from "../model/SessionId.ts"
+import * as SessionRecord from "../sessions/SessionRecord.ts"
+import type { RunningNode } from "./RunningNode.ts"
+
+/** One committed command. */
+export interface Committed<Command> extends EntryId {
+  readonly command: Command
+  readonly timestampMillis: number
+  /** Set if the command came through a session. */
+  readonly session?: SessionId & { readonly sequence: number }
+}
+
+/** The largest number of entries that the stream reads at once. */
+const pullSize = 512
+
+/** The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was compacted. */
+export const from = <Command>(
+  node: Pick<
+    RunningNode<unknown>,
+    "appliedBeyond" | "appliedIndex" | "tookEffect" | "restoredIndex" | "state"
+  >,
+  decodeCommand: (payload: Uint8Array) => Command,
+  first: LogIndex.LogIndex
+): Stream.Stream<Committed<Command>, RaftError> =>
+  Stream.unfold(
+    LogIndex.max(first, LogIndex.plus(LogIndex.zero, 1)),
+    Effect.fnUntraced(function* (next: LogIndex.LogIndex) {
+      yield* node.appliedBeyond(LogIndex.plus(next, -1))
+      const { log } = node.state()
+      if (next <= log.base.index) {
+        const firstHeld = LogIndex.plus(log.base.index, 1)
+        return yield* fromReason(new Compacted({ requested: next, firstHeld }))
+      }
+      const last = LogIndex.min(node.appliedIndex(), LogIndex.plus(next, pullSize - 1))
+      const commands: Array<Committed<Command>> = []
+      for (const block of RaftLog.blocksBetween(log, next, last)) {
+        for (const entry of LogEntry.entries(block)) {
+          const command = commandOf(entry, decodeCommand)
+          if (command === undefined) continue
+          const restored = node.restoredIndex()
+          // A snapshot contains the final state of the sessions, but not which earlier entries were retries.
+          if (command.session !== undefined && entry.index <= restored) {
+            if (commands.length > 0) return [commands, entry.index] as const
+            return yield* fromReason(
+              new Compacted({ requested: entry.index, firstHeld: LogIndex.plus(restored, 1) })
+            )
+          }
+          if (node.tookEffect(entry.index)) commands.push(command)
+        }
+      }
+      return [commands, LogIndex.plus(last, 1)] as const
+    })
+  ).pipe(Stream.flattenIterable)
+
+/** The command of an entry, copied out of the log's memory; `undefined` if the entry has none. */
+const commandOf = <Command>(
+  { index, kind, payload, term, timestampMillis }: LogEntry.LogEntry,
+  decodeCommand: (payload: Uint8Array) => Command
+): Committed<Command> | undefined => {
+  if (kind === "Command")
+    return { index, term, timestampMillis, command: decodeCommand(new Uint8Array(payload)) }
+  const record = kind === "Session" ? SessionRecord.decode(payload) : undefined
+  if (record?._tag !== "Command") return undefined
+  const session = { ...record.session, sequence: record.sequence }
+  return { index, term, timestampMillis, command: decodeCommand(new Uint8Array(record.command)), session }
+}

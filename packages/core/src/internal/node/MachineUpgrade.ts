@@ -1,0 +1,97 @@
+/**
+ * Upgrades the state machine's version, like rabbitmq/ra: the leader proposes the highest version that every member
+ * supports according to the attributes that the members exchange when they connect.
+ *
+ * The version changes at one index of the log, by an entry of the kind `Upgrade`, so that every copy behaves the same
+ * from there on. An upgrade to a version that is not newer has no effect.
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Result from "effect/Result"
+import { messageOf } from "../../RaftError.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { MachineSnapshot } from "../model/Snapshot.ts"
+import { toPayload } from "../model/UpgradeEntry.ts"
+import * as Replica from "./Replica.ts"
+import type { RunningNode } from "./RunningNode.ts"
+
+/** After a failed rehearsal. The state may have changed by then. */
+const retryMillis = 60_000
+
+/** Runs until the group has the highest version that this node supports. */
+export const run = Effect.fnUntraced(function* <Command, Reply, View>(
+  node: RunningNode<View>,
+  machine: Machine<Command, Reply, View>
+) {
+  const supported = machine.version ?? 0
+  while (node.machineVersion() < supported) {
+    const state = node.state()
+    // With a timeout, because a peer may restart with a newer binary, which changes nothing in the status.
+    const changed = node.nextStatus(node.nowMillis() + state.config.electionTimeoutMillis)
+    const versions = NodeState.peersOf(state).map((peer) => ofAttributes(node.attributesOf(peer)))
+    const common = Math.min(supported, ...versions)
+    // The rehearsal needs the state with all entries of earlier terms.
+    const isReady = state.role._tag === "Leader" && common > node.machineVersion()
+    if (isReady && Result.isSuccess(yield* Effect.result(node.confirmRead({ mayUseLease: false })))) {
+      const rehearsal = yield* Effect.result(rehearse(machine, node.snapshot(), common))
+      if (Result.isFailure(rehearsal)) {
+        yield* Effect.logError(describeFailure(node.machineVersion(), common, rehearsal.failure.cause))
+        yield* Effect.sleep(retryMillis)
+        continue
+      }
+      // If the proposal fails, it is tried again, or another node has become the leader.
+      yield* Effect.result(node.propose({ kind: "Upgrade", payload: toPayload(common) }))
+    }
+    yield* changed
+  }
+})
+
+/**
+ * Upgrades a copy of the state, and encodes the result. An `upgrade` that throws after its entry is committed would stop
+ * every node, and the previous binary could no longer read the log.
+ */
+const rehearse = Effect.fnUntraced(function* <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  { meta, pieces }: MachineSnapshot,
+  to: number
+) {
+  const inSteps = (bytes: Iterable<Uint8Array>, use: (piece: Uint8Array) => void) => {
+    const iterator = bytes[Symbol.iterator]()
+    const step = Effect.try(() => {
+      const next = iterator.next()
+      if (next.done !== true) use(next.value)
+      return next.done === true
+    })
+    return Effect.repeat(Effect.tap(step, Effect.yieldNow), { until: (isDone) => isDone })
+  }
+  const copy = yield* Effect.try(() => Replica.make(machine))
+  const restoration = yield* Effect.try(() => copy.restore(meta))
+  yield* inSteps(pieces, restoration.add)
+  const upgraded = yield* Effect.try(() => {
+    restoration.finish()
+    copy.upgrade(meta.lastIndex, to)
+    return copy.snapshot()
+  })
+  yield* inSteps(upgraded.pieces, constVoid)
+})
+
+const describeFailure = (from: number, to: number, cause: unknown): string =>
+  `The group stays at version ${from} of its state machine, because the upgrade to version ${to} failed on a copy of ` +
+  `the state: ${messageOf(cause)}. Nothing was changed. Deploy a binary with a correct upgrade, or the previous one`
+
+/** The transport attribute that contains the highest version that a node supports. */
+export const attribute = "machineVersion"
+
+/** The attributes by which a node announces the highest version that it supports. */
+export const attributesOf = ({
+  version = 0
+}: {
+  readonly version?: number | undefined
+}): Record<string, string> => (version === 0 ? {} : { [attribute]: `${version}` })
+
+/** The version in a peer's attributes; 0 while it has not connected. */
+const ofAttributes = (attributes: Readonly<Record<string, string>>): number => {
+  const version = Number(attributes[attribute] ?? "0")
+  return Number.isSafeInteger(version) && version >= 0 ? version : 0
+}

@@ -1,0 +1,162 @@
+/**
+ * What the fibers of a node share (the `Raft` struct of the labs): its state, and the queues and refs between them.
+ *
+ *     callers, peers, timers ─ mailbox ─▶ actor ─ writes ──▶ log writer ─ Persisted ─▶ mailbox
+ *                                           └─── applyCh ─▶ applier ──── a Deferred for each caller
+ */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as MutableRef from "effect/MutableRef"
+import * as Queue from "effect/Queue"
+import * as Random from "effect/Random"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import * as Monotonic from "../../Monotonic.ts"
+import type { RaftConfig } from "../../RaftConfig.ts"
+import { AppendedProposals } from "../calls/Proposals.ts"
+import { PendingReads } from "../calls/Reads.ts"
+import type { Action, Persist } from "../consensus/Action.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import type { RaftLog } from "../consensus/RaftLog.ts"
+import * as Transition from "../consensus/Transition.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { Membership, PeerAddress } from "../model/Membership.ts"
+import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
+import type { AnnouncedStatus } from "../model/RaftStatus.ts"
+import { RaftTrace } from "../trace/RaftTrace.ts"
+import { HealthMonitor } from "./Health.ts"
+import * as Mailbox from "./Mailbox.ts"
+import * as Recovery from "./Recovery.ts"
+import type { Supervisor } from "./Supervisor.ts"
+
+/** The options of a node. The caller has checked all ids. */
+export interface Options<Command, Reply, View> {
+  readonly machine: Machine<Command, Reply, View>
+  readonly clusterName: ClusterName
+  readonly groupId: GroupId
+  readonly nodeId: NodeId
+  /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
+  readonly membership: Membership
+  /** The current addresses of members, by node id. */
+  readonly addresses: ReadonlyMap<string, PeerAddress>
+  /** The address of this node, if it was configured. */
+  readonly address: PeerAddress | null
+  readonly config: RaftConfig
+  readonly attributes: Readonly<Record<string, string>>
+}
+
+/** The rules that a node runs. Tests replace them with faulty ones, to check that the simulator finds the fault. */
+export type Rules = typeof Transition.apply
+
+export const RaftRules = Context.Reference<Rules>("@effect-raft/core/RaftRules", {
+  defaultValue: () => Transition.apply
+})
+
+/** What the actor sends to the applier (`ApplyMsg` in the labs). A message includes all earlier ones. */
+export interface ApplyMessage {
+  readonly log: RaftLog
+  readonly commitIndex: LogIndex.LogIndex
+  /** If this is after the last applied entry, the newest snapshot on disk is restored first. */
+  readonly snapshotIndex: LogIndex.LogIndex
+}
+
+export type Node = Effect.Success<ReturnType<typeof make>>
+
+/** Recovers the state from the store, which stays open until the Scope closes. Starts no fiber. */
+export const make = Effect.fnUntraced(function* <Command, Reply, View>(
+  options: Options<Command, Reply, View>,
+  supervisor: Supervisor
+) {
+  const { clusterName, config, groupId, membership, nodeId } = options
+  const clock = yield* Clock.Clock
+  const random = yield* Random.Random
+  const tracer = (yield* RaftTrace)(nodeId)
+
+  const nowMillis = () => Monotonic.millisOf(clock)
+  const takeReadings = (): NodeState.Readings => ({
+    nowMillis: nowMillis(),
+    wallMillis: clock.currentTimeMillisUnsafe(),
+    jitter: random.nextDoubleUnsafe()
+  })
+  const randomNumber = () => Math.floor(random.nextDoubleUnsafe() * 2 ** 45)
+
+  const owner = { clusterName, groupId, nodeId }
+  const { actions, founders, identity, state, store } = yield* Recovery.recover({
+    machine: options.machine,
+    owner,
+    config,
+    membership,
+    newRequestId: randomNumber,
+    takeReadings
+  })
+  tracer.onStart?.(state, nowMillis())
+  const stateRef = MutableRef.make(state)
+
+  const writes = yield* Queue.unbounded<Persist>()
+  yield* Queue.offerAll(writes, actions.filter(isPersist))
+  const applyCh = yield* Queue.sliding<ApplyMessage>(1)
+  // Entries that were known to be committed before the restart are applied without waiting for a leader.
+  const snapshotIndex = state.snapshot?.lastIndex ?? LogIndex.zero
+  yield* Queue.offer(applyCh, { log: state.log, commitIndex: state.commitIndex, snapshotIndex })
+  const applied = yield* SubscriptionRef.make(LogIndex.zero)
+
+  return {
+    owner,
+    config,
+    store,
+    /** What the node found in its store when it started. */
+    recovered: { identity, founders, snapshotIndex, term: state.currentTerm },
+    supervisor,
+    tracer,
+    rules: yield* RaftRules,
+    /** The monotonic clock, in milliseconds. */
+    nowMillis,
+    takeReadings,
+    /** A random number, so that no earlier run of the node has used it. */
+    randomNumber,
+    /** Identifies this run of the node to its peers. */
+    runId: randomNumber(),
+    /** Only a turn assigns it. */
+    stateRef,
+    /** The state as of the last turn. */
+    state: () => MutableRef.get(stateRef),
+    mailbox: yield* Mailbox.make(config),
+    /** From the actor to the log writer. */
+    writes,
+    /** From the actor to the applier. It keeps only the latest message. */
+    applyCh,
+    /** Role, term, leader and membership; see {@link announce}. */
+    status: yield* SubscriptionRef.make(statusOf(state, false)),
+    /** The index of the last applied entry. The applier sets it after each batch. */
+    applied,
+    health: new HealthMonitor({
+      state: () => MutableRef.get(stateRef),
+      appliedIndex: () => SubscriptionRef.getUnsafe(applied),
+      nowMillis
+    }),
+    proposals: new AppendedProposals(),
+    reads: new PendingReads(config.requestTimeoutMillis)
+  }
+})
+
+export const isPersist = (action: Action): action is Persist => action._tag === "Persist"
+
+export const statusOf = (state: NodeState.NodeState, isStopped: boolean): AnnouncedStatus => ({
+  role: isStopped ? "Shutdown" : state.role._tag,
+  term: state.currentTerm,
+  leader: isStopped ? null : NodeState.leaderOf(state),
+  membership: state.membership,
+  transferTo: isStopped ? null : (NodeState.transferTo(state) ?? null)
+})
+
+/** Sets the status. It is computed under the lock of the ref, so "Shutdown" stays the last one. */
+export const announce = ({ state, status, supervisor }: Node): Effect.Effect<void> =>
+  SubscriptionRef.update(status, () => statusOf(state(), supervisor.stopped() !== undefined))
+
+export const hasStatusChanged = (before: NodeState.NodeState, after: NodeState.NodeState): boolean =>
+  before.role._tag !== after.role._tag ||
+  before.currentTerm !== after.currentTerm ||
+  before.membership !== after.membership ||
+  NodeState.transferTo(before) !== NodeState.transferTo(after) ||
+  NodeState.leaderOf(before) !== NodeState.leaderOf(after)

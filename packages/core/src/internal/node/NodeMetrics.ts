@@ -1,0 +1,113 @@
+/**
+ * Registers the metrics that are read from a running node when they are exported.
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Metric from "effect/Metric"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import * as RaftMetrics from "../../RaftMetrics.ts"
+import type { AppendedProposals } from "../calls/Proposals.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import type { GroupId, NodeId } from "../model/NodeId.ts"
+import { type AnnouncedStatus, Role } from "../model/RaftStatus.ts"
+import type { Term } from "../model/Term.ts"
+import * as PeerDirectory from "./PeerDirectory.ts"
+import type { RunningNode } from "./RunningNode.ts"
+
+/** Adds the attributes of a node to all metrics that `effect` records. */
+export const withAttributes = <A, E, R>(
+  node: { readonly groupId: GroupId; readonly nodeId: NodeId },
+  effect: Effect.Effect<A, E, R>
+): Effect.Effect<A, E, R> =>
+  Effect.updateService(effect, Metric.CurrentMetricAttributes, (attributes) => ({
+    ...attributes,
+    node: node.nodeId,
+    group: node.groupId
+  }))
+
+/** Counts elections and changes of the leader until the Scope closes. */
+const countElections = Effect.fnUntraced(function* (node: RunningNode<unknown>, initialTerm: Term) {
+  const counts = { started: 0, leaderChanges: 0 }
+  let [lastTerm, lastLeader] = [initialTerm, null as NodeId | null]
+  const count = ({ leader, role, term }: AnnouncedStatus): void => {
+    // The only voter of a group becomes the leader in the turn in which it starts the election.
+    if (term > lastTerm && (role === "Candidate" || role === "Leader")) counts.started += 1
+    if (leader !== null && lastLeader !== null && leader !== lastLeader) counts.leaderChanges += 1
+    lastTerm = term
+    lastLeader = leader ?? lastLeader
+  }
+  yield* node.fork(
+    "electionCounts",
+    Stream.runForEach(SubscriptionRef.changes(node.status), (status) => Effect.sync(() => count(status)))
+  )
+  return counts
+})
+
+export interface Sources {
+  readonly proposals: Pick<AppendedProposals, "oldestMillis" | "outcomes">
+  readonly connected: ReadonlySet<NodeId>
+  readonly snapshotBytes: () => number
+  /** The term with which the node has started. */
+  readonly initialTerm: Term
+}
+
+/** Registers the metrics until the Scope closes. */
+export const register = Effect.fnUntraced(function* (
+  node: RunningNode<unknown>,
+  { connected, initialTerm, proposals, snapshotBytes }: Sources
+) {
+  const context = yield* Effect.context()
+  const elections = yield* countElections(node, initialTerm)
+  const gauge = (metric: Metric.Gauge<number>, read: () => number) =>
+    Metric.registerUnsafe(metric, context, {
+      get: () => ({ value: read() }),
+      update: constVoid,
+      modify: constVoid
+    })
+  const counter = (metric: Metric.Counter<number>, read: () => number) =>
+    Metric.registerUnsafe(metric, context, {
+      get: () => ({ count: read(), incremental: true }),
+      update: constVoid,
+      modify: constVoid
+    })
+  const role = () => (node.stopped() === undefined ? node.state().role._tag : "Shutdown")
+  const hasLeader = () => node.stopped() === undefined && NodeState.leaderOf(node.state()) !== null
+  const oldestSeconds = () => {
+    const oldestMillis = proposals.oldestMillis()
+    return oldestMillis === undefined ? 0 : (node.nowMillis() - oldestMillis) / 1000
+  }
+  const isHealthy = () => node.stopped() === undefined && node.health.current().state === "Healthy"
+  const lagMillis = () => node.health.current().lagMillis ?? node.nowMillis() - node.state().startMillis
+
+  const registrations = [
+    ...Role.literals.map((literal) =>
+      gauge(Metric.withAttributes(RaftMetrics.role, { role: literal }), () => (role() === literal ? 1 : 0))
+    ),
+    gauge(RaftMetrics.term, () => node.state().currentTerm),
+    gauge(RaftMetrics.hasLeader, () => (hasLeader() ? 1 : 0)),
+    gauge(RaftMetrics.lastIndex, () => node.state().log.lastIndex),
+    gauge(RaftMetrics.commitIndex, () => node.state().commitIndex),
+    gauge(RaftMetrics.appliedIndex, node.appliedIndex),
+    gauge(RaftMetrics.healthy, () => (isHealthy() ? 1 : 0)),
+    gauge(RaftMetrics.lagSeconds, () => lagMillis() / 1000),
+    gauge(RaftMetrics.oldestUnflushedSeconds, () => node.health.current().unflushedMillis / 1000),
+    gauge(RaftMetrics.peers, () => PeerDirectory.peers(node.state()).size),
+    gauge(RaftMetrics.connectedPeers, () => connected.size),
+    counter(RaftMetrics.elections, () => elections.started),
+    counter(RaftMetrics.leaderChanges, () => elections.leaderChanges),
+    ...(["applied", "none", "unknown"] as const).map((outcome) =>
+      counter(Metric.withAttributes(RaftMetrics.proposals, { outcome }), () => proposals.outcomes[outcome])
+    ),
+    ...(["proposals", "reads", "forwarded"] as const).map((kind) =>
+      gauge(Metric.withAttributes(RaftMetrics.waitingCalls, { kind }), () => node.waiting()[kind])
+    ),
+    gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds),
+    gauge(RaftMetrics.snapshotBytes, snapshotBytes)
+  ]
+  yield* Effect.addFinalizer(() =>
+    Effect.sync(() => {
+      for (const registration of registrations) registration.remove()
+    })
+  )
+})

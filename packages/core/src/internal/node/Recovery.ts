@@ -1,0 +1,115 @@
+/**
+ * Recovers a node's state from its store at startup.
+ */
+import * as Effect from "effect/Effect"
+import type { Action } from "../consensus/Action.ts"
+import * as ClusterCreation from "../consensus/ClusterCreation.ts"
+import * as FirstElection from "../consensus/FirstElection.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import * as Snapshotting from "../consensus/Snapshotting.ts"
+import * as ClusterIdentity from "../model/ClusterIdentity.ts"
+import type { Machine } from "../model/Machine.ts"
+import { type Membership, allMembers } from "../model/Membership.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import type { RaftConfig } from "../../RaftConfig.ts"
+import {
+  isUsed,
+  type StoreOwner,
+  type LogStore,
+  StorageError,
+  DamagedStore,
+  RaftStorage
+} from "../ports/RaftStorage.ts"
+import * as ForcedRecovery from "./ForcedRecovery.ts"
+
+export interface Options<Command, Reply, View> {
+  readonly machine: Machine<Command, Reply, View>
+  readonly owner: StoreOwner
+  readonly config: RaftConfig
+  /** The initial membership, for a cluster that is not created yet. */
+  readonly membership: Membership
+  readonly newRequestId: () => number
+  readonly takeReadings: () => NodeState.Readings
+}
+
+/**
+ * The identity of the store. It is durable before the node sends any message. A node that is the only member creates
+ * its cluster immediately.
+ */
+const identityOf = Effect.fnUntraced(function* (store: LogStore, founders: Membership, self: NodeId) {
+  if (store.recovered.identity === undefined && isUsed(store.recovered)) return yield* withoutIdentity(self)
+  const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
+  const creation = { self, identity: stored, membership: founders, introductions: new Map() }
+  const cluster = stored.cluster ?? ClusterCreation.next(creation) ?? null
+  const identity = { ...stored, cluster }
+  if (store.recovered.identity === undefined || cluster !== stored.cluster)
+    yield* store.saveIdentity(identity)
+  return identity
+})
+
+/** Without an identity, a store with a log could join any cluster. */
+const withoutIdentity = (nodeId: NodeId) =>
+  Effect.fail(
+    new StorageError({
+      reason: new DamagedStore({
+        location: `the store of node ${nodeId}`,
+        offset: 0,
+        detail: "it contains a log, but not the id of the cluster to which the log belongs"
+      })
+    })
+  )
+
+/** The log determines the members of a cluster. Warns if the node was started with a different list. */
+const warnIfMembersDiffer = (configured: Membership, state: NodeState.NodeState): Effect.Effect<void> => {
+  const namesOf = (membership: Membership) =>
+    allMembers(membership)
+      .map(({ id }) => id)
+      .toSorted()
+  const [named, present] = [namesOf(configured), namesOf(state.membership)]
+  return named.length === 0 || named.join() === present.join()
+    ? Effect.void
+    : Effect.logWarning(
+        `This node was started with the members ${named.join(", ")}, but its cluster has the members ${present.join(", ") || "(unknown)"}. ` +
+          "The list is ignored. To change the cluster, add or remove members (effect-raft member add, member remove)"
+      )
+}
+
+/**
+ * Opens the store until the Scope closes. `actions` contains the writes that are still due: the term in which the node
+ * joined its cluster, and what makes the log consistent with the snapshot.
+ */
+export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
+  options: Options<Command, Reply, View>
+) {
+  const { config, membership, newRequestId, owner, takeReadings } = options
+  const storage = yield* RaftStorage
+  const store = yield* storage.open(owner)
+  for (const note of store.recovered.notes) yield* Effect.logWarning(note)
+
+  const { base, blocks, committed, hardState } = store.recovered
+  const snapshot = yield* ForcedRecovery.complete(store, options.machine)
+  const firstRequestId = newRequestId()
+  const readings = takeReadings()
+  const initial = NodeState.initial({
+    self: owner.nodeId,
+    config,
+    membership: store.recovered.identity?.cluster?.membership ?? membership,
+    hardState,
+    base,
+    blocks,
+    committed,
+    snapshot,
+    firstRequestId,
+    readings,
+    hasCluster: false
+  })
+  const founders = initial.membership
+  const identity = yield* identityOf(store, founders, owner.nodeId)
+  const actions: Array<Action> = []
+  const emit = (action: Action) => void actions.push(action)
+  const found = identity.cluster ? ClusterCreation.withCluster(initial, identity.cluster, emit) : initial
+  const reconciled = Snapshotting.reconcile(found, emit)
+  const state = FirstElection.atStart(reconciled, readings)
+  if (state.hasCluster) yield* warnIfMembersDiffer(membership, state)
+  return { store, state, actions, identity, founders }
+})

@@ -1,0 +1,203 @@
+/**
+ * The replicated state of a node: the state machine, its version, and the clients' sessions, which decide whether a
+ * command from a session is applied.
+ */
+import { messageOf, ProgramTooOld } from "../../RaftError.ts"
+import type { Applied } from "../calls/Proposals.ts"
+import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import {
+  type ApplyMeta,
+  type BinaryCodec,
+  CommandDefect,
+  CommandFailed,
+  type Restoration,
+  type Machine,
+  type Subscribe
+} from "../model/Machine.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
+import * as StateDigest from "../model/StateDigest.ts"
+import * as Term from "../model/Term.ts"
+import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import * as SessionRecord from "../sessions/SessionRecord.ts"
+import type { SessionAnswer } from "../sessions/SessionRecord.ts"
+import { SessionTable } from "../sessions/SessionTable.ts"
+import type { ReplicaSnapshot } from "../snapshots/Snapshotter.ts"
+
+/**
+ * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
+ * process has used up its stack or memory, or runs an older program.
+ */
+export interface Replica<View> {
+  /**
+   * Applies the next entry. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for a
+   * session's entry, and `undefined` for all others.
+   */
+  readonly apply: (entry: LogEntry) => unknown
+  readonly view: () => View
+  readonly subscribe: Subscribe | undefined
+  /** The state machine's current version. */
+  readonly version: () => number
+  /** What an `Upgrade` entry at `index` does. */
+  readonly upgrade: (index: LogIndex.LogIndex, to: number) => void
+  readonly snapshot: () => ReplicaSnapshot
+  /** Captures the current state, including the sessions, and returns steps that compute its digest. */
+  readonly digest: () => StateDigest.Steps
+  /** Begins to replace the whole state with a snapshot. Its pieces may have any size. */
+  readonly restore: (meta: SnapshotMeta) => Restoration
+}
+
+export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View>): Replica<View> => {
+  const instance = machine.make()
+  const sessions = new SessionTable()
+  const supported = machine.version ?? 0
+  let version = 0
+  /** Of the last entry, so that the next one shows whether a new term begins. */
+  let last: ApplyMeta = {
+    index: LogIndex.zero,
+    term: Term.zero,
+    timestampMillis: 0,
+    termStartMillis: 0,
+    uptimeMillis: 0,
+    machineVersion: 0
+  }
+
+  const metaOf = ({ index, term, timestampMillis }: LogEntry): ApplyMeta => ({
+    index,
+    term,
+    timestampMillis,
+    termStartMillis: term === last.term ? last.termStartMillis : timestampMillis,
+    uptimeMillis: last.uptimeMillis + (term === last.term ? timestampMillis - last.timestampMillis : 0),
+    machineVersion: version
+  })
+
+  const upgrade = (index: LogIndex.LogIndex, to: number): void => {
+    if (to <= version) return
+    if (to > supported) throw new ProgramTooOld({ index, version: to, supported })
+    instance.upgrade?.(version, to)
+    version = to
+  }
+
+  const applyCommand = (command: Uint8Array, meta: ApplyMeta): Reply | CommandFailed => {
+    try {
+      return instance.apply(machine.command.decode(command), meta, command)
+    } catch (cause) {
+      if (!(cause instanceof CommandDefect)) throw cause
+      return new CommandFailed({ index: meta.index, isApplied: false, detail: messageOf(cause) })
+    }
+  }
+
+  const applyRecord = (record: Uint8Array, meta: ApplyMeta): SessionAnswer =>
+    sessions.apply(SessionRecord.decode(record), meta, (command) => {
+      const reply = applyCommand(command, meta)
+      return reply instanceof CommandFailed ? reply : encodeReply(machine.reply, meta.index, reply)
+    })
+
+  return {
+    apply: (entry) => {
+      const meta = metaOf(entry)
+      sessions.passTime(last, meta)
+      last = meta
+      switch (entry.kind) {
+        case "Command":
+          return applyCommand(entry.payload, meta)
+        case "Session":
+          return applyRecord(entry.payload, meta)
+        case "Upgrade":
+          return upgrade(entry.index, UpgradeEntry.fromPayload(entry.payload))
+        case "Configuration":
+        case "NoOp":
+          return undefined
+      }
+    },
+    view: instance.view,
+    subscribe: instance.subscribe,
+    version: () => version,
+    upgrade,
+    snapshot: () => {
+      const section = sessions.toSection()
+      const pieces = instance.snapshot()
+      return {
+        termStartMillis: last.termStartMillis,
+        uptimeMillis: last.uptimeMillis,
+        sessionBytes: section?.byteLength ?? 0,
+        machineVersion: version,
+        pieces: section === undefined ? pieces : prepend(section, pieces)
+      }
+    },
+    digest: () => {
+      const ofSessions = StateDigest.ofBytes(sessions.toSection() ?? new Uint8Array())
+      const steps = instance.digest?.() ?? StateDigest.ofPieces(instance.snapshot())
+      return () => {
+        const digest = steps()
+        return digest === undefined ? undefined : (digest + ofSessions) % Number.MAX_SAFE_INTEGER
+      }
+    },
+    restore: (meta) => {
+      const { lastIndex, machineVersion: to = 0, sessionBytes = 0 } = meta
+      if (to > supported) throw new ProgramTooOld({ index: lastIndex, version: to, supported })
+      const section = new Uint8Array(sessionBytes)
+      let sectionFill = 0
+      const restoration = instance.restore({ index: lastIndex, version: to })
+      return {
+        add: (piece) => {
+          const taken = Math.min(sessionBytes - sectionFill, piece.byteLength)
+          section.set(piece.subarray(0, taken), sectionFill)
+          sectionFill += taken
+          if (taken < piece.byteLength) restoration.add(piece.subarray(taken))
+        },
+        finish: () => {
+          if (sectionFill < sessionBytes)
+            throw new RangeError(
+              `the snapshot has ${sectionFill} bytes, but its metadata says that the sessions have ${sessionBytes}`
+            )
+          sessions.restore(sessionBytes === 0 ? undefined : section)
+          restoration.finish()
+          version = to
+          last = {
+            index: lastIndex,
+            term: meta.lastTerm,
+            timestampMillis: meta.lastTimestampMillis,
+            termStartMillis: meta.termStartMillis,
+            uptimeMillis: meta.uptimeMillis ?? 0,
+            machineVersion: to
+          }
+        }
+      }
+    }
+  }
+}
+
+/** Encodes a reply. If it does not match its schema, only the call fails, not the node. */
+export const encodeReply = <Reply>(
+  codec: BinaryCodec<Reply>,
+  index: LogIndex.LogIndex,
+  reply: Reply
+): Uint8Array | CommandFailed => {
+  try {
+    return codec.encode(reply)
+  } catch (cause) {
+    return new CommandFailed({
+      index,
+      isApplied: true,
+      detail: `it does not match the schema: ${messageOf(cause)}`
+    })
+  }
+}
+
+/** Encodes the reply to a proposal for another process. */
+export const encodeApplied = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  kind: ProposalKind,
+  { index, reply }: Applied
+): Uint8Array | CommandFailed =>
+  kind === "Session"
+    ? SessionRecord.answerCodec.encode(reply as SessionAnswer)
+    : encodeReply(machine.reply, index, reply as Reply)
+
+const prepend = <A>(first: A, others: Iterable<A>): Iterable<A> => ({
+  *[Symbol.iterator]() {
+    yield first
+    yield* others
+  }
+})

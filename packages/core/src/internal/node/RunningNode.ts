@@ -1,0 +1,47 @@
+/**
+ * The interface of a running node for the modules that implement calls: `Raft`, `calls/` and `server/`.
+ */
+import type * as Effect from "effect/Effect"
+import type * as SubscriptionRef from "effect/SubscriptionRef"
+import type { RaftError } from "../../RaftError.ts"
+import type { AdminCalls } from "../calls/AdminCalls.ts"
+import type { ForwardingNode } from "../calls/Proposals.ts"
+import type { ReadingNode } from "../calls/Reads.ts"
+import type { LogIndex } from "../model/LogIndex.ts"
+import type { AnnouncedStatus } from "../model/RaftStatus.ts"
+import type { MachineSnapshot } from "../model/Snapshot.ts"
+import type { Endpoint } from "../ports/RaftTransport.ts"
+import type { Applier } from "./Applier.ts"
+import type { Handshakes } from "./Handshakes.ts"
+import type { HealthMonitor } from "./Health.ts"
+import type { Supervisor } from "./Supervisor.ts"
+
+/** The number of calls that wait. */
+export interface Waiting {
+  /** Proposals in this leader's log that are not applied yet. */
+  readonly proposals: number
+  readonly reads: number
+  /** Commands that were forwarded to the leader. */
+  readonly forwarded: number
+}
+
+/** A running node. `Raft` adds the types of the state machine. */
+export interface RunningNode<View>
+  extends
+    ForwardingNode,
+    ReadingNode<View>,
+    Pick<AdminCalls, "changeMembership" | "transferLeadership">,
+    Pick<Applier<View>, "appliedIndex" | "restoredIndex" | "subscribe" | "tookEffect">,
+    Pick<Handshakes, "clusterId" | "missingFounders" | "refusals">,
+    Pick<Endpoint, "attributesOf">,
+    Pick<Supervisor, "failure" | "fork" | "runFork"> {
+  readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
+  readonly health: Pick<HealthMonitor, "current" | "lagMillis" | "whyOutdated">
+  /** Fails when the node stops or is not up to date. */
+  readonly untilOutdated: Effect.Effect<never, RaftError>
+  readonly waiting: () => Waiting
+  /** The state machine's current state as a snapshot. */
+  readonly snapshot: () => MachineSnapshot
+  /** Waits until an entry after `index` is applied. The wait fails like `untilOutdated`. */
+  readonly appliedBeyond: (index: LogIndex) => Effect.Effect<void, RaftError>
+}

@@ -1,0 +1,193 @@
+/**
+ * Starts a node: first the state and the queues (see Node), then one fiber for each part.
+ *
+ * | fiber | waits for |
+ * | --- | --- |
+ * | actor | events and requests in the mailbox |
+ * | log writer | writes |
+ * | applier | committed entries in `applyCh` |
+ * | role fibers, until role or term change | timers, votes and snapshots to send (see RoleFibers) |
+ * | inbox | forwarded commands, their replies, and digests |
+ * | reads | readers that have found their time slice used up |
+ * | timeouts | the request timeout of the oldest call |
+ * | snapshotter, idle snapshots, snapshot receiver | a snapshot to write; a second without entries; a leader's pieces |
+ * | peer directory, cluster | a change of members or addresses; the founding members, and nodes that join |
+ * | consistency check | digests to compute or compare |
+ * | health | the next check of the lag and the disk |
+ * | machine upgrade | the moment when all members support a new version |
+ *
+ * If any of them fails, the node stops (see Supervisor).
+ */
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
+import * as AtLeader from "../calls/AtLeader.ts"
+import { type Forwarder, isForwardingMessage } from "../calls/Forwarding.ts"
+import * as MessageCheck from "../consensus/MessageCheck.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
+import { fromReason, type MachineFailure, type ProgramTooOld } from "../../RaftError.ts"
+import type { RaftStorage, StorageError } from "../ports/RaftStorage.ts"
+import type { RaftTransport, TransportError } from "../ports/RaftTransport.ts"
+import * as Actor from "./Actor.ts"
+import * as Applier from "./Applier.ts"
+import * as Calls from "./Calls.ts"
+import * as ConsistencyCheck from "./ConsistencyCheck.ts"
+import * as LogWriter from "./LogWriter.ts"
+import * as MachineUpgrade from "./MachineUpgrade.ts"
+import * as Node from "./Node.ts"
+import * as NodeMetrics from "./NodeMetrics.ts"
+import * as PeerDirectory from "./PeerDirectory.ts"
+import * as Peers from "./Peers.ts"
+import type { RunningNode } from "./RunningNode.ts"
+import * as Snapshots from "./Snapshots.ts"
+import * as Supervisor from "./Supervisor.ts"
+
+/** Starts a node, which runs until the Scope closes or the node fails. */
+export const make = <Command, Reply, View>(
+  options: Node.Options<Command, Reply, View>
+): Effect.Effect<
+  RunningNode<View>,
+  StorageError | TransportError | MachineFailure | ProgramTooOld,
+  RaftStorage | RaftTransport | Scope.Scope
+> =>
+  NodeMetrics.withAttributes(
+    options,
+    Effect.gen(function* () {
+      const supervisor = yield* Supervisor.make(options.nodeId)
+      const { metrics, running } = yield* Scope.provide(start(options, supervisor), supervisor.scope)
+      // In the caller's Scope, so that the metrics also show a node that has failed.
+      yield* NodeMetrics.register(running, metrics)
+      return running
+    })
+  )
+
+const start = Effect.fnUntraced(function* <Command, Reply, View>(
+  options: Node.Options<Command, Reply, View>,
+  supervisor: Supervisor.Supervisor
+) {
+  const { machine } = options
+  const { fork } = supervisor
+  const node = yield* Node.make(options, supervisor)
+  const applier = Applier.make(node, machine)
+  const peers = yield* Peers.open(node, options)
+  const calls = yield* Calls.make(node, machine, peers, applier)
+  const snapshots = yield* Snapshots.start(node, peers, applier)
+  const consistencyCheck = makeConsistencyCheck(node, peers)
+  const slices = yield* TimeSlice.makeShared(node.nowMillis)
+  const statusWatch = AtLeader.makeStatusWatch(node.status, node.nowMillis, supervisor.runFork)
+
+  yield* fork("applier", Applier.run(node, applier, { consistencyCheck, snapshots }))
+  yield* fork("logWriter", LogWriter.run(node.writes, node.store, node.mailbox.post, node.health))
+  yield* fork("inbox", readInbox(node, peers, calls.forwarder, consistencyCheck))
+  yield* fork("consistencyCheck", consistencyCheck.run)
+  yield* fork("statusWatch", statusWatch.run)
+  yield* fork("reads", slices.serve)
+  yield* fork("health", node.health.run)
+  yield* fork("actor", Actor.run(node, peers, calls, snapshots))
+
+  const untilOutdated = Effect.raceFirst(
+    supervisor.ended,
+    Effect.mapError(node.health.untilOutdated, fromReason)
+  )
+  const running: RunningNode<View> = {
+    state: node.state,
+    status: node.status,
+    nextStatus: statusWatch.next,
+    nowMillis: node.nowMillis,
+    health: node.health,
+    untilOutdated,
+    clusterId: peers.handshakes.clusterId,
+    missingFounders: peers.handshakes.missingFounders,
+    refusals: peers.handshakes.refusals,
+    attributesOf: peers.endpoint.attributesOf,
+    propose: calls.propose,
+    forward: calls.forwarder.forward,
+    confirmRead: calls.confirmRead,
+    changeMembership: calls.admin.changeMembership,
+    transferLeadership: calls.admin.transferLeadership,
+    waiting: () => ({
+      proposals: node.proposals.size,
+      reads: node.reads.size,
+      forwarded: calls.forwarder.size()
+    }),
+    look: (look) =>
+      Effect.flatten(
+        slices.run(() => {
+          const reason = supervisor.stopped()
+          return reason === undefined ? Effect.succeed(look(applier.view())) : Effect.fail(reason)
+        })
+      ),
+    subscribe: applier.subscribe,
+    machineVersion: applier.version,
+    snapshot: snapshots.capture,
+    appliedIndex: applier.appliedIndex,
+    appliedBeyond: (index) =>
+      Effect.suspend(() =>
+        applier.appliedIndex() > index
+          ? Effect.void
+          : Effect.raceFirst(applier.appliedBeyond(index), untilOutdated)
+      ),
+    restoredIndex: applier.restoredIndex,
+    tookEffect: applier.tookEffect,
+    fork,
+    runFork: supervisor.runFork,
+    stopped: supervisor.stopped,
+    failure: supervisor.failure
+  }
+  yield* fork("machineUpgrade", MachineUpgrade.run(running, machine))
+
+  yield* supervisor.watch((reason) =>
+    Effect.suspend(() => {
+      node.tracer.onStop?.(reason)
+      calls.failAll(reason)
+      return Node.announce(node)
+    })
+  )
+  const metrics = {
+    proposals: node.proposals,
+    connected: peers.connected,
+    snapshotBytes: snapshots.sizeBytes,
+    initialTerm: node.recovered.term
+  }
+  return { running, metrics }
+})
+
+const makeConsistencyCheck = (node: Node.Node, peers: Peers.Peers) =>
+  ConsistencyCheck.make({
+    self: node.owner.nodeId,
+    intervalMillis: node.config.consistencyCheckIntervalMillis,
+    membership: () => node.state().membership,
+    broadcast: (digest) => {
+      const message = { _tag: "StateDigest", term: node.state().currentTerm, ...digest } as const
+      for (const peer of PeerDirectory.peers(node.state()).keys()) peers.send(peer, message)
+    }
+  })
+
+/** Handles the messages that do not concern the rules. */
+const readInbox = Effect.fnUntraced(function* (
+  node: Node.Node,
+  peers: Peers.Peers,
+  forwarder: Forwarder,
+  consistencyCheck: ConsistencyCheck.ConsistencyCheck
+) {
+  while (true) {
+    const events = yield* Queue.takeAll(peers.inbox)
+    let isOver = TimeSlice.begin(node.nowMillis)
+    for (const event of events) {
+      // Each forwarded command is decoded to check it.
+      if (isOver()) {
+        yield* Effect.yieldNow
+        isOver = TimeSlice.begin(node.nowMillis)
+      }
+      if (event._tag === "PeerLost") {
+        forwarder.onPeerLost(event.peer)
+        continue
+      }
+      const { from, message } = event
+      node.tracer.onEvent?.(event)
+      if (isForwardingMessage(message)) forwarder.onMessage(from, message)
+      else if (message._tag === "StateDigest" && MessageCheck.isMember(node.state(), from))
+        consistencyCheck.onDigest(from, message)
+    }
+  }
+})

@@ -1,0 +1,328 @@
+/**
+ * Processes the requests of remote clients.
+ *
+ * Each command has a fiber, which ends with the connection. All linearizable queries of a batch share one, and
+ * wait for one quorum round, which is sufficient because they arrived before it began (thesis, section 6.4).
+ *
+ * Requests are not forwarded: a node that is not the leader redirects the client. While there is no leader, they wait
+ * for a short time (see AwaitLeader). The commands of a client that disconnects remain in the log.
+ */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
+import * as Scope from "effect/Scope"
+import {
+  type AwaitLeaderRequest,
+  type RaftClientService,
+  type ClientRequest,
+  excessOf,
+  isStreamRequest,
+  neededRoles,
+  type ProposalRequest,
+  type QueryConsistency,
+  type QueryRequest,
+  type AcceptedConnection,
+  type AcceptOptions
+} from "../ports/RaftClientTransport.ts"
+import type { RaftConfig } from "../../RaftConfig.ts"
+import * as CertificateRole from "../../CertificateRole.ts"
+import {
+  Forbidden,
+  InvalidCommand,
+  InvalidQuery,
+  messageOf,
+  Overloaded,
+  type RaftErrorReason
+} from "../../RaftError.ts"
+import type { Proposal } from "../calls/Proposals.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import { until } from "../model/Condition.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
+import * as Spans from "../model/Spans.ts"
+import * as ProposalCheck from "../node/ProposalCheck.ts"
+import { encodeApplied } from "../node/Replica.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import * as SessionOperations from "../sessions/SessionOperations.ts"
+import * as SessionRecord from "../sessions/SessionRecord.ts"
+import * as AwaitLeader from "./AwaitLeader.ts"
+import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
+
+/** The attribute by which a node tells its peers the address at which its clients connect. */
+export const clientAttribute = "client"
+
+/** Adds the address for clients to the attributes of a node, unless they contain one. */
+export const withAddress = <Options extends { readonly attributes: Readonly<Record<string, string>> }>(
+  options: Options,
+  address: string | null
+): Options =>
+  address === null
+    ? options
+    : { ...options, attributes: { [clientAttribute]: address, ...options.attributes } }
+
+export interface Options<Command, Reply, View> {
+  readonly machine: Machine<Command, Reply, View>
+  readonly node: RunningNode<View>
+  readonly clusterName: ClusterName
+  readonly groupId: GroupId
+  readonly nodeId: NodeId
+  readonly config: RaftConfig
+  readonly streams: ClientStreams
+}
+
+/** Pending queries for the leader on one connection. All of them are checked whenever the node's state changes. */
+const maxLeaderQueries = 16
+
+/**
+ * The pending queries of all connections take at most `maxUncommittedBytes`. Each connection may have this much in any
+ * case, so that one that does not read its answers cannot lock the others out.
+ */
+const reservedQueryBytes = 64 * 1024
+
+/** What the connections of a node share. */
+interface Shared {
+  readonly whenLed: AwaitLeader.AwaitLeader
+  queryBytes: number
+}
+
+/** The current leader and its address for clients. */
+interface KnownLeader {
+  readonly leader: NodeId
+  /** `null` if this node is the leader. */
+  readonly at: string | null
+}
+
+/** `undefined` if there is no leader, or if its address is not known. */
+const knownLeader = (node: RunningNode<unknown>): KnownLeader | undefined => {
+  // The state of a stopped node does not change any more, and may still be that of a leader.
+  if (node.stopped() !== undefined || AwaitLeader.isLeaderUnknown(node)) return undefined
+  const leader = NodeState.leaderOf(node.state())
+  if (leader === null) return undefined
+  if (leader === node.state().self) return { leader, at: null }
+  const at = node.attributesOf(leader)[clientAttribute]
+  return at === undefined ? undefined : { leader, at }
+}
+
+export const make = <Command, Reply, View>(
+  options: Options<Command, Reply, View>
+): RaftClientService["Service"] => {
+  const { clusterName, config, groupId, machine, node, nodeId } = options
+  const shared: Shared = { whenLed: AwaitLeader.make(node), queryBytes: 0 }
+  return {
+    handshake: () => ({
+      clusterName,
+      clusterId: node.clusterId(),
+      groupId,
+      machineName: machine.name,
+      nodeId,
+      maxClientRequests: config.maxClientRequests,
+      maxCommandBytes: config.maxCommandBytes,
+      leaderAt: knownLeader(node)?.at ?? null
+    }),
+    accept: (client) => new ServedConnection(options, client, shared)
+  }
+}
+
+class ServedConnection<Command, Reply, View> implements AcceptedConnection {
+  private readonly options: Options<Command, Reply, View>
+  private readonly client: AcceptOptions
+  private readonly shared: Shared
+  /** The fibers of the pending requests end with it. */
+  private readonly scope = Scope.makeUnsafe()
+  private leaderQueries = 0
+  /** Closed while the client has not received earlier answers. */
+  private readonly hasRoom = Latch.makeUnsafe(true)
+  /** The size of the pending queries. */
+  private queryBytes = 0
+  private readonly streams: ConnectionStreams
+  private inFlight = 0
+  private hasEnded = false
+
+  constructor(options: Options<Command, Reply, View>, client: AcceptOptions, shared: Shared) {
+    this.options = options
+    this.client = client
+    this.shared = shared
+    this.streams = options.streams.accept(client)
+  }
+
+  take(requests: ReadonlyArray<ClientRequest>): void {
+    const { maxClientRequests } = this.options.config
+    const { role } = this.client
+    const queries: Record<QueryConsistency, Array<QueryRequest>> = { stale: [], linearizable: [] }
+    for (const request of requests) {
+      if (isStreamRequest(request)) {
+        this.streams.take(request)
+        continue
+      }
+      this.inFlight += 1
+      if (this.inFlight > maxClientRequests) {
+        this.failed(request.id, new Overloaded({ bound: "maxClientRequests", limit: maxClientRequests }))
+      } else if (role !== undefined && !CertificateRole.includes(role, neededRoles[request._tag])) {
+        this.failed(request.id, new Forbidden({ role, needed: neededRoles[request._tag] }))
+      } else if (request._tag === "AwaitLeader") {
+        this.awaitLeader(request)
+      } else if (request._tag !== "Query") {
+        this.propose(request)
+      } else {
+        queries[request.consistency].push(request)
+      }
+    }
+    this.query(queries.stale)
+    this.query(queries.linearizable)
+  }
+
+  end(): void {
+    this.hasEnded = true
+    this.options.node.runFork(Scope.close(this.scope, Exit.void))
+    this.streams.closeAll()
+  }
+
+  private fork(effect: Effect.Effect<void>): void {
+    Fiber.runIn(this.options.node.runFork(effect), this.scope)
+  }
+
+  // --- commands ---------------------------------------------------------------------------------------
+
+  private propose(request: ProposalRequest): void {
+    const { config, machine, node } = this.options
+    const proposal = proposalOf(request, { config, machine, machineVersion: node.machineVersion })
+    if ("_tag" in proposal) return this.failed(request.id, proposal)
+    const proposed = node.propose(proposal, Spans.fromTraceParent(request.traceParent))
+    return this.fork(
+      Effect.match(this.shared.whenLed(proposed, proposal.payload.byteLength), {
+        onSuccess: (applied) => {
+          const bytes = encodeApplied(machine, proposal.kind, applied)
+          if (bytes instanceof Uint8Array) this.done(request.id, bytes, true)
+          else this.failed(request.id, bytes)
+        },
+        onFailure: (reason) => this.failed(request.id, reason)
+      })
+    )
+  }
+
+  // --- queries ----------------------------------------------------------------------------------------
+
+  /** Answers queries of one consistency in a fiber of their own. */
+  private query(requests: ReadonlyArray<QueryRequest>): void {
+    if (requests.length === 0) return
+    const { config, node } = this.options
+    const bytes = requests.reduce((sum, { query }) => sum + query.byteLength, 0)
+    const failAll = (reason: RaftErrorReason) => requests.forEach(({ id }) => this.failed(id, reason))
+    if (this.queryBytes + bytes > reservedQueryBytes && this.shared.queryBytes >= config.maxUncommittedBytes)
+      return failAll(new Overloaded({ bound: "maxUncommittedBytes", limit: config.maxUncommittedBytes }))
+    const count = (more: number): void => {
+      this.queryBytes += more
+      this.shared.queryBytes += more
+    }
+    const confirmed =
+      requests[0]!.consistency === "stale"
+        ? Effect.void
+        : this.shared.whenLed(node.confirmRead({ mayUseLease: false }), bytes)
+    count(bytes)
+    return this.fork(
+      Effect.matchEffect(confirmed, {
+        onSuccess: () => Effect.forEach(requests, (request) => this.answer(request), { discard: true }),
+        onFailure: (reason) => Effect.sync(() => failAll(reason))
+      }).pipe(Effect.ensuring(Effect.sync(() => count(-bytes))))
+    )
+  }
+
+  /** An answer may be large, so it is only computed when the client has received earlier ones. */
+  private answer(request: QueryRequest): Effect.Effect<void> {
+    const tryNow = (view: View): boolean => {
+      const room = this.client.room?.() ?? "Now"
+      if (room === "Later") {
+        this.hasRoom.closeUnsafe()
+        return false
+      }
+      const answer = room === "Now" ? evaluate(this.options.machine, view, request.query) : room
+      if (answer instanceof Uint8Array) this.done(request.id, answer)
+      else this.failed(request.id, answer)
+      return true
+    }
+    return Effect.matchEffect(this.options.node.look(tryNow), {
+      onSuccess: (isAnswered) => (isAnswered ? Effect.void : this.hasRoom.whenOpen(this.answer(request))),
+      onFailure: (reason) => Effect.sync(() => this.failed(request.id, reason))
+    })
+  }
+
+  resume(): void {
+    this.streams.resume()
+    this.hasRoom.openUnsafe()
+  }
+
+  // --- the leader -------------------------------------------------------------------------------------
+
+  private awaitLeader({ id, otherThan }: AwaitLeaderRequest): void {
+    if (this.leaderQueries >= maxLeaderQueries)
+      return this.failed(id, new Overloaded({ bound: "maxLeaderQueries", limit: maxLeaderQueries }))
+    const { node } = this.options
+    const isAnswered = () =>
+      node.stopped() !== undefined || (knownLeader(node)?.leader ?? otherThan) !== otherThan
+    this.leaderQueries += 1
+    return this.fork(
+      Effect.map(until(node.status, isAnswered), () => {
+        this.leaderQueries -= 1
+        const stopped = node.stopped()
+        if (stopped === undefined) this.done(id, utf8.encode(knownLeader(node)?.at ?? ""))
+        else this.failed(id, stopped)
+      })
+    )
+  }
+
+  // --- answers ----------------------------------------------------------------------------------------
+
+  private done(id: number, bytes: Uint8Array, isApplied = false): void {
+    const excess = excessOf(bytes, this.client, isApplied)
+    if (excess !== undefined) return this.failed(id, excess)
+    this.inFlight -= 1
+    if (!this.hasEnded) this.client.answer({ _tag: "Done", id, bytes })
+  }
+
+  private failed(id: number, reason: RaftErrorReason): void {
+    this.inFlight -= 1
+    if (this.hasEnded) return
+    const leaderAt = reason._tag === "NotLeader" ? (knownLeader(this.options.node)?.at ?? null) : null
+    this.client.answer({ _tag: "Failed", id, reason, leaderAt })
+  }
+}
+
+const utf8 = new TextEncoder()
+
+const evaluate = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  view: View,
+  query: Uint8Array
+): Uint8Array | InvalidQuery => {
+  if (machine.ask === undefined)
+    return new InvalidQuery({ detail: `${machine.name} does not support queries` })
+  try {
+    return machine.ask(view, query)
+  } catch (cause) {
+    return new InvalidQuery({ detail: messageOf(cause) })
+  }
+}
+
+/** Converts a request to a proposal, or returns why it is invalid. */
+const proposalOf = <Command>(
+  request: ProposalRequest,
+  accepted: ProposalCheck.AcceptedCommands<Command>
+): Proposal | RaftErrorReason => {
+  switch (request._tag) {
+    case "OpenSession":
+      return { kind: "Session", payload: SessionRecord.encode(SessionOperations.openRecord(accepted.config)) }
+    case "Propose": {
+      const proposal: Proposal = { kind: "Command", payload: request.command }
+      return ProposalCheck.problemWith(proposal, accepted) ?? proposal
+    }
+    case "Session": {
+      const proposal: Proposal = { kind: "Session", payload: request.record }
+      const problem = ProposalCheck.problemWith(proposal, accepted)
+      if (problem !== undefined) return problem
+      return SessionRecord.decode(request.record)._tag === "Open"
+        ? new InvalidCommand({ detail: "a client cannot open a session with its own limits" })
+        : proposal
+    }
+  }
+}

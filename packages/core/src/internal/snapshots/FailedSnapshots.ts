@@ -1,0 +1,49 @@
+/**
+ * What a node does when it cannot write a snapshot, for example because the disk is full: it logs and counts the
+ * failure, and continues. The log still has all entries that the snapshot covers. Only a failure of the log stops a
+ * node, because all nodes have about the same data, and would all stop at the same snapshot.
+ */
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as RaftMetrics from "../../RaftMetrics.ts"
+import type { SnapshotPurpose } from "../ports/RaftStorage.ts"
+
+/** The pause after the first failure. Each further one doubles it. */
+export const firstPauseMillis = 10_000
+
+export const maxPauseMillis = 300_000
+
+export interface FailedSnapshots {
+  /** Counts and logs a failure. Ends when the next attempt may begin. */
+  readonly onFailure: (error: Error) => Effect.Effect<void>
+  /** A snapshot was written, so that the next pause is short again. */
+  readonly onSuccess: () => void
+}
+
+export const make = (purpose: SnapshotPurpose): FailedSnapshots => {
+  const failed = Metric.withAttributes(RaftMetrics.snapshotsFailed, { purpose })
+  let pauseMillis = firstPauseMillis
+  return {
+    onFailure: (error) =>
+      Effect.suspend(() => {
+        const thisMillis = pauseMillis
+        pauseMillis = Math.min(2 * pauseMillis, maxPauseMillis)
+        return Metric.update(failed, 1).pipe(
+          Effect.andThen(
+            Effect.logWarning(
+              `${consequence[purpose]}: ${error.message}. The node continues and tries again in ${thisMillis / 1000} s`
+            )
+          ),
+          Effect.andThen(Effect.sleep(thisMillis))
+        )
+      }),
+    onSuccess: () => {
+      pauseMillis = firstPauseMillis
+    }
+  }
+}
+
+const consequence: Readonly<Record<SnapshotPurpose, string>> = {
+  Take: "No snapshot was written, so the log keeps growing",
+  Receive: "The leader's snapshot was not written, so this node stays behind"
+}

@@ -1,0 +1,126 @@
+/**
+ * Restores the state machine from a snapshot, piece by piece, so that a large snapshot neither blocks the event loop
+ * nor is in memory twice.
+ *
+ * The pieces of a leader's snapshot are decoded while they arrive. The result replaces the state only when the
+ * snapshot is complete, durable and installed. Otherwise the newest snapshot is read from disk: when the node starts,
+ * or when the transfer continued an earlier one, because then the first pieces were not decoded.
+ */
+import * as Effect from "effect/Effect"
+import { MachineFailure, messageOf, ProgramTooOld } from "../../RaftError.ts"
+import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
+import type * as LogIndex from "../model/LogIndex.ts"
+import type { Restoration } from "../model/Machine.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
+
+/** A piece of a leader's snapshot. Each one begins where the previous one ended. */
+export interface ReceivedPiece {
+  readonly snapshot: SnapshotMeta
+  readonly offset: number
+  readonly data: Uint8Array
+}
+
+export interface SnapshotRestorer {
+  /** Adds a piece of a leader's snapshot, which may never be completed. */
+  readonly addPiece: (arrival: ReceivedPiece) => void
+  /**
+   * Replaces the state with the newest snapshot on disk, which must reach at least to `index`. `onReplaced` is called in
+   * the same step, so no other fiber sees the new state with the previous index.
+   */
+  readonly restore: (
+    index: LogIndex.LogIndex,
+    onReplaced: (restored: Restored) => void
+  ) => Effect.Effect<void, MachineFailure | ProgramTooOld | StorageError>
+  /** Everything up to `index` is applied, so a received snapshot that ends there is not needed. */
+  readonly forget: (index: LogIndex.LogIndex) => void
+}
+
+export interface Restored {
+  readonly meta: SnapshotMeta
+  readonly sizeBytes: number
+}
+
+/** A state that is being restored. */
+interface Prepared {
+  readonly meta: SnapshotMeta
+  readonly restoration: Restoration
+  /** The number of bytes that were added. */
+  bytes: number
+}
+
+/** The number of bytes that are read from a snapshot at once. */
+const readBytes = 512 * 1024
+
+/** `beginRestore` begins to replace the state machine's state with a snapshot. */
+export const make = (
+  beginRestore: (meta: SnapshotMeta) => Restoration,
+  snapshots: SnapshotStore
+): SnapshotRestorer => {
+  let arriving: Prepared | undefined
+
+  const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: beginRestore(meta), bytes: 0 })
+
+  const take = ({ data, offset, snapshot }: ReceivedPiece): Prepared | undefined => {
+    const isNext = arriving?.meta.id === snapshot.id && arriving.bytes === offset
+    const prepared = isNext ? arriving : offset === 0 ? prepare(snapshot) : undefined
+    if (prepared !== undefined) add(prepared, data)
+    return prepared
+  }
+
+  const read = Effect.fnUntraced(function* (reader: SnapshotReader) {
+    const { meta, sizeBytes } = reader
+    const prepared = yield* attempt(meta, () => prepare(meta))
+    while (prepared.bytes < sizeBytes) {
+      const piece = yield* reader.read(prepared.bytes, readBytes)
+      yield* attempt(meta, () => add(prepared, piece))
+      if (prepared.bytes < sizeBytes) yield* Effect.yieldNow
+    }
+    return prepared
+  })
+
+  const restore = Effect.fnUntraced(function* (
+    index: LogIndex.LogIndex,
+    onReplaced: (restored: Restored) => void
+  ) {
+    const reader = yield* snapshots.reader
+    if (reader === undefined || reader.meta.lastIndex < index) {
+      return yield* new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
+    }
+    const { meta, sizeBytes } = reader
+    const hasArrived = arriving?.meta.id === meta.id && arriving.bytes === sizeBytes
+    const arrived = hasArrived ? arriving : undefined
+    arriving = undefined
+    const prepared = arrived ?? (yield* read(reader))
+    return yield* attempt(meta, () => {
+      prepared.restoration.finish()
+      onReplaced({ meta, sizeBytes })
+    })
+  }, Effect.scoped)
+
+  return {
+    addPiece: (arrival) => {
+      try {
+        arriving = take(arrival)
+      } catch {
+        // If this snapshot is installed later, it is read from disk, and the error is reported then.
+        arriving = undefined
+      }
+    },
+    restore,
+    forget: (index) => {
+      if (arriving !== undefined && arriving.meta.lastIndex <= index) arriving = undefined
+    }
+  }
+}
+
+const add = (prepared: Prepared, piece: Uint8Array): void => {
+  prepared.restoration.add(piece)
+  prepared.bytes += piece.byteLength
+}
+
+const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
+  Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
+
+/** The reason for stopping a node after its state machine threw at `index`. */
+export const failure = (index: LogIndex.LogIndex, cause: unknown): MachineFailure | ProgramTooOld =>
+  cause instanceof ProgramTooOld ? cause : new MachineFailure({ index, detail: messageOf(cause) })

@@ -1,0 +1,151 @@
+/**
+ * `GET /events`: what a page shows, as server-sent events.
+ *
+ * A page that reads slowly gets the newest picture when it reads again, so it costs no memory. Each page has its own view of what it was sent.
+ */
+import * as CertificateRole from "@effect-raft/core/CertificateRole"
+import * as Permissions from "@effect-raft/kv/internal/http/Permissions"
+import * as Routes from "@effect-raft/kv/internal/http/Routes"
+import * as WatchResponse from "@effect-raft/kv/internal/http/WatchResponse"
+import * as Effect from "effect/Effect"
+import * as RcRef from "effect/RcRef"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import type { Headers } from "effect/http/Headers"
+import * as HttpRouter from "effect/http/HttpRouter"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import { type Event, eventsPath, type Hello, type Note, type Refusal } from "./Contract.ts"
+import type { Hub } from "./Hub.ts"
+
+/** The time between two frames while the cluster works. */
+export const frameMillis = 200
+
+/** If nothing changes, every fifth frame is sent. */
+const framesAtRest = 5
+
+/** A hundred pages cost a few percent of a core. More are refused, and so are more nodes that read reports. */
+export const maxPages = 100
+
+/**
+ * What `read` returns, at most five times in a second: when `essence` of it has changed, and every second. Heartbeats are not essential, or a cluster
+ * would never be at rest.
+ */
+export const observe = <A, E, R>(
+  read: Effect.Effect<A, E, R>,
+  essence: (value: A) => unknown
+): Stream.Stream<A, E, R> =>
+  Stream.tick(frameMillis).pipe(
+    Stream.mapEffect(() => read),
+    Stream.mapAccum(
+      () => ({ text: "", repeated: 0 }),
+      (last, value) => {
+        const text = JSON.stringify(essence(value))
+        const isNew = text !== last.text || last.repeated >= framesAtRest - 1
+        return [{ text, repeated: isNew ? 0 : last.repeated + 1 }, isNew ? [value] : []]
+      }
+    )
+  )
+
+const eventOf = <Name extends keyof typeof Event>(
+  name: Name,
+  data: (typeof Event)[Name]["Type"],
+  id?: number
+): string => `event: ${name}\n${id === undefined ? "" : `id: ${id}\n`}data: ${JSON.stringify(data)}\n\n`
+
+/** The events for a page that has the notes up to `afterMillis`, and whose client has this role. */
+export const textsFor = (
+  { notes, picture }: Hub,
+  afterMillis: number,
+  role: Hello["role"]
+): Stream.Stream<string> =>
+  observe(
+    Effect.sync(() => ({ atMillis: notes.nowMillis(), ...picture() })),
+    ({ frame: { links: _, ...frame }, hello }) => [hello, frame, notes.lastMillis()]
+  ).pipe(
+    Stream.mapAccum(
+      (): { readonly hello: string; readonly notes: ReadonlySet<Note> } => ({ hello: "", notes: new Set() }),
+      (sent, { atMillis, frame, hello }) => {
+        const greeting = eventOf("hello", { ...hello, role })
+        // The leader tells some notes later than others that happened after them.
+        const all = notes.after(afterMillis)
+        const news = all.filter((note) => !sent.notes.has(note))
+        const texts = [
+          ...(greeting === sent.hello ? [] : [greeting]),
+          ...news.map((note) => eventOf("note", note, note.atMillis)),
+          eventOf("frame", { atMillis, ...frame })
+        ]
+        return [{ hello: greeting, notes: news.length === 0 ? sent.notes : new Set(all) }, [texts.join("")]]
+      }
+    ),
+    // Browsers connect again after a second.
+    Stream.prepend(["retry: 1000\n\n"])
+  )
+
+const tooMany = HttpServerResponse.jsonUnsafe(
+  {
+    error: "Unavailable",
+    message: `This server shows ${maxPages} pages at a time. Close one, or use that of another node`,
+    outcome: "none"
+  } satisfies Refusal,
+  { status: 503, headers: { "retry-after": "10" } }
+)
+
+/** A page of another site cannot read the answer, but could use up the limit. */
+const foreign = HttpServerResponse.jsonUnsafe(
+  {
+    error: "CrossSiteRequest",
+    message: "A page of another site cannot follow this cluster. Send the request from a program",
+    outcome: "none"
+  } satisfies Refusal,
+  { status: 403 }
+)
+
+/** Counts the streams of one path. The request of a stream ends when its client has gone. */
+export const makeLimit = () => {
+  let open = 0
+  return <E, R>(
+    headers: Headers,
+    stream: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>
+  ): Effect.Effect<HttpServerResponse.HttpServerResponse, E, R | Scope.Scope> =>
+    Effect.suspend(() => {
+      if (Routes.isCrossSite(headers)) return Effect.succeed(foreign)
+      if (open >= maxPages) return Effect.succeed(tooMany)
+      const place = Effect.acquireRelease(
+        Effect.sync(() => void (open += 1)),
+        () => Effect.sync(() => void (open -= 1))
+      )
+      return Effect.andThen(place, stream)
+    })
+}
+
+/** A response that ends when its client has gone or the server stops. */
+export const respond = (
+  texts: Stream.Stream<string>,
+  contentType: string,
+  stopping: Effect.Effect<void>
+): HttpServerResponse.HttpServerResponse =>
+  WatchResponse.of(Stream.encodeText(Stream.interruptWhen(texts, stopping)), contentType)
+
+export interface Options {
+  /** Runs while a page is open. */
+  readonly hub: RcRef.RcRef<Hub>
+  readonly stopping: Effect.Effect<void>
+}
+
+export const layer = ({ hub, stopping }: Options) =>
+  HttpRouter.use(
+    Effect.fnUntraced(function* (router) {
+      const limit = makeLimit()
+      const roleOf = Permissions.roles(yield* CertificateRole.RoleOf)
+      yield* router.add("GET", eventsPath, (request) =>
+        limit(
+          request.headers,
+          Effect.map(RcRef.get(hub), (shown) => {
+            const last = Number(request.headers["last-event-id"])
+            const texts = textsFor(shown, Number.isFinite(last) ? last : 0, roleOf(request) ?? null)
+            return respond(texts, "text/event-stream", stopping)
+          })
+        )
+      )
+    })
+  )

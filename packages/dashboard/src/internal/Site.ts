@@ -1,0 +1,77 @@
+/**
+ * The files of the page. They are part of the published package; in a checkout they are built at the first request, in a process of its own.
+ */
+import * as NodePath from "node:path"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as FileSystem from "effect/FileSystem"
+import * as Stream from "effect/Stream"
+import * as HttpRouter from "effect/http/HttpRouter"
+import * as HttpServerRespondable from "effect/http/HttpServerRespondable"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as HttpStaticServer from "effect/http/HttpStaticServer"
+import * as ChildProcess from "effect/process/ChildProcess"
+
+/** The page loads nothing from elsewhere, and is shown in no frame. A value of a key can never become a script. */
+const policy = [
+  ...[
+    "default-src 'none'",
+    "script-src 'self'",
+    "style-src 'self'",
+    "font-src 'self'",
+    "img-src 'self' data:"
+  ],
+  ...["connect-src 'self'", "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'"],
+  ...["require-trusted-types-for 'script'", "trusted-types 'none'"]
+].join("; ")
+
+export const headers = {
+  "content-security-policy": policy,
+  "cross-origin-opener-policy": "same-origin",
+  "cross-origin-resource-policy": "same-origin",
+  "referrer-policy": "no-referrer",
+  "x-content-type-options": "nosniff"
+}
+
+/** The directory with the files. */
+const builtIn = Effect.gen(function* () {
+  if (!import.meta.filename.endsWith(".ts")) return NodePath.join(import.meta.dirname, "page")
+  const fs = yield* FileSystem.FileSystem
+  // One for each server, because a build replaces what is there.
+  const directory = yield* fs.makeTempDirectoryScoped({ prefix: "effect-raft-page-" })
+  const script = NodePath.resolve(import.meta.dirname, "../../../../scripts/dashboard.ts")
+  const build = yield* ChildProcess.make(process.execPath, [script, directory])
+  const { code, output } = yield* Effect.all(
+    { code: build.exitCode, output: Stream.mkString(Stream.decodeText(build.all)) },
+    { concurrency: "unbounded" }
+  )
+  return code === 0
+    ? directory
+    : yield* Effect.die(new Error(`The page of the dashboard could not be built:\n${output}`))
+})
+
+/** `GET /` and the files that the page loads. `directory` replaces the page. */
+export const layer = (directory: typeof builtIn = builtIn) =>
+  HttpRouter.use(
+    Effect.fnUntraced(function* (router) {
+      const context = yield* Effect.context<
+        Effect.Services<typeof builtIn> | Effect.Services<ReturnType<typeof HttpStaticServer.make>>
+      >()
+      const load = directory.pipe(
+        Effect.flatMap((root) => HttpStaticServer.make({ root, cacheControl: "no-cache" })),
+        Effect.provideContext(context),
+        Effect.orDie
+      )
+      // After a failure, the next request tries again.
+      const files = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
+      const file = Effect.flatten(files).pipe(
+        Effect.catch(HttpServerRespondable.toResponse),
+        Effect.map(HttpServerResponse.setHeaders(headers))
+      )
+      yield* router.add("GET", "/", file)
+      yield* router.add("GET", filesPath, file)
+    })
+  )
+
+/** All files are in one directory. Other paths are no business of the page, so that it is not built for them. */
+export const filesPath = "/:file(^[\\w-]+\\.(?:css|js|woff2)$)"

@@ -1,0 +1,156 @@
+/**
+ * Watches as streams, for every layer of the service.
+ *
+ * A stream remembers the last revision that its consumer has received. When the connection is lost, it continues after this revision at another node.
+ */
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import type { Access } from "./Access.ts"
+import * as KvError from "../KvError.ts"
+import { type Entry, isStateRevision } from "./store/Entry.ts"
+import * as KeyRange from "./store/KeyRange.ts"
+import type { Changes, Reset } from "./Changes.ts"
+import * as WatchCodec from "./watch/WatchCodec.ts"
+
+export type StreamAccess = Pick<Access, "revision" | "subscribe">
+
+/** What a watch returns beside the changes. */
+export interface WatchOptions {
+  /** Adds the entry before each change, if the node still has it. Default: false. */
+  readonly previous?: boolean
+  /**
+   * Adds `Changes` without changes from time to time. They say that nothing has changed up to their revision, so that you can store it and
+   * continue there later. Default: false.
+   */
+  readonly progress?: boolean
+}
+
+/** The changes of a range after a revision; see `Kv.watch`. */
+export const watch = (
+  access: StreamAccess,
+  range: KeyRange.KeyRange,
+  { after, previous = false, progress = false }: WatchOptions & { readonly after?: number } = {}
+): Stream.Stream<Changes, KvError.KvError> =>
+  beginning(range, after === undefined ? access.revision : checked(access, after), (first) => {
+    let last = first
+    return items(
+      access,
+      () => ({ range: KeyRange.from(range), after: last, entries: "None", previous }),
+      (item) => {
+        if (item._tag !== "Changes") return compacted(item)
+        last = item.revision
+        return Effect.succeed(reported(item, progress))
+      }
+    )
+  })
+
+/** All entries of a range, and then its changes; see `Kv.follow`. */
+export const follow = (
+  access: StreamAccess,
+  range: KeyRange.KeyRange,
+  { previous = false, progress = false }: WatchOptions = {}
+): Stream.Stream<Reset | Changes, KvError.KvError> =>
+  beginning(range, access.revision, (first) => {
+    let last = first
+    let hasEntries = false
+    /** The entries so far, until all have arrived. */
+    let partial = { revision: -1, entries: [] as Array<Entry> }
+    return items<Reset | Changes>(
+      access,
+      () => {
+        partial = { revision: -1, entries: [] }
+        const entries = hasEntries ? "IfCompacted" : "First"
+        return { range: KeyRange.from(range), after: last, entries, previous }
+      },
+      (item) => {
+        if (item._tag === "Compacted") return compacted(item)
+        if (item._tag === "Changes") {
+          last = item.revision
+          return Effect.succeed(reported(item, progress))
+        }
+        const { entries, isLast, revision } = item
+        // Another revision means that the node has begun anew.
+        if (revision !== partial.revision) partial = { revision, entries: [] }
+        for (const entry of entries) partial.entries.push(entry)
+        if (!isLast) return nothing
+        last = revision
+        hasEntries = true
+        return Effect.succeed([{ _tag: "Reset", ...partial }])
+      }
+    )
+  })
+
+/** All entries of a range at one revision; see `Kv.entries`. */
+export const entries = (
+  access: StreamAccess,
+  range: KeyRange.KeyRange
+): Stream.Stream<Entry, KvError.KvError> =>
+  beginning(range, access.revision, (first) => {
+    let left = KeyRange.from(range)
+    let begun: number | undefined
+    return items(
+      access,
+      () => ({
+        range: left,
+        after: begun ?? first,
+        entries: begun === undefined ? "First" : "Exact",
+        previous: false
+      }),
+      (item) => {
+        // Another revision means that the node has begun anew, because it does not have the records of the first one any more.
+        if (item._tag !== "Entries" || item.revision !== (begun ?? item.revision)) return compacted(item)
+        begun = item.revision
+        const last = item.entries.at(-1)
+        if (last !== undefined) left = { from: `${last.key}\0`, to: left.to }
+        return Effect.succeed([item])
+      }
+    ).pipe(
+      Stream.takeUntil(({ isLast }) => isLast),
+      Stream.map(({ entries }) => entries),
+      Stream.flattenIterable
+    )
+  })
+
+/** A watch after a revision that the cluster has not reached would silently miss all changes up to it. */
+const checked = (access: StreamAccess, after: number): Effect.Effect<number, KvError.KvError> => {
+  if (!isStateRevision(after)) return KvError.noRevision(after)
+  return Effect.flatMap(access.revision, (current) =>
+    after <= current
+      ? Effect.succeed(after)
+      : Effect.fail(KvError.because(new KvError.Compacted({ oldest: current, future: after })))
+  )
+}
+
+const beginning = <A>(
+  range: KeyRange.KeyRange,
+  revision: Effect.Effect<number, KvError.KvError>,
+  stream: (revision: number) => Stream.Stream<A, KvError.KvError>
+): Stream.Stream<A, KvError.KvError> => {
+  const detail = KeyRange.mistakeIn(range)
+  return detail === undefined
+    ? Stream.unwrap(Effect.map(revision, stream))
+    : Stream.fail(KvError.because(new KvError.KeyInvalid({ detail })))
+}
+
+/** Subscribes, and emits what `take` makes of each item. */
+const items = <A>(
+  { subscribe }: StreamAccess,
+  request: () => WatchCodec.WatchRequest,
+  take: (item: WatchCodec.Item) => Effect.Effect<ReadonlyArray<A>, KvError.KvError>
+): Stream.Stream<A, KvError.KvError> =>
+  subscribe(() => WatchCodec.request.encode(request()), WatchCodec.isCompacted).pipe(
+    Stream.mapEffect((bytes) => take(WatchCodec.decode(bytes))),
+    Stream.flattenIterable
+  )
+
+const nothing = Effect.succeed([])
+
+const reported = (changes: Changes, progress: boolean): ReadonlyArray<Changes> =>
+  progress || changes.changes.length > 0 ? [changes] : []
+
+const compacted = (item: WatchCodec.Item): Effect.Effect<never, KvError.KvError> =>
+  Effect.fail(
+    KvError.because(
+      new KvError.Compacted({ oldest: item._tag === "Compacted" ? item.oldest : item.revision })
+    )
+  )

@@ -1,0 +1,131 @@
+/**
+ * The error responses of the HTTP API.
+ */
+import type { Forbidden } from "@effect-raft/core/RaftError"
+import * as Effect from "effect/Effect"
+import * as HttpApiMiddleware from "effect/http-api/HttpApiMiddleware"
+import * as KvError from "../../KvError.ts"
+import * as ApiError from "./ApiError.ts"
+
+/** The body of a 400. `part` is the invalid part of the request. */
+export const badRequest = (
+  part: (typeof ApiError.BadRequest.Type)["in"],
+  message: string
+): typeof ApiError.BadRequest.Type => ({ error: "BadRequest", message, in: part })
+
+/** The body of a 413. */
+export const valueTooLarge = (sizeBytes: number, limitBytes: number): typeof ApiError.ValueTooLarge.Type => ({
+  error: "ValueTooLarge",
+  message: `The value takes ${sizeBytes} bytes or more; at most ${limitBytes} are allowed`,
+  sizeBytes,
+  limitBytes
+})
+
+/** The body of a 403. */
+export const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbidden.Type => ({
+  error: "Forbidden",
+  message,
+  outcome: "none",
+  role,
+  needed
+})
+
+/** The response to a failed read. */
+export const ofRead = (
+  error: KvError.KvError
+): typeof ApiError.BadRequest.Type | typeof ApiError.Unavailable.Type =>
+  error.reason._tag === "KeyInvalid" || error.reason._tag === "Refused"
+    ? badRequest(error.reason._tag === "KeyInvalid" ? "key" : "query", error.reason.detail)
+    : unavailable(error)
+
+/** The response to a failed read of a range. */
+export const ofRange = (error: KvError.KvError): ReturnType<typeof ofRead> | typeof ApiError.Compacted.Type =>
+  error.reason._tag === "Compacted"
+    ? { error: "Compacted", message: error.message, oldest: error.reason.oldest }
+    : ofRead(error)
+
+/** The response to a failed write. */
+export const ofWrite = (error: KvError.KvError): typeof ApiError.WriteFailure.Type => {
+  const { reason } = error
+  switch (reason._tag) {
+    case "KeyInvalid":
+      return badRequest("key", reason.detail)
+    case "RevisionInvalid":
+      return badRequest("headers", error.message)
+    case "ConditionFailed":
+      return { error: "ConditionFailed", message: error.message, revision: reason.revision }
+    case "ValueTooLarge":
+      return valueTooLarge(reason.bytes, reason.maxBytes)
+    case "LimitInvalid":
+    case "LeaseInvalid":
+      return badRequest("body", error.message)
+    case "LeaseNotFound":
+    case "LeaseLost":
+      return leaseNotFound(reason.lease)
+    case "LeaseFull":
+    case "TooManyLeases":
+    case "TooManyOperations":
+    case "RangeTooLarge":
+    case "ResultTooLarge":
+    case "StoreFull":
+      return { error: reason._tag, message: error.message }
+    case "KeyNotFound":
+      return { error: "NotFound", message: error.message, key: reason.key }
+    case "Refused":
+    case "DuplicateKey":
+    case "SchemaMismatch":
+      return badRequest("body", error.message)
+    case "Forbidden":
+      return forbidden(reason)
+    case "Compacted":
+    case "LockBusy":
+    case "Unavailable":
+      return unavailable(error)
+    case "OutcomeUnknown":
+      return {
+        error: "OutcomeUnknown",
+        message: reason.detail,
+        outcome: "unknown",
+        ...(reason.index === undefined ? {} : { index: reason.index }),
+        ...(reason.term === undefined ? {} : { term: reason.term })
+      }
+  }
+}
+
+/** The body of a 404. */
+export const leaseNotFound = (lease: number): typeof ApiError.LeaseNotFound.Type => ({
+  error: "LeaseNotFound",
+  message: new KvError.LeaseNotFound({ lease }).message,
+  lease
+})
+
+/** The body of a 503. */
+export const unavailable = ({ message, reason }: KvError.KvError): typeof ApiError.Unavailable.Type => ({
+  error: "Unavailable",
+  // Without the prefix "Unavailable", which the client adds again.
+  message: reason._tag === "Unavailable" ? reason.detail : message,
+  outcome: "none",
+  reason: reason._tag === "Unavailable" ? (reason.raft?._tag ?? "Unavailable") : reason._tag
+})
+
+/** Answers requests that do not match the schemas of the API with 400. */
+export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(
+  ApiError.RefuseBadRequests,
+  (error) => {
+    const message = error.cause.message.replaceAll(/\s*\n\s*/g, " ")
+    switch (error.kind) {
+      case "Params":
+        return Effect.fail(badRequest("key", message))
+      case "Query":
+        return Effect.fail(badRequest("query", message))
+      case "Headers":
+        return Effect.fail(badRequest("headers", message))
+      case "Payload":
+        return Effect.fail(badRequest("body", message))
+      // An answer that does not fit its own schema is a defect of this package, not of the client.
+      case "Body":
+      case "ResponseHeaders":
+        return Effect.fail(error)
+    }
+  }
+)

@@ -1,0 +1,114 @@
+/**
+ * The handlers of `/kv/{key}`. Bodies are read as bytes, whatever their content type is, up to the largest value allowed.
+ */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
+import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import { Kv, type PutOptions } from "../../Kv.ts"
+import { KvMachine } from "../../KvMachine.ts"
+import type { Entry } from "../store/Entry.ts"
+import type * as ApiError from "./ApiError.ts"
+import * as Failures from "./Failures.ts"
+import * as KvApi from "./KvApi.ts"
+import * as Metrics from "./Metrics.ts"
+import * as RequestBody from "./RequestBody.ts"
+
+const handlers = HttpApiBuilder.group(
+  KvApi.KvApi,
+  "keys",
+  Effect.fnUntraced(function* (handlers) {
+    const kv = yield* Kv
+    const { nodeId } = yield* KvMachine.Raft
+    return handlers
+      .handle("get", ({ headers, params: { key }, query }) =>
+        kv.get(key, query).pipe(
+          Effect.mapError(Failures.ofRead),
+          Effect.flatMap(
+            Option.match({
+              onNone: () => Effect.fail(noValue(key)),
+              onSome: (entry) => Effect.succeed(found(entry, headers["if-none-match"]))
+            })
+          ),
+          Metrics.track(nodeId, "get")
+        )
+      )
+      .handleRaw(
+        "put",
+        Effect.fnUntraced(
+          function* ({ headers, params: { key }, query, request }) {
+            const condition = yield* conditionOf(query, headers)
+            const options = query.lease === undefined ? condition : { ...condition, lease: query.lease }
+            const value = yield* RequestBody.read(request, kv.maxValueBytes)
+            const revision = yield* Effect.mapError(kv.put(key, value, options), Failures.ofWrite)
+            return HttpApiSchema.withHeaders({ body: { revision }, headers: { etag: revision } })
+          },
+          Metrics.track(nodeId, "put")
+        )
+      )
+      .handle(
+        "delete",
+        Effect.fnUntraced(
+          function* ({ headers, params: { key }, query }) {
+            const { ifMatch } = yield* conditionOf(query, headers)
+            const options = ifMatch === undefined ? {} : { ifMatch }
+            const deleted = yield* Effect.mapError(kv.delete(key, options), Failures.ofWrite)
+            return { deleted }
+          },
+          Metrics.track(nodeId, "delete")
+        )
+      )
+  })
+)
+
+/** The handlers, ready for `HttpApiBuilder.layer`. */
+export const layer = Layer.provide(handlers, Failures.layerBadRequests)
+
+const noValue = (key: string): typeof ApiError.NotFound.Type => ({
+  error: "NotFound",
+  message: `${JSON.stringify(key)} has no value`,
+  key
+})
+
+const found = (entry: Entry, ifNoneMatch: string | undefined) => {
+  const { createRevision, lease, revision, value, version } = entry
+  const etag = KvApi.etagOf(revision)
+  if (ifNoneMatch === etag) return HttpServerResponse.empty({ status: 304, headers: { etag } })
+  return HttpApiSchema.withHeaders({
+    body: value,
+    headers: {
+      etag: revision,
+      "create-revision": createRevision,
+      version,
+      ...(lease === null ? {} : { lease })
+    }
+  })
+}
+
+/** The condition of a write, from the query or the headers. */
+const conditionOf = (
+  query: { readonly ifMatch?: number; readonly ifAbsent?: "true" | "false" },
+  headers: { readonly "if-match"?: string; readonly "if-none-match"?: string }
+): Effect.Effect<PutOptions, typeof ApiError.BadRequest.Type> => {
+  const ifMatch = headers["if-match"]
+  const ifNoneMatch = headers["if-none-match"]
+  const given = [query.ifMatch, query.ifAbsent, ifMatch, ifNoneMatch].filter((part) => part !== undefined)
+  if (given.length > 1) {
+    return Effect.fail(Failures.badRequest("headers", "more than one condition; give only one"))
+  }
+  if (ifNoneMatch !== undefined) {
+    return ifNoneMatch.trim() === "*"
+      ? Effect.succeed({ ifAbsent: true })
+      : Effect.fail(Failures.badRequest("headers", 'If-None-Match of a write must be "*"'))
+  }
+  if (ifMatch !== undefined) {
+    const revision = /^"([1-9][0-9]{0,15})"$/.exec(ifMatch.trim())?.[1]
+    return revision === undefined || !Number.isSafeInteger(Number(revision))
+      ? Effect.fail(Failures.badRequest("headers", `If-Match must be one ETag such as "17", not ${ifMatch}`))
+      : Effect.succeed({ ifMatch: Number(revision) })
+  }
+  if (query.ifAbsent === "true") return Effect.succeed({ ifAbsent: true })
+  return Effect.succeed(query.ifMatch === undefined ? {} : { ifMatch: query.ifMatch })
+}

@@ -1,0 +1,51 @@
+/**
+ * The handlers of leases.
+ *
+ * A `GET` must not add an entry to the log, because a client that may only read could fill it. So the remaining time of a lease is as of the
+ * last command for leases, which is at most a second old (`LeaseExpiry`).
+ */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
+import { Kv } from "../../Kv.ts"
+import * as KvError from "../../KvError.ts"
+import { KvMachine, type KvView } from "../../KvMachine.ts"
+import * as LeaseCommand from "../machine/LeaseCommand.ts"
+import * as Failures from "./Failures.ts"
+import { KvApi } from "./KvApi.ts"
+
+const handlers = HttpApiBuilder.group(
+  KvApi,
+  "leases",
+  Effect.fnUntraced(function* (handlers) {
+    const { leases } = yield* Kv
+    const raft = yield* KvMachine.Raft
+    const read = <A>(f: (leases: KvView["leases"]) => A) =>
+      Effect.mapError(
+        raft.read((view) => f(view.leases)),
+        (error) => Failures.unavailable(KvError.fromRead(error))
+      )
+    return handlers.handleAll({
+      grant: ({ payload: { ttlMillis } }) =>
+        Effect.mapBoth(leases.grant(ttlMillis), {
+          onSuccess: (lease) => ({ lease }),
+          onFailure: Failures.ofWrite
+        }),
+      list: () => read((all) => ({ leases: Array.from(all.all(), ({ id }) => id) })),
+      show: Effect.fnUntraced(function* ({ params }) {
+        const found = yield* read((all) => {
+          const lease = all.get(params.lease)
+          return lease && LeaseCommand.statusOf(lease, all.time)
+        })
+        return found ?? (yield* Effect.fail(Failures.leaseNotFound(params.lease)))
+      }),
+      renew: ({ params: { lease } }) =>
+        Effect.mapError(Effect.as(leases.renew(lease), { lease }), Failures.ofWrite),
+      revoke: ({ params: { lease } }) =>
+        Effect.mapError(Effect.as(leases.revoke(lease), { lease }), Failures.ofWrite)
+    })
+  })
+)
+
+/** The handlers, ready for `HttpApiBuilder.layer`. */
+export const layer = Layer.provide(handlers, Failures.layerBadRequests)

@@ -1,0 +1,74 @@
+/**
+ * The metrics of the key-value store: number, results and duration of operations over HTTP, and the size of the store. Every
+ * series has the node's name, because a process can have several nodes. `RaftMetrics` has those of the node.
+ */
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import type { KvView } from "../../KvMachine.ts"
+
+/** `command`: of an Effect client, see `MachineApi`. */
+export type Operation = "get" | "put" | "delete" | "txn" | "command"
+
+const operationsTotal = Metric.counter("kv_operations_total", {
+  description: "Key-value operations served over HTTP, by kind and by how they ended",
+  incremental: true
+})
+
+/** The bounds of the durations in seconds, in ascending order. */
+export const boundsSeconds: ReadonlyArray<number> = [
+  0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5
+]
+
+const operationSeconds = Metric.histogram("kv_operation_duration_seconds", {
+  description: "Time from the request's headers to the answer, in seconds",
+  boundaries: boundsSeconds
+})
+
+/** Counts and times the operations of one kind on one node. */
+export const track = (node: string, operation: Operation) => {
+  const attributes = { node, operation }
+  const seconds = Metric.withAttributes(operationSeconds, attributes)
+  const count = (result: string) =>
+    Metric.update(Metric.withAttributes(operationsTotal, { ...attributes, result }), 1)
+  return <A, E extends { readonly error: string }, R>(effect: Effect.Effect<A, E, R>) =>
+    effect.pipe(
+      Effect.tapError(({ error }) => count(error)),
+      Effect.tap(count("ok")),
+      Effect.trackDuration(seconds, Duration.toSeconds)
+    )
+}
+
+/**
+ * The number of writes that a node has answered, by duration: first those up to the first of {@link boundsSeconds}, last those above all bounds.
+ */
+export const writesByDuration = (node: string): Effect.Effect<ReadonlyArray<number>> =>
+  Effect.map(
+    Effect.forEach(["put", "delete", "txn", "command"] as const, (operation) =>
+      Metric.value(Metric.withAttributes(operationSeconds, { node, operation }))
+    ),
+    (histograms) => {
+      const upTo = (at: number) =>
+        histograms.reduce((sum, { buckets, count }) => sum + (buckets[at]?.[1] ?? count), 0)
+      return [...boundsSeconds, Infinity].map((_, at) => upTo(at) - (at === 0 ? 0 : upTo(at - 1)))
+    }
+  )
+
+const gauges = {
+  keys: Metric.gauge("kv_keys", { description: "Keys in the state machine of this node" }),
+  bytes: Metric.gauge("kv_size_bytes", { description: "Size of all records, which counts toward the quota" }),
+  quotaBytes: Metric.gauge("kv_quota_bytes", {
+    description: "Size of all records at which the store is full"
+  }),
+  leases: Metric.gauge("kv_leases", { description: "Leases in the store" }),
+  watches: Metric.gauge("kv_watches", { description: "Open watches at this node" })
+}
+
+/** Reads the gauges of the store from the view, and returns the effect that records them. */
+export const recordStore = (node: string, view: KvView): Effect.Effect<void> =>
+  Effect.forEach(
+    Object.entries({ keys: view.size, ...view.usage() }),
+    ([name, value]) =>
+      Metric.update(Metric.withAttributes(gauges[name as keyof typeof gauges], { node }), value),
+    { discard: true }
+  )

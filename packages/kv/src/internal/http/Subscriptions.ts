@@ -1,0 +1,97 @@
+/**
+ * The subscriptions of an HTTP client. When the connection is lost, a subscription continues at the next endpoint, with a request that says what its
+ * consumer has received.
+ */
+import * as Misses from "@effect-raft/core/internal/model/Misses"
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Schedule from "effect/Schedule"
+import * as Stream from "effect/Stream"
+import * as KvError from "../../KvError.ts"
+import type { KvEndpoint } from "./Endpoint.ts"
+import * as Frames from "./Frames.ts"
+import * as Refusals from "./Refusals.ts"
+
+export interface Options {
+  readonly endpoints: ReadonlyArray<KvEndpoint>
+  /** How long a node may take until its response begins. */
+  readonly attemptTimeoutMillis: number
+  /** How long to look for a node that serves the subscription. */
+  readonly timeoutMillis: number
+  readonly pauses: Schedule.Schedule<Duration.Duration>
+}
+
+/** A node that has sent nothing for this time is lost. */
+const silenceMillis = 3 * Frames.aliveMillis
+
+export const make = ({ attemptTimeoutMillis, endpoints, pauses, timeoutMillis }: Options) => {
+  let current = 0
+  /** Begins with the first failure after an answer. */
+  const policy = Schedule.fromStep(
+    Effect.flatMap(Monotonic.within(timeoutMillis), (isWithin) =>
+      Schedule.toStep(Schedule.while(pauses, isWithin))
+    )
+  )
+
+  const framesOf = ({ request, url }: KvEndpoint, payload: Uint8Array) =>
+    Stream.unwrap(request(({ machine }) => machine.subscribe({ payload }), attemptTimeoutMillis)).pipe(
+      Stream.timeoutOrElse({
+        duration: silenceMillis,
+        orElse: () => Stream.fail({ message: `${url} has sent nothing for ${silenceMillis} ms` })
+      }),
+      Frames.decode,
+      Stream.concat(Stream.fail({ message: `${url} has closed the connection` })),
+      // The first one only shows that the node answers. The next one comes after a second at the latest.
+      Stream.drop(1),
+      Stream.mapEffect((frame) =>
+        frame._tag === "End" ? Effect.fail({ message: frame.reason }) : Effect.succeed(frame)
+      )
+    )
+
+  return (
+    request: () => Uint8Array,
+    isMiss: (item: Uint8Array) => boolean
+  ): Stream.Stream<Uint8Array, KvError.KvError> =>
+    Stream.suspend(() => {
+      const newRefusals = () => Refusals.make<Failure>(endpoints.length)
+      let refusals = newRefusals()
+      const misses = Misses.make(endpoints.length, isMiss)
+      let next: number | undefined
+      const attempt = Stream.suspend(() => {
+        // Its own turn, so that it tries each endpoint although other subscriptions fail too.
+        const asked = next ?? current
+        return framesOf(endpoints[asked]!, request()).pipe(
+          Stream.map((frame) => {
+            refusals = newRefusals()
+            current = asked
+            return frame._tag === "Item" ? frame.bytes : noItem
+          }),
+          misses.failOnMiss((): Failure => ({ message: `${endpoints[asked]!.url} lacks the history` })),
+          Stream.mapError((failure: Failure) => {
+            refusals.add(asked, failure)
+            next = (asked + 1) % endpoints.length
+            if (current === asked) current = next
+            return failure
+          })
+        )
+      })
+      return attempt.pipe(
+        misses.orLastMiss,
+        Stream.retry(($) => Schedule.while($(policy), () => !refusals.isByAll())),
+        Stream.filter((bytes) => bytes !== noItem),
+        Stream.mapError((last) => {
+          const failure = refusals.settle(last)
+          const Reason = Refusals.isRefusal(failure) ? KvError.Refused : KvError.Unavailable
+          return KvError.because(new Reason({ detail: failure.message }))
+        })
+      )
+    })
+}
+
+interface Failure {
+  readonly message: string
+}
+
+/** Stands for a heartbeat, which resets the retry policy like an item. */
+const noItem = new Uint8Array(0)

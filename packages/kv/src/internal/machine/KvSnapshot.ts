@@ -1,0 +1,242 @@
+/**
+ * Encodes and restores snapshots. The format, little-endian:
+ *
+ * | bytes | what |
+ * | --- | --- |
+ * | 8 | the number of keys (float64) |
+ * | 8 | the revision of the state (float64) |
+ * | 4 | the size of the preamble: the quota and the leases |
+ * | 4 | the number of the format |
+ * | 8 | the quota (float64) |
+ * | … | the leases (`Leases.encode`) |
+ * | … | the records (`RecordFormat`) in the order of their hashes |
+ * | … | the keys in their own order, each after its length (`KeyOrder.packed`) |
+ *
+ * So a node that restores a snapshot appends everything to its indexes. The bytes can be divided anywhere, and storage and network do so.
+ */
+import * as StateDigest from "@effect-raft/core/internal/model/StateDigest"
+import type { HashIndex } from "../store/HashIndex.ts"
+import { reject } from "../store/Invalid.ts"
+import { lengthBytes } from "../store/KeyLeaf.ts"
+import { KvStore, maxQuotaBytes } from "../store/KvStore.ts"
+import * as RecordFormat from "../store/RecordFormat.ts"
+import type { Records } from "../store/Records.ts"
+
+/** The largest piece of a snapshot, in bytes. */
+export const maxPieceBytes = 256 * 1024
+
+/** The number of this format. Another one is refused. */
+const format = 1
+
+/** The size of what is before the preamble. */
+const headerBytes = 24
+
+const quotaFieldBytes = 8
+
+/** The state besides the records, encoded. */
+export const preambleOf = ({ leases, quotaBytes }: KvStore): Uint8Array => {
+  const encoded = leases.encode()
+  const preamble = new Uint8Array(quotaFieldBytes + encoded.byteLength)
+  viewOf(preamble).setFloat64(0, quotaBytes, true)
+  preamble.set(encoded, quotaFieldBytes)
+  return preamble
+}
+
+/** More would block the event loop: each key takes about a microsecond. */
+const maxKeysAtOnce = 2048
+const maxBytesAtOnce = 1024 * 1024
+
+/**
+ * The pieces of a small state, encoded at once; `undefined` for a larger one. This needs no fork, after which writes would copy buckets
+ * and pages could not be reused.
+ */
+export const encodeSmall = (records: Records, preamble: Uint8Array): ReadonlyArray<Uint8Array> | undefined =>
+  records.size <= maxKeysAtOnce && records.index.byteLength <= maxBytesAtOnce
+    ? Array.from(encode(records, preamble))
+    : undefined
+
+/** Encodes a state in pieces of at most `maxPieceBytes`, each when it is requested. */
+export function* encode(records: Records, preamble: Uint8Array): Generator<Uint8Array> {
+  let piece = new Uint8Array(maxPieceBytes)
+  let filled = 0
+  for (const part of partsOf(records, preamble)) {
+    let left = part
+    while (filled + left.byteLength >= maxPieceBytes) {
+      const room = maxPieceBytes - filled
+      piece.set(left.subarray(0, room), filled)
+      yield piece
+      piece = new Uint8Array(maxPieceBytes)
+      filled = 0
+      left = left.subarray(room)
+    }
+    piece.set(left, filled)
+    filled += left.byteLength
+  }
+  if (filled > 0) yield piece.slice(0, filled)
+}
+
+function* partsOf({ index, keys, revision, size }: Records, preamble: Uint8Array): Generator<Uint8Array> {
+  const header = new Uint8Array(headerBytes)
+  const view = viewOf(header)
+  view.setFloat64(0, size, true)
+  view.setFloat64(8, revision, true)
+  view.setUint32(16, preamble.byteLength, true)
+  view.setUint32(20, format, true)
+  yield header
+  yield preamble
+  for (const bucket of index.buckets())
+    for (let at = 0; at < bucket.size; at++) yield index.pageOf(bucket, at).record(bucket.startAt(at))
+  yield* keys.packed()
+}
+
+/**
+ * The digest of a state. It does not depend on the order of the records, which differs between nodes after a restore.
+ */
+export const digest = (table: HashIndex, preamble: Uint8Array, onEnd: () => void): StateDigest.Steps => {
+  const leaves = table.buckets()[Symbol.iterator]()
+  let sum = table.size + StateDigest.ofBytes(preamble)
+  return () => {
+    for (let bytes = 0; bytes < maxBytesAtOnce;) {
+      const next = leaves.next()
+      if (next.done === true) {
+        onEnd()
+        return sum
+      }
+      const leaf = next.value
+      for (let at = 0; at < leaf.size; at++) {
+        const record = table.pageOf(leaf, at).record(leaf.startAt(at))
+        sum = (sum + StateDigest.ofBytes(record)) % Number.MAX_SAFE_INTEGER
+        bytes += record.byteLength
+      }
+    }
+    return undefined
+  }
+}
+
+/**
+ * Restores a state piece by piece. Records stay in the pieces, except those in two pieces. Throws a `SchemaError` if the pieces are not a
+ * snapshot.
+ */
+export class Reading {
+  private readonly read = new KvStore()
+  /** The beginning of an item (the header with the preamble, a record, or a key), in one or more parts. */
+  private begun: ReadonlyArray<Uint8Array> = []
+  private begunBytes = 0
+  /** The number of keys that the header announces; `undefined` before the header. */
+  private size: number | undefined
+
+  /** What comes next. */
+  private get next(): "header" | "records" | "keys" | "end" {
+    const { present } = this.read
+    if (this.size === undefined) return "header"
+    if (present.size < this.size) return "records"
+    return present.keys.size < this.size ? "keys" : "end"
+  }
+
+  /** Adds the next piece, which must not be changed after that. */
+  add(piece: Uint8Array): void {
+    if (piece.byteLength === 0) return
+    if (this.next === "end") return reject("the snapshot goes on after its end")
+    const start = this.goOn(piece)
+    const end = this.keep(piece, start)
+    if (end < piece.byteLength) this.begin(piece.subarray(end))
+  }
+
+  /** Returns the state after the last piece. */
+  finish(): KvStore {
+    const { begunBytes, next, read } = this
+    if (next !== "end") return reject("the snapshot is incomplete")
+    if (begunBytes > 0 || read.present.keys.size > read.present.size)
+      return reject("the snapshot goes on after its end")
+    return read
+  }
+
+  private begin(part: Uint8Array): void {
+    this.begun = [...this.begun, part]
+    this.begunBytes += part.byteLength
+  }
+
+  /** Adds the rest of the item that has begun from `piece`, and returns its length. */
+  private goOn(piece: Uint8Array): number {
+    let at = 0
+    while (this.begunBytes > 0 && at < piece.byteLength) {
+      // If the length is still unknown, take one more byte.
+      const missing = (this.begunLength() ?? this.begunBytes + 1) - this.begunBytes
+      const part = piece.subarray(at, at + missing)
+      this.begin(part)
+      at += part.byteLength
+      if (this.begunLength() === this.begunBytes) this.keepBegun()
+    }
+    return at
+  }
+
+  private begunLength(): number | undefined {
+    return this.lengthAt(viewOf(joined(this.begun, RecordFormat.headerBytes)), 0)
+  }
+
+  private keepBegun(): void {
+    const whole = joined(this.begun, this.begunBytes)
+    this.begun = []
+    this.begunBytes = 0
+    this.keep(whole, 0)
+  }
+
+  /** Adds the complete items in `bytes` from `start`, and returns their end. */
+  private keep(bytes: Uint8Array, start: number): number {
+    const { read } = this
+    let end = start
+    if (this.next === "header") end = this.keepHeader(bytes, end)
+    if (this.next === "records") end = read.addRecords(bytes, end, this.size! - read.present.size)
+    if (this.next === "keys") end = read.present.keys.addPacked(bytes, end)
+    return end
+  }
+
+  private keepHeader(bytes: Uint8Array, start: number): number {
+    const view = viewOf(bytes)
+    const length = this.lengthAt(view, start)
+    if (length === undefined || start + length > bytes.byteLength) return start
+    this.size = view.getFloat64(start, true)
+    if (!Number.isSafeInteger(this.size) || this.size < 0)
+      return reject(`${this.size} in the header of the snapshot is no number of keys`)
+    this.read.present.revision = view.getFloat64(start + 8, true)
+    const quotaBytes = length < headerBytes + quotaFieldBytes ? 0 : view.getFloat64(start + headerBytes, true)
+    if (!(quotaBytes >= 1 && quotaBytes <= maxQuotaBytes))
+      return reject(`invalid quota ${quotaBytes} in the snapshot`)
+    this.read.quotaBytes = quotaBytes
+    this.read.leases.restore(bytes.subarray(start + headerBytes + quotaFieldBytes, start + length))
+    return start + length
+  }
+
+  /** The length of the item at `at`; `undefined` if too few bytes are there. */
+  private lengthAt(view: DataView, at: number): number | undefined {
+    const left = view.byteLength - at
+    const { next } = this
+    if (next === "header") {
+      if (left < headerBytes) return undefined
+      const found = view.getUint32(at + 20, true)
+      if (found !== format)
+        return reject(`the snapshot has the format ${found}, and this program reads the format ${format}`)
+      return headerBytes + view.getUint32(at + 16, true)
+    }
+    if (next === "records")
+      return left < RecordFormat.headerBytes ? undefined : RecordFormat.lengthOf(view, at)
+    return left < lengthBytes ? undefined : lengthBytes + view.getUint16(at, true)
+  }
+}
+
+/** The first `bytes` bytes of these parts, or all if there are fewer. */
+const joined = (parts: ReadonlyArray<Uint8Array>, bytes: number): Uint8Array => {
+  const [only, ...others] = parts
+  if (only !== undefined && (others.length === 0 || only.byteLength >= bytes)) return only.subarray(0, bytes)
+  const available = parts.reduce((total, part) => total + part.byteLength, 0)
+  const whole = new Uint8Array(Math.min(bytes, available))
+  let filled = 0
+  for (const part of parts) {
+    const taken = part.subarray(0, whole.byteLength - filled)
+    whole.set(taken, filled)
+    filled += taken.byteLength
+  }
+  return whole
+}
+
+const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)

@@ -1,0 +1,164 @@
+/**
+ * The leases of the store, and the keys that belong to them.
+ *
+ * A lease is granted for a time, and its keys are deleted when it was not renewed for so long. A key belongs to the lease that its last write
+ * named, if any. A lease that has ended stays until the command `LeaseExpire` removes it, so a renewal that comes before is in time.
+ */
+import { hasLeaseEnded, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/internal/MachineClass"
+import { reject } from "./Invalid.ts"
+import * as RecordFormat from "./RecordFormat.ts"
+
+/** The shortest and the longest duration: a second and a year. */
+export const minTtlMillis = 1000
+export const maxTtlMillis = 365 * 24 * 60 * 60 * 1000
+
+/** The largest number of leases. */
+export const maxLeases = 100_000
+
+/** The largest number of keys of a lease, and of keys that one command deletes because their leases have ended. */
+export const maxLeaseKeys = 4096
+
+export interface Lease {
+  /** The revision of the command that granted it. */
+  readonly id: number
+  readonly ttlMillis: number
+  /** The `uptimeMillis` of the command that granted or last renewed it. */
+  readonly renewedMillis: number
+  readonly keys: ReadonlySet<string>
+}
+
+export interface LeaseProblem {
+  readonly _tag: "LeaseNotFound" | "LeaseFull"
+  readonly lease: number
+}
+
+interface MutableLease extends Lease {
+  renewedMillis: number
+  readonly keys: Set<string>
+}
+
+/** The size of a lease in a snapshot: id, duration and time of the last renewal, as float64. Its keys are in their records. */
+const leaseBytes = 24
+
+export class Leases {
+  /** By id, in ascending order. */
+  private readonly leases = new Map<number, MutableLease>()
+  private readonly ofKeys = new Map<string, MutableLease>()
+  /** The time of the last command for leases. It is not in snapshots, so no reply may depend on it. */
+  time: LeaseTime = { timestampMillis: 0, termStartMillis: -Infinity, uptimeMillis: 0 }
+
+  /** The number of leases. */
+  get size(): number {
+    return this.leases.size
+  }
+
+  get(id: number): Lease | undefined {
+    return this.leases.get(id)
+  }
+
+  /** All leases, in the order in which they were granted. */
+  all(): Iterable<Lease> {
+    return this.leases.values()
+  }
+
+  grant(id: number, ttlMillis: number, nowMillis: number): void {
+    this.leases.set(id, { id, ttlMillis, renewedMillis: nowMillis, keys: new Set() })
+  }
+
+  /** Renews a lease. Returns it, or `undefined` if it does not exist. */
+  renew(id: number, nowMillis: number): Lease | undefined {
+    const lease = this.leases.get(id)
+    if (lease !== undefined) lease.renewedMillis = nowMillis
+    return lease
+  }
+
+  /** Removes a lease without keys. */
+  remove(id: number): void {
+    this.leases.delete(id)
+  }
+
+  /**
+   * Why these keys cannot belong to these leases; `undefined` if they can. Each key is there once. With a key that leaves a full lease at the
+   * same time, there is still no room for another one.
+   */
+  problemWith(
+    keys: Iterable<{ readonly key: string; readonly lease: number | null }>
+  ): LeaseProblem | undefined {
+    const added = new Map<number, number>()
+    for (const { key, lease: id } of keys) {
+      if (id === null) continue
+      const lease = this.leases.get(id)
+      if (lease === undefined) return { _tag: "LeaseNotFound", lease: id }
+      if (lease.keys.has(key)) continue
+      const count = (added.get(id) ?? 0) + 1
+      if (lease.keys.size + count > maxLeaseKeys) return { _tag: "LeaseFull", lease: id }
+      added.set(id, count)
+    }
+    return undefined
+  }
+
+  /** Moves a key to a lease, which must exist, or to none. */
+  attach(key: string, id: number | null): void {
+    // Most stores have no leases, and then a write costs nothing more.
+    if (id === null && this.ofKeys.size === 0) return
+    this.ofKeys.get(key)?.keys.delete(key)
+    const lease = id === null ? undefined : this.leases.get(id)!
+    if (lease === undefined) return void this.ofKeys.delete(key)
+    lease.keys.add(key)
+    this.ofKeys.set(key, lease)
+  }
+
+  /** The leases that have ended, as many as have at most `maxLeaseKeys` keys together. */
+  ended(meta: LeaseTime): ReadonlyArray<Lease> {
+    const ended: Array<Lease> = []
+    let keys = 0
+    for (const lease of this.leases.values()) {
+      if (hasLeaseEnded(lease, meta) && keys + lease.keys.size <= maxLeaseKeys) {
+        keys += lease.keys.size
+        ended.push(lease)
+      }
+    }
+    return ended
+  }
+
+  /** The time from `time` until the next lease ends if it is not renewed; infinity if there is none. */
+  remainingMillis(): number {
+    let next = Infinity
+    for (const lease of this.leases.values()) next = Math.min(next, leaseRemainingMillis(lease, this.time))
+    return next
+  }
+
+  /** The leases without their keys, for a snapshot. */
+  encode(): Uint8Array {
+    const bytes = new Uint8Array(leaseBytes * this.leases.size)
+    const view = new DataView(bytes.buffer)
+    let at = 0
+    for (const { id, renewedMillis, ttlMillis } of this.leases.values()) {
+      view.setFloat64(at, id, true)
+      view.setFloat64(at + 8, ttlMillis, true)
+      view.setFloat64(at + 16, renewedMillis, true)
+      at += leaseBytes
+    }
+    return bytes
+  }
+
+  /** Adds the leases of a snapshot. */
+  restore(bytes: Uint8Array): void {
+    for (let at = 0; at < bytes.byteLength; at += leaseBytes)
+      this.grant(
+        RecordFormat.read(bytes, at),
+        RecordFormat.read(bytes, at + 8),
+        RecordFormat.read(bytes, at + 16)
+      )
+    // An estimate until the next command.
+    let uptimeMillis = 0
+    for (const { renewedMillis } of this.leases.values()) uptimeMillis = Math.max(uptimeMillis, renewedMillis)
+    this.time = { ...this.time, uptimeMillis }
+  }
+
+  /** Adds a key of a snapshot to its lease. */
+  restoreKey(key: string, id: number): void {
+    if (!this.leases.has(id)) reject(`the lease ${id} of ${JSON.stringify(key)} is missing`)
+    this.attach(key, id)
+  }
+}

@@ -1,0 +1,140 @@
+/**
+ * A watch of a client, as its node serves it: entries, if they are requested or changes are missing, and then changes.
+ *
+ * It has no queue. An item is made when the client can receive it.
+ */
+import type { Subscription } from "@effect-raft/core/internal/MachineClass"
+import type { Journal } from "../store/Journal.ts"
+import type { Bounds } from "../store/KeyRange.ts"
+import { ChangeReader } from "./ChangeReader.ts"
+import { type ListedNode, Listing } from "./Listing.ts"
+import * as WatchCodec from "./WatchCodec.ts"
+
+/** The node of a watch. Store and journal are replaced when a snapshot is restored. */
+export interface WatchedNode extends ListedNode {
+  readonly journal: Journal
+  /** Calls `onReady` when the node has applied the revision after which the watch begins. */
+  readonly awaitBeginning: (watch: Watch) => void
+  readonly remove: (watch: Watch) => void
+}
+
+export class Watch implements Subscription {
+  readonly request: WatchCodec.WatchRequest
+  readonly onReady: () => void
+  private readonly node: WatchedNode
+  private reader: ChangeReader
+  private listing: Listing | undefined
+  /** Whether entries come next. */
+  private needsEntries: boolean
+  /** Whether the client learns of progress if there is no change: at the beginning, and when the node asks again. */
+  private reportsProgress = true
+  private hasEnded = false
+
+  constructor(node: WatchedNode, request: WatchCodec.WatchRequest, onReady: () => void) {
+    this.node = node
+    this.request = request
+    this.onReady = onReady
+    this.reader = new ChangeReader(request.range, node.journal, request.after)
+    this.needsEntries = request.entries === "First" || request.entries === "Exact"
+  }
+
+  get range(): Bounds {
+    return this.request.range
+  }
+
+  next(): Uint8Array | undefined {
+    if (this.hasEnded) return undefined
+    if (this.needsEntries && !this.beginListing()) return undefined
+    return this.listing === undefined ? this.nextChanges() : this.nextEntries(this.listing)
+  }
+
+  private beginListing(): boolean {
+    const { journal, store } = this.node
+    const { after, entries } = this.request
+    if (store.present.revision < after && journal.reaches(after)) {
+      this.node.awaitBeginning(this)
+      return false
+    }
+    const revision = entries === "Exact" ? after : store.present.revision
+    this.needsEntries = false
+    this.listing = new Listing(this.node, this.range, revision)
+    this.reader = new ChangeReader(this.range, journal, revision)
+    return true
+  }
+
+  private nextEntries(listing: Listing): Uint8Array | undefined {
+    const item = listing.next()
+    if (item === undefined || listing.isDone) this.listing = undefined
+    return item ?? this.onCompacted()
+  }
+
+  private nextChanges(): Uint8Array | undefined {
+    const found = this.reader.read()
+    switch (found) {
+      case "None":
+        return this.nextProgress()
+      case "Searching":
+        this.onReady()
+        return undefined
+      case "Compacted":
+        return this.onCompacted()
+      default:
+        this.reportsProgress = false
+        return WatchCodec.encodeChanges(found.revision, found.changes, this.request.previous)
+    }
+  }
+
+  /** The node does not have what comes next. */
+  private onCompacted(): Uint8Array | undefined {
+    const { journal } = this.node
+    const { entries } = this.request
+    this.hasEnded = entries === "None" || entries === "Exact"
+    if (this.hasEnded)
+      return WatchCodec.encodeCompacted(entries === "None" ? journal.oldest : journal.oldestState)
+    this.needsEntries = true
+    return this.next()
+  }
+
+  /** Says that there is no change up to the present revision. */
+  private nextProgress(): Uint8Array | undefined {
+    const { revision } = this.node.store.present
+    if (!this.reportsProgress || revision <= this.reader.revision) {
+      this.reportsProgress = true
+      return undefined
+    }
+    this.reportsProgress = false
+    this.reader.revision = revision
+    return WatchCodec.encodeChanges(revision, [], false)
+  }
+
+  /** A key in the range was changed. */
+  note(revision: number): void {
+    this.reader.note(revision)
+    this.onReady()
+  }
+
+  /** Keys in the range may be among the last change and the further ones of its revision. */
+  search(revision: number): void {
+    this.reader.searchLater(revision)
+    this.onReady()
+  }
+
+  /** The journal has dropped many changes since the last call. A client that knows a revision from `recent` on can continue for a while. */
+  onDropped(recent: number): void {
+    this.listing?.onDropped()
+    if (this.reader.revision < recent) this.onReady()
+  }
+
+  /** The state was restored from a snapshot. `before` is the revision of the former state. */
+  onRestored(before: number): void {
+    const { isAtEnd, revision } = this.reader
+    const after = isAtEnd ? Math.max(revision, before) : revision
+    this.reader = new ChangeReader(this.range, this.node.journal, after)
+    this.onReady()
+  }
+
+  close(): void {
+    this.listing?.close()
+    this.node.remove(this)
+  }
+}

@@ -1,0 +1,206 @@
+/**
+ * Makes a remaining node a new cluster of one, after a majority of the voters was lost for good.
+ *
+ * This gives up Raft's guarantees: uncommitted entries of this log become committed, and committed entries that it does not have are
+ * lost. So an operator has to decide it, for the node with the longest log, while the node is stopped. The new cluster refuses the
+ * former members.
+ *
+ * It writes one entry: the new membership, in a new term, with a record of the recovery. When the node starts, it continues its log
+ * at the index in that record (see `Continuation`).
+ */
+import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
+import { clusterIdOf, newStore } from "@effect-raft/core/internal/model/ClusterIdentity"
+import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
+import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import * as Membership from "@effect-raft/core/internal/model/Membership"
+import { defaultGroup, type GroupId } from "@effect-raft/core/internal/model/NodeId"
+import type * as Term from "@effect-raft/core/internal/model/Term"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as FileStorage from "../../FileStorage.ts"
+import { LogFileSystem } from "../fs/LogFileSystem.ts"
+import * as Continuation from "./Continuation.ts"
+import * as Inspect from "./Inspect.ts"
+
+/** Which node to recover, and how. */
+export interface RecoverOptions {
+  readonly directory: string
+  /** The group to recover. Others in the same directory are not changed. Default: "default". */
+  readonly groupId?: GroupId
+  /** The new address of the node. Default: the one in the log. */
+  readonly address?: string
+  /**
+   * Only returns what would be done. Nothing is changed or locked, so this also works while the node runs.
+   */
+  readonly dryRun?: boolean
+  /** As in {@link FileStorage.FileStorageOptions}. */
+  readonly segmentBytes?: number
+}
+
+/** The result of a recovery, or of a dry run. */
+export interface Recovery {
+  readonly owner: StoreOwner
+  /** The last entry of the log. All entries up to it become committed. */
+  readonly lastIndex: LogIndex.LogIndex
+  readonly lastTerm: Term.Term
+  /** The former membership; `undefined` if the log does not have it. */
+  readonly former: Membership.Membership | undefined
+  readonly membership: Membership.Membership
+  /** The index of the new membership. */
+  readonly index: LogIndex.LogIndex
+  readonly term: Term.Term
+  /** Later entries have indexes after this one, which is above all that the lost cluster has issued. */
+  readonly continuesAfter: LogIndex.LogIndex
+}
+
+/** The recovery was refused. Nothing was changed. */
+export class RecoverRefused extends Schema.TaggedError<RecoverRefused>()("RecoverRefused", {
+  location: Schema.String,
+  detail: Schema.String
+}) {
+  override get message() {
+    return `${this.location}: ${this.detail}; nothing was changed`
+  }
+}
+
+/** Makes the node of this directory the only member, durably. */
+export const recover = (
+  options: RecoverOptions
+): Effect.Effect<Recovery, StorageError | RecoverRefused, LogFileSystem> =>
+  Effect.gen(function* () {
+    const owner = yield* ownerIn(options)
+    if (options.dryRun === true) {
+      const files = yield* LogFileSystem
+      const found = yield* FileStorage.lookInto(files, options.directory, owner)
+      return yield* planOf(found, owner, options)
+    }
+    const store = yield* open(options, owner)
+    const plan = yield* planOf(store.recovered, owner, options)
+    // First, so that the former members refuse this node from now on. If the log were written first and this failed, the node could lead
+    // alone, beside a majority of the others.
+    yield* store.saveIdentity(yield* anotherCluster(plan))
+    yield* write(store, plan)
+    return plan
+  }).pipe(Effect.scoped)
+
+/** A new cluster with the members that this one has had, until the log says that only this node is left. */
+const anotherCluster = ({ former = Membership.none }: Recovery) =>
+  Effect.map(newStore, ({ storeId }) => ({
+    storeId,
+    cluster: { id: clusterIdOf([storeId]), isCreated: true, membership: former }
+  }))
+
+const refused = (location: string, detail: string) => Effect.fail(new RecoverRefused({ location, detail }))
+
+/** The owner in the directory. It is only read, because opening an empty directory would create a store. */
+const ownerIn = Effect.fnUntraced(function* ({ directory, groupId = defaultGroup }: RecoverOptions) {
+  const { owner, otherGroups, verdict } = yield* Inspect.inspect(directory, groupId)
+  if (owner === null || verdict._tag === "Empty") {
+    const others = otherGroups.length === 0 ? "" : `, only of ${otherGroups.join(", ")}`
+    return yield* refused(directory, `it has no data of group ${groupId}${others}`)
+  }
+  // The directory of one group alone would be locked by another lock than the node's.
+  if (owner.groupId !== groupId)
+    return yield* refused(
+      directory,
+      `it has the data of group ${owner.groupId}, not ${groupId}; give the data directory of the node, and the group`
+    )
+  return owner
+})
+
+const open = (
+  { directory, segmentBytes }: RecoverOptions,
+  owner: StoreOwner
+): Effect.Effect<LogStore, StorageError, LogFileSystem | Scope.Scope> =>
+  Effect.flatMap(LogFileSystem, (files) =>
+    FileStorage.make(files, { directory, ...(segmentBytes === undefined ? {} : { segmentBytes }) })
+  ).pipe(Effect.flatMap((storage) => storage.open(owner)))
+
+const planOf = Effect.fnUntraced(function* (
+  recovered: Omit<RecoveredState, "notes">,
+  owner: StoreOwner,
+  { address, directory }: RecoverOptions
+) {
+  const former = membershipIn(recovered)
+  const self = Membership.allMembers(former ?? Membership.none).find(({ id }) => id === owner.nodeId)
+  if (former !== undefined && self === undefined) {
+    return yield* refused(
+      directory,
+      `node ${owner.nodeId} is no longer a member according to its log; recover a node that is`
+    )
+  }
+  const reachedAt = address ?? self?.address
+  if (reachedAt === undefined) {
+    return yield* refused(directory, "its log does not have the node's address; give the address")
+  }
+  const { blocks, base, hardState, snapshot } = recovered
+  const lastBlock = blocks[blocks.length - 1]
+  const lastIndex = lastBlock === undefined ? base.index : LogEntry.lastIndex(lastBlock)
+  if (snapshot !== undefined && snapshot.lastIndex > lastIndex) {
+    return yield* refused(
+      directory,
+      `its snapshot, up to entry ${snapshot.lastIndex}, is newer than its log, which ends at ${lastIndex}. ` +
+        "Start the node once, which adapts the log, stop it, and recover it then"
+    )
+  }
+  const index = LogIndex.plus(lastIndex, 1)
+  const continuesAfter = Continuation.indexAfter(
+    { lastIndex: index, lastTimestampMillis: lastTimestampMillis(recovered) },
+    yield* Clock.currentTimeMillis
+  )
+  const plan: Recovery = {
+    owner,
+    lastIndex,
+    lastTerm: lastBlock?.lastTerm ?? base.term,
+    former,
+    membership: {
+      _tag: "Simple",
+      voters: [{ id: owner.nodeId, address: reachedAt }],
+      learners: []
+    },
+    index,
+    term: Continuation.termAt(continuesAfter, hardState.currentTerm),
+    continuesAfter
+  }
+  return plan
+})
+
+/** The last membership in log or snapshot; otherwise the first one of the cluster. */
+const membershipIn = ({
+  blocks,
+  identity,
+  snapshot
+}: Pick<RecoveredState, "blocks" | "identity" | "snapshot">): Membership.Membership | undefined => {
+  const entries = blocks.flatMap(LogEntry.configurationsIn)
+  const last = entries[entries.length - 1]
+  return last === undefined
+    ? (snapshot?.membership ?? identity?.cluster?.membership)
+    : Membership.fromPayload(last.payload)
+}
+
+const write = Effect.fnUntraced(function* (store: LogStore, plan: Recovery) {
+  const { continuesAfter, former, owner, index, membership, term } = plan
+  const nowMillis = yield* Clock.currentTimeMillis
+  const payload = Membership.toRecoveryPayload(membership, {
+    atMillis: nowMillis,
+    former: former ?? null,
+    by: owner.nodeId,
+    continuesAfter
+  })
+  const block = LogEntry.encodeBlock([{ kind: "Configuration", payload }], {
+    firstIndex: index,
+    term,
+    timestampMillis: Math.max(nowMillis, lastTimestampMillis(store.recovered))
+  })
+  yield* store.write({ hardState: { currentTerm: term, votedFor: null }, blocks: [block] })
+})
+
+/** Timestamps of entries never go back. */
+const lastTimestampMillis = ({ blocks, snapshot }: Pick<RecoveredState, "blocks" | "snapshot">): number => {
+  const last = blocks[blocks.length - 1]
+  return last === undefined
+    ? (snapshot?.lastTimestampMillis ?? 0)
+    : LogEntry.entryAt(last, LogEntry.lastIndex(last)).timestampMillis
+}

@@ -1,0 +1,159 @@
+/**
+ * Creates the store of a group from a backup, in a data directory that has no data of this group.
+ *
+ * During a restore the group's directory has the file `store.restoring`, and no node starts on it. So an interrupted restore cannot result in
+ * a node without data.
+ */
+import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
+import { newStore } from "@effect-raft/core/internal/model/ClusterIdentity"
+import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import { allMembers } from "@effect-raft/core/internal/model/Membership"
+import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as FileStorage from "../../FileStorage.ts"
+import * as DirectoryLock from "../fs/DirectoryLock.ts"
+import * as GroupDirectory from "../fs/GroupDirectory.ts"
+import { type LogDirectory, LogFileSystem } from "../fs/LogFileSystem.ts"
+import * as StoreDirectory from "../fs/StoreDirectory.ts"
+import * as WriteAheadLog from "../log/WriteAheadLog.ts"
+import * as Snapshots from "../snapshots/Snapshots.ts"
+import * as Continuation from "./Continuation.ts"
+
+/** The directory is not empty. Nothing was changed. */
+export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("DirectoryNotEmpty", {
+  location: Schema.String,
+  found: Schema.String
+}) {
+  override get message() {
+    return `${this.location} is not empty: it holds ${this.found}; nothing was changed. A restore needs an empty or a new directory`
+  }
+}
+
+/** `continueAfter` is too old, out of its range, or missing for a cluster of several members. Nothing was changed. */
+export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvalid>()("ContinueAfterInvalid", {
+  continueAfter: Schema.UndefinedOr(Schema.Number),
+  /** The lowest valid value. */
+  minIndex: Schema.Natural,
+  /** A valid value, from the clock. */
+  suggested: Schema.Natural
+}) {
+  override get message() {
+    const problem =
+      this.continueAfter === undefined
+        ? "several members need the same continueAfter (--continue-after)"
+        : this.continueAfter < this.minIndex
+          ? `continueAfter (--continue-after) ${this.continueAfter} is too old, so fencing tokens could repeat: ` +
+            `expected a time after the backup and within the last ${Continuation.maxAgeMinutes} minutes`
+          : `invalid continueAfter (--continue-after) ${this.continueAfter}: expected an integer up to ${Continuation.maxIndex}`
+    return `${problem}; nothing was changed. Give every member the current time in microseconds: ${this.suggested}`
+  }
+}
+
+/** The node that the new store is for, and what it contains. */
+export interface RestoreOptions<E, R> {
+  /** Created if it does not exist. */
+  readonly directory: string
+  /** The node that the store is for. */
+  readonly owner: StoreOwner
+  /** The position of the snapshot, with the new membership. */
+  readonly meta: SnapshotMeta
+  /** The snapshot of the state machine. If it fails, no node can start on the directory. */
+  readonly contents: Stream.Stream<Uint8Array, E, R>
+  /**
+   * The index after which the new log continues. It must be above every index that a client has seen, or revisions and fencing tokens
+   * would be issued twice. Default: the current time in microseconds, which is. Several members need the same number, so there it is
+   * required. A time before the backup or more than 30 minutes ago is refused.
+   */
+  readonly continueAfter?: number | undefined
+  /** As in {@link FileStorage.FileStorageOptions}. */
+  readonly segmentBytes?: number
+  readonly snapshotChunkBytes?: number
+}
+
+/** Creates the store durably. Returns the index after which its log continues. */
+export const restore = <E, R>(
+  options: RestoreOptions<E, R>
+): Effect.Effect<LogIndex, StorageError | DirectoryNotEmpty | ContinueAfterInvalid | E, LogFileSystem | R> =>
+  Effect.gen(function* () {
+    const lastIndex = yield* continuationOf(options)
+    const files = yield* LogFileSystem
+    const root = yield* files.openDirectory(options.directory)
+    const directory = yield* GroupDirectory.open(root, options.owner.groupId)
+    yield* expectEmpty(directory)
+    yield* begin(directory)
+    yield* Effect.scoped(
+      Effect.andThen(root.lock, write(directory, { ...options, meta: { ...options.meta, lastIndex } }))
+    )
+    yield* directory.remove(StoreDirectory.restoringFileName)
+    yield* directory.sync
+    return lastIndex
+  })
+
+const continuationOf = Effect.fnUntraced(function* ({
+  continueAfter,
+  meta
+}: Pick<RestoreOptions<never, never>, "continueAfter" | "meta">) {
+  const nowMillis = yield* Clock.currentTimeMillis
+  const minIndex = Continuation.minIndex(meta, nowMillis)
+  const suggested = Continuation.indexAfter(meta, nowMillis)
+  if (continueAfter === undefined) {
+    if (allMembers(meta.membership).length === 1) return suggested
+  } else if (
+    Number.isInteger(continueAfter) &&
+    continueAfter >= minIndex &&
+    continueAfter <= Continuation.maxIndex
+  ) {
+    return LogIndex.make(continueAfter)
+  }
+  return yield* new ContinueAfterInvalid({ continueAfter, minIndex, suggested })
+})
+
+const expectEmpty = Effect.fnUntraced(function* (directory: LogDirectory) {
+  const names = yield* directory.list
+  const ofOtherGroups = names.includes(GroupDirectory.parentName)
+    ? [GroupDirectory.parentName, DirectoryLock.lockFileName]
+    : []
+  const found = names.filter((name) => !StoreDirectory.isOfFileSystem(name) && !ofOtherGroups.includes(name))
+  if (found.length === 0) return
+  return yield* new DirectoryNotEmpty({ location: directory.path, found: StoreDirectory.shorten(found) })
+})
+
+/** `store.restoring` is durable before anything else is written. */
+const begin = Effect.fnUntraced(function* (directory: LogDirectory) {
+  const mark = yield* directory.create(StoreDirectory.restoringFileName, 0)
+  yield* Effect.ensuring(mark.sync, mark.close)
+  yield* directory.sync
+})
+
+const write = <E, R>(
+  directory: LogDirectory,
+  options: RestoreOptions<E, R>
+): Effect.Effect<void, StorageError | E, R | Scope.Scope> =>
+  Effect.gen(function* () {
+    const { contents, meta, owner } = options
+    const {
+      segmentBytes = FileStorage.defaultSegmentBytes,
+      snapshotChunkBytes = FileStorage.defaultSnapshotChunkBytes
+    } = options
+    const snapshots = yield* Snapshots.open(directory, { owner, chunkBytes: snapshotChunkBytes })
+    const writer = yield* snapshots.writer({ meta, purpose: "Receive" })
+    yield* Stream.runForEach(contents, writer.write)
+    yield* writer.commit
+    const log = yield* WriteAheadLog.open(directory, {
+      owner,
+      segmentBytes,
+      newestSnapshot: snapshots.newest
+    })
+    yield* log.write({
+      hardState: { currentTerm: Continuation.termAt(meta.lastIndex, meta.lastTerm), votedFor: null },
+      base: { index: meta.lastIndex, term: meta.lastTerm },
+      blocks: []
+    })
+    // The store has no cluster yet. The restored members create one when they are started.
+    yield* StoreDirectory.write(directory, yield* newStore)
+    yield* directory.sign(StoreDirectory.describe(owner))
+  })

@@ -1,0 +1,174 @@
+/**
+ * The directory of a store: whether it belongs to a store, its identity file, and how it is created.
+ */
+import * as Fs from "node:fs"
+import { dirname, join } from "node:path"
+import {
+  DamagedStore,
+  ForeignStore,
+  NotAStore,
+  StorageError,
+  type StoreOwner,
+  UnsupportedFormat
+} from "@effect-raft/core/RaftStorage"
+import { StoredIdentity } from "@effect-raft/core/internal/model/ClusterIdentity"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as SegmentHeader from "../log/SegmentHeader.ts"
+import * as SnapshotFormat from "../snapshots/SnapshotFormat.ts"
+import * as FileErrors from "./FileErrors.ts"
+import * as GroupDirectory from "./GroupDirectory.ts"
+import { type LogDirectory, ownerFileName, type ReadableDirectory } from "./LogFileSystem.ts"
+
+type Names = ReadonlyArray<string>
+
+/** This file exists while a store is restored from a backup. */
+export const restoringFileName = "store.restoring"
+
+const shownNames = 3
+
+/** An error if the directory has other files and no log. */
+export const unknownFilesIn = (path: string, names: Names): NotAStore | undefined => {
+  const strangers = names.filter((name) => !isExpected(name))
+  if (strangers.length === 0 || SegmentHeader.numbersOf(names).length > 0) return undefined
+  return new NotAStore({ location: path, found: shorten(strangers) })
+}
+
+/** The first names as text. */
+export const shorten = (names: Names): string => {
+  const shown = names.slice(0, shownNames).join(", ")
+  const rest = names.length - shownNames
+  return rest > 0 ? `${shown} and ${rest} more` : shown
+}
+
+/** An error if a restore was interrupted. */
+export const unfinishedRestoreIn = (path: string, names: Names): NotAStore | undefined =>
+  names.includes(restoringFileName)
+    ? new NotAStore({ location: path, found: "a restore that was not finished" })
+    : undefined
+
+/** An error if the log is lost. The node must not start without it, because it could vote twice in a term. */
+export const lostLogIn = (path: string, names: Names): DamagedStore | undefined => {
+  if (SegmentHeader.numbersOf(names).length > 0) return undefined
+  const witness = names.find(
+    (name) => name === ownerFileName || name === identityFileName || isOfSnapshot(name)
+  )
+  if (witness === undefined) return undefined
+  const detail = `the file is missing, but ${witness} shows that there was a log`
+  return new DamagedStore({ location: join(path, SegmentHeader.nameOf(1)), offset: 0, detail })
+}
+
+const isOfSnapshot = (name: string): boolean =>
+  SnapshotFormat.isSnapshotName(name) || SnapshotFormat.isPartName(name)
+
+/** Hidden files, and `lost+found` at the root of a file system. */
+export const isOfFileSystem = (name: string): boolean => name.startsWith(".") || name === "lost+found"
+
+const isExpected = (name: string): boolean =>
+  isOfFileSystem(name) ||
+  name === GroupDirectory.parentName ||
+  name.startsWith("store.") ||
+  SegmentHeader.isUnfinishedOrRetired(name) ||
+  isOfSnapshot(name)
+
+/** The ids of store and cluster, as JSON. It is replaced by a rename, so that after a crash the old or the new one is complete. */
+export const identityFileName = "store.identity"
+const unfinishedFileName = "store.identity.new"
+
+/** The version of the identity file. Another one is refused. The field must stay in every later version. */
+const formatVersion = 1
+const Version = Schema.Struct({ formatVersion: Schema.Natural })
+
+const decodeVersion = Schema.decodeEffect(Schema.fromJsonString(Version))
+const codec = Schema.fromJsonString(
+  Schema.toCodecJson(Schema.Struct({ ...Version.fields, ...StoredIdentity.fields }))
+)
+const encode = Schema.encodeSync(codec)
+const decode = Schema.decodeEffect(codec)
+
+/** The identity of the store; `undefined` if it has none. */
+export const read = Effect.fnUntraced(function* (directory: ReadableDirectory) {
+  if (!(yield* directory.list).includes(identityFileName)) return undefined
+  const location = join(directory.path, identityFileName)
+  const text = new TextDecoder().decode(yield* directory.read(identityFileName))
+  const orDamaged = Effect.mapError(({ message }: Schema.SchemaError) =>
+    FileErrors.damaged(location, 0, message)
+  )
+  const { formatVersion: found } = yield* orDamaged(decodeVersion(text))
+  if (found !== formatVersion) {
+    const reason = new UnsupportedFormat({ location, found, supported: formatVersion })
+    return yield* new StorageError({ reason })
+  }
+  const { cluster, storeId } = yield* orDamaged(decode(text))
+  return { cluster, storeId } satisfies StoredIdentity
+})
+
+/** Stores the identity durably. */
+export const write = (directory: LogDirectory, identity: StoredIdentity): Effect.Effect<void, StorageError> =>
+  Effect.gen(function* () {
+    if ((yield* directory.list).includes(unfinishedFileName)) yield* directory.remove(unfinishedFileName)
+    const file = yield* directory.create(unfinishedFileName, 0)
+    const bytes = new TextEncoder().encode(`${encode({ formatVersion, ...identity })}\n`)
+    yield* Effect.ensuring(Effect.andThen(file.write([bytes], 0), file.sync), file.close)
+    yield* directory.rename(unfinishedFileName, identityFileName)
+    yield* directory.sync
+  })
+
+/**
+ * Creates the directory with its parents, durably and readable only for this user. Node's own recursive form does not return on
+ * file systems without new directories, such as /proc.
+ */
+export const make = (directory: string): void => {
+  const found = Fs.statSync(directory, { throwIfNoEntry: false })
+  // An earlier process may have made it, and ended before its name was durable.
+  if (found?.isDirectory() === true) return syncIfAllowed(dirname(directory))
+  if (found === undefined) make(dirname(directory))
+  try {
+    Fs.mkdirSync(directory, { mode: 0o700 })
+  } catch (cause) {
+    // Another node may have made it just now.
+    if (Fs.statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true) throw inWords(cause)
+  }
+  sync(dirname(directory))
+}
+
+/** The parent exists, so the system's message would be wrong. */
+const inWords = (cause: unknown): unknown =>
+  FileErrors.codeOf(cause) === "ENOENT"
+    ? new Error("its file system allows no new directory there (ENOENT)", { cause })
+    : cause
+
+/** If this user may not read the parent, another one has made the directory. */
+const syncIfAllowed = (directory: string): void => {
+  try {
+    sync(directory)
+  } catch (cause) {
+    if (!["EACCES", "EPERM"].includes(FileErrors.codeOf(cause) ?? "")) throw cause
+  }
+}
+
+const sync = (directory: string): void => {
+  const descriptor = Fs.openSync(directory, "r")
+  try {
+    Fs.fsyncSync(descriptor)
+  } finally {
+    Fs.closeSync(descriptor)
+  }
+}
+
+/** An owner as text. */
+export const describe = ({ clusterName, groupId, nodeId }: StoreOwner): string =>
+  `node ${nodeId} of cluster ${clusterName}, group ${groupId}`
+
+export const isSame = (one: StoreOwner, other: StoreOwner): boolean =>
+  one.clusterName === other.clusterName && one.groupId === other.groupId && one.nodeId === other.nodeId
+
+/** Fails with `ForeignStore` if a file belongs to another node, group or cluster. */
+export const expect = (
+  { path }: ReadableDirectory,
+  expected: StoreOwner,
+  found: StoreOwner
+): Effect.Effect<void, StorageError> =>
+  isSame(expected, found)
+    ? Effect.void
+    : Effect.fail(new StorageError({ reason: new ForeignStore({ location: path, expected, found }) }))

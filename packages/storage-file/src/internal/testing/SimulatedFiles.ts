@@ -1,0 +1,233 @@
+/**
+ * The write-ahead log for the simulator: the real `FileStorage` of each node on files in memory, with power failures, torn writes, and
+ * flushes that are slow, hang or fail.
+ *
+ * ```ts
+ * RaftTest.simulate(Counter, workload, { runs: 200, disks: SimulatedFiles.make })
+ * ```
+ *
+ * Segments and chunks are small, so that a short run uses many of them. A crash with the fate "Lost" is a power failure, after which a
+ * random part of the unsynced bytes and names is left. With the fate "Kept" only the process ends, and a later power failure can still
+ * lose unsynced data. `StorageWitness` compares the contents at each start with what was acknowledged.
+ */
+import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
+import type * as FaultyDisk from "@effect-raft/testing/internal/disk/FaultyDisk"
+import * as StorageWitness from "@effect-raft/testing/internal/disk/StorageWitness"
+import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as FileStorage from "../../FileStorage.ts"
+import type { FileStorageOptions } from "../../FileStorage.ts"
+import type { LogDirectory, LogFile, LogFileSystem } from "../fs/LogFileSystem.ts"
+import * as MemoryLogFileSystem from "./MemoryLogFileSystem.ts"
+import type { RestartOptions } from "./MemoryLogFileSystem.ts"
+import * as SegmentHeader from "../log/SegmentHeader.ts"
+
+/** The machine of a node. */
+interface Machine {
+  readonly dice: Dice
+  readonly onEvent: (event: FaultyDisk.DiskEvent) => void
+  disk: MemoryLogFileSystem.MemoryLogFileSystem
+  gate: Latch.Latch
+  isHanging: boolean
+  /** The usual duration of a flush. */
+  readonly flushMillis: number
+  /** The present duration of a flush, if it is longer. */
+  latencyMillis: number
+}
+
+/** The disks of a run. */
+export const make: FaultyDisk.Make = ({ onEvent, seed }) => {
+  const machines = new Map<string, Machine>()
+  const options = drawOptions(seed)
+
+  const machineOf = ({ clusterName, groupId, nodeId }: StoreOwner): Machine => {
+    const name = `${clusterName}/${groupId}/${nodeId}`
+    const known = machines.get(name)
+    if (known !== undefined) return known
+    const machine = newMachine(`${seed}/disk/${name}`, onEvent)
+    machines.set(name, machine)
+    return machine
+  }
+
+  const change = (owner: StoreOwner, f: (machine: Machine) => void) => Effect.sync(() => f(machineOf(owner)))
+
+  const witness = StorageWitness.make({
+    open: (owner) =>
+      Effect.suspend(() => {
+        const machine = machineOf(owner)
+        if (machine.disk.isPowerOff()) losePower(machine)
+        return FileStorage.make(filesOf(machine), options).pipe(
+          Effect.flatMap((storage) => storage.open(owner)),
+          Effect.tap(({ recovered }) => Effect.sync(() => recovered.notes.forEach(() => onEvent("tailsCut"))))
+        )
+      })
+  })
+
+  return {
+    storage: witness.storage,
+    crash: (owner, fate = "Lost") => change(owner, (machine) => crash(machine, fate)),
+    wipe: (owner) =>
+      change(owner, (machine) => {
+        crash(machine, "Lost")
+        machine.disk = MemoryLogFileSystem.make()
+        witness.forget(owner)
+      }),
+    setWriteLatencyMillis: (owner, millis) =>
+      change(owner, (machine) => {
+        machine.latencyMillis = millis
+      }),
+    hang: (owner) =>
+      change(owner, (machine) => {
+        machine.isHanging = true
+        machine.gate.closeUnsafe()
+      }),
+    release: (owner) => change(owner, release),
+    mend: (owner) =>
+      change(owner, (machine) => {
+        release(machine)
+        machine.latencyMillis = 0
+        machine.disk.mend()
+      }),
+    failNextWrite: (owner, fate = "Lost") => change(owner, (machine) => failSoon(machine, fate)),
+    durable: (owner) =>
+      Effect.sync(() => {
+        const { base, blocks, committed, hardState } = witness.acknowledged(owner)
+        const snapshot = witness.snapshot(owner)
+        const saved = witness.savedIdentity(owner)
+        return { hardState, base, blocks: blocks.slice(), committed, snapshot, identity: saved, notes: [] }
+      }),
+    peek: witness.acknowledged,
+    acknowledgedWrites: (owner) => Effect.sync(() => witness.acknowledgedWrites(owner))
+  }
+}
+
+const newMachine = (seed: string, onEvent: Machine["onEvent"]): Machine => {
+  const dice = new Dice()
+  dice.reset(hashText(seed), 0)
+  return {
+    dice,
+    onEvent,
+    disk: MemoryLogFileSystem.make(),
+    gate: Latch.makeUnsafe(true),
+    isHanging: false,
+    // Only a flush that takes time can be interrupted by a power failure.
+    flushMillis: oneOf(dice, [0, 1, 5]),
+    latencyMillis: 0
+  }
+}
+
+const drawOptions = (seed: string): FileStorageOptions => {
+  const dice = new Dice()
+  dice.reset(hashText(`${seed}/files`), 0)
+  return {
+    directory: "/store",
+    segmentBytes: oneOf(dice, [4_096, 4_096, 8_192, 65_536]),
+    snapshotChunkBytes: oneOf(dice, [64, 1_000, 65_536])
+  }
+}
+
+const oneOf = <A>(dice: Dice, list: ReadonlyArray<A>): A => list[dice.within([0, list.length - 1])]!
+
+const crash = (machine: Machine, fate: FaultyDisk.Fate): void => {
+  if (fate === "Kept") machine.disk.kill()
+  else losePower(machine)
+  // Pending flushes continue and then fail.
+  const waiting = machine.gate
+  machine.gate = Latch.makeUnsafe(!machine.isHanging)
+  waiting.openUnsafe()
+}
+
+const losePower = ({ dice, disk, onEvent }: Machine): void => {
+  const unsyncedBytes = disk.unsyncedBytes()
+  const bytes = drawLeftBytes(dice, unsyncedBytes)
+  const isTorn = "sectors" in bytes || (bytes.firstBytes > 0 && bytes.firstBytes < unsyncedBytes)
+  if (unsyncedBytes > 0 && isTorn) onEvent("tornWrites")
+  disk.restart({ bytes, names: drawLeftNames(dice) })
+}
+
+/** The unsynced bytes that are left: none, the first ones, or a random set of sectors. */
+const drawLeftBytes = (dice: Dice, unsyncedBytes: number): RestartOptions["bytes"] => {
+  const salt = dice.next()
+  const firstBytes = dice.within([0, oneOf(dice, [100, 700, unsyncedBytes])])
+  const torn = { firstBytes: Math.min(firstBytes, unsyncedBytes) }
+  return oneOf(dice, [
+    { firstBytes: 0 },
+    torn,
+    torn,
+    { sectors: (sector) => isSpared(salt, `sector ${sector}`) }
+  ])
+}
+
+const drawLeftNames = (dice: Dice): RestartOptions["names"] => {
+  const salt = dice.next()
+  return oneOf(dice, ["Lost", "Kept", (name: string) => isSpared(salt, name)])
+}
+
+const isSpared = (salt: number, what: string): boolean => hashText(`${salt}/${what}`) % 2 === 0
+
+const release = (machine: Machine): void => {
+  machine.isHanging = false
+  machine.gate.openUnsafe()
+}
+
+/** The number of operations before a failure, so that each kind of operation fails sometimes. */
+const operationsAhead = [0, 6] as const
+
+/**
+ * Makes one of the next operations fail with an error of the disk, or with a power failure, after which nothing works until the node is
+ * restarted.
+ */
+const failSoon = ({ dice, disk, onEvent }: Machine, fate: FaultyDisk.Fate): void => {
+  const operations = dice.within(operationsAhead)
+  if (fate === "Lost") return disk.powerOffAfter(operations)
+  disk.failAfter(operations, oneOf(dice, ["EIO", "ENOSPC"]), (operation) =>
+    onEvent(operation === "flush" ? "failedFlushes" : "failedWrites")
+  )
+}
+
+const filesOf = (machine: Machine): LogFileSystem["Service"] => ({
+  ...machine.disk.files,
+  openDirectory: (path) =>
+    Effect.map(machine.disk.files.openDirectory(path), (directory) => toSlowDirectory(machine, directory))
+})
+
+const toSlowDirectory = (machine: Machine, directory: LogDirectory): LogDirectory => ({
+  ...directory,
+  create: (name, bytes) => Effect.map(directory.create(name, bytes), (file) => toSlowFile(machine, file)),
+  open: (name) => Effect.map(directory.open(name), (file) => toSlowFile(machine, file)),
+  rename: (from, to) =>
+    Effect.tap(directory.rename(from, to), () =>
+      Effect.sync(() => {
+        if ((SegmentHeader.numberOf(to) ?? 1) > 1) machine.onEvent("segmentsRolled")
+        if (SegmentHeader.numberOf(from) !== undefined) machine.onEvent("segmentsRemoved")
+        if (from.endsWith(SegmentHeader.retiredSuffix)) machine.onEvent("segmentsReused")
+      })
+    ),
+  remove: (name) =>
+    Effect.tap(directory.remove(name), () =>
+      Effect.sync(() => {
+        if (SegmentHeader.numberOf(name) !== undefined) machine.onEvent("segmentsRemoved")
+      })
+    ),
+  sync: slowly(machine, directory.sync)
+})
+
+const toSlowFile = (machine: Machine, file: LogFile): LogFile => ({
+  ...file,
+  sync: slowly(machine, file.sync)
+})
+
+/** Delays a flush. Until it has ended, a power failure can lose its data. */
+const slowly = (machine: Machine, flush: Effect.Effect<void, StorageError>) =>
+  Effect.suspend(() =>
+    machine.isHanging || flushMillisOf(machine) > 0
+      ? machine.gate.await.pipe(
+          Effect.andThen(Effect.suspend(() => Effect.sleep(flushMillisOf(machine)))),
+          Effect.andThen(flush)
+        )
+      : flush
+  )
+
+const flushMillisOf = ({ flushMillis, latencyMillis }: Machine): number =>
+  Math.max(flushMillis, latencyMillis)

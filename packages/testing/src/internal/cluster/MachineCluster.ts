@@ -1,0 +1,92 @@
+/**
+ * A cluster in memory for a state machine that is an Effect service: the calls of its clients advance the virtual time
+ * until they end.
+ */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Scope from "effect/Scope"
+import type * as Raft from "@effect-raft/core/internal/Raft"
+import type { Class, Node } from "@effect-raft/core/StateMachine"
+import type { History } from "@effect-raft/core/internal/machine/History"
+import type { Reply, Tagged } from "@effect-raft/core/internal/machine/Implementation"
+import * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as TestCluster from "./TestCluster.ts"
+
+type Low = TestCluster.Cluster<Tagged, Reply, History<unknown>>
+
+/** A cluster whose nodes run the state machine with these methods. */
+export interface MachineCluster<State, Methods> extends Omit<Low, "propose" | "raft" | "read"> {
+  /**
+   * The service of the state machine, as `yield* Bank` gives it in a program, through a running node that knows the
+   * leader. Its commands are retried and applied exactly once.
+   */
+  readonly client: Methods
+  /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
+  readonly at: (nodeId: NodeId) => Methods
+  /** The service `Bank.Node` of one node. Its calls do not advance the time. */
+  readonly node: (nodeId: NodeId) => Node<State>
+  /** The state that one node has now. */
+  readonly stateOf: (nodeId: NodeId) => State
+}
+
+/** Starts a cluster that runs until the scope closes; see `TestCluster.make`. */
+export const make = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  options: TestCluster.Options,
+  programOf: (nodeId: NodeId) => Class<Self, Name, State, Command, Methods> = () => machine
+): Effect.Effect<MachineCluster<State, Methods>, Raft.RaftStartError, Scope.Scope> =>
+  Effect.gen(function* () {
+    const { internals } = machine
+    const cluster = yield* TestCluster.make(
+      internals.machine,
+      options,
+      (nodeId) => programOf(nodeId).internals.machine
+    )
+    /** An isolated node does not know the leader of the newest term. */
+    const serving = () => {
+      const running = cluster.nodeIds.filter(cluster.isUp)
+      const newestFirst = running.toSorted((a, b) => termOfLeader(b) - termOfLeader(a))
+      return cluster.raft(newestFirst[0] ?? cluster.nodeIds[0]!)
+    }
+    const termOfLeader = (nodeId: NodeId): number => {
+      const state = cluster.state(nodeId)
+      return NodeState.leaderOf(state) === null ? 0 : state.currentTerm
+    }
+    // Closing a session takes time, which passes only if the test advances it.
+    const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
+      Effect.ignore(cluster.drive(Scope.close(opened, Exit.void)))
+    )
+    const client = yield* Scope.provide(internals.methodsAt(serving), scope)
+    const each = new Map<NodeId, Methods>()
+    for (const nodeId of cluster.nodeIds) {
+      const methods = internals.methodsAt(() => cluster.raft(nodeId), { exactlyOnce: false })
+      each.set(nodeId, driven(cluster, yield* Scope.provide(methods, scope)))
+    }
+    return {
+      ...cluster,
+      client: driven(cluster, client),
+      at: (nodeId) => each.get(nodeId)!,
+      node: (nodeId) => internals.nodeOf(cluster.raft(nodeId)) as Node<State>,
+      stateOf: (nodeId) =>
+        Effect.runSync(
+          cluster.raft(nodeId).read((history) => history.state as State, { consistency: "stale" })
+        )
+    }
+  })
+
+/** Longer than a session retries a command. */
+const within = { within: "1 minute" } as const
+
+type AnyMethod = (...args: ReadonlyArray<unknown>) => Effect.Effect<unknown, unknown>
+
+/** Lets the time pass during each call. Streams, also those of queries, are returned as they are. */
+const driven = <Methods>(cluster: Low, methods: Methods): Methods =>
+  Object.fromEntries(
+    Object.entries(methods as Record<string, AnyMethod>).map(([name, method]) => [
+      name,
+      name === "changes"
+        ? method
+        : Object.assign((...args: ReadonlyArray<unknown>) => cluster.drive(method(...args), within), method)
+    ])
+  ) as Methods

@@ -1,0 +1,90 @@
+/**
+ * Starts and stops the nodes of a test cluster, one change at a time for each node, because a start on a slow disk
+ * takes a while. Each run of a node has its own random numbers.
+ */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Layer from "effect/Layer"
+import * as Random from "effect/Random"
+import * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import * as Raft from "@effect-raft/core/internal/Raft"
+import type { MachineClass } from "@effect-raft/core/internal/Raft"
+import type { RaftStorage } from "@effect-raft/core/internal/ports/RaftStorage"
+import type { RaftTransport } from "@effect-raft/core/internal/ports/RaftTransport"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+
+export interface Options<Self, Command, Reply, View> {
+  readonly machine: MachineClass<Self, Command, Reply, View>
+  /** The version of the state machine that a node uses from its next start. */
+  readonly programOf: (nodeId: NodeId) => MachineClass<Self, Command, Reply, View>
+  readonly nodeIds: ReadonlyArray<NodeId>
+  /** Called at each start. */
+  readonly optionsOf: (nodeId: NodeId) => Raft.Options
+  readonly environment: Layer.Layer<RaftTransport | RaftStorage>
+  readonly seed: string
+  readonly clockOf: (nodeId: NodeId) => Clock.Clock
+}
+
+export interface NodeLives<Command, Reply, View> {
+  /** Does nothing if the node is running. */
+  readonly start: (nodeId: NodeId) => Effect.Effect<void, Raft.RaftStartError>
+  /** Does nothing if the node is not running. */
+  readonly close: (nodeId: NodeId, exit: Exit.Exit<void>) => Effect.Effect<void>
+  readonly isRunning: (nodeId: NodeId) => boolean
+  readonly isStarting: (nodeId: NodeId) => boolean
+  /** The handle of the node's latest run, if there was one. */
+  readonly handleOf: (nodeId: NodeId) => Raft.Raft<Command, Reply, View> | undefined
+}
+
+export const make = <Self, Command, Reply, View>(
+  options: Options<Self, Command, Reply, View>
+): NodeLives<Command, Reply, View> => {
+  const { clockOf, environment, machine, nodeIds, optionsOf, programOf, seed } = options
+  const running = new Map<NodeId, Scope.Closeable>()
+  const starting = new Set<NodeId>()
+  const starts = new Map<NodeId, number>()
+  const handles = new Map<NodeId, Raft.Raft<Command, Reply, View>>()
+  const locks = new Map(nodeIds.map((nodeId) => [nodeId, Semaphore.makeUnsafe(1)]))
+
+  const withLock = <A, E>(nodeId: NodeId, change: Effect.Effect<A, E>) =>
+    locks.get(nodeId)!.withPermit(change)
+
+  const startIfDown = (nodeId: NodeId) =>
+    Effect.gen(function* () {
+      if (running.has(nodeId)) return
+      starting.add(nodeId)
+      const count = (starts.get(nodeId) ?? 0) + 1
+      starts.set(nodeId, count)
+      const nodeScope = yield* Scope.make()
+      const node = Raft.layer(programOf(nodeId), optionsOf(nodeId))
+      const context = yield* Layer.buildWithScope(
+        Layer.fresh(Layer.provide(node, environment)),
+        nodeScope
+      ).pipe(
+        Random.withSeed(`${seed}/${nodeId}/${count}`),
+        Effect.provideService(Clock.Clock, clockOf(nodeId)),
+        Effect.onError((cause) => Scope.close(nodeScope, Exit.failCause(cause)))
+      )
+      handles.set(nodeId, Context.get(context, machine.Raft))
+      running.set(nodeId, nodeScope)
+    }).pipe(Effect.ensuring(Effect.sync(() => starting.delete(nodeId))))
+
+  const closeIfUp = (nodeId: NodeId, exit: Exit.Exit<void>) =>
+    Effect.suspend(() => {
+      const nodeScope = running.get(nodeId)
+      if (nodeScope === undefined) return Effect.void
+      running.delete(nodeId)
+      return Scope.close(nodeScope, exit)
+    })
+
+  return {
+    start: (nodeId) => withLock(nodeId, startIfDown(nodeId)),
+    close: (nodeId, exit) => withLock(nodeId, closeIfUp(nodeId, exit)),
+    isRunning: (nodeId) => running.has(nodeId),
+    isStarting: (nodeId) => starting.has(nodeId),
+    handleOf: (nodeId) => handles.get(nodeId)
+  }
+}

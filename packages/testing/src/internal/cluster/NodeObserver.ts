@@ -1,0 +1,67 @@
+/** Records each node's state after its last turn and the entries that it has applied. */
+import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
+import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
+import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+
+/** What was recorded in one run of a node. */
+interface NodeRecord {
+  /** After its last turn. */
+  state: NodeState
+  readonly applied: Array<LogEntry>
+  appliedIndex: LogIndex.LogIndex
+}
+
+export class NodeObserver {
+  private readonly records = new Map<NodeId, NodeRecord>()
+  /** The last entry that any node applied at an index. */
+  private readonly everApplied: Array<LogEntry | undefined> = []
+
+  /** Records the events of a node, from each start anew. */
+  tracerOf(nodeId: NodeId): RaftTracer {
+    let record: NodeRecord
+    return {
+      onStart: (state) => {
+        record = { state, applied: [], appliedIndex: LogIndex.zero }
+        this.records.set(nodeId, record)
+      },
+      onTurn: ({ after }) => {
+        record.state = after
+      },
+      onRestored: (index) => {
+        record.appliedIndex = index
+      },
+      onApplied: (entry) => {
+        record.applied.push(this.shareEntry(entry))
+        record.appliedIndex = entry.index
+      }
+    }
+  }
+
+  /** Each node decodes its own copy of an entry; only one is kept. */
+  private shareEntry(entry: LogEntry): LogEntry {
+    const known = this.everApplied[entry.index]
+    if (known?.term === entry.term) return known
+    this.everApplied[entry.index] = entry
+    return entry
+  }
+
+  stateOf(nodeId: NodeId): NodeState | undefined {
+    return this.records.get(nodeId)?.state
+  }
+
+  /** The entries applied since the node's last start, without those in a snapshot. */
+  appliedBy(nodeId: NodeId): ReadonlyArray<LogEntry> {
+    return this.records.get(nodeId)?.applied ?? []
+  }
+
+  /** The last applied index, by entries or by a snapshot. */
+  appliedIndexOf(nodeId: NodeId): LogIndex.LogIndex {
+    return this.records.get(nodeId)?.appliedIndex ?? LogIndex.zero
+  }
+
+  appliedAt(index: LogIndex.LogIndex): LogEntry | undefined {
+    return this.everApplied[index]
+  }
+}

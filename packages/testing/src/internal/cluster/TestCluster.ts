@@ -1,0 +1,417 @@
+/**
+ * A cluster in memory: complete nodes with their actor, log writer and applier, over a simulated network and simulated
+ * disks. Their faults are derived from a seed.
+ *
+ * Time passes only when the test advances it. The safety properties of the Raft paper are checked at each step of each
+ * node. A violation fails the call in progress, and the test at its end.
+ */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as TestClock from "effect/testing/TestClock"
+import type * as Raft from "@effect-raft/core/internal/Raft"
+import type { MachineClass } from "@effect-raft/core/internal/Raft"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import { RaftStorage, type StoreOwner } from "@effect-raft/core/internal/ports/RaftStorage"
+import { RaftTransport } from "@effect-raft/core/internal/ports/RaftTransport"
+import { leaderOf, type NodeState } from "@effect-raft/core/internal/consensus/NodeState"
+import * as Transition from "@effect-raft/core/internal/consensus/Transition"
+import { ClusterId, StoreId } from "@effect-raft/core/internal/model/ClusterIdentity"
+import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
+import type * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import * as Membership from "@effect-raft/core/internal/model/Membership"
+import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { RaftRules, type Rules } from "@effect-raft/core/internal/node/Node"
+import * as RaftTrace from "@effect-raft/core/internal/trace/RaftTrace"
+import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import type { TraceEvent } from "@effect-raft/core/internal/trace/TraceEvent"
+import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
+import * as MemoryDisk from "../disk/MemoryDisk.ts"
+import * as Divergence from "../invariants/Divergence.ts"
+import { Violation } from "../invariants/Invariant.ts"
+import * as Invariants from "../invariants/Invariants.ts"
+import type { LinkSettings } from "../network/LinkFaults.ts"
+import * as MemoryNetwork from "../network/MemoryNetwork.ts"
+import * as NodeLives from "./NodeLives.ts"
+import { NodeObserver } from "./NodeObserver.ts"
+import { TraceLog } from "./TraceLog.ts"
+
+/** An awaited condition did not hold in time. */
+export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
+  what: Schema.String,
+  withinMillis: Schema.Finite
+}) {
+  override get message() {
+    return `${this.what}: not within ${this.withinMillis} ms`
+  }
+}
+
+export interface Options {
+  /** Number of members, with the ids n1, n2, … */
+  readonly size: number
+  /** Number of additional nodes, with the following ids, that are in no cluster and can be added. Default: 0. */
+  readonly spares?: number
+  /** The source of all randomness: the same seed gives the same trace. */
+  readonly seed: string
+  readonly config?: Raft.Options["config"]
+  /** Settings of one node that differ, read at each of its starts. */
+  readonly configOf?: (nodeId: NodeId) => Raft.Options["config"]
+  /** Options of one node that differ, read at each of its starts, such as other members or another address. */
+  readonly optionsOf?: (nodeId: NodeId) => Partial<Raft.Options>
+  /** The initial settings of all links: `LinkFaults.reliable` (the default), `unreliable`, `longReordering`, … */
+  readonly network?: LinkSettings
+  /** Whether peers are notified immediately of a broken connection. Default: true. */
+  readonly notifyLost?: boolean
+  /** Attributes that each node sends to its peers, such as its address for clients. Default: none. */
+  readonly attributesOf?: (nodeId: NodeId) => Readonly<Record<string, string>>
+  /** Whether the test starts the nodes itself. Default: false. */
+  readonly startDown?: boolean
+  /**
+   * Whether the stores already belong to a cluster. If not, the nodes create the cluster when all are connected.
+   * Default: `startDown`.
+   */
+  readonly isCreated?: boolean
+  /** The disks of the nodes. Default: `MemoryDisk`. */
+  readonly disk?: FaultyDisk
+  /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
+  readonly trace?: boolean
+  /** Makes a node's clock from the cluster's clock, for example one that drifts, jumps or stops. */
+  readonly clockOf?: (nodeId: NodeId, clock: Clock.Clock) => Clock.Clock
+  /**
+   * Whether replies and states are compared between nodes, and a difference fails the test. Default: true. Use `false`
+   * for a machine that differs on purpose.
+   */
+  readonly isDeterministic?: boolean
+  /** Replaces Raft's rules, to test the checks themselves. */
+  readonly rules?: Rules
+  /** An additional tracer for each node. */
+  readonly observe?: (nodeId: NodeId) => RaftTracer
+  /** Called when a message is sent, delivered or lost. Must be fast and must not throw. */
+  readonly observeNetwork?: (event: MemoryNetwork.NetworkEvent) => void
+}
+
+export interface Cluster<Command, Reply, View> {
+  readonly nodeIds: ReadonlyArray<NodeId>
+  readonly network: MemoryNetwork.MemoryNetwork
+  readonly disk: FaultyDisk
+  readonly ownerOf: (nodeId: NodeId) => StoreOwner
+
+  /** Starts a stopped node with the contents of its disk. */
+  readonly start: (nodeId: NodeId) => Effect.Effect<void, Raft.RaftStartError>
+  /** Stops a node in an orderly way. */
+  readonly stop: (nodeId: NodeId) => Effect.Effect<void>
+  /** Simulates a power failure: unsynced writes are lost, unless `fate` is "Kept". */
+  readonly kill: (nodeId: NodeId, fate?: Fate) => Effect.Effect<void>
+  /** Like `kill`, and removes the data of the node, so that its disk is empty at the next `start`. */
+  readonly wipe: (nodeId: NodeId) => Effect.Effect<void>
+  readonly restart: (nodeId: NodeId) => Effect.Effect<void, Raft.RaftStartError>
+  /** Whether a node was started and not stopped since, even if its start has not finished. */
+  readonly isUp: (nodeId: NodeId) => boolean
+  /** The handle of a node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
+  readonly raft: (nodeId: NodeId) => Raft.Raft<Command, Reply, View>
+  /** The state of a node after its last turn. */
+  readonly state: (nodeId: NodeId) => NodeState
+
+  /** Advances the virtual time. */
+  readonly advance: (duration: Duration.Input) => Effect.Effect<void>
+  /** Runs an effect and advances the time until it ends. Fails with `NotReached` after `within` of virtual time. */
+  readonly drive: <A, E, R>(
+    effect: Effect.Effect<A, E, R>,
+    options?: { readonly within?: Duration.Input }
+  ) => Effect.Effect<A, E | NotReached, R>
+  /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
+  readonly until: (
+    what: string,
+    holds: () => boolean,
+    options?: { readonly within?: Duration.Input }
+  ) => Effect.Effect<void, NotReached>
+
+  /** Running nodes in the role of leader, newest term first. */
+  readonly leaders: () => ReadonlyArray<NodeId>
+  /** Waits for a leader that a majority follows. `among` restricts the candidates. */
+  readonly awaitLeader: (options?: {
+    readonly within?: Duration.Input
+    readonly among?: ReadonlyArray<NodeId>
+  }) => Effect.Effect<NodeId, NotReached>
+  /** Proposes a command at `at`, or at any running node, and advances the time until it ends. */
+  readonly propose: (command: Command, at?: NodeId) => Effect.Effect<Reply, RaftError | NotReached>
+  /** Reads at `at`, or at any running node. */
+  readonly read: <A>(f: (view: View) => A, at?: NodeId) => Effect.Effect<A, RaftError | NotReached>
+
+  /** The entries that a node has applied since its last start, without those in a snapshot. */
+  readonly applied: (nodeId: NodeId) => ReadonlyArray<LogEntry>
+  /** The last applied index of a node, by entries or by a snapshot. */
+  readonly appliedIndex: (nodeId: NodeId) => LogIndex.LogIndex
+  /** The last entry that any node has applied at an index. */
+  readonly appliedAt: (index: LogIndex.LogIndex) => LogEntry | undefined
+  /** The trace as text for people: one line for each event, in columns. */
+  readonly trace: () => ReadonlyArray<string>
+  /** The trace as data: `TraceEvent.toLine` gives the lines of an ndjson file. */
+  readonly traceEvents: () => ReadonlyArray<TraceEvent>
+  /** Never succeeds. Dies as soon as an invariant is violated. */
+  readonly violated: Effect.Effect<never>
+  /** Dies with the first violation, if there was one. */
+  readonly check: Effect.Effect<void>
+}
+
+/**
+ * Starts a cluster that runs until the scope closes. `programOf` selects the version of the state machine that a node
+ * uses from its next start; all versions have the same name.
+ */
+export const make = <Self, Command, Reply, View>(
+  machine: MachineClass<Self, Command, Reply, View>,
+  options: Options,
+  programOf: (nodeId: NodeId) => MachineClass<Self, Command, Reply, View> = () => machine
+): Effect.Effect<Cluster<Command, Reply, View>, Raft.RaftStartError, Scope.Scope> =>
+  Effect.gen(function* () {
+    // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change the run.
+    yield* Effect.yieldNow
+    const clock = yield* Clock.Clock
+    const advance = yield* Advance
+    const nowMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
+
+    const count = options.size + (options.spares ?? 0)
+    const nodeIds = Array.from({ length: count }, (_, i) => NodeId.make(`n${i + 1}`))
+    const founders = nodeIds.slice(0, options.size)
+    const members = Object.fromEntries(founders.map((nodeId) => [nodeId, `memory:${nodeId}`]))
+    const clusterName = ClusterName.make("test")
+    /** One object per node, which a disk can use as a key. */
+    const owners = new Map(
+      nodeIds.map((nodeId): [NodeId, StoreOwner] => [nodeId, { clusterName, groupId: defaultGroup, nodeId }])
+    )
+    const ownerOf = (nodeId: NodeId): StoreOwner =>
+      owners.get(nodeId) ?? { clusterName, groupId: defaultGroup, nodeId }
+
+    const network = yield* MemoryNetwork.make({
+      seed: options.seed,
+      ...(options.network === undefined ? undefined : { settings: options.network }),
+      notifyLost: options.notifyLost ?? true,
+      ...(options.observeNetwork === undefined ? undefined : { observe: options.observeNetwork })
+    })
+    const disk = options.disk ?? MemoryDisk.make()
+    const trace = new TraceLog(nowMillis)
+    const observe = options.observe ?? (() => RaftTrace.silent)
+    const record =
+      options.trace === false ? () => RaftTrace.silent : (nodeId: NodeId) => trace.tracerOf(nodeId)
+    const clockOf = options.clockOf ?? (() => clock)
+    const violated = Deferred.makeUnsafe<never>()
+    const invariants = Invariants.make((violation) => {
+      Deferred.doneUnsafe(violated, Effect.die(explain(violation)))
+    })
+    const compare = Divergence.tracerOf(machine.machine, (found) =>
+      invariants.violate(new Violation("Divergence", found.nodeId, found.message))
+    )
+    const observer = new NodeObserver()
+
+    // --- nodes ------------------------------------------------------------------------------------
+
+    const tracerOf = (nodeId: NodeId): RaftTracer => {
+      const watchers = [
+        record(nodeId),
+        invariants.tracerOf(nodeId),
+        observe(nodeId),
+        observer.tracerOf(nodeId)
+      ]
+      if (options.isDeterministic !== false) watchers.push(compare(nodeId))
+      return RaftTrace.all(watchers)
+    }
+
+    const { close, handleOf, isRunning, isStarting, start } = NodeLives.make({
+      machine,
+      programOf,
+      nodeIds,
+      optionsOf: (nodeId) => ({
+        nodeId,
+        ...(founders.includes(nodeId) ? { members } : { join: true }),
+        clusterName,
+        attributes: options.attributesOf?.(nodeId) ?? {},
+        config: { consistencyCheckIntervalMillis: 1000, ...options.config, ...options.configOf?.(nodeId) },
+        ...options.optionsOf?.(nodeId)
+      }),
+      environment: Layer.mergeAll(
+        Layer.succeed(RaftTransport, network.transport),
+        Layer.succeed(RaftStorage, disk.storage),
+        Layer.succeed(RaftTrace.RaftTrace, tracerOf),
+        Layer.succeed(RaftRules, options.rules ?? Transition.apply)
+      ),
+      seed: options.seed,
+      clockOf: (nodeId) => clockOf(nodeId, clock)
+    })
+
+    /** A leader transfers its leadership before it stops, which takes time. */
+    const stop = (nodeId: NodeId) =>
+      Effect.gen(function* () {
+        const closing = yield* Effect.forkChild(close(nodeId, Exit.void), { startImmediately: true })
+        while (closing.pollUnsafe() === undefined) yield* advance(1)
+      })
+
+    const kill = (nodeId: NodeId, fate: Fate = "Lost") =>
+      Effect.suspend(() => {
+        trace.crash(nodeId, fate)
+        // While the node's scope closes, it must not reach its disk or a peer.
+        network.silence(nodeId)
+        return Effect.andThen(disk.crash(ownerOf(nodeId), fate), close(nodeId, powerLost))
+      })
+
+    const raft = (nodeId: NodeId) => handleOf(nodeId) ?? neverStarted(nodeId)
+    const state = (nodeId: NodeId) => observer.stateOf(nodeId) ?? neverStarted(nodeId)
+
+    // --- time -------------------------------------------------------------------------------------
+
+    const until: Cluster<Command, Reply, View>["until"] = (what, holds, waiting) =>
+      Effect.gen(function* () {
+        const withinMillis = Duration.toMillis(waiting?.within ?? "10 seconds")
+        const deadlineMillis = nowMillis() + withinMillis
+        while (!holds()) {
+          if (nowMillis() >= deadlineMillis) return yield* new NotReached({ what, withinMillis })
+          yield* advance(stepMillis)
+          yield* check
+        }
+      })
+
+    const drive: Cluster<Command, Reply, View>["drive"] = (effect, waiting) =>
+      Effect.gen(function* () {
+        const fiber = yield* Effect.forkChild(effect, { startImmediately: true })
+        yield* until("the call ends", () => fiber.pollUnsafe() !== undefined, waiting).pipe(
+          Effect.onError(() => Fiber.interrupt(fiber))
+        )
+        return yield* Fiber.join(fiber)
+      })
+
+    // --- state -----------------------------------------------------------------------------------------
+
+    const up = () => nodeIds.filter(isRunning)
+
+    const leaders = () =>
+      up()
+        .filter((nodeId) => state(nodeId).role._tag === "Leader")
+        .sort((a, b) => state(b).currentTerm - state(a).currentTerm)
+
+    const awaitLeader: Cluster<Command, Reply, View>["awaitLeader"] = (waiting) =>
+      Effect.gen(function* () {
+        const among = waiting?.among ?? nodeIds
+        const find = () => leaders().find((nodeId) => among.includes(nodeId) && isFollowed(nodeId))
+        yield* until("a leader is elected", () => find() !== undefined, waiting)
+        return find()!
+      })
+
+    /** Whether a majority of the voters follow it in its term. */
+    const isFollowed = (leader: NodeId): boolean =>
+      Membership.votingSets(state(leader).membership).every((voters) => {
+        const followers = voters.filter(
+          (nodeId) =>
+            isRunning(nodeId) &&
+            leaderOf(state(nodeId)) === leader &&
+            state(nodeId).currentTerm === state(leader).currentTerm
+        )
+        return followers.length * 2 > voters.length
+      })
+
+    /** A running node, preferably a member of the cluster as far as it knows. */
+    const anyUp = () =>
+      up().find((nodeId) => Membership.isMember(state(nodeId).membership, nodeId)) ?? up()[0] ?? nodeIds[0]!
+
+    const explain = (violation: Violation) => {
+      const last = trace.lines(40).join("\n")
+      return new Error(`${violation.message}\nseed: ${options.seed}\n${last}`, { cause: violation })
+    }
+
+    const check = Effect.suspend(() => {
+      const [first] = invariants.violations()
+      return first === undefined ? Effect.void : Effect.die(explain(first))
+    })
+
+    if (options.isCreated ?? options.startDown === true) {
+      yield* Effect.forEach(founders, (nodeId, at) =>
+        Effect.scoped(
+          Effect.flatMap(disk.storage.open(ownerOf(nodeId)), ({ saveIdentity }) =>
+            saveIdentity({
+              storeId: StoreId.make(`${at + 1}`.padStart(32, "0")),
+              cluster: {
+                id: ClusterId.make("c".repeat(32)),
+                isCreated: true,
+                membership: Membership.ofVoters(members)
+              }
+            })
+          )
+        )
+      )
+    }
+    if (options.startDown !== true) yield* Effect.forEach(nodeIds, start, { discard: true })
+    yield* Effect.addFinalizer(() =>
+      Effect.andThen(
+        Effect.forEach(nodeIds, (nodeId) => close(nodeId, powerLost), { discard: true }),
+        check
+      )
+    )
+
+    return {
+      nodeIds,
+      network,
+      disk,
+      ownerOf,
+      start,
+      stop,
+      kill,
+      wipe: (nodeId) =>
+        Effect.andThen(
+          kill(nodeId),
+          Effect.suspend(() => {
+            invariants.wiped(nodeId)
+            return disk.wipe(ownerOf(nodeId))
+          })
+        ),
+      restart: (nodeId) => Effect.andThen(stop(nodeId), start(nodeId)),
+      isUp: (nodeId) => isRunning(nodeId) || isStarting(nodeId),
+      raft,
+      state,
+      advance: (duration) => Effect.andThen(advance(duration), check),
+      drive,
+      until,
+      leaders,
+      awaitLeader,
+      propose: (command, at) => drive(Effect.suspend(() => raft(at ?? anyUp()).propose(command))),
+      read: (f, at) => drive(Effect.suspend(() => raft(at ?? anyUp()).read(f))),
+      applied: (nodeId) => observer.appliedBy(nodeId),
+      appliedIndex: (nodeId) => observer.appliedIndexOf(nodeId),
+      appliedAt: (index) => observer.appliedAt(index),
+      trace: () => trace.lines(),
+      traceEvents: () => trace.events,
+      violated: Deferred.await(violated),
+      check
+    }
+  })
+
+/** The exit of a node that loses its power. */
+const powerLost = Exit.die(new Error("the power was lost"))
+
+/** How far the time advances between two checks of the cluster. */
+const stepMillis = 5
+
+const neverStarted = (nodeId: NodeId): never => {
+  throw new Error(`${nodeId} was never started`)
+}
+
+/**
+ * Advances the time of a test. By default it moves the `TestClock`; a runtime with its own clock replaces it by a
+ * sleep.
+ */
+export const Advance = Context.Reference<(duration: Duration.Input) => Effect.Effect<void>>(
+  "@effect-raft/testing/Advance",
+  { defaultValue: () => (duration) => Effect.andThen(TestClock.adjust(duration), settle) }
+)
+
+/**
+ * Turns of the event loop after each step. `adjust` waits only for fibers that a timer wakes; fibers that the test
+ * itself has started need these turns to continue.
+ */
+const settlingTurns = 16
+
+const settle = Effect.repeat(Effect.yieldNow, { times: settlingTurns })

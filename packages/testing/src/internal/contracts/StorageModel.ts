@@ -1,0 +1,94 @@
+/**
+ * The expected content of a store, computed in the simplest way with an array of entries. The contract compares each
+ * store with it, so it shares no code with the stores.
+ */
+import * as Bytes from "effect/Bytes"
+import type { HardState, RecoveredState, WriteBatch } from "@effect-raft/core/internal/ports/RaftStorage"
+import type { EntryId } from "@effect-raft/core/internal/model/LogEntry"
+import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
+import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import * as Term from "@effect-raft/core/internal/model/Term"
+
+/** The content of a store in a form that can be compared. */
+export interface StorageModel {
+  readonly hardState: HardState
+  readonly base: EntryId
+  readonly entries: ReadonlyArray<LogEntry.LogEntry>
+  readonly committed: number
+}
+
+export const empty: StorageModel = {
+  hardState: { currentTerm: Term.zero, votedFor: null },
+  base: { index: LogIndex.zero, term: Term.zero },
+  entries: [],
+  committed: 0
+}
+
+/** The model after one more batch. */
+export const after = (model: StorageModel, batch: WriteBatch): StorageModel => afterAll(model, [batch])
+
+/** The model after these batches. */
+export const afterAll = (model: StorageModel, batches: ReadonlyArray<WriteBatch>): StorageModel => {
+  let { base, committed, hardState } = model
+  let entries = model.entries.slice()
+  for (const batch of batches) {
+    const { truncateFrom = Infinity } = batch
+    hardState = batch.hardState ?? hardState
+    committed = Math.max(committed, batch.committed ?? 0)
+    while ((entries.at(-1)?.index ?? 0) >= truncateFrom) entries.pop()
+    if (batch.base !== undefined && batch.base.index >= base.index) {
+      base = batch.base
+      entries = entries.filter(({ index }) => index > base.index)
+    }
+    for (const block of batch.blocks) entries.push(...LogEntry.entries(block))
+  }
+  return { hardState, base, entries, committed }
+}
+
+/** The model of a recovered state. */
+export const ofRecovered = (
+  recovered: Pick<RecoveredState, "hardState" | "base" | "blocks" | "committed">
+): StorageModel => ({
+  hardState: recovered.hardState,
+  base: recovered.base,
+  entries: recovered.blocks.flatMap(LogEntry.entries),
+  committed: recovered.committed
+})
+
+/** Describes the first difference between two models; `undefined` if they are equal. */
+export const difference = (expected: StorageModel, found: StorageModel): string | undefined => {
+  const { hardState } = expected
+  if (hardState.currentTerm !== found.hardState.currentTerm) {
+    return `currentTerm is ${found.hardState.currentTerm}, not ${hardState.currentTerm}`
+  }
+  if (hardState.votedFor !== found.hardState.votedFor) {
+    return `votedFor is ${found.hardState.votedFor}, not ${hardState.votedFor}`
+  }
+  const { base } = expected
+  if (base.index !== found.base.index || base.term !== found.base.term) {
+    return `the log begins after ${showBase(found.base)}, not ${showBase(base)}`
+  }
+  if (expected.committed !== found.committed) {
+    return `the commit index is ${found.committed}, not ${expected.committed}`
+  }
+  if (expected.entries.length !== found.entries.length) {
+    return `the log has ${found.entries.length} entries, not ${expected.entries.length}`
+  }
+  for (const [position, entry] of expected.entries.entries()) {
+    const problem = entryDifference(entry, found.entries[position]!)
+    if (problem !== undefined) return `entry ${entry.index}: ${problem}`
+  }
+  return undefined
+}
+
+const showBase = ({ index, term }: EntryId): string => `index ${index} of term ${term}`
+
+const entryDifference = (expected: LogEntry.LogEntry, found: LogEntry.LogEntry): string | undefined => {
+  if (found.index !== expected.index) return `it is at index ${found.index}`
+  if (found.term !== expected.term) return `term is ${found.term}, not ${expected.term}`
+  if (found.kind !== expected.kind) return `kind is ${found.kind}, not ${expected.kind}`
+  if (found.timestampMillis !== expected.timestampMillis) return `timestamp is ${found.timestampMillis}`
+  if (found.payload.byteLength !== expected.payload.byteLength)
+    return `payload has ${found.payload.byteLength} bytes`
+  return Bytes.Equivalence(found.payload, expected.payload) ? undefined : "payload differs"
+}

@@ -1,0 +1,69 @@
+/**
+ * The simulated disks of a cluster. On request they lose unacknowledged writes, hang, fail or become slow.
+ *
+ * One object holds the disks of all nodes and outlives the nodes. `MemoryDisk` is the simple implementation, with
+ * batches in memory. Another store can implement this interface to be tested under the same faults:
+ * `@effect-raft/storage-file/testing/SimulatedFiles` does it for the write-ahead log. An implementation may wait only
+ * for fibers and the `Clock`.
+ */
+import type * as Effect from "effect/Effect"
+import type { RaftStorage, RecoveredState, StoreOwner } from "@effect-raft/core/internal/ports/RaftStorage"
+
+/**
+ * What happens to unacknowledged writes in a crash. A batch or the commit of a snapshot is either lost or kept as a
+ * whole, and so is the part of a snapshot that was not committed. A store in files may also keep some of the bytes
+ * after a power failure, and must handle them.
+ */
+export type Fate = "Lost" | "Kept"
+
+export interface FaultyDisk {
+  readonly storage: RaftStorage["Service"]
+  /**
+   * Crashes the machine of a node. The store is closed, and writes in progress fail. `fate` decides whether they and
+   * unfinished snapshots are kept; the default "Lost" is a power failure. The settings remain.
+   */
+  readonly crash: (owner: StoreOwner, fate?: Fate) => Effect.Effect<void>
+  /** Replaces the disk by an empty one, which includes a crash. */
+  readonly wipe: (owner: StoreOwner) => Effect.Effect<void>
+  /** The duration of each write and each commit of a snapshot from now on. Default: 0. */
+  readonly setWriteLatencyMillis: (owner: StoreOwner, millis: number) => Effect.Effect<void>
+  /** Writes and commits of snapshots do not return until `release` or a crash. */
+  readonly hang: (owner: StoreOwner) => Effect.Effect<void>
+  readonly release: (owner: StoreOwner) => Effect.Effect<void>
+  /** Removes all faults: a hang, a latency, a pending failure. */
+  readonly mend: (owner: StoreOwner) => Effect.Effect<void>
+  /**
+   * One of the next operations, at the latest the next write or commit, fails with `IoFailed`. `fate` decides whether
+   * its data is kept. Default: "Lost".
+   */
+  readonly failNextWrite: (owner: StoreOwner, fate?: Fate) => Effect.Effect<void>
+  /** The state that the node would recover if it crashed now and lost its writes in progress. */
+  readonly durable: (owner: StoreOwner) => Effect.Effect<RecoveredState>
+  /** The same without a copy; use it before the next write. */
+  readonly peek: (owner: StoreOwner) => Pick<RecoveredState, "hardState" | "base" | "blocks">
+  /** Number of acknowledged batches, including earlier runs. */
+  readonly acknowledgedWrites: (owner: StoreOwner) => Effect.Effect<number>
+}
+
+/** Events of the disks in a simulation; `Coverage` counts them. */
+export type DiskEvent =
+  /** A power failure left a part of the unsynced data. */
+  | "tornWrites"
+  /** A flush reported an error. */
+  | "failedFlushes"
+  /** Another operation reported an error. */
+  | "failedWrites"
+  /** A segment was full, and the log continued in the next one. */
+  | "segmentsRolled"
+  /** A segment was no longer needed after a snapshot, and was removed or kept for reuse. */
+  | "segmentsRemoved"
+  /** A segment kept for reuse became the next one. */
+  | "segmentsReused"
+  /** A start removed an incomplete write. */
+  | "tailsCut"
+
+/** Makes the disks of one simulated run. Their behaviour depends only on the seed. */
+export type Make = (options: {
+  readonly seed: string
+  readonly onEvent: (event: DiskEvent) => void
+}) => FaultyDisk

@@ -1,0 +1,149 @@
+/**
+ * Checks that the state machine is deterministic: the same commands in the same order must give the same replies and
+ * states on all nodes. A machine that depends on a clock, on random numbers or on other data that is not replicated is
+ * detected at the first index where the replies or state digests of two nodes differ.
+ */
+import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
+import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import { CommandFailed, type Machine } from "@effect-raft/core/internal/model/Machine"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { encodeReply } from "@effect-raft/core/internal/node/Replica"
+import type { SessionAnswer } from "@effect-raft/core/internal/sessions/SessionRecord"
+import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+
+/** Two nodes applied the same command to the same state, with different results. */
+export class Diverged extends Error {
+  /** The second of the two nodes. */
+  readonly nodeId: NodeId
+
+  constructor(options: {
+    readonly machine: string
+    readonly what: string
+    readonly index: LogIndex
+    readonly one: NodeId
+    readonly other: NodeId
+    readonly values: readonly [unknown, unknown]
+  }) {
+    const [first, second] = options.values.map((value) => JSON.stringify(value))
+    super(
+      `The state machine ${options.machine} diverged at index ${options.index}: ${options.what} is ${first} on ` +
+        `${options.one} and ${second} on ${options.other}. apply must depend on nothing but state, command and meta`
+    )
+    this.name = "Diverged"
+    this.nodeId = options.other
+  }
+}
+
+/** Represents the reply of a command for which the machine threw an exception. */
+const failed = new Uint8Array()
+
+/** Compares each reply and each state digest with the first one of its index. */
+export const tracerOf = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  onDiverged: (diverged: Diverged) => void
+): ((nodeId: NodeId) => RaftTracer) => {
+  /** The first reply at each index, and the node that gave it. */
+  const replies = new ByteStrings()
+  const firstNodes: Array<NodeId> = []
+  const digests = new Map<LogIndex, { readonly nodeId: NodeId; readonly digest: number }>()
+  /** The machine's reply as bytes; `undefined` if the entry did not reach the machine. */
+  const bytesOf = ({ index, kind }: LogEntry, reply: unknown): Uint8Array | undefined => {
+    if (reply instanceof CommandFailed) return failed
+    if (kind === "Command") {
+      const bytes = encodeReply(machine.reply, index, reply as Reply)
+      return bytes instanceof Uint8Array ? bytes : failed
+    }
+    if (kind !== "Session") return undefined
+    const answer = reply as SessionAnswer
+    return answer._tag === "Applied" && !answer.isRepeated ? answer.reply : undefined
+  }
+
+  return (nodeId) => ({
+    onSend: (_to, message) => {
+      if (message._tag !== "StateDigest") return
+      const { digest, index } = message
+      const first = digests.get(index)
+      if (first === undefined) digests.set(index, { nodeId, digest })
+      else if (first.digest !== digest) {
+        onDiverged(
+          new Diverged({
+            machine: machine.name,
+            what: "the digest of the state",
+            index,
+            one: first.nodeId,
+            other: nodeId,
+            values: [first.digest, digest]
+          })
+        )
+      }
+    },
+    onApplied: (entry, reply) => {
+      const { index } = entry
+      const bytes = bytesOf(entry, reply)
+      if (bytes === undefined) return
+      if (!replies.has(index)) {
+        replies.put(index, bytes)
+        firstNodes[index] = nodeId
+      } else if (!replies.holds(index, bytes)) {
+        const values = [machine.reply.decode(replies.get(index)), machine.reply.decode(bytes)] as const
+        onDiverged(
+          new Diverged({
+            machine: machine.name,
+            what: "the reply",
+            index,
+            one: firstNodes[index]!,
+            other: nodeId,
+            values
+          })
+        )
+      }
+    }
+  })
+}
+
+/**
+ * Stores short byte strings by number in one buffer. Separate objects would cause most of a run's garbage collection.
+ */
+
+export class ByteStrings {
+  private bytes = new Uint8Array(4_096)
+  private filledBytes = 0
+  /** Start and end of each string; undefined if there is none. */
+  private readonly starts: Array<number | undefined> = []
+  private readonly ends: Array<number> = []
+
+  has(key: number): boolean {
+    return this.starts[key] !== undefined
+  }
+
+  /** Stores a copy of `value` under `key`, which must be unused. */
+  put(key: number, value: Uint8Array): void {
+    const start = this.filledBytes
+    const end = start + value.byteLength
+    if (end > this.bytes.byteLength) this.grow(end)
+    this.bytes.set(value, start)
+    this.filledBytes = end
+    this.starts[key] = start
+    this.ends[key] = end
+  }
+
+  /** Whether the string under `key` is equal to `value`. */
+  holds(key: number, value: Uint8Array): boolean {
+    const { bytes } = this
+    const start = this.starts[key]
+    if (start === undefined || this.ends[key]! - start !== value.byteLength) return false
+    for (let at = 0; at < value.byteLength; at++) if (bytes[start + at] !== value[at]) return false
+    return true
+  }
+
+  /** Returns a copy of the string under `key`; empty if there is none. */
+  get(key: number): Uint8Array {
+    return this.bytes.slice(this.starts[key] ?? 0, this.ends[key] ?? 0)
+  }
+
+  private grow(bytes: number): void {
+    const larger = new Uint8Array(Math.max(bytes, 2 * this.bytes.byteLength))
+    larger.set(this.bytes.subarray(0, this.filledBytes))
+    this.bytes = larger
+  }
+}

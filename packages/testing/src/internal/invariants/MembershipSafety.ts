@@ -1,0 +1,172 @@
+/**
+ * Membership Safety: a membership change never allows two disjoint majorities (paper, section 6; thesis, section 4.1).
+ *
+ * The conditions for it are checked separately. A log has at most one uncommitted configuration. Consecutive
+ * configurations have overlapping majorities, and a joint configuration is followed by its own new voters. A leader
+ * appends a configuration only after an entry of its own term is committed. No removed node is elected.
+ */
+import * as Configurations from "@effect-raft/core/internal/consensus/Configurations"
+import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
+import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
+import type * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import * as Membership from "@effect-raft/core/internal/model/Membership"
+import type { Configuration, Member } from "@effect-raft/core/internal/model/Membership"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { type Invariant, Violation } from "./Invariant.ts"
+
+export const membershipSafety = (): Invariant => {
+  const property = "Membership Safety"
+  const committed = new Map<LogIndex.LogIndex, Membership.Membership>()
+
+  const isCommitted = ({ index, membership }: Configuration): boolean => {
+    const known = committed.get(index)
+    return known !== undefined && Membership.isSame(known, membership)
+  }
+
+  const recordCommitted = ({ commitIndex, configurations: { first, later } }: NodeState): void => {
+    for (const { index, membership } of [first, ...later]) {
+      // A node that has not joined yet does not know the earlier configurations.
+      if (membership.voters.length > 0 && index <= commitIndex && !committed.has(index))
+        committed.set(index, membership)
+    }
+  }
+
+  /** The members come from the store, not from the options at a node's start. */
+  const checkStart = (nodeId: NodeId, { configurations: { first }, hasCluster }: NodeState): void => {
+    const known = committed.get(first.index)
+    if (!hasCluster || known === undefined || first.membership.voters.length === 0) return
+    if (!Membership.isSame(known, first.membership))
+      throw new Violation(
+        property,
+        nodeId,
+        `it starts with other members than were committed at ${first.index}`
+      )
+  }
+
+  const checkLog = (nodeId: NodeId, { configurations: { first, later } }: NodeState): void => {
+    const open = later.filter((configuration) => !isCommitted(configuration))
+    if (open.length > 1) {
+      const indexes = open.map(({ index }) => index).join(" and ")
+      throw new Violation(property, nodeId, `its log has uncommitted configurations at ${indexes}`)
+    }
+    later.forEach(({ index, membership }, position) => {
+      const before = position === 0 ? first : later[position - 1]!
+      const problem = invalidStep(before.membership, membership)
+      if (problem !== undefined)
+        throw new Violation(property, nodeId, `the configuration at ${index} ${problem}`)
+    })
+  }
+
+  return {
+    property,
+    onStart: (nodeId, state) => {
+      checkStart(nodeId, state)
+      if (state.hasCluster) recordCommitted(state)
+    },
+    onTurn: (nodeId, { before, after }) => {
+      if (before.commitIndex !== after.commitIndex) recordCommitted(after)
+      if (before.configurations !== after.configurations) checkLog(nodeId, after)
+      if (isTooEarly(before, after)) {
+        const detail = `it appends a configuration in term ${after.currentTerm} before an entry of that term is committed`
+        throw new Violation(property, nodeId, detail)
+      }
+      const isElected = after.role._tag === "Leader" && before.role._tag !== "Leader"
+      if (isElected && !isEligible(before))
+        throw new Violation(
+          property,
+          nodeId,
+          `it is elected for term ${after.currentTerm} although it was removed`
+        )
+    }
+  }
+}
+
+/** Whether a leader changes the membership before an entry of its own term is committed (thesis, section 4.1). */
+const isTooEarly = (before: NodeState, after: NodeState): boolean =>
+  before.role._tag === "Leader" &&
+  after.role._tag === "Leader" &&
+  before.currentTerm === after.currentTerm &&
+  before.configurations.later.at(-1) !== after.configurations.later.at(-1) &&
+  Configurations.latest(after.configurations).index > before.log.lastIndex &&
+  after.commitIndex < after.role.termStartIndex
+
+/**
+ * Whether the node is a member, or a former voter whose removal is not committed as far as it knows (thesis, section
+ * 4.2.2).
+ */
+const isEligible = ({ self, membership, configurations, commitIndex }: NodeState): boolean =>
+  Membership.isMember(membership, self) ||
+  (Configurations.latest(configurations).index > commitIndex &&
+    Membership.isVoter(Configurations.previous(configurations).membership, self))
+
+/** Why one membership must not follow the other; `undefined` if it may. */
+const invalidStep = (before: Membership.Membership, after: Membership.Membership): string | undefined => {
+  // A node that has not joined yet does not know the earlier configurations.
+  if (before.voters.length === 0) return undefined
+  if (after._tag === "Joint") {
+    if (before._tag === "Joint") return "is joint and follows another joint configuration"
+    return isSameSet(before.voters, after.outgoing)
+      ? undefined
+      : "is joint, but its old voters are not those of the previous configuration"
+  }
+  if (before._tag === "Joint") {
+    return isSameSet(before.voters, after.voters)
+      ? undefined
+      : "follows a joint configuration, but its voters are not the new ones"
+  }
+  return differing(before.voters, after.voters) <= 1 ? undefined : "replaces more than one voter in one step"
+}
+
+const isSameSet = (one: ReadonlyArray<Member>, other: ReadonlyArray<Member>): boolean =>
+  differing(one, other) === 0
+
+const differing = (one: ReadonlyArray<Member>, other: ReadonlyArray<Member>): number => {
+  const lacks = (set: ReadonlyArray<Member>, { id }: Member) => !set.some((member) => member.id === id)
+  return (
+    one.filter((member) => lacks(other, member)).length + other.filter((member) => lacks(one, member)).length
+  )
+}
+
+/**
+ * Snapshot Membership: a snapshot has "the latest configuration in the log as of last included index" (paper, section
+ * 7). A later one could still be removed from the log, and the majorities of an older one are no longer valid.
+ */
+
+export const snapshotMembership = (): Invariant => {
+  const property = "Snapshot Membership"
+  /** The initial configuration and all applied ones, by index. */
+  const known = new Map<LogIndex.LogIndex, Membership.Membership>()
+
+  /** The configuration in force at this index. */
+  const at = (index: LogIndex.LogIndex): Membership.Membership | undefined => {
+    let latest: LogIndex.LogIndex | undefined
+    for (const candidate of known.keys())
+      if (candidate <= index && (latest === undefined || candidate > latest)) latest = candidate
+    return latest === undefined ? undefined : known.get(latest)
+  }
+
+  const check = (nodeId: NodeId, { snapshot }: NodeState): void => {
+    if (snapshot === undefined) return
+    const expected = at(snapshot.lastIndex)
+    if (expected !== undefined && !Membership.isSame(expected, snapshot.membership)) {
+      const detail = `the membership in its snapshot ${snapshot.id} is not the one in force at ${snapshot.lastIndex}`
+      throw new Violation(property, nodeId, detail)
+    }
+  }
+
+  return {
+    property,
+    onStart: (nodeId, state) => {
+      const { index, membership } = state.configurations.first
+      // A node that has not joined yet has no configuration.
+      if (known.size === 0 && membership.voters.length > 0) known.set(index, membership)
+      check(nodeId, state)
+    },
+    onTurn: (nodeId, { after, before }) => {
+      if (after.snapshot !== before.snapshot) check(nodeId, after)
+    },
+    onApplied: (_nodeId, { index, kind, payload }: LogEntry) => {
+      if (kind === "Configuration" && !known.has(index)) known.set(index, Membership.fromPayload(payload))
+    }
+  }
+}

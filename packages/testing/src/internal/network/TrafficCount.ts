@@ -1,0 +1,88 @@
+/** Counts messages and bytes by sender and kind, because tests limit both. */
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { ForwardOutcome, RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import * as Snapshot from "@effect-raft/core/internal/model/Snapshot"
+
+/** A number of messages and their encoded size. */
+export interface Traffic {
+  readonly messages: number
+  readonly bytes: number
+}
+
+/** Selects messages by sender and kind. Default: all. */
+export interface TrafficFilter {
+  readonly from?: NodeId
+  readonly tag?: RaftMessage["_tag"]
+}
+
+interface Tally {
+  messages: number
+  bytes: number
+}
+
+/** The traffic of one link. */
+export class TrafficCount {
+  private readonly byTag = new Map<RaftMessage["_tag"], Tally>()
+
+  add(message: RaftMessage): void {
+    let tally = this.byTag.get(message._tag)
+    if (tally === undefined) this.byTag.set(message._tag, (tally = { messages: 0, bytes: 0 }))
+    tally.messages += 1
+    tally.bytes += raftMessageSize(message)
+  }
+
+  /** Adds the counts of one kind, or of all, to a sum. */
+  addTo(sum: Tally, only: RaftMessage["_tag"] | undefined): void {
+    for (const [tag, tally] of this.byTag) {
+      if (only !== undefined && only !== tag) continue
+      sum.messages += tally.messages
+      sum.bytes += tally.bytes
+    }
+  }
+
+  clear(): void {
+    this.byTag.clear()
+  }
+}
+
+// --- sizes ---------------------------------------------------------------------------------------------
+
+/** Length, type and channel of a frame. */
+const frameHeaderBytes = 8
+/** Each number is encoded as a float64. */
+const numberBytes = 8
+const lengthBytes = 4
+
+/**
+ * The approximate encoded size of `message` with its frame. The binary codec belongs to the TCP transport; this
+ * estimate is enough to check that entries are sent about once.
+ */
+export const raftMessageSize = (message: RaftMessage): number => frameHeaderBytes + bodyBytes(message)
+
+const bodyBytes = (message: RaftMessage): number => {
+  switch (message._tag) {
+    case "AppendEntries":
+      return message.blocks.reduce(
+        (sum, block) => sum + lengthBytes + block.bytes.byteLength,
+        5 * numberBytes
+      )
+    case "InstallSnapshot":
+      return (
+        4 * numberBytes +
+        Snapshot.toPayload(message.snapshot).byteLength +
+        lengthBytes +
+        message.data.byteLength
+      )
+    case "ForwardProposal":
+      return 2 * numberBytes + 1 + lengthBytes + message.payload.byteLength
+    case "ForwardReply":
+      return 2 * numberBytes + outcomeBytes(message.outcome)
+    default:
+      return (Object.keys(message).length - 1) * numberBytes
+  }
+}
+
+const outcomeBytes = (outcome: ForwardOutcome): number =>
+  outcome._tag === "Applied"
+    ? 2 * numberBytes + lengthBytes + outcome.reply.byteLength
+    : lengthBytes + outcome.reason.message.length

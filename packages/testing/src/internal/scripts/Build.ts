@@ -1,0 +1,76 @@
+/**
+ * Short constructors for logs, memberships and settings.
+ *
+ * A log is written as the list of its entries' terms, as in the figures of the paper: `[1, 1, 2]` has three entries.
+ * The content of an entry is derived from its index and term, so equal entries are equal in all logs.
+ */
+import { RaftConfig } from "@effect-raft/core/RaftConfig"
+import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
+import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import type { Membership } from "@effect-raft/core/internal/model/Membership"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { Term } from "@effect-raft/core/internal/model/Term"
+
+/** A place in a log. */
+export interface Place {
+  readonly index: number
+  readonly term: number
+}
+
+/** The place before the first entry. */
+export const start: Place = { index: 0, term: 0 }
+
+/** Where a log begins. */
+export const logBase = ({ index, term }: Place): LogEntry.EntryId => ({
+  index: index as LogIndex,
+  term: term as Term
+})
+
+export const id = (name: string): NodeId => name as NodeId
+
+/** `n1` to `n<count>`, the first `voters` of which vote. */
+export const membership = (options: { readonly voters: number; readonly learners?: number }): Membership => {
+  const members = Array.from({ length: options.voters + (options.learners ?? 0) }, (_, position) => ({
+    id: id(`n${position + 1}`),
+    address: `memory:n${position + 1}`
+  }))
+  return {
+    _tag: "Simple",
+    voters: members.slice(0, options.voters),
+    learners: members.slice(options.voters)
+  }
+}
+
+/** Times that are easy to count with: an election after 100 to 200 ms, a heartbeat every 20 ms. */
+export const config = (settings: Partial<RaftConfig> = {}): RaftConfig =>
+  new RaftConfig({ electionTimeoutMillis: 100, heartbeatIntervalMillis: 20, ...settings })
+
+const encodeText = new TextEncoder()
+const decodeText = new TextDecoder()
+
+/** A command with this text. */
+export const command = (text: string): LogEntry.NewEntry => ({
+  kind: "Command",
+  payload: encodeText.encode(text)
+})
+
+export const textOf = (payload: Uint8Array): string => decodeText.decode(payload)
+
+/** Entries of these terms from `firstIndex` on. Consecutive entries of one term share a block. */
+export const blocks = (terms: ReadonlyArray<number>, firstIndex = 1): Array<LogEntry.EntryBlock> => {
+  const made: Array<LogEntry.EntryBlock> = []
+  for (let from = 0, to = 0; from < terms.length; from = to) {
+    while (to < terms.length && terms[to] === terms[from]) to++
+    const entries = terms
+      .slice(from, to)
+      .map((term, offset) => command(`${firstIndex + from + offset}@${term}`))
+    made.push(
+      LogEntry.encodeBlock(entries, {
+        firstIndex: (firstIndex + from) as LogIndex,
+        term: terms[from] as Term,
+        timestampMillis: 0
+      })
+    )
+  }
+  return made
+}

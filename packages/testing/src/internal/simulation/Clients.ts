@@ -1,0 +1,183 @@
+/**
+ * The clients of a simulated cluster. Each makes one request after the other, at a node that it selects, and records
+ * the results. A request is cancelled after a timeout, because a leader without a quorum does not answer.
+ */
+import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Random from "effect/Random"
+import type { Consistency, Raft } from "@effect-raft/core/internal/Raft"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import type { Cluster } from "../cluster/TestCluster.ts"
+import type { Recorder } from "../linearizability/History.ts"
+import * as LinkFaults from "../network/LinkFaults.ts"
+import { Dice, hashText } from "../network/LinkFaults.ts"
+import type * as Coverage from "./Coverage.ts"
+import { oneOf } from "./DrawPlan.ts"
+import type { Plan } from "./Plan.ts"
+import * as SessionClients from "./SessionClients.ts"
+import type { Answer, Request, Turn, Workload } from "./Workload.ts"
+
+export interface Options<Command, Reply, View> {
+  readonly cluster: Pick<Cluster<Command, Reply, View>, "nodeIds" | "raft">
+  readonly workload: Workload<Command, View>
+  readonly plan: Plan
+  readonly isStorm: () => boolean
+  readonly recorder: Recorder<Request<Command, View>, Answer>
+  readonly counters: Coverage.Counters
+}
+
+/** Runs all clients until the end of the plan. */
+export const run = <Command, Reply, View>(options: Options<Command, Reply, View>): Effect.Effect<void> =>
+  Effect.forEach(
+    Array.from({ length: options.plan.clients }, (_, client) => client),
+    (client) => runClient(options, client),
+    { concurrency: "unbounded", discard: true }
+  )
+
+const runClient = <Command, Reply, View>(
+  options: Options<Command, Reply, View>,
+  client: number
+): Effect.Effect<void> =>
+  Effect.gen(function* () {
+    const { cluster, plan, workload, isStorm, recorder } = options
+    const setTimer = yield* LinkFaults.make
+    const clock = yield* Clock.Clock
+    const start = Effect.runForkWith(yield* Effect.annotateLogs(Effect.context(), { fiber: "request" }))
+    const dice = new Dice()
+    dice.reset(hashText(`${plan.seed}/client/${client}`), 0)
+    const pauseMillis = (1_000 * plan.clients) / plan.operationsPerSecond
+    let node = oneOf(dice, cluster.nodeIds)
+    const session = SessionClients.makeClient(() => {
+      if (dice.happens(0.4)) node = oneOf(dice, cluster.nodeIds)
+      return cluster.raft(node).sessions
+    }, options.counters)
+    const send = (request: Request<Command, View>): Effect.Effect<Answer, RaftError> =>
+      request._tag === "Propose" && plan.sessions !== null
+        ? Effect.map(session.propose(request.command), toAnswer)
+        : sendTo(cluster.raft(node), request, plan.config.leaseReads === true ? "lease" : "linearizable")
+    const timeout = new RequestTimeout(
+      plan.requestTimeoutMillis,
+      () => clock.currentTimeMillisUnsafe(),
+      setTimer
+    )
+
+    yield* Effect.callback<void>((resume) => {
+      let last: Turn<Command, View>["last"]
+      let count = 0
+      let hasEnded = false
+
+      const finish = (exit: Exit.Exit<void>): void => {
+        hasEnded = true
+        resume(exit)
+      }
+
+      const sendNext = (): void => {
+        if (hasEnded) return
+        if (clock.currentTimeMillisUnsafe() >= plan.durationMillis) return finish(Exit.void)
+        // A client usually stays at its node.
+        if (dice.happens(0.2)) node = oneOf(dice, cluster.nodeIds)
+        const input = workload.next({ dice, client, count: count++, last })
+        const end = recorder.begin({
+          client,
+          input,
+          output: (answer: Answer) => answer,
+          didNotHappen: (error: RaftError) => input._tag === "Read" || error.outcome === "none"
+        })
+        const running = start(send(input))
+        timeout.begin(running)
+        running.addObserver((exit) => {
+          timeout.end()
+          // A defect is a failure of the run, not an answer.
+          if (Exit.isFailure(exit) && Exit.hasDies(exit)) return finish(Exit.die(Cause.squash(exit.cause)))
+          last = { input, outcome: end(exit) }
+          setTimer(isStorm() ? 1 : Math.ceil(pauseMillis * 2 * dice.next()), continueOrFail)
+        })
+      }
+
+      // An exception in a user's workload ends the run, like one in a node.
+      const continueOrFail = (): void => {
+        try {
+          sendNext()
+        } catch (defect) {
+          finish(Exit.die(defect))
+        }
+      }
+
+      continueOrFail()
+      return Effect.suspend(() => {
+        hasEnded = true
+        return timeout.cancel
+      })
+    })
+    yield* session.end
+  }).pipe(Effect.scoped, Random.withSeed(`${options.plan.seed}/client/${client}`))
+
+const sendTo = <Command, Reply, View>(
+  raft: Raft<Command, Reply, View>,
+  request: Request<Command, View>,
+  consistency: Consistency
+): Effect.Effect<Answer, RaftError> =>
+  request._tag === "Propose"
+    ? Effect.map(raft.proposeAt(request.command), toAnswer)
+    : Effect.map(raft.read(request.query, { consistency }), (value) => ({ value, index: LogIndex.zero }))
+
+const toAnswer = ({
+  index,
+  reply
+}: {
+  readonly index: LogIndex.LogIndex
+  readonly reply: unknown
+}): Answer => ({
+  value: reply,
+  index
+})
+
+/**
+ * Cancels a client's request after a timeout. One timer serves all requests of a client: most are answered early, and a
+ * timer for each request would keep its data in memory until it fires.
+ */
+
+export class RequestTimeout {
+  private readonly millis: number
+  private readonly nowMillis: () => number
+  private readonly setTimer: LinkFaults.SetTimer
+  private request: Fiber.Fiber<unknown, unknown> | undefined
+  private sinceMillis = 0
+  private isTimerSet = false
+
+  constructor(millis: number, nowMillis: () => number, setTimer: LinkFaults.SetTimer) {
+    this.millis = millis
+    this.nowMillis = nowMillis
+    this.setTimer = setTimer
+  }
+
+  begin(request: Fiber.Fiber<unknown, unknown>): void {
+    this.request = request
+    this.sinceMillis = this.nowMillis()
+    if (!this.isTimerSet) this.startTimer(this.millis)
+  }
+
+  end(): void {
+    this.request = undefined
+  }
+
+  /** Cancels the current request when the client ends. */
+  readonly cancel = Effect.suspend(() =>
+    this.request === undefined ? Effect.void : Fiber.interrupt(this.request)
+  )
+
+  private startTimer(afterMillis: number): void {
+    this.isTimerSet = true
+    this.setTimer(afterMillis, () => {
+      this.isTimerSet = false
+      if (this.request === undefined) return
+      const leftMillis = this.sinceMillis + this.millis - this.nowMillis()
+      if (leftMillis <= 0) this.request.interruptUnsafe()
+      else this.startTimer(leftMillis)
+    })
+  }
+}

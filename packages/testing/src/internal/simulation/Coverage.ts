@@ -1,0 +1,153 @@
+/** Counts the critical situations of a run. A run without any of them proves nothing. */
+import type { Action } from "@effect-raft/core/internal/consensus/Action"
+import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
+import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import type { DiskEvent } from "../disk/FaultyDisk.ts"
+
+/** Number of occurrences of each situation. */
+export interface Counters extends Record<DiskEvent, number> {
+  elections: number
+  /** Terms with an elected leader. */
+  leaders: number
+  /** Leaders that stepped down. */
+  depositions: number
+  /** Entries removed from a follower's log. */
+  truncations: number
+  /** Appends rejected because the logs did not match. */
+  conflicts: number
+  /** Starts of a node with data on its disk. */
+  recoveries: number
+  committed: number
+  /** Reads confirmed by a quorum. */
+  reads: number
+  refusedReads: number
+  /** Commands whose outcome is unknown to the client. */
+  unknownOutcomes: number
+  /** Snapshots that a node took of its own state machine. */
+  snapshotsTaken: number
+  /** Snapshots received from a leader that replaced a follower's log. */
+  snapshotsInstalled: number
+  /** Reads confirmed by a lease. */
+  leaseReads: number
+  /** Committed membership changes, completed joint ones, and started leadership transfers. */
+  membershipChanges: number
+  jointChanges: number
+  transfers: number
+  /** Messages that waited for a write to become durable. */
+  heldBack: number
+  sessionsOpened: number
+  /** Commands and keep-alives that reached an expired session. */
+  sessionsExpired: number
+  /** Repeated attempts at a session's command. */
+  retries: number
+  /** Commands that were in the log more than once and were not applied again. */
+  repeatsSuppressed: number
+  /** Messages that a node dropped because no member would send them. */
+  messagesDropped: number
+  /** Commands that arrived after their client had given up, and were not applied. */
+  lateCopies: number
+  /** Members whose disk was replaced by an empty one, and those that became members again. */
+  wipedDisks: number
+  wipedNodesAdded: number
+}
+
+export const zero = (): Counters => ({
+  elections: 0,
+  leaders: 0,
+  depositions: 0,
+  truncations: 0,
+  conflicts: 0,
+  recoveries: 0,
+  committed: 0,
+  reads: 0,
+  refusedReads: 0,
+  unknownOutcomes: 0,
+  snapshotsTaken: 0,
+  snapshotsInstalled: 0,
+  heldBack: 0,
+  leaseReads: 0,
+  membershipChanges: 0,
+  jointChanges: 0,
+  transfers: 0,
+  sessionsOpened: 0,
+  sessionsExpired: 0,
+  retries: 0,
+  repeatsSuppressed: 0,
+  messagesDropped: 0,
+  lateCopies: 0,
+  wipedDisks: 0,
+  wipedNodesAdded: 0,
+  tornWrites: 0,
+  failedFlushes: 0,
+  failedWrites: 0,
+  segmentsRolled: 0,
+  segmentsRemoved: 0,
+  segmentsReused: 0,
+  tailsCut: 0
+})
+
+/** Adds one run's counters to a sum. */
+export const add = (sum: Counters, run: Counters): Counters => {
+  const total = zero()
+  for (const key of Object.keys(total) as Array<keyof Counters>) total[key] = sum[key] + run[key]
+  return total
+}
+
+/** Counts the events of a node. */
+export const tracerOf =
+  (counters: Counters) =>
+  (_nodeId: NodeId): RaftTracer => ({
+    onStart: (state) => {
+      if (state.currentTerm > 0) counters.recoveries += 1
+    },
+    onTurn: ({ events, before, after, actions }) => {
+      const role = after.role._tag
+      if (before.role._tag !== role || before.currentTerm !== after.currentTerm) {
+        if (role === "Candidate") counters.elections += 1
+        if (role === "Leader") counters.leaders += 1
+        if (before.role._tag === "Leader" && role !== "Leader") counters.depositions += 1
+      }
+      if (role === "Leader" && before.membership._tag === "Joint" && after.membership._tag === "Simple")
+        counters.jointChanges += 1
+      for (const event of events) if (event._tag === "SnapshotTaken") counters.snapshotsTaken += 1
+      if (after.role._tag === "Leader") counters.committed += after.commitIndex - before.commitIndex
+      for (const action of actions) count(counters, action, before)
+    }
+  })
+
+const count = (counters: Counters, action: Action, { log }: NodeState): void => {
+  switch (action._tag) {
+    case "Persist":
+      if (action.truncateFrom !== undefined && RaftLog.termAt(log, action.truncateFrom) !== undefined)
+        counters.truncations += 1
+      return
+    case "RestoreMachine":
+      counters.snapshotsInstalled += 1
+      return
+    case "SendNow":
+    case "SendWhenDurable":
+      if (action._tag === "SendWhenDurable") counters.heldBack += 1
+      if (action.message._tag === "AppendEntriesRejected") counters.conflicts += 1
+      return
+    case "ReadsConfirmed":
+      counters.reads += action.readIds.length
+      if (action.byLease === true) counters.leaseReads += action.readIds.length
+      return
+    case "ReadsRefused":
+      counters.refusedReads += action.readIds.length
+      return
+    case "MembershipSettled":
+      counters.membershipChanges += 1
+      return
+    case "MessageDropped":
+      if (action.reason !== "ReplyFromNonMember") counters.messagesDropped += 1
+      return
+    case "TransferBegun":
+      counters.transfers += 1
+      return
+    default:
+      return
+  }
+}

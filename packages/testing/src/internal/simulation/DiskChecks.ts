@@ -1,0 +1,184 @@
+/**
+ * Checks that a leader commits an entry only if it is "stored on a majority of the servers" (paper, section 5.3), on
+ * their disks, and of its own term, because "only log entries from the leader's current term are committed by counting
+ * replicas" (section 5.4.2).
+ */
+import type { HardState } from "@effect-raft/core/internal/ports/RaftStorage"
+import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
+import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
+import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
+import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import * as Membership from "@effect-raft/core/internal/model/Membership"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { Term } from "@effect-raft/core/internal/model/Term"
+import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import type { Cluster } from "../cluster/TestCluster.ts"
+import type { LostData } from "./LostData.ts"
+
+/** Calls `onTooEarly` with a description of an entry that is committed too early. */
+export const commitmentTracer =
+  (disks: Disks, onTooEarly: (what: string) => void) =>
+  (nodeId: NodeId): RaftTracer => ({
+    // Not for a whole turn, because a later event of the turn may change the membership.
+    onStep: ({ before, after }) => {
+      const { role, currentTerm, commitIndex, log } = after
+      if (role._tag !== "Leader" || commitIndex === before.commitIndex) return
+      // The transfer of a snapshot that began before the election can end after it. What a snapshot contains is committed.
+      if (commitIndex === after.snapshot?.lastIndex) return
+      const entry = { index: commitIndex, term: RaftLog.termAt(log, commitIndex) }
+      const report = (how: string) =>
+        onTooEarly(
+          `${nodeId} leads term ${currentTerm} and commits index ${commitIndex} of term ${entry.term}${how}`
+        )
+      if (entry.term !== currentTerm) return report(" by counting")
+      for (const voters of Membership.votingSets(after.membership)) {
+        let holding = 0
+        for (const voter of voters) if (disks.holds(voter, entry)) holding += 1
+        if (holding * 2 <= voters.length)
+          report(`, which is on ${holding} of the disks of its ${voters.length} voters`)
+      }
+    }
+  })
+
+// --- contents of the disks -----------------------------------------------------------------------------
+
+/**
+ * What the disks of a simulated cluster would contain after a power failure now. For an emptied disk it is the previous
+ * content, until the node belongs to the cluster again.
+ */
+export interface Disks {
+  readonly nodeIds: ReadonlyArray<NodeId>
+  readonly hardState: (nodeId: NodeId) => HardState
+  /** Whether the disk has this entry, or a snapshot that covers it. */
+  readonly holds: (
+    nodeId: NodeId,
+    entry: { readonly index: LogIndex; readonly term: Term | undefined }
+  ) => boolean
+}
+
+export const of = (
+  cluster: () => Pick<Cluster<never, unknown, unknown>, "nodeIds" | "disk" | "ownerOf">,
+  lostData: LostData
+): Disks => {
+  const peek = (nodeId: NodeId) =>
+    lostData.contentOf(nodeId) ?? cluster().disk.peek(cluster().ownerOf(nodeId))
+  return {
+    get nodeIds() {
+      return cluster().nodeIds
+    },
+    hardState: (nodeId) => peek(nodeId).hardState,
+    holds: (nodeId, { index, term }) => {
+      const { base, blocks } = peek(nodeId)
+      if (index <= base.index) return true
+      // Usually the entry is in the last block.
+      let at = blocks.length - 1
+      while (at >= 0 && blocks[at]!.firstIndex > index) at -= 1
+      const block = blocks[at]
+      return (
+        block !== undefined && LogEntry.lastIndex(block) >= index && LogEntry.termAt(block, index) === term
+      )
+    }
+  }
+}
+
+// --- durability of messages ----------------------------------------------------------------------------
+
+/**
+ * Checks that "persistent state is updated on stable storage before responding to RPCs" (paper, figure 2). A vote, for
+ * another node or for itself, and an acknowledgement must be on the disk when the node sends them. Calls `onMissing`
+ * with a description if one is not.
+ */
+export const durabilityTracer =
+  (disks: Disks, onMissing: (what: string) => void) =>
+  (nodeId: NodeId): RaftTracer => {
+    let state: NodeState | undefined
+    return {
+      onStart: (initial) => {
+        state = initial
+      },
+      onTurn: ({ after }) => {
+        state = after
+      },
+      onSend: (to, message) => {
+        const missing = missingFrom(disks, { self: nodeId, state: state!, to, message })
+        if (missing !== undefined) onMissing(`${nodeId} sends that ${missing}, before it is on its disk`)
+      }
+    }
+  }
+
+interface SentMessage {
+  readonly self: NodeId
+  readonly state: NodeState
+  readonly to: NodeId
+  readonly message: RaftMessage
+}
+
+/** Describes what the message confirms although it is not on the disk. */
+const missingFrom = (disks: Disks, { self, state, to, message }: SentMessage): string | undefined => {
+  switch (message._tag) {
+    case "RequestVote":
+      return missingVote(disks, self, { term: message.term, candidate: self })
+    case "RequestVoteReply":
+      return message.granted ? missingVote(disks, self, { term: message.term, candidate: to }) : undefined
+    case "AppendEntriesAccepted":
+    case "InstallSnapshotReply": {
+      // A reply of an earlier term may have waited for the disk while a new leader truncated the log.
+      if (message.term !== state.currentTerm) return undefined
+      // The log starts after index 0 only if a snapshot of the entries before is on the disk.
+      if (message.matchIndex <= state.log.base.index) return undefined
+      const entry = { index: message.matchIndex, term: RaftLog.termAt(state.log, message.matchIndex) }
+      return disks.holds(self, entry) ? undefined : `it has the entry of term ${entry.term} at ${entry.index}`
+    }
+    default:
+      return undefined
+  }
+}
+
+const missingVote = (
+  disks: Disks,
+  self: NodeId,
+  vote: { readonly term: Term; readonly candidate: NodeId }
+): string | undefined => {
+  const { currentTerm, votedFor } = disks.hardState(self)
+  const isStored = currentTerm > vote.term || (currentTerm === vote.term && votedFor === vote.candidate)
+  return isStored ? undefined : `it votes for ${vote.candidate} in term ${vote.term}`
+}
+
+// --- votes ---------------------------------------------------------------------------------------------
+
+/**
+ * Checks that "a candidate wins an election if it receives votes from a majority of the servers in the full cluster for
+ * the same term" (paper, section 5.2). When a node becomes leader, these votes must be on the voters' disks, unless a
+ * voter has since moved to a later term. Calls `onUnelected` with a description otherwise.
+ */
+export const votesTracer =
+  (disks: Disks, onUnelected: (what: string) => void) =>
+  (nodeId: NodeId): RaftTracer => {
+    const expectElected = ({ currentTerm, membership }: NodeState): void => {
+      for (const voters of Membership.votingSets(membership)) {
+        const votes = voters.filter((voter) => mayHaveVoted(disks, voter, { currentTerm, candidate: nodeId }))
+        if (votes.length * 2 <= voters.length) {
+          const count = `${votes.length} of ${voters.length} votes`
+          return onUnelected(`${nodeId} leads term ${currentTerm} with ${count}`)
+        }
+      }
+    }
+    return {
+      onTurn: ({ before, after }) => {
+        if (after.role._tag === "Leader" && before.role._tag !== "Leader") expectElected(after)
+      }
+    }
+  }
+
+const mayHaveVoted = (
+  disks: Disks,
+  voter: NodeId,
+  election: { readonly currentTerm: Term; readonly candidate: NodeId }
+): boolean => {
+  const { currentTerm, votedFor } = disks.hardState(voter)
+  return (
+    currentTerm > election.currentTerm ||
+    (currentTerm === election.currentTerm && votedFor === election.candidate)
+  )
+}

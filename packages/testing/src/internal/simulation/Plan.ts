@@ -1,0 +1,127 @@
+/**
+ * The plan of one simulated run, derived from its seed.
+ *
+ * A plan is plain data: it can be printed, repeated, and reduced to the part that still fails. Each seed enables a
+ * random subset of the faults ("swarm testing"), because a run with all faults at once rarely makes progress and hides
+ * combinations of a few.
+ */
+import * as Schema from "effect/Schema"
+import { MembershipChange } from "@effect-raft/core/internal/model/Membership"
+import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+
+const Nodes = Schema.Array(NodeId)
+
+/** The affected node: a fixed one, or the leader at the time of the fault. */
+const Victim = Schema.Union([NodeId, Schema.Literal("leader")])
+export type Victim = typeof Victim.Type
+
+/** A fault. Each ends by itself, except those that a restart of the node ends. */
+export const Fault = Schema.TaggedUnion({
+  /** The groups cannot reach each other. */
+  Partition: { groups: Schema.Array(Nodes) },
+  /** Messages in one direction are lost; the other direction works. */
+  OneWay: { from: Victim, to: NodeId },
+  /** A node is cut off from all others. */
+  Isolate: { node: Victim },
+  /** A link breaks and recovers every `periodMillis`. */
+  Flap: { one: NodeId, other: NodeId, periodMillis: Schema.Int },
+  /** The machine loses its power and restarts. `keepsUnsynced`: unsynced writes are not lost. */
+  Crash: { node: Victim, keepsUnsynced: Schema.Boolean },
+  /** All machines lose their power at the same time. */
+  Blackout: {},
+  /** An orderly shutdown and a start. */
+  Restart: { node: Victim },
+  /**
+   * A restart with options that name other members than the log: the node itself, these, and one that does not exist.
+   */
+  OtherMembers: { node: Victim, members: Nodes },
+  /** These disks are replaced by empty ones. Then an operator removes the members and adds them again, if possible. */
+  Wipe: { nodes: Nodes },
+  /** The process is suspended: its clock stops, and messages to it wait. */
+  Pause: { node: Victim },
+  /** Every write takes this long. */
+  SlowDisk: { node: Victim, latencyMillis: Schema.Int },
+  /** Writes do not return. */
+  HangingDisk: { node: Victim },
+  /** The next write fails. The node stops itself and is restarted. */
+  FailingWrite: { node: Victim, keepsUnsynced: Schema.Boolean },
+  /** The wall clock jumps. */
+  ClockJump: { node: NodeId, byMillis: Schema.Int },
+  /** An operator requests a membership change from the leader. */
+  ChangeMembership: { change: MembershipChange },
+  /** An operator requests a leadership transfer, to `to` or to a member that the leader selects. */
+  Transfer: { to: Schema.NullOr(NodeId) },
+  /** Clients do not pause between their operations. */
+  Storm: {},
+  /** A process that is not a member sends invalid messages (see `Outsider`). */
+  Outsider: { to: Victim, seed: Schema.Int }
+})
+export type Fault = typeof Fault.Type
+
+export const ScheduledFault = Schema.Struct({
+  atMillis: Schema.Int,
+  forMillis: Schema.Int,
+  fault: Fault
+})
+export type ScheduledFault = typeof ScheduledFault.Type
+
+/** A run from its start until all faults have ended. */
+export const Plan = Schema.Struct({
+  seed: Schema.String,
+  /** Nodes n1 … n7. */
+  size: Schema.Int,
+  /** Number of additional nodes with the following ids, which are in no cluster until they are added. */
+  spares: Schema.optionalKey(Schema.Int),
+  durationMillis: Schema.Int,
+  clients: Schema.Int,
+  /** Operations per second of all clients together. */
+  operationsPerSecond: Schema.Int,
+  /** Timeout of a client's request. */
+  requestTimeoutMillis: Schema.Int,
+  /** Limits of client sessions, as in `RaftConfig`; `null` if the clients do not use sessions. */
+  sessions: Schema.NullOr(
+    Schema.Struct({
+      sessionTimeoutMillis: Schema.Int,
+      maxSessions: Schema.Int,
+      maxSessionReplies: Schema.Int,
+      maxSessionReplyBytes: Schema.Int
+    })
+  ),
+  /** Whether ready fibers run in an order drawn from the seed. */
+  interleave: Schema.Boolean,
+  /** The steps after which the runtime preempts a fiber. */
+  preemptAfterSteps: Schema.Int,
+  /** Settings of all links during the whole run. */
+  network: Schema.Struct({
+    delayMillis: Schema.Tuple([Schema.Int, Schema.Int]),
+    loss: Schema.Finite,
+    duplication: Schema.Finite,
+    heldRequests: Schema.Finite,
+    heldReplies: Schema.Finite,
+    inOrder: Schema.Boolean
+  }),
+  /** Settings of every node, as in `RaftConfig`. */
+  config: Schema.Struct({
+    preVote: Schema.Boolean,
+    checkQuorum: Schema.Boolean,
+    maxAppendBytes: Schema.Int,
+    maxInflightEntries: Schema.Int,
+    snapshotEveryEntries: Schema.Int,
+    snapshotTrailingEntries: Schema.Int,
+    snapshotPieceBytes: Schema.Int,
+    /** If true, clients read by lease. */
+    leaseReads: Schema.optionalKey(Schema.Boolean),
+    maxClockDriftPercent: Schema.optionalKey(Schema.Int),
+    maxPromotionLagBytes: Schema.optionalKey(Schema.Int),
+    heartbeatIntervalMillis: Schema.optionalKey(Schema.Int),
+    electionTimeoutMillis: Schema.optionalKey(Schema.Int)
+  }),
+  /** How much each node's clock runs fast, in parts per thousand. */
+  driftPerMille: Schema.Array(Schema.Int),
+  /** Duration of a write on each node's disk. */
+  diskMillis: Schema.Array(Schema.Int),
+  /** Whether peers are notified of a broken connection. */
+  notifyLost: Schema.Boolean,
+  faults: Schema.Array(ScheduledFault)
+})
+export type Plan = typeof Plan.Type

@@ -1,0 +1,307 @@
+/**
+ * A simple model of client sessions, to which the real session table is compared. It remembers every applied command,
+ * checks every session for every entry, and encodes nothing.
+ */
+import * as Bytes from "effect/Bytes"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Scope from "effect/Scope"
+import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
+import * as Session from "@effect-raft/core/internal/Session"
+import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
+import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { SessionId, SessionLimits } from "@effect-raft/core/internal/model/SessionId"
+import type { Applied, SessionOperations } from "@effect-raft/core/internal/sessions/SessionOperations"
+import type { SessionAnswer } from "@effect-raft/core/internal/sessions/SessionRecord"
+import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
+import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import type * as Coverage from "./Coverage.ts"
+
+/** The expected result of an entry. The model does not know the state machine's reply. */
+export type Expected =
+  | Exclude<SessionAnswer, { readonly _tag: "Applied" }>
+  | { readonly _tag: "Applied"; readonly index: LogIndex; readonly isRepeated: boolean }
+
+interface Session {
+  readonly id: SessionId
+  readonly limits: SessionLimits
+  lastActiveMillis: number
+  acknowledgedBelow: number
+  /** The index at which each command was applied, by its sequence number. */
+  readonly applied: Map<number, LogIndex>
+}
+
+export class SessionModel {
+  private sessions: ReadonlyArray<Session> = []
+  private termStartMillis = 0
+  private lastMillis = 0
+  /** Size of the machine's reply at an index. */
+  private readonly replyBytes = new Map<LogIndex, number>()
+
+  /** Sessions that are neither closed nor expired. */
+  get size(): number {
+    return this.sessions.length
+  }
+
+  /** Applies the next entry. Returns the expected result if it belongs to a session. */
+  apply(entry: LogEntry): Expected | undefined {
+    const { kind, timestampMillis } = entry
+    if (kind === "NoOp") {
+      this.termStartMillis = timestampMillis
+      // The time between two terms does not count.
+      for (const session of this.sessions) session.lastActiveMillis += timestampMillis - this.lastMillis
+    } else this.sessions = this.sessions.filter((session) => !this.isOverdue(session, timestampMillis))
+    this.lastMillis = timestampMillis
+    return kind === "Session" ? this.applyRecord(SessionRecord.decode(entry.payload), entry) : undefined
+  }
+
+  /** Records the size of the machine's reply at `index`. */
+  answered(index: LogIndex, bytes: number): void {
+    this.replyBytes.set(index, bytes)
+  }
+
+  private isOverdue({ lastActiveMillis, limits }: Session, nowMillis: number): boolean {
+    return (
+      nowMillis >= lastActiveMillis + limits.timeoutMillis &&
+      nowMillis >= this.termStartMillis + Math.min(2_000, limits.timeoutMillis / 2)
+    )
+  }
+
+  private applyRecord(record: SessionRecord.SessionRecord, entry: LogEntry): Expected {
+    if (record._tag === "Open") return this.open(record, entry)
+    const session = this.sessions.find(
+      ({ id }) => id.index === record.session.index && id.term === record.session.term
+    )
+    if (session === undefined) return { _tag: "Expired" }
+    session.lastActiveMillis = entry.timestampMillis
+    if (record._tag === "Close") {
+      this.sessions = this.sessions.filter((other) => other !== session)
+      return { _tag: "Done" }
+    }
+    session.acknowledgedBelow = Math.max(session.acknowledgedBelow, record.acknowledgedBelow)
+    return record._tag === "KeepAlive" ? { _tag: "Done" } : this.command(session, record, entry)
+  }
+
+  private open({ limits, maxSessions }: SessionRecord.Open, entry: LogEntry): Expected {
+    if (this.sessions.length >= maxSessions) return { _tag: "Full", bound: "maxSessions", limit: maxSessions }
+    const id = { index: entry.index, term: entry.term }
+    const opened = {
+      id,
+      limits,
+      lastActiveMillis: entry.timestampMillis,
+      acknowledgedBelow: 0,
+      applied: new Map<number, LogIndex>()
+    }
+    this.sessions = [...this.sessions, opened]
+    return { _tag: "Opened", session: id, limits }
+  }
+
+  private command(
+    session: Session,
+    { sequence, token }: SessionRecord.Command,
+    { index, term }: LogEntry
+  ): Expected {
+    const { acknowledgedBelow, applied, limits } = session
+    if (sequence < acknowledgedBelow) return { _tag: "Acknowledged", acknowledgedBelow }
+    const before = applied.get(sequence)
+    if (before !== undefined) return { _tag: "Applied", index: before, isRepeated: true }
+    if (token !== undefined && token !== term) return { _tag: "StaleToken", term }
+    const kept = [...applied].filter(([number]) => number >= acknowledgedBelow)
+    if (kept.length >= limits.maxReplies)
+      return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }
+    const keptBytes = kept.reduce((sum, [, at]) => sum + (this.replyBytes.get(at) ?? 0), 0)
+    if (keptBytes >= limits.maxReplyBytes && sequence !== acknowledgedBelow)
+      return { _tag: "Full", bound: "maxSessionReplyBytes", limit: limits.maxReplyBytes }
+    applied.set(sequence, index)
+    return { _tag: "Applied", index, isRepeated: false }
+  }
+}
+
+/** The table's answer without the parts that the model does not have. */
+export const toExpected = (answer: SessionAnswer): Expected =>
+  answer._tag === "Applied" ? { _tag: "Applied", index: answer.index, isRepeated: answer.isRepeated } : answer
+
+// --- clients -------------------------------------------------------------------------------------------
+
+/** How long a client repeats a command, in virtual time. */
+const retryForMillis = 3_000
+
+/**
+ * A client that sends its commands through a session. It repeats a command with an unknown outcome, possibly at another
+ * node, and opens a new session when the old one has expired.
+ */
+export interface SessionClient<Command, Reply> {
+  readonly propose: (command: Command) => Effect.Effect<Applied<Reply>, RaftError>
+  /** Closes the session if there is one. */
+  readonly end: Effect.Effect<void>
+}
+
+/** `operations` selects a node for each attempt. */
+export const makeClient = <Command, Reply>(
+  operations: () => SessionOperations<Command, Reply>,
+  counters: Coverage.Counters
+): SessionClient<Command, Reply> => {
+  const anyNode = atAnyNode(operations, counters)
+  let current:
+    | { readonly session: Session.Session<Command, Reply>; readonly scope: Scope.Closeable }
+    | undefined
+
+  const end = Effect.suspend(() => {
+    const left = current
+    current = undefined
+    return left === undefined ? Effect.void : Scope.close(left.scope, Exit.void)
+  })
+
+  const open = Effect.uninterruptibleMask((restore) =>
+    Effect.gen(function* () {
+      const scope = yield* Scope.make()
+      const session = yield* restore(Scope.provide(Session.open(anyNode, { retryForMillis }), scope)).pipe(
+        Effect.onError((cause) => Scope.close(scope, Exit.failCause(cause)))
+      )
+      current = { session, scope }
+      return session
+    })
+  )
+
+  return {
+    propose: (command) =>
+      Effect.gen(function* () {
+        const session = current?.session ?? (yield* open)
+        return yield* Effect.tapError(session.proposeAt(command), (error) =>
+          error.reason._tag === "SessionExpired" ? end : Effect.void
+        )
+      }),
+    end
+  }
+}
+
+/** Each attempt uses the node that `operations` selects. A stopped node counts as one that is not the leader. */
+const atAnyNode = <Command, Reply>(
+  operations: () => SessionOperations<Command, Reply>,
+  counters: Coverage.Counters
+): SessionOperations<Command, Reply> => {
+  const at = <A>(call: (node: SessionOperations<Command, Reply>) => Effect.Effect<A, RaftError>) =>
+    Effect.suspend(() => call(operations())).pipe(
+      Effect.mapError((error) => {
+        switch (error.reason._tag) {
+          case "ShuttingDown":
+          case "StorageFailure":
+            return fromReason(new NotLeader({ leader: null }))
+          case "MachineFailure":
+          case "InvariantBroken":
+            return fromReason(new OutcomeUnknown({ detail: error.message }))
+          default:
+            return error
+        }
+      })
+    )
+  let last = ""
+  return {
+    open: at((node) => node.open),
+    propose: (request) => {
+      const name = `${request.session.index}/${request.sequence}`
+      if (name === last) counters.retries += 1
+      last = name
+      return at((node) => node.propose(request))
+    },
+    keepAlive: (request) => at((node) => node.keepAlive(request)),
+    close: (session) => at((node) => node.close(session))
+  }
+}
+
+// --- checks --------------------------------------------------------------------------------------------
+
+/**
+ * Checks that a session's commands are applied exactly once and in order, and that sessions expire only by the timestamps
+ * of entries. Each answer of each node is compared with the model, so a node whose session table differs is detected at its
+ * first answer.
+ */
+export interface Sessions {
+  readonly tracerOf: (nodeId: NodeId) => RaftTracer
+  /**
+   * An entry as the state machine received it: a session's command as an ordinary command if it was applied, otherwise
+   * as an empty entry.
+   */
+  readonly unwrap: (entry: LogEntry | undefined) => LogEntry | undefined
+}
+
+const nothing = new Uint8Array(0)
+
+/** `isSequential`: every client sends one command at a time, so the order of its commands is checked too. */
+export const make = (
+  counters: Coverage.Counters,
+  onWrong: (what: string) => void,
+  isSequential: boolean
+): Sessions => {
+  const model = new SessionModel()
+  /** The answer of the first node that applied an entry, and the expected answer. */
+  const known = new Map<LogIndex, { readonly answer: SessionAnswer; readonly expected: string }>()
+  /** The machine's reply to a command, by its index. */
+  const replies = new Map<LogIndex, Uint8Array>()
+  /** The last applied sequence number of each session, by the index that opened the session. */
+  const lastApplied = new Map<LogIndex, number>()
+  let modelIndex = 0
+
+  const count = (answer: SessionAnswer): void => {
+    if (answer._tag === "Opened") counters.sessionsOpened += 1
+    if (answer._tag === "Expired") counters.sessionsExpired += 1
+    if (answer._tag === "Applied" && answer.isRepeated) counters.repeatsSuppressed += 1
+    if (answer._tag === "Acknowledged") counters.lateCopies += 1
+  }
+
+  /** The sequence numbers of a sequential client must increase. */
+  const inOrder = (entry: LogEntry): string | undefined => {
+    const record = SessionRecord.decode(entry.payload)
+    if (record._tag !== "Command") return undefined
+    const last = lastApplied.get(record.session.index) ?? 0
+    lastApplied.set(record.session.index, record.sequence)
+    return record.sequence > last
+      ? undefined
+      : `command ${record.sequence} of session ${record.session.index} was applied after command ${last}`
+  }
+
+  /** Called for the first node that applies the entry. */
+  const first = (entry: LogEntry, answer: SessionAnswer | undefined): void => {
+    modelIndex = entry.index
+    const expected = model.apply(entry)
+    if (answer === undefined) return
+    known.set(entry.index, { answer, expected: JSON.stringify(expected) })
+    count(answer)
+    if (answer._tag !== "Applied" || answer.isRepeated) return
+    replies.set(entry.index, answer.reply)
+    model.answered(entry.index, answer.reply.byteLength)
+    const wrong = isSequential ? inOrder(entry) : undefined
+    if (wrong !== undefined) onWrong(wrong)
+  }
+
+  const compare = (nodeId: NodeId, index: LogIndex, answer: SessionAnswer): string | undefined => {
+    const found = JSON.stringify(toExpected(answer))
+    const expected = known.get(index)?.expected
+    if (found !== expected) return `${nodeId} answers ${found} at index ${index}, expected ${expected}`
+    const reply = answer._tag === "Applied" ? replies.get(answer.index) : undefined
+    return answer._tag === "Applied" && (reply === undefined || !Bytes.Equivalence(answer.reply, reply))
+      ? `${nodeId} repeats the reply of index ${answer.index} at index ${index} with other bytes`
+      : undefined
+  }
+
+  return {
+    tracerOf: (nodeId) => ({
+      onApplied: (entry, reply) => {
+        const answer = entry.kind === "Session" ? (reply as SessionAnswer) : undefined
+        if (entry.index === modelIndex + 1) first(entry, answer)
+        const wrong = answer === undefined ? undefined : compare(nodeId, entry.index, answer)
+        if (wrong !== undefined) onWrong(wrong)
+      }
+    }),
+    unwrap: (entry) => {
+      if (entry?.kind !== "Session") return entry
+      const answer = known.get(entry.index)?.answer
+      const record = SessionRecord.decode(entry.payload)
+      const wasApplied = answer?._tag === "Applied" && !answer.isRepeated && record._tag === "Command"
+      return wasApplied
+        ? { ...entry, kind: "Command", payload: record.command }
+        : { ...entry, kind: "NoOp", payload: nothing }
+    }
+  }
+}

@@ -1,0 +1,323 @@
+/**
+ * One simulated run of a cluster under faults.
+ *
+ * A run starts a cluster of complete nodes according to its plan (how many nodes, which network, which faults at what
+ * time), and clients send requests while the faults happen. Then all faults end, and the cluster must elect a leader,
+ * answer and agree. During the run the safety properties of the Raft paper are checked at each step, and replies are
+ * compared between the nodes. At the end the clients' results are compared with the applied commands.
+ */
+import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Option from "effect/Option"
+import * as References from "effect/References"
+import type * as Scope from "effect/Scope"
+import type { MachineClass } from "@effect-raft/core/internal/Raft"
+import * as Membership from "@effect-raft/core/internal/model/Membership"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as RaftTrace from "@effect-raft/core/internal/trace/RaftTrace"
+import type { TraceEvent } from "@effect-raft/core/internal/trace/TraceEvent"
+import * as TestCluster from "../cluster/TestCluster.ts"
+import type * as FaultyDisk from "../disk/FaultyDisk.ts"
+import * as MemoryDisk from "../disk/MemoryDisk.ts"
+import { Violation } from "../invariants/Invariant.ts"
+import * as History from "../linearizability/History.ts"
+import { type LinkSettings, reliable } from "../network/LinkFaults.ts"
+import * as Clients from "./Clients.ts"
+import * as Coverage from "./Coverage.ts"
+import * as DiskChecks from "./DiskChecks.ts"
+import { LostData } from "./LostData.ts"
+import * as Nemesis from "./Nemesis.ts"
+import { NodeClock } from "./Nemesis.ts"
+import * as Oracle from "./Oracle.ts"
+import type * as Plan from "./Plan.ts"
+import * as SessionClients from "./SessionClients.ts"
+import * as Subscribers from "./Subscribers.ts"
+import * as VirtualRuntime from "./VirtualRuntime.ts"
+import type { Answer, Completed, Request, Workload } from "./Workload.ts"
+
+/** A property did not hold in a run. */
+export class Failed extends Error {
+  /** Identifies the kind of failure: an invariant's name, "Oracle", "Liveness", … */
+  readonly property: string
+
+  constructor(property: string, detail: string, options?: ErrorOptions) {
+    super(detail, options)
+    this.name = "Failed"
+    this.property = property
+  }
+}
+
+/** The result of one run. */
+export interface Report<Command, View> {
+  readonly plan: Plan.Plan
+  /** `undefined` if the run succeeded. */
+  readonly failure: Failed | undefined
+  readonly counters: Coverage.Counters
+  readonly history: ReadonlyArray<Completed<Command, View>>
+  readonly events: number
+  readonly virtualMillis: number
+  /** The trace as text, if requested. */
+  readonly trace: ReadonlyArray<string>
+  /** The trace as data, if requested. */
+  readonly traceEvents: ReadonlyArray<TraceEvent>
+}
+
+/**
+ * Starts other programs on the cluster of a run, which end with the Scope. The returned effect runs after the recovery. It
+ * checks their results, and returns a description of an error, or `undefined`.
+ */
+export type Alongside<Command, Reply, View> = (
+  cluster: TestCluster.Cluster<Command, Reply, View>
+) => Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope>
+
+export interface RunOptions {
+  /** Replaces Raft's rules, to test the simulation itself. */
+  readonly rules?: TestCluster.Options["rules"]
+  readonly trace?: boolean
+  /** Makes the disks of a run. Default: `MemoryDisk`. */
+  readonly disks?: FaultyDisk.Make
+}
+
+/** How long the cluster may take to recover after the faults, in virtual time. */
+const recoveryMillis = 20_000
+
+/** Runs a plan to its end, in one synchronous call. */
+export const run = <Self, Command, Reply, View>(
+  machine: MachineClass<Self, Command, Reply, View>,
+  workload: Workload<Command, View>,
+  plan: Plan.Plan,
+  options: RunOptions = {},
+  alongside?: Alongside<Command, Reply, View>
+): Report<Command, View> => {
+  const notes: RunState<Command, View> = {
+    history: () => [],
+    counters: Coverage.zero(),
+    keepsTrace: options.trace ?? false,
+    rules: options.rules,
+    disks: options.disks ?? MemoryDisk.make,
+    trace: () => [],
+    traceEvents: () => []
+  }
+  const { exit, events, virtualMillis } = VirtualRuntime.run(
+    simulate(machine, workload, plan, notes, alongside),
+    {
+      seed: plan.seed,
+      interleave: plan.interleave,
+      preemptAfterSteps: plan.preemptAfterSteps
+    }
+  )
+  const { counters } = notes
+  const history = notes.history()
+  counters.unknownOutcomes = history.filter(({ outcome }) => outcome._tag === "Unknown").length
+  const failure = Exit.isSuccess(exit) ? undefined : toFailed(exit.cause)
+  const [trace, traceEvents] = [notes.trace(), notes.traceEvents()]
+  return { plan, failure, counters, history, events, virtualMillis, trace, traceEvents }
+}
+
+const toFailed = (cause: Cause.Cause<unknown>): Failed => {
+  const error = Cause.squash(cause)
+  if (error instanceof Failed) return error
+  if (error instanceof TestCluster.NotReached) return new Failed("Liveness", error.message, { cause: error })
+  if (!(error instanceof Error)) return new Failed("Defect", String(error))
+  const property = error.cause instanceof Violation ? error.cause.property : error.name
+  return new Failed(property, error.message, { cause: error })
+}
+
+interface RunState<Command, View> {
+  /** Returns the history so far. */
+  history: () => ReadonlyArray<Completed<Command, View>>
+  readonly counters: Coverage.Counters
+  readonly keepsTrace: boolean
+  readonly rules: TestCluster.Options["rules"]
+  readonly disks: FaultyDisk.Make
+  /** Returns the trace so far. */
+  trace: () => ReadonlyArray<string>
+  traceEvents: () => ReadonlyArray<TraceEvent>
+}
+
+/** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
+const simulate = <Self, Command, Reply, View>(
+  machine: MachineClass<Self, Command, Reply, View>,
+  workload: Workload<Command, View>,
+  plan: Plan.Plan,
+  notes: RunState<Command, View>,
+  alongside: Alongside<Command, Reply, View> | undefined
+) =>
+  Effect.gen(function* () {
+    const clocks = new Map<NodeId, NodeClock>()
+    const failed = Deferred.makeUnsafe<never>()
+    const fail = (property: string, message: string) => {
+      Deferred.doneUnsafe(failed, Exit.die(new Failed(property, message)))
+    }
+    const cover = Coverage.tracerOf(notes.counters)
+    const breakdowns = Oracle.make((what) => fail("Breakdown", what))
+    const lostData = new LostData(notes.counters, (what) => fail("Lost Data", what))
+    const disks = DiskChecks.of(() => cluster, lostData)
+    const checkDurability = DiskChecks.durabilityTracer(disks, (what) => fail("Promises", what))
+    const checkCommitment = DiskChecks.commitmentTracer(disks, (what) => fail("Commitment", what))
+    const checkVotes = DiskChecks.votesTracer(disks, (what) => fail("Votes", what))
+    const sessions = SessionClients.make(
+      notes.counters,
+      (what) => fail("Sessions", what),
+      alongside === undefined
+    )
+    const trackLostData = (nodeId: NodeId) => lostData.tracerOf(nodeId)
+    const watch = [
+      trackLostData,
+      cover,
+      sessions.tracerOf,
+      breakdowns.tracerOf,
+      checkDurability,
+      checkCommitment,
+      checkVotes
+    ]
+    const members = new Map<NodeId, Readonly<Record<string, string>>>()
+    let isStorm = false
+
+    const cluster: TestCluster.Cluster<Command, Reply, View> = yield* TestCluster.make(machine, {
+      size: plan.size,
+      spares: plan.spares ?? 0,
+      seed: plan.seed,
+      network: linkSettings(plan),
+      notifyLost: plan.notifyLost,
+      // The checks read the disks through the cluster, and on slow disks the first nodes vote before the last has started.
+      startDown: true,
+      isCreated: false,
+      config: { ...plan.config, ...plan.sessions },
+      disk: notes.disks({
+        seed: plan.seed,
+        onEvent: (event) => {
+          notes.counters[event] += 1
+        }
+      }),
+      trace: notes.keepsTrace,
+      ...(notes.rules === undefined ? undefined : { rules: notes.rules }),
+      clockOf: (nodeId, world) => {
+        const clock = clocks.get(nodeId) ?? new NodeClock(world, ofNode(plan.driftPerMille, nodeId))
+        clocks.set(nodeId, clock)
+        return clock
+      },
+      optionsOf: (nodeId) => {
+        const named = members.get(nodeId)
+        return named === undefined ? {} : { members: named, join: false }
+      },
+      observe: (nodeId) => RaftTrace.all(watch.map((tracerOf) => tracerOf(nodeId)))
+    })
+    notes.trace = cluster.trace
+    notes.traceEvents = cluster.traceEvents
+    yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
+    const recorder = yield* History.make<Request<Command, View>, Answer>()
+    notes.history = () => Effect.runSync(recorder.operations)
+
+    const target: Nemesis.Target = {
+      cluster,
+      founders: cluster.nodeIds.slice(0, plan.size),
+      lostData,
+      clockOf: (nodeId) => clocks.get(nodeId)!,
+      hasStopped: breakdowns.hasStopped,
+      diskMillisOf: (nodeId) => ofNode(plan.diskMillis, nodeId),
+      setStorm: (isOn) => {
+        isStorm = isOn
+      },
+      setMembers: (nodeId, names) => {
+        if (names === undefined) members.delete(nodeId)
+        else members.set(nodeId, Object.fromEntries(names.map((name) => [name, `memory:${name}`])))
+      }
+    }
+    const clients = Clients.run({
+      cluster,
+      workload,
+      plan,
+      isStorm: () => isStorm,
+      recorder,
+      counters: notes.counters
+    })
+
+    const work = Effect.gen(function* () {
+      for (const nodeId of cluster.nodeIds) {
+        yield* cluster.disk.setWriteLatencyMillis(cluster.ownerOf(nodeId), target.diskMillisOf(nodeId))
+      }
+      const working = yield* Effect.forkChild(clients)
+      const checkOthers = yield* alongside?.(cluster) ?? Effect.succeed(Effect.succeed(undefined))
+      const checkSubscribers = yield* Subscribers.start(machine.machine, workload, plan, cluster)
+      yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults)], {
+        concurrency: "unbounded"
+      })
+      yield* Nemesis.healAll(target)
+      cluster.network.configure(reliable)
+      // Without a majority of its disks the cluster remains safe but cannot recover.
+      if (!cluster.nodeIds.every((nodeId) => lostData.leavesQuorum(nodeId, cluster.state(nodeId))))
+        return yield* Effect.sleep(recoveryMillis)
+      yield* everyCallEnds(working)
+      yield* recover(cluster, lostData)
+      yield* failIf(yield* checkOthers, "Alongside")
+      yield* failIf(yield* checkSubscribers, "Subscribers")
+    })
+    // Ends at the first failure, so that the trace ends there too.
+    yield* Effect.raceAllFirst([work, cluster.violated, Deferred.await(failed)]).pipe(
+      Effect.onError(() => Nemesis.resumeAll(target))
+    )
+    const history = notes.history()
+    const attempts = Oracle.attemptsOf(history, machine.machine.command.encode)
+    // Commands of other programs are not in the history of the clients.
+    if (alongside === undefined)
+      yield* failIf(
+        Oracle.check(attempts, (index) => sessions.unwrap(cluster.appliedAt(index))),
+        "Oracle"
+      )
+    yield* failIf(workload.check?.(history), "History")
+  }).pipe(Effect.scoped, Effect.provideService(References.MinimumLogLevel, "None"))
+
+const linkSettings = ({ network }: Plan.Plan): LinkSettings => ({
+  ...reliable,
+  requestDelayMillis: network.delayMillis,
+  replyDelayMillis: network.delayMillis,
+  requestLoss: network.loss,
+  replyLoss: network.loss,
+  duplication: network.duplication,
+  heldRequests: network.heldRequests,
+  heldReplies: network.heldReplies,
+  inOrder: network.inOrder
+})
+
+/** The value for a node in a list that begins with n1's. */
+const ofNode = (list: ReadonlyArray<number>, nodeId: NodeId): number => list[Number(nodeId.slice(1)) - 1] ?? 0
+
+/** Without faults every call must end. */
+const everyCallEnds = (working: Fiber.Fiber<void>) =>
+  Fiber.join(working).pipe(
+    Effect.timeoutOption(recoveryMillis),
+    Effect.flatMap((ended) =>
+      failIf(
+        Option.isSome(ended) ? undefined : `a client still waits for its answer after ${recoveryMillis} ms`,
+        "Every call ends"
+      )
+    )
+  )
+
+/** Liveness: without faults the cluster elects a leader, and all members that have their data apply the whole log. */
+const recover = <Command, Reply, View>(
+  cluster: TestCluster.Cluster<Command, Reply, View>,
+  lostData: LostData
+) =>
+  Effect.gen(function* () {
+    yield* cluster.awaitLeader({ within: recoveryMillis })
+    const haveAllApplied = () => {
+      const [leader] = cluster.leaders()
+      if (leader === undefined) return false
+      const { log, membership } = cluster.state(leader)
+      return (
+        membership._tag === "Simple" &&
+        Membership.allMembers(membership).every(
+          ({ id }) => lostData.has(id) || cluster.appliedIndex(id) === log.lastIndex
+        )
+      )
+    }
+    yield* cluster.until("every member has applied the whole log", haveAllApplied, { within: recoveryMillis })
+  })
+
+const failIf = (problem: string | undefined, property: string): Effect.Effect<void> =>
+  problem === undefined ? Effect.void : Effect.die(new Failed(property, problem))

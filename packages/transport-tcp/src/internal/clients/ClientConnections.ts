@@ -1,0 +1,263 @@
+/**
+ * The connections of the clients of all groups of a program. Each has a reader and a writer fiber (`net/Connection.ts`).
+ *
+ * Any program can connect: a client, a client of another cluster, a browser, a port scanner. Until a client has
+ * completed the handshake, its time and memory are limited, and a failure is logged in one line.
+ */
+import type * as Net from "node:net"
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import {
+  type AcceptedConnection,
+  type ClientRequest,
+  isStreamRequest,
+  type RaftClientService,
+  type Room,
+  type ServerHandshake
+} from "@effect-raft/core/RaftClientTransport"
+import { Overloaded } from "@effect-raft/core/RaftError"
+import * as TimeSlice from "@effect-raft/core/internal/model/TimeSlice"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import { type FrameReader, MalformedFrame, printable } from "../frames/FrameReader.ts"
+import * as Connection from "../net/Connection.ts"
+import * as Handshake from "../net/Handshake.ts"
+import * as Outbox from "../net/Outbox.ts"
+import type { Security } from "../tls/Credentials.ts"
+import * as SecureSocket from "../tls/SecureSocket.ts"
+import * as ClientFrame from "./ClientFrame.ts"
+import * as ClientHandshake from "./ClientHandshake.ts"
+
+type Group = RaftClientService["Service"]
+
+export interface ClientConnectionsOptions {
+  readonly maxAnswerBytes: number
+  readonly handshakeTimeoutMillis: number
+  readonly silenceMillis: number
+  readonly maxUnsentBytes: number
+  readonly maxTotalUnsentBytes: number
+  readonly maxUnfinishedBytes: number
+  /** Logs a message once, not once per client. */
+  readonly warn: (message: string) => Effect.Effect<void>
+}
+
+/** A client after its handshake. */
+interface Client {
+  readonly connection: Connection.Connection
+  readonly group: Group
+  readonly handshake: ServerHandshake
+  /** Size of the incomplete frame that has arrived. */
+  unfinishedBytes: number
+  /** How long the client has sent nothing, or has not read what waits for it. */
+  silentMillis: number
+  readonly outbox: Outbox.Outbox<ClientFrame.Outgoing>
+  /** The number of requests that have arrived and have no answer yet, without those of streams. */
+  unanswered: number
+}
+
+/** Items of streams are sent while fewer bytes than this are unsent. */
+const drainedBytes = 64 * 1024
+
+/** Requests are passed on in parts of this size, because a full frame takes far longer than a time slice. */
+const partRequests = 256
+
+export interface ClientConnections {
+  readonly options: ClientConnectionsOptions
+  /** The groups that are open now. */
+  readonly groups: Set<Group>
+  readonly clients: Set<Client>
+  /** Sums over all clients. */
+  readonly total: { unsentBytes: number; unfinishedBytes: number }
+  /** One poll of the event loop reads from all sockets, so their readers share the time for passing on requests. */
+  readonly slices: TimeSlice.Shared
+}
+
+/** Starts the fibers that all connections share. They end with the Scope. */
+export const make = Effect.fnUntraced(function* (options: ClientConnectionsOptions) {
+  const clock = yield* Clock.Clock
+  const all: ClientConnections = {
+    options,
+    groups: new Set(),
+    clients: new Set(),
+    total: { unsentBytes: 0, unfinishedBytes: 0 },
+    slices: yield* TimeSlice.makeShared(() => Monotonic.millisOf(clock))
+  }
+  for (const fiber of [watchdog(all), all.slices.serve])
+    yield* Effect.forkScoped(Effect.annotateLogs(fiber, { fiber: "client listener" }))
+  return all
+})
+
+/** Serves the clients of a group until the Scope closes, and then for at most `drainMillis`. */
+export const serve = (all: ClientConnections, group: Group): Effect.Effect<void, never, Scope.Scope> =>
+  Effect.acquireRelease(
+    Effect.sync(() => void all.groups.add(group)),
+    () => closeGroup(all, group)
+  )
+
+/** How long a group that closes may still answer. */
+const drainMillis = 500
+
+/** Answers first: a leader that has handed over refuses commands, and without that answer their outcome is unknown. */
+const closeGroup = Effect.fnUntraced(function* (all: ClientConnections, group: Group) {
+  all.groups.delete(group)
+  const isWithin = yield* Monotonic.within(drainMillis)
+  while (true) {
+    const open = Array.from(all.clients).filter(
+      (client) => client.group === group && client.connection.isOpen()
+    )
+    const busy = new Set(isWithin() ? open.filter(isBusy) : [])
+    for (const client of open) if (!busy.has(client)) client.connection.close(Connection.closedByThisEnd)
+    if (busy.size === 0) return
+    yield* Effect.sleep(TimeSlice.sliceMillis)
+  }
+})
+
+const isBusy = ({ outbox, unanswered }: Client): boolean => unanswered > 0 || outbox.length > 0
+
+/** Serves a client until its connection ends. */
+export const accept = (all: ClientConnections, raw: Net.Socket, security: Security): Effect.Effect<void> => {
+  const { handshakeTimeoutMillis, maxAnswerBytes, warn } = all.options
+  const host = raw.remoteAddress ?? "unknown"
+  return SecureSocket.accept(raw, security).pipe(
+    Effect.flatMap((socket) => ClientHandshake.answerHello(socket, all.groups, maxAnswerBytes)),
+    Handshake.timeout(handshakeTimeoutMillis),
+    Effect.flatMap((welcomed) =>
+      Effect.catchIf(
+        exchange(all, welcomed),
+        // After the handshake, either end may close the connection at any time.
+        ({ detail }) => detail === Connection.closedByOtherEnd || detail === Connection.closedByThisEnd,
+        () => Effect.void
+      )
+    ),
+    Effect.scoped,
+    Effect.catch(({ detail }) => warn(`Closed a client's connection from ${host}: ${printable(detail)}`)),
+    Effect.annotateLogs({ fiber: "client connection" })
+  )
+}
+
+/** Passes requests to the client's group, and writes its answers. */
+const exchange = Effect.fnUntraced(function* (
+  all: ClientConnections,
+  welcomed: Pick<Client, "connection" | "group" | "handshake">
+) {
+  const { connection, group, handshake } = welcomed
+  const { maxAnswerBytes, maxUnsentBytes } = all.options
+  const outbox = yield* Outbox.make(ClientFrame.format(ClientFrame.frameTypes.Answers), all.total)
+  const client: Client = { ...welcomed, outbox, unfinishedBytes: 0, silentMillis: 0, unanswered: 0 }
+  const isBehind = () => outbox.bytes >= maxUnsentBytes
+
+  yield* Effect.acquireRelease(
+    Effect.sync(() => all.clients.add(client)),
+    () => Effect.sync(() => remove(all, client))
+  )
+  // The group may have closed during the handshake.
+  if (!all.groups.has(group)) return
+  const accepted = yield* Effect.acquireRelease(
+    Effect.sync(() =>
+      group.accept({
+        // Nothing is computed for a connection that has ended.
+        room: () => (isBehind() || !connection.isOpen() ? "Later" : roomInTotal(all)),
+        isDrained: () => outbox.bytes < drainedBytes && connection.isOpen(),
+        maxAnswerBytes,
+        role: connection.proof.role,
+        answer: (answer) => {
+          if (answer._tag === "Done" || answer._tag === "Failed") client.unanswered -= 1
+          outbox.offer(ClientFrame.answerToItem(answer))
+        }
+      })
+    ),
+    (ended) => Effect.sync(() => ended.end())
+  )
+
+  connection.reader.limit(ClientFrame.maxBodyBytes(handshake.maxCommandBytes))
+  const arrived: Array<ClientRequest> = []
+  const mayRead = Effect.suspend(() => {
+    limitUnfinished(all, client)
+    // Backpressure: nothing more is read from a client that does not read its answers.
+    return isBehind() ? outbox.drained.await : Effect.void
+  })
+  return yield* Connection.run(connection, {
+    onFrame: (reader) =>
+      reader.type === ClientFrame.frameTypes.Requests
+        ? addRequests(arrived, reader, client)
+        : ClientFrame.handlePing(reader, outbox),
+    beforeRead: Effect.andThen(passOn(all, arrived, accepted), mayRead),
+    outbox,
+    onDrained: () => accepted.resume()
+  })
+})
+
+/** Empties `arrived`. */
+const passOn = (all: ClientConnections, arrived: Array<ClientRequest>, to: AcceptedConnection) =>
+  Effect.whileLoop({
+    while: () => arrived.length > 0,
+    body: () => all.slices.run(() => to.take(arrived.splice(0, partRequests))),
+    step: () => undefined
+  })
+
+const remove = (all: ClientConnections, client: Client): void => {
+  if (all.clients.delete(client)) all.total.unfinishedBytes -= client.unfinishedBytes
+}
+
+const roomInTotal = (all: ClientConnections): Room => {
+  const limit = all.options.maxTotalUnsentBytes
+  return all.total.unsentBytes < limit ? "Now" : new Overloaded({ bound: "maxTotalUnsentBytes", limit })
+}
+
+/** Counts the client's incomplete frame. Above the limit, closes the connection that has sent the largest one. */
+const limitUnfinished = (all: ClientConnections, client: Client): void => {
+  if (!all.clients.has(client)) return
+  const { unfinishedBytes } = client.connection.reader
+  all.total.unfinishedBytes += unfinishedBytes - client.unfinishedBytes
+  client.unfinishedBytes = unfinishedBytes
+  // Otherwise the largest command could never be sent.
+  const limit = Math.max(
+    all.options.maxUnfinishedBytes,
+    ClientFrame.maxBodyBytes(client.handshake.maxCommandBytes)
+  )
+  if (all.total.unfinishedBytes <= limit) return
+  let largest = client
+  for (const other of all.clients) if (other.unfinishedBytes > largest.unfinishedBytes) largest = other
+  remove(all, largest)
+  // The message has no details of the client, so that it is logged once for all of them.
+  largest.connection.close(
+    "the incomplete requests of all clients exceed maxUnfinishedBytes, and this connection has the largest"
+  )
+}
+
+/** Closes the connections of clients that send nothing, or do not read. One fiber for all: there may be thousands. */
+const watchdog = (all: ClientConnections): Effect.Effect<never> => {
+  const { handshakeTimeoutMillis, silenceMillis } = all.options
+  const checkMillis = Math.max(1, Math.floor(Math.min(handshakeTimeoutMillis, silenceMillis) / 4))
+  const checkAll = Effect.sync(() => {
+    for (const client of all.clients) check(all, client, checkMillis)
+  })
+  return Effect.forever(Effect.andThen(Effect.sleep(checkMillis), checkAll))
+}
+
+const check = (all: ClientConnections, client: Client, passedMillis: number): void => {
+  const { activity, close, isCongested } = client.connection
+  const { maxTotalUnsentBytes, silenceMillis } = all.options
+  // While the client does not read, its pings do not count.
+  const isReading = !isCongested()
+  const isAlive = isReading ? activity.hasReceived : activity.hasWritten
+  activity.hasReceived = false
+  activity.hasWritten = false
+  client.silentMillis = isAlive ? 0 : client.silentMillis + passedMillis
+  const isMemoryShort = all.total.unsentBytes >= maxTotalUnsentBytes
+  if (client.silentMillis < (!isReading && isMemoryShort ? 2 * passedMillis : silenceMillis)) return
+  close(`${isReading ? "nothing was received" : "it read none of its answers"} for ${client.silentMillis} ms`)
+}
+
+const addRequests = (arrived: Array<ClientRequest>, reader: FrameReader, client: Client): void => {
+  const { maxClientRequests } = client.handshake
+  const end = arrived.length + maxClientRequests
+  ClientFrame.decode(reader, (id, kind, bytes) => {
+    // A frame has room for millions of empty requests, and refusing each takes time.
+    if (arrived.length === end)
+      throw new MalformedFrame({ detail: `a frame of more than ${maxClientRequests} requests` })
+    const request = ClientFrame.requestOf(id, kind, bytes)
+    if (!isStreamRequest(request)) client.unanswered += 1
+    arrived.push(request)
+  })
+}

@@ -1,0 +1,94 @@
+/**
+ * The handshake between a client and a node, from either end. docs/client-protocol.md has the bytes.
+ *
+ * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine that it
+ * expects. The node answers `Welcome`, or `Refuse` with the reason as text.
+ */
+import { type RaftClientService, refusalOf } from "@effect-raft/core/RaftClientTransport"
+import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
+import { ClusterName, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { FrameReader } from "../frames/FrameReader.ts"
+import * as Preamble from "../frames/Preamble.ts"
+import * as SchemaFrame from "../frames/SchemaFrame.ts"
+import * as Connection from "../net/Connection.ts"
+import * as Handshake from "../net/Handshake.ts"
+import { CertificateRejected, NotOpenYet } from "../tls/PeerError.ts"
+import type { CheckedSocket } from "../tls/SecureSocket.ts"
+import { frameTypes } from "./ClientFrame.ts"
+
+const protocol = Preamble.clientProtocol
+
+const identity = {
+  clusterName: ClusterName,
+  clusterId: Schema.NullOr(ClusterId),
+  groupId: GroupId,
+  machineName: Schema.String
+}
+
+/** What the client expects. `clusterId` is the cluster to which it was connected before. */
+export const Hello = SchemaFrame.make(frameTypes, "Hello", Schema.Struct(identity))
+export type Hello = SchemaFrame.Value<typeof Hello>
+
+/** What a node sends to a client that it accepts: its `ServerHandshake`, and the size of the largest answer. */
+export const Welcome = SchemaFrame.make(
+  frameTypes,
+  "Welcome",
+  Schema.Struct({
+    ...identity,
+    nodeId: NodeId,
+    maxClientRequests: Schema.Natural,
+    maxCommandBytes: Schema.Natural,
+    maxAnswerBytes: Schema.Natural,
+    leaderAt: Schema.NullOr(Schema.String)
+  })
+)
+
+/** The system does not reuse its chunks, so they may be kept, and only a frame in two pieces is copied. */
+const buffers = { slabBytes: 4 * 1024, useInPlaceFromBytes: 1 }
+
+const open = (socket: CheckedSocket) => Connection.open(socket, new FrameReader(Handshake.maxBytes, buffers))
+
+/** The client's part. It sends nothing to a node that it does not trust. */
+export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hello: Hello) {
+  const { distrust, mismatchWith } = socket.proof
+  if (distrust !== undefined) return yield* new CertificateRejected({ detail: distrust })
+  const connection = yield* open(socket)
+  yield* connection.write(Buffer.concat([Preamble.encode(protocol), Hello.encode(hello)]))
+  yield* Handshake.receiveVersion(connection, protocol)
+  const welcome = yield* Handshake.receive(connection, protocol, Welcome.decode)
+  const mismatch = mismatchWith(welcome.nodeId)
+  if (mismatch !== undefined) return yield* new CertificateRejected({ detail: mismatch })
+  return { connection, welcome }
+})
+
+/** The node's part. Returns the group that the client has asked for. */
+export const answerHello = Effect.fnUntraced(function* (
+  socket: CheckedSocket,
+  groups: ReadonlySet<RaftClientService["Service"]>,
+  maxAnswerBytes: number
+) {
+  const connection = yield* open(socket)
+  const refuse = (reason: string) => Handshake.refuse(connection, protocol, reason)
+  yield* connection.write(Preamble.encode(protocol))
+  const otherVersion = Preamble.refusalOf(yield* Handshake.receiveVersion(connection, protocol), protocol)
+  if (otherVersion !== undefined) return yield* refuse(otherVersion)
+  const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
+  if (socket.proof.distrust !== undefined) return yield* refuse(socket.proof.distrust)
+
+  const served = Array.from(groups, (group) => ({ group, handshake: group.handshake() }))
+  // Not a refusal, because the client would not try again.
+  if (served[0] === undefined) return yield* new NotOpenYet({ detail: "no group is open here yet" })
+  const wanted = served.find(({ handshake }) => handshake.groupId === hello.groupId)
+  if (wanted === undefined) {
+    const names = served.map(({ handshake }) => handshake.groupId).join(", ")
+    return yield* refuse(
+      `the client expects group ${hello.groupId}, but node ${served[0].handshake.nodeId} serves only ${names}`
+    )
+  }
+  const refusal = refusalOf(hello, wanted.handshake)
+  if (refusal !== undefined) return yield* refuse(refusal)
+  yield* connection.write(Welcome.encode({ ...wanted.handshake, maxAnswerBytes }))
+  return { connection, ...wanted }
+})

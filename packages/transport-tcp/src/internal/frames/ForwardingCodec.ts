@@ -1,0 +1,93 @@
+/**
+ * Encodes the messages with which followers forward commands to the leader, and the replies. `MessageCodec` adds the
+ * term.
+ */
+import { OutcomeUnknown, RaftErrorReason } from "@effect-raft/core/RaftError"
+import type { ProposalKind } from "@effect-raft/core/internal/model/LogEntry"
+import type {
+  ForwardOutcome,
+  ForwardProposal,
+  ForwardReply
+} from "@effect-raft/core/internal/model/RaftMessage"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import { type FrameReader, MalformedFrame } from "./FrameReader.ts"
+import { type FrameWriter, textBytes } from "./FrameWriter.ts"
+
+const proposalCodes = { Command: 0, Session: 1 } as const
+/** Added to the code if the caller's span follows. */
+const withTraceParent = 2
+const outcomeCodes = { Applied: 0, Failed: 1 } as const
+
+const ReasonJson = Schema.fromJsonString(Schema.toCodecJson(RaftErrorReason))
+const encodeReason = Schema.encodeSync(ReasonJson)
+const reasonFromJson = Schema.decodeUnknownOption(ReasonJson)
+
+// --- proposal -----------------------------------------------------------------------------------------
+
+export const proposalBytes = ({ payload, traceParent }: ForwardProposal): number =>
+  13 + payload.byteLength + (traceParent === undefined ? 0 : textBytes(traceParent))
+
+export const encodeProposal = (
+  writer: FrameWriter,
+  { kind, payload, requestId, traceParent }: ForwardProposal
+): void => {
+  writer.natural(requestId)
+  writer.byte(proposalCodes[kind] + (traceParent === undefined ? 0 : withTraceParent))
+  if (traceParent !== undefined) writer.text(traceParent)
+  writer.bytestring(payload)
+}
+
+export const decodeProposal = (reader: FrameReader): Omit<ForwardProposal, "_tag" | "term"> => {
+  const requestId = reader.natural()
+  const code = reader.byte()
+  if (code >= 2 * withTraceParent)
+    throw new MalformedFrame({ detail: `a forwarded command of unknown kind ${code}` })
+  const kind: ProposalKind = code % withTraceParent === proposalCodes.Session ? "Session" : "Command"
+  return code < withTraceParent
+    ? { requestId, kind, payload: reader.bytestring() }
+    : { requestId, kind, traceParent: reader.text(), payload: reader.bytestring() }
+}
+
+// --- reply ---------------------------------------------------------------------------------------------
+
+export const replyBytes = ({ outcome }: ForwardReply): number => 9 + outcomeBytes(outcome)
+
+const outcomeBytes = (outcome: ForwardOutcome): number =>
+  outcome._tag === "Applied" ? 20 + outcome.reply.byteLength : textBytes(encodeReason(outcome.reason))
+
+export const encodeReply = (writer: FrameWriter, { outcome, requestId }: ForwardReply): void => {
+  writer.natural(requestId)
+  writer.byte(outcomeCodes[outcome._tag])
+  if (outcome._tag === "Failed") return writer.text(encodeReason(outcome.reason))
+  writer.natural(outcome.index)
+  writer.natural(outcome.term)
+  return writer.bytestring(outcome.reply)
+}
+
+export const decodeReply = (reader: FrameReader): Pick<ForwardReply, "outcome" | "requestId"> => ({
+  requestId: reader.natural(),
+  outcome: decodeOutcome(reader)
+})
+
+const decodeOutcome = (reader: FrameReader): ForwardOutcome => {
+  const code = reader.byte()
+  switch (code) {
+    case outcomeCodes.Applied:
+      return { _tag: "Applied", index: reader.logIndex(), term: reader.term(), reply: reader.bytestring() }
+    case outcomeCodes.Failed:
+      return { _tag: "Failed", reason: decodeReason(reader.text()) }
+    default:
+      throw new MalformedFrame({ detail: `an outcome of unknown kind ${code}` })
+  }
+}
+
+/** The leader may run a newer program, with reasons that this one does not know. */
+const decodeReason = (text: string): RaftErrorReason =>
+  Option.getOrElse(
+    reasonFromJson(text),
+    () =>
+      new OutcomeUnknown({
+        detail: `the leader gave a reason that this version does not know: ${text.slice(0, 200)}`
+      })
+  )

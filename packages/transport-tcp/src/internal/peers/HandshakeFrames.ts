@@ -1,0 +1,105 @@
+/**
+ * The frames between two nodes that are not Raft messages, and the checks that a listener makes.
+ *
+ * Both ends of a new connection first send a preamble (`frames/Preamble`). Then the dialling node sends `Hello`: cluster,
+ * group, its own id, the id that it expects, and its attributes. If it does not trust the other end's certificate it
+ * sends `Refuse` instead. The listener answers `Accept` with its own attributes, or `Refuse` with the reason as text,
+ * and then closes.
+ *
+ * The handshake introduces one group. The others, and those that are opened later, are introduced on the open
+ * connection with `Introduce`, and end with `Close`.
+ */
+import { ClusterName, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as Schema from "effect/Schema"
+import { frame } from "../frames/FrameWriter.ts"
+import * as SchemaFrame from "../frames/SchemaFrame.ts"
+
+/** A number is never reused. 66 is `Refuse`. */
+export const frameTypes = {
+  Hello: 64,
+  Accept: 65,
+  KeepAlive: 67,
+  Introduce: 68,
+  Ping: 69,
+  Pong: 70,
+  Close: 71
+} as const
+
+export type Attributes = Readonly<Record<string, string>>
+
+/** What a node sends about itself. */
+const about = {
+  attributes: Schema.Record(Schema.String, Schema.String),
+  /** Opaque to the transport: what the node's handler returned from `introduce`. */
+  introduction: Schema.String
+}
+
+/** The dialling node, and the node that it expects. */
+export const Hello = SchemaFrame.make(
+  frameTypes,
+  "Hello",
+  Schema.Struct({
+    clusterName: ClusterName,
+    groupId: GroupId,
+    from: NodeId,
+    to: NodeId,
+    ...about
+  })
+)
+export type Hello = SchemaFrame.Value<typeof Hello>
+
+/** The listener accepts the dialling node. */
+export const Accept = SchemaFrame.make(frameTypes, "Accept", Schema.Struct(about))
+export type Accept = SchemaFrame.Value<typeof Accept>
+
+/** Introduces a group on an open connection, or again when its introduction has changed. */
+export const Introduce = SchemaFrame.make(
+  frameTypes,
+  "Introduce",
+  Schema.Struct({
+    groupId: GroupId,
+    /** Whether the sender needs the peer's introduction too. */
+    expectsAnswer: Schema.Boolean,
+    ...about
+  })
+)
+export type Introduce = SchemaFrame.Value<typeof Introduce>
+
+/** The sender does not exchange messages of this group, or not any more. Also an answer to `Hello`. */
+export const Close = SchemaFrame.make(
+  frameTypes,
+  "Close",
+  Schema.Struct({
+    groupId: GroupId,
+    /** Why the sender refuses the peer; empty if the group is not open. */
+    refusal: Schema.String
+  })
+)
+export type Close = SchemaFrame.Value<typeof Close>
+
+export const keepAlive = frame(frameTypes.KeepAlive)
+
+/** Asks whether the process at the other end still runs. The answer is a pong. */
+export const ping = frame(frameTypes.Ping)
+export const pong = frame(frameTypes.Pong)
+
+/** What a dialling node must know about the node that listens. */
+export interface ListeningNode {
+  readonly clusterName: ClusterName
+  readonly groupId: GroupId
+  readonly nodeId: NodeId
+}
+
+/** Why a dialling node is refused, as text for the logs of both ends; `undefined` if it is accepted. Ignores the group. */
+export const refusalOf = (hello: Hello, listening: ListeningNode): string | undefined => {
+  if (hello.clusterName !== listening.clusterName) {
+    return `node ${listening.nodeId} belongs to cluster ${listening.clusterName}, node ${hello.from} to cluster ${hello.clusterName}`
+  }
+  if (hello.to !== listening.nodeId) {
+    return `node ${hello.from} expects node ${hello.to} at this address, but this is node ${listening.nodeId}`
+  }
+  if (hello.from === listening.nodeId) {
+    return `two nodes have the id ${listening.nodeId}; give one of them another`
+  }
+  return undefined
+}

@@ -1,0 +1,165 @@
+/**
+ * An established connection with a peer: what its reader fiber does with a frame, what its writer fiber writes, and a
+ * third fiber that checks that the peer still sends. `net/Connection.ts` has the fibers.
+ */
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import { type FrameReader, MalformedFrame } from "../frames/FrameReader.ts"
+import * as MessageCodec from "../frames/MessageCodec.ts"
+import * as Connection from "../net/Connection.ts"
+import * as Outbox from "../net/Outbox.ts"
+import { ConnectionLost } from "../tls/PeerError.ts"
+import { Close, frameTypes, Introduce, keepAlive, ping, pong } from "./HandshakeFrames.ts"
+import { maxFrameBytes, type TcpSettings } from "./TcpSettings.ts"
+
+export interface LinkHandler {
+  /** A message has arrived on a channel. */
+  readonly onMessage: (channel: number, message: RaftMessage) => void
+  /** The peer has introduced the group whose messages it sends on a channel. */
+  readonly onIntroduced: (channel: number, introduce: Introduce) => void
+  /** The peer does not exchange messages of a group, or not any more. */
+  readonly onClosed: (close: Close) => void
+  /** Runs every `keepAliveMillis`. */
+  readonly onCheck: Effect.Effect<void>
+}
+
+export interface OutgoingMessage {
+  readonly message: RaftMessage
+  /** Its encoded size. */
+  readonly byteLength: number
+  /** The group that sends it. */
+  readonly group: { readonly channel: number; readonly isClosed: boolean }
+}
+
+export interface LinkConnection {
+  /** Queues a message; `false` if the queue is full or the connection has ended. */
+  readonly send: (outgoing: OutgoingMessage) => boolean
+  /** Introduces the group whose messages are sent on this channel. */
+  readonly introduce: (channel: number, introduce: Introduce) => void
+  /** Ends the messages of a group. */
+  readonly closeGroup: (close: Close) => void
+  /** Succeeds when the process at the other end has answered. Does not end if it does not, or if the connection ends. */
+  readonly ping: Effect.Effect<void>
+  /** Carries messages until the connection breaks. */
+  readonly run: (handler: LinkHandler) => Effect.Effect<never, ConnectionLost>
+}
+
+type Limits = Pick<TcpSettings, "maxUnsentMessages" | "maxUnsentBytes">
+export type Settings = Limits & Pick<TcpSettings, "keepAliveMillis" | "silenceMillis">
+
+/**
+ * Whether another message may wait for a peer. An empty queue takes a message of any size.
+ *
+ * A full queue drops the newest message, not the oldest: appends are pipelined, and without the oldest the peer would
+ * reject all later ones. The peer rejects the next one instead, and the leader sends the entries again.
+ */
+export const hasRoom = (
+  { bytes, length }: Outbox.Amount,
+  { byteLength }: OutgoingMessage,
+  limits: Limits
+): boolean =>
+  length === 0 || (length < limits.maxUnsentMessages && bytes + byteLength <= limits.maxUnsentBytes)
+
+/** How many introductions, closes, pings and pongs may wait for a slow peer. They are never dropped. */
+const maxControlFrames = 1024
+
+export const make: (connection: Connection.Connection, settings: Settings) => Effect.Effect<LinkConnection> =
+  Effect.fnUntraced(function* (connection, settings) {
+    connection.reader.limit(maxFrameBytes)
+    /** Opened by the peer's next answer to a ping. */
+    const answered = yield* Latch.make(false)
+    let controlFrames = 0
+    /** Whether a message was sent since the last check. */
+    let hasSent = false
+
+    const outbox = yield* Outbox.make<OutgoingMessage | Uint8Array>({
+      sizeOf: ({ byteLength }) => byteLength,
+      encode: (writer, batch) => {
+        for (const item of batch) {
+          if (item instanceof Uint8Array) {
+            controlFrames -= 1
+            writer.raw(item)
+          } else if (!item.group.isClosed) {
+            MessageCodec.encode(writer, item.message, item.group.channel)
+          }
+        }
+      },
+      maxBatchBytes: 1024 * 1024,
+      maxBatchItems: Number.POSITIVE_INFINITY,
+      maxKeptBytes: 2 * 1024 * 1024
+    })
+
+    const control = (frame: Uint8Array): void => {
+      if (controlFrames >= maxControlFrames) return connection.close("it does not read")
+      controlFrames += 1
+      outbox.offer(frame)
+    }
+
+    const handle = (reader: FrameReader, handler: LinkHandler): void => {
+      switch (reader.type) {
+        case frameTypes.KeepAlive:
+          return
+        case frameTypes.Ping:
+          return control(pong)
+        case frameTypes.Pong:
+          return void answered.openUnsafe()
+        case frameTypes.Introduce:
+          return handler.onIntroduced(reader.channel, Introduce.decode(reader))
+        case frameTypes.Close:
+          return handler.onClosed(Close.decode(reader))
+      }
+      const message = MessageCodec.decode(reader)
+      if (message instanceof MalformedFrame) throw message
+      if (MessageCodec.holdsViews(message)) reader.keep()
+      handler.onMessage(reader.channel, message)
+    }
+
+    /** Checks once per `keepAliveMillis`, which is cheaper than reading the clock for each message. */
+    const watchdog = Effect.fnUntraced(function* (onCheck: Effect.Effect<void>) {
+      let silentMillis = 0
+      while (true) {
+        yield* untilNextCheck(settings.keepAliveMillis)
+        silentMillis = connection.activity.hasReceived ? 0 : silentMillis + settings.keepAliveMillis
+        if (silentMillis >= settings.silenceMillis)
+          return yield* new ConnectionLost({ detail: `nothing was received for ${silentMillis} ms` })
+        if (!hasSent && !connection.isCongested()) control(keepAlive)
+        connection.activity.hasReceived = false
+        hasSent = false
+        yield* onCheck
+      }
+    })
+
+    // The handshake does not count as a sign of life in the first period.
+    connection.activity.hasReceived = false
+    return {
+      send: (outgoing) => {
+        hasSent = true
+        return hasRoom(outbox, outgoing, settings) && outbox.offer(outgoing)
+      },
+      introduce: (channel, introduce) => control(Introduce.encode(introduce, channel)),
+      closeGroup: (close) => control(Close.encode(close)),
+      ping: Effect.suspend(() => {
+        answered.closeUnsafe()
+        control(ping)
+        return answered.await
+      }),
+      run: (handler) =>
+        Connection.run(connection, {
+          onFrame: (reader) => handle(reader, handler),
+          outbox,
+          watchdog: watchdog(handler.onCheck)
+        })
+    }
+  })
+
+/**
+ * Sleeps until the next multiple of the period, at least half a period. All connections then wake the process together,
+ * because waking an idle process costs far more than the check.
+ */
+const untilNextCheck = (periodMillis: number): Effect.Effect<void> =>
+  Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {
+    const leftMillis = periodMillis - (nowMillis % periodMillis)
+    return Effect.sleep(leftMillis < periodMillis / 2 ? leftMillis + periodMillis : leftMillis)
+  })

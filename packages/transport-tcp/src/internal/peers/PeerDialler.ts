@@ -1,0 +1,229 @@
+/**
+ * Keeps a peer connected: dials its address while there is no connection, and logs why there is none.
+ */
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import type { HandshakeRefusal } from "@effect-raft/core/RaftTransport"
+import type { ClusterName, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as Effect from "effect/Effect"
+import type * as Latch from "effect/Latch"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import type * as Host from "effect/net/Host"
+import * as Connection from "../net/Connection.ts"
+import type { Security } from "../tls/Credentials.ts"
+import { ConnectionLost, DialFailed, NotOpenYet, type PeerError, Refused } from "../tls/PeerError.ts"
+import * as SecureSocket from "../tls/SecureSocket.ts"
+import type { GroupLink } from "./GroupLink.ts"
+import type { Accept, Hello } from "./HandshakeFrames.ts"
+import * as PeerHandshake from "./PeerHandshake.ts"
+import type { TcpSettings } from "./TcpSettings.ts"
+
+export interface DiallerOptions {
+  readonly clusterName: ClusterName
+  readonly self: NodeId
+  readonly tcp: TcpSettings
+  readonly security: Security
+  /** Logs a message once, not once per retry. */
+  readonly warn: (message: string) => Effect.Effect<void>
+}
+
+/** What the handshake of a connection was about. */
+export interface FirstGroup {
+  readonly group: GroupLink
+  /** What this node sent in the handshake. */
+  readonly sentIntroduction: string
+}
+
+/** The link that is kept connected. */
+export interface DialledLink {
+  readonly peer: NodeId
+  readonly name: string
+  /** The groups in which the peer is a member. */
+  readonly members: ReadonlyArray<GroupLink>
+  readonly isEmpty: boolean
+  readonly isConnected: boolean
+  /** Open while there is no connection. */
+  readonly noConnection: Latch.Latch
+  readonly refusalOf: (group: GroupLink, introduction: string) => Effect.Effect<HandshakeRefusal | undefined>
+  readonly carry: (
+    introduced: PeerHandshake.CompletedHandshake,
+    dialled: boolean,
+    first: FirstGroup
+  ) => Effect.Effect<never, ConnectionLost>
+  readonly dropWaiting: () => void
+}
+
+/**
+ * How long a link waits after its last connection broke before it dials again. Usually the peer's process has just
+ * ended, and attempts to connect would fail one after another while this node is busy with an election.
+ */
+const pauseAfterLossMillis = 50
+
+export class PeerDialler {
+  /** The address of the last attempt to connect. */
+  target: Host.HostPort | undefined
+  /** The group for which this node dials next. */
+  next: GroupLink | undefined
+  private readonly link: DialledLink
+  private readonly options: DiallerOptions
+  /** The peer was connected, and no refused dial has been reported since. */
+  private wasConnected = false
+  /** The last connection broke, and this node has not dialled since. */
+  private hasJustLost = false
+  /** Time of the first of the consecutive failed attempts to connect. */
+  private failingSinceMillis: number | undefined
+
+  constructor(link: DialledLink, options: DiallerOptions) {
+    this.link = link
+    this.options = options
+  }
+
+  onConnected(): void {
+    this.failingSinceMillis = undefined
+    this.wasConnected = true
+  }
+
+  onDisconnected(): void {
+    this.hasJustLost = true
+  }
+
+  /** Keeps a connection open until interrupted, or until no group is left. */
+  get run(): Effect.Effect<void> {
+    const { redialMaxMillis, redialMinMillis } = this.options.tcp
+    const backoff = Schedule.exponential(redialMinMillis).pipe(
+      (growing) => Schedule.min([growing, Schedule.spaced(redialMaxMillis)]),
+      Schedule.jittered
+    )
+    return this.link.noConnection.await.pipe(
+      Effect.andThen(this.pauseAfterLoss),
+      Effect.andThen(this.dialOnce),
+      Effect.retry(backoff),
+      // The backoff has no end, so nothing is left to fail with.
+      Effect.orDie,
+      Effect.repeat({ while: () => !this.link.isEmpty }),
+      Effect.annotateLogs({ fiber: `link to ${this.link.peer}` })
+    )
+  }
+
+  /** Waits after a lost connection. If the peer dials in the meantime, this node does not need to. */
+  private get pauseAfterLoss(): Effect.Effect<void> {
+    return Effect.suspend(() => {
+      if (!this.hasJustLost) return Effect.void
+      this.hasJustLost = false
+      return Effect.andThen(Effect.sleep(pauseAfterLossMillis), this.link.noConnection.await)
+    })
+  }
+
+  /** Dials for each group in turn, because the peer may run only some of them, or know only some addresses. */
+  private get dialOnce(): Effect.Effect<void, PeerError> {
+    return Effect.suspend(() => {
+      if (this.link.isEmpty) return Effect.void
+      const { members } = this.link
+      const at = Math.max(
+        0,
+        members.findIndex((group) => group === this.next)
+      )
+      const group = members[at]
+      if (group?.address === undefined)
+        return Effect.fail(new DialFailed({ detail: "no address", isPortClosed: false }))
+      this.next = members[(at + 1) % members.length]
+      this.target = group.address
+      return Effect.tapError(this.dial(group, group.address), (error) => this.reportFailure(group, error))
+    })
+  }
+
+  /**
+   * Connects and stays connected until the connection ends. Succeeds if the connection lasted a while, so that the next
+   * attempt follows immediately; fails, like a refused connection, if it broke soon.
+   */
+  private dial(group: GroupLink, address: Host.HostPort): Effect.Effect<void, PeerError> {
+    const { clusterName, security, self, tcp } = this.options
+    const { groupId, introduce } = group.options
+    return Effect.gen({ self: this }, function* () {
+      const hello = { clusterName, groupId, from: self, to: this.link.peer, ...introduce() }
+      const introduced = yield* connect({ address, security, tcp, hello, channel: group.channel })
+      const refusal = yield* this.link.refusalOf(group, introduced.introduction)
+      if (refusal?.isTemporary === true) return yield* new NotOpenYet({ detail: refusal.detail })
+      if (refusal !== undefined) return yield* new Refused({ detail: refusal.detail, byThisNode: true })
+      group.attributes = introduced.attributes
+      const sinceMillis = yield* Monotonic.currentMillis
+      const first = { group, sentIntroduction: hello.introduction }
+      return yield* Effect.catch(this.link.carry(introduced, true, first), (lost) =>
+        Effect.flatMap(Monotonic.currentMillis, (nowMillis) =>
+          nowMillis - sinceMillis < tcp.redialMaxMillis ? Effect.fail(lost) : Effect.void
+        )
+      )
+    }).pipe(Effect.scoped, Connection.reportDefects)
+  }
+
+  /** Logs why there is no connection, and drops the messages that waited for it. */
+  private reportFailure(group: GroupLink, error: PeerError): Effect.Effect<void> {
+    if (!this.link.isConnected) this.link.dropWaiting()
+    if (error._tag === "DialFailed" && error.isPortClosed && this.wasConnected && !this.link.isConnected) {
+      this.wasConnected = false
+      for (const member of this.link.members) member.lost()
+    }
+    switch (error._tag) {
+      case "DialFailed":
+      case "ConnectionLost":
+      case "NotOpenYet":
+        return this.reportUnreachable(`No connection with ${this.link.name}: ${error.message}`)
+      case "NotAPeer":
+        return this.options.warn(
+          `The program that answers for ${this.link.name} is not a peer: ${error.message}`
+        )
+      case "CertificateRejected":
+        return this.options.warn(
+          `The node that answers for ${this.link.name} is not trusted: ${error.message}`
+        )
+      case "Refused":
+        group.options.handler.onRefused?.(this.link.peer, error.message)
+        return this.options.warn(
+          error.byThisNode === true
+            ? `This node refuses ${this.link.name}: ${error.message}`
+            : `${this.link.name} refuses this node: ${error.message}`
+        )
+    }
+  }
+
+  /** Warns only if the peer has been unreachable for a while; a restart is normal. */
+  private reportUnreachable(message: string): Effect.Effect<void> {
+    return Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {
+      this.failingSinceMillis ??= nowMillis
+      const isLong = nowMillis - this.failingSinceMillis >= this.options.tcp.silenceMillis
+      return isLong && !this.link.isConnected ? this.options.warn(message) : Effect.logDebug(message)
+    })
+  }
+}
+
+interface DialOptions {
+  readonly address: Host.HostPort
+  readonly security: Security
+  readonly tcp: TcpSettings
+  readonly hello: Hello
+  /** The channel of the group in the hello. */
+  readonly channel: number
+}
+
+/** The connection closes with the scope. */
+const connect: (
+  options: DialOptions
+) => Effect.Effect<PeerHandshake.CompletedHandshake & Accept, PeerError, Scope.Scope> = Effect.fnUntraced(
+  function* ({ address, channel, hello, security, tcp }) {
+    const duration = tcp.handshakeTimeoutMillis
+    const connected = yield* SecureSocket.dial(address, security).pipe(
+      Effect.timeoutOrElse({
+        duration,
+        orElse: () =>
+          Effect.fail(new DialFailed({ detail: `no answer within ${duration} ms`, isPortClosed: false }))
+      })
+    )
+    return yield* PeerHandshake.sendHello(connected, hello, channel).pipe(
+      Effect.timeoutOrElse({
+        duration,
+        orElse: () =>
+          Effect.fail(new ConnectionLost({ detail: `no answer to the handshake in ${duration} ms` }))
+      })
+    )
+  }
+)

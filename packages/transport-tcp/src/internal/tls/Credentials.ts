@@ -1,0 +1,407 @@
+/**
+ * Reads a node's certificate, its key and the authorities that it trusts from files.
+ *
+ * The files are read again every ten seconds. To renew a certificate, replace the files; new connections use the new
+ * one. If the files do not fit together, a warning is logged and the previous certificate stays in use. If the new
+ * certificate does not belong to the node, it is an error. After each read, connections are closed whose other end has a
+ * certificate that has expired, or whose authority was removed.
+ */
+import * as NodeCrypto from "node:crypto"
+import type { X509Certificate } from "node:crypto"
+import * as NodeFs from "node:fs/promises"
+import * as Tls from "node:tls"
+import * as CertificateRole from "@effect-raft/core/CertificateRole"
+import { messageOf } from "@effect-raft/core/RaftError"
+import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as Host from "effect/net/Host"
+import * as NetAddress from "effect/net/NetAddress"
+import * as RateLimitedWarning from "../net/RateLimitedWarning.ts"
+import * as Chain from "./Chain.ts"
+
+/** Paths of the certificates and the key; all files are in PEM. */
+export interface TlsFiles {
+  /** This node's certificate. Intermediate certificates may follow in the same file. */
+  readonly certificateFile: string
+  /** The private key of the certificate, without a passphrase. */
+  readonly keyFile: string
+  /** The certificates of the trusted authorities. */
+  readonly authorityFile: string
+}
+
+/** The contents of the files, in PEM. */
+export interface Pem {
+  readonly cert: string
+  readonly key: string
+  readonly ca: string
+}
+
+/** The newest certificates that fit together. */
+export interface Credentials {
+  readonly files: TlsFiles
+  readonly pem: () => Pem
+  /** This node's own certificate. */
+  readonly certificate: () => NodeCrypto.X509Certificate
+  /**
+   * Requires that the certificate belongs to this node, also after it was renewed. Returns why the present one does not,
+   * or `undefined`.
+   */
+  readonly requireNode: (nodeId: NodeId) => string | undefined
+  readonly roleOf: CertificateRole.RoleOf
+  /** Closes this connection when the other end's certificate is no longer valid. Call it right after the handshake. */
+  readonly supervise: (socket: Tls.TLSSocket) => void
+}
+
+/** Completes when the files should be read at once, such as at the next SIGHUP. It is run again after each read. Default: never. */
+export const ReloadRequested = Context.Reference<Effect.Effect<void>>(
+  "@effect-raft/transport-tcp/ReloadRequested",
+  {
+    defaultValue: () => Effect.never
+  }
+)
+
+/** A file cannot be read or has the wrong contents. */
+export class CredentialsInvalid extends Schema.TaggedError<CredentialsInvalid>()("CredentialsInvalid", {
+  detail: Schema.String
+}) {
+  override get message() {
+    return this.detail
+  }
+}
+
+/** Interval between two reads of the files. */
+const reloadMillis = 10_000
+
+/** Reads the files, and reads them again when they change, until the scope closes. */
+export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsInvalid, Scope.Scope> =
+  Effect.fnUntraced(function* (files) {
+    let current = yield* load(files)
+    let lastWarning = ""
+    const roleOf = yield* CertificateRole.RoleOf
+    const problemFor = (nodeId: NodeId, certificate: X509Certificate) =>
+      problemWith(nodeId, certificate, roleOf(certificate), files)
+    const nodes = new Set<NodeId>()
+
+    const keepCurrent = (problem: string, log: typeof Effect.logError): Effect.Effect<void> => {
+      const expiry = reportExpiry(files, current)
+      if (problem === lastWarning) return expiry
+      lastWarning = problem
+      return Effect.andThen(expiry, log(`${problem}; the previous certificate stays in use`))
+    }
+
+    const reload = load(files).pipe(
+      Effect.flatMap((loaded) => {
+        if (isSame(loaded.pem, current.pem)) {
+          lastWarning = ""
+          return Effect.void
+        }
+        for (const nodeId of nodes) {
+          const problem = problemFor(nodeId, loaded.certificate)
+          if (problem !== undefined) return keepCurrent(problem, Effect.logError)
+        }
+        // Clients without a role could do everything then.
+        if (roleOf(current.certificate) === "node" && roleOf(loaded.certificate) === undefined)
+          return keepCurrent(
+            `the new certificate in ${files.certificateFile} has no role, but the present one has the role node`,
+            Effect.logError
+          )
+        lastWarning = ""
+        current = loaded
+        return Effect.logInfo(`New connections use the renewed certificate ${describe(loaded.certificate)}`)
+      }),
+      // A warning, because the files may be half replaced.
+      Effect.catch(({ detail }) => keepCurrent(detail, Effect.logWarning))
+    )
+    const open = new Map<Tls.TLSSocket, Chain.Check>()
+    yield* Effect.timeoutOption(yield* ReloadRequested, reloadMillis).pipe(
+      Effect.andThen(reload),
+      Effect.andThen(() => closeDistrusted(open, current)),
+      Effect.forever,
+      Effect.annotateLogs({ fiber: "certificates" }),
+      Effect.forkScoped({ startImmediately: true })
+    )
+    return {
+      files,
+      pem: () => current.pem,
+      certificate: () => current.certificate,
+      requireNode: (nodeId) => {
+        nodes.add(nodeId)
+        return problemFor(nodeId, current.certificate)
+      },
+      roleOf,
+      supervise: (socket) => {
+        if (!socket.authorized || socket.destroyed) return
+        open.set(socket, Chain.checkOf(socket, current.authorities))
+        socket.once("close", () => open.delete(socket))
+      }
+    }
+  })
+
+const closeDistrusted = Effect.fnUntraced(function* (
+  open: ReadonlyMap<Tls.TLSSocket, Chain.Check>,
+  { authorities }: Loaded
+) {
+  const nowMillis = yield* Clock.currentTimeMillis
+  for (const [socket, check] of open) {
+    const problem = check(authorities, nowMillis)
+    if (problem === undefined) continue
+    // Not a warning: it also happens after each renewal, and the other end then connects with its new certificate.
+    yield* Effect.logInfo(`Closing the connection with ${socket.remoteAddress}: ${problem}`)
+    socket.destroy()
+  }
+})
+
+interface Loaded {
+  readonly pem: Pem
+  readonly certificate: NodeCrypto.X509Certificate
+  /** `certificate` and the intermediate ones. */
+  readonly chain: ReadonlyArray<X509Certificate>
+  readonly authorities: ReadonlyArray<X509Certificate>
+}
+
+const dayMillis = 24 * 60 * 60 * 1000
+/** Warnings begin this long before the certificate expires, or after two thirds of its lifetime if that is later. */
+const expiryWarningMillis = 30 * dayMillis
+
+/** Shared by the whole process, because its listeners and clients read the same files. */
+const warnDaily = RateLimitedWarning.make(dayMillis)
+
+const expirySeconds = Metric.gauge("tls_certificate_expiry_seconds", {
+  description: "Seconds until the first of the certificates in this file expires"
+})
+
+const reportExpiry = Effect.fnUntraced(function* (files: TlsFiles, { authorities, chain }: Loaded) {
+  const nowMillis = yield* Clock.currentTimeMillis
+  for (const [file, certificates] of [
+    [files.certificateFile, chain],
+    [files.authorityFile, authorities]
+  ] as const) {
+    const earliest = certificates.reduce((one, other) => (other.validToDate < one.validToDate ? other : one))
+    const { validFromDate, validTo, validToDate } = earliest
+    const leftMillis = validToDate.getTime() - nowMillis
+    const lifetimeMillis = validToDate.getTime() - validFromDate.getTime()
+    yield* Metric.update(Metric.withAttributes(expirySeconds, { file }), Math.floor(leftMillis / 1000))
+    if (leftMillis < Math.min(expiryWarningMillis, lifetimeMillis / 3))
+      yield* warnDaily(
+        `The certificate in ${file} is valid until ${validTo} (${namesOf(earliest)}). Replace it before then, or new connections fail`
+      )
+  }
+})
+
+/** Reads the files once and checks that they fit together. */
+export const load: (files: TlsFiles) => Effect.Effect<Loaded, CredentialsInvalid> = Effect.fnUntraced(
+  function* (files) {
+    const { authorityFile, certificateFile, keyFile } = files
+    const pem = yield* Effect.all(
+      { cert: read(certificateFile), key: read(keyFile), ca: read(authorityFile) },
+      { concurrency: "unbounded" }
+    )
+    const chain = yield* attempt(
+      () => Chain.parse(pem.cert),
+      `${certificateFile} contains no certificate in PEM`
+    )
+    const [certificate] = chain
+    const authorities = yield* attempt(
+      () => Chain.parse(pem.ca),
+      `${authorityFile} contains no certificate in PEM`
+    )
+    const key = yield* attempt(
+      () => NodeCrypto.createPrivateKey(pem.key),
+      `${keyFile} contains no private key in PEM without a passphrase`
+    )
+    if (!certificate.checkPrivateKey(key)) {
+      return yield* invalid(`${keyFile} is not the key of the certificate in ${certificateFile}`)
+    }
+    if (certificate.validToDate.getTime() <= (yield* Clock.currentTimeMillis)) {
+      return yield* invalid(
+        `the certificate in ${certificateFile} has expired: it was valid until ${certificate.validTo}`
+      )
+    }
+    yield* attempt(
+      () => Tls.createSecureContext(pem),
+      `${certificateFile}, ${keyFile} and ${authorityFile} cannot be used together`
+    )
+    const loaded = { pem, certificate, chain, authorities }
+    yield* reportExpiry(files, loaded)
+    return loaded
+  }
+)
+
+const read = (file: string) =>
+  Effect.tryPromise({
+    try: () => NodeFs.readFile(file, "utf8"),
+    catch: (error) => new CredentialsInvalid({ detail: `${file} cannot be read: ${messageOf(error)}` })
+  })
+
+const attempt = <A>(evaluate: () => A, detail: string): Effect.Effect<A, CredentialsInvalid> =>
+  Effect.try({
+    try: evaluate,
+    catch: (error) => new CredentialsInvalid({ detail: `${detail} (${messageOf(error)})` })
+  })
+
+const invalid = (detail: string) => Effect.fail(new CredentialsInvalid({ detail }))
+
+const isSame = (one: Pem, other: Pem): boolean =>
+  one.cert === other.cert && one.key === other.key && one.ca === other.ca
+
+const describe = (certificate: NodeCrypto.X509Certificate): string =>
+  `(${namesOf(certificate)}), valid until ${certificate.validTo}`
+
+// --- the certificate of the other end ------------------------------------------------------------------
+
+/**
+ * What the other end's certificate proves. A certificate belongs to node n1 if its common name or one of its DNS names
+ * is exactly `n1`, and it has no role for clients. OpenSSL checks everything else: signatures, dates, purposes.
+ */
+export interface Proof {
+  /** Why the certificate is rejected, for every node id; `undefined` if it is trusted, or if none is required. */
+  readonly distrust: string | undefined
+  /** Why a trusted certificate does not belong to this node; `undefined` if it does. */
+  readonly mismatchWith: (nodeId: NodeId) => string | undefined
+  /** What a trusted certificate allows. */
+  readonly role: CertificateRole.CertificateRole
+}
+
+/** Without TLS no certificate is required. */
+export const notRequired: Proof = { distrust: undefined, mismatchWith: () => undefined, role: "node" }
+
+/** A certificate is required, and it is missing or rejected. */
+export const rejectedProof = (distrust: string): Proof => ({
+  distrust,
+  mismatchWith: () => distrust,
+  role: "reader"
+})
+
+/** The proof from an open TLS connection. */
+export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): Proof => {
+  const certificate = socket.getPeerX509Certificate()
+  if (certificate === undefined) return rejectedProof("it presents no certificate")
+  if (!socket.authorized) {
+    return rejectedProof(
+      `its certificate (${namesOf(certificate)}) ${flawOf(certificate, socket.authorizationError)}`
+    )
+  }
+  const role = CertificateRole.ofPeer(certificate, socket.getX509Certificate(), roleOf)
+  if (role === null) {
+    return rejectedProof(
+      `its certificate (${namesOf(certificate)}) has no role, and this end requires one (docs/guides/tls.md)`
+    )
+  }
+  return {
+    distrust: undefined,
+    mismatchWith: (nodeId) => {
+      if (!isFor(certificate, nodeId))
+        return `its certificate is not for node ${nodeId}: it names ${namesOf(certificate)}`
+      return role === "node"
+        ? undefined
+        : `its certificate (${namesOf(certificate)}) has the role ${role}, which is not for nodes`
+    },
+    role
+  }
+}
+
+/** Whether a certificate belongs to this node. */
+const isFor = (certificate: X509Certificate, nodeId: NodeId): boolean =>
+  // OpenSSL ignores case, and returns the name as it is written in the certificate.
+  certificate.checkHost(nodeId, { subject: "always", wildcards: false }) === nodeId
+
+/** Why a node cannot use this certificate for itself. Other nodes would refuse it. */
+const problemWith = (
+  nodeId: NodeId,
+  certificate: X509Certificate,
+  role: CertificateRole.CertificateRole | undefined,
+  { certificateFile }: TlsFiles
+): string | undefined => {
+  if (!isFor(certificate, nodeId))
+    return (
+      `this is node ${nodeId}, but the certificate in ${certificateFile} names ${namesOf(certificate)}; ` +
+      `its common name or one of its DNS names must be ${nodeId}`
+    )
+  if (role !== undefined && role !== "node")
+    return (
+      `the certificate in ${certificateFile} has the role ${role}, which is for clients; ` +
+      "that of a node has the role node (docs/guides/tls.md)"
+    )
+  // The types are wrong: without the extension it is undefined.
+  const usages = certificate.keyUsage as ReadonlyArray<string> | undefined
+  return usages === undefined || (usages.includes(serverAuth) && usages.includes(clientAuth))
+    ? undefined
+    : `the certificate in ${certificateFile} may not be used for both ends of a connection: its extended key usage must include serverAuth and clientAuth`
+}
+
+const serverAuth = "1.3.6.1.5.5.7.3.1"
+const clientAuth = "1.3.6.1.5.5.7.3.2"
+
+/** The names in a certificate, for a log: `CN=n1, DNS:n1, IP Address:127.0.0.1`. */
+export const namesOf = ({ subject, subjectAltName }: X509Certificate): string =>
+  [subject, subjectAltName]
+    .filter((names) => names !== undefined && names !== "")
+    .join(", ")
+    .replaceAll("\n", ", ")
+    .slice(0, 200)
+    .replace(/[^\x20-\x7e]/g, "?")
+
+const flawOf = (certificate: X509Certificate, authorizationError: unknown): string => {
+  const code = authorizationError instanceof Error ? authorizationError.message : String(authorizationError)
+  switch (code) {
+    case "CERT_HAS_EXPIRED":
+      return `or one above it has expired (it is valid until ${certificate.validTo})`
+    case "CERT_NOT_YET_VALID":
+      return `or one above it is not valid yet (it becomes valid on ${certificate.validFrom})`
+    case "DEPTH_ZERO_SELF_SIGNED_CERT":
+    case "SELF_SIGNED_CERT_IN_CHAIN":
+    case "UNABLE_TO_GET_ISSUER_CERT":
+    case "UNABLE_TO_GET_ISSUER_CERT_LOCALLY":
+    case "UNABLE_TO_VERIFY_LEAF_SIGNATURE":
+      return `is signed by an authority that this node does not trust: ${certificate.issuer.replaceAll("\n", ", ")}`
+    case "CERT_SIGNATURE_FAILURE":
+      return "is not signed by the authority that it names"
+    case "INVALID_PURPOSE":
+      return "may not be used for this end of a connection: it needs both clientAuth and serverAuth"
+    default:
+      return `is not accepted: ${code}`
+  }
+}
+
+// --- encryption ----------------------------------------------------------------------------------------
+/**
+ * How connections are protected: by certificates on both ends, or not at all. Unencrypted connections beyond this
+ * machine must be requested explicitly.
+ */
+export type Security =
+  | { readonly _tag: "Tls"; readonly credentials: Credentials }
+  | {
+      readonly _tag: "Plain"
+      /** Whether connections may leave this machine. */
+      readonly anywhere: boolean
+    }
+
+/** The settings of a listener or a client that select the protection. */
+export interface Options {
+  readonly tls?: TlsFiles
+  readonly insecure?: boolean
+}
+
+export const makeSecurity = ({
+  insecure,
+  tls
+}: Options): Effect.Effect<Security, CredentialsInvalid, Scope.Scope> =>
+  tls === undefined
+    ? Effect.succeed({ _tag: "Plain", anywhere: insecure === true })
+    : Effect.map(make(tls), (credentials) => ({ _tag: "Tls", credentials }))
+
+/** Why no connection with this host is allowed; `undefined` if it is. */
+export const refusalOf = (security: Security, host: Host.Host): string | undefined =>
+  security._tag === "Tls" || security.anywhere || isLoopback(host)
+    ? undefined
+    : `${Host.formatHost(host)} is outside this machine, and without encryption others could read and change the messages; ` +
+      "configure certificates (tls, --tls-cert), or allow unencrypted connections (insecure: true, --insecure) in a trusted network"
+
+/** Whether a host is certainly this machine. A name other than `localhost` may resolve to any address. */
+export const isLoopback = (host: Host.Host): boolean =>
+  NetAddress.isIpAddress(host) ? NetAddress.isLoopback(host) : host === "localhost"

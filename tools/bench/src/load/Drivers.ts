@@ -1,0 +1,92 @@
+/**
+ * One face for the clients of all systems that are measured: a put, and a read of a given kind.
+ */
+import { Kv } from "@effect-raft/kv/Kv"
+import * as KvClient from "@effect-raft/kv/KvClient"
+import * as KvRemote from "@effect-raft/kv/internal/KvRemote"
+import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import type * as Scope from "effect/Scope"
+import * as EtcdClient from "../etcd/EtcdClient.ts"
+import { BenchFailed } from "../Scenario.ts"
+import type { LoadSpec } from "./LoadSpec.ts"
+
+export interface Driver {
+  readonly put: (key: string, value: Uint8Array) => Effect.Effect<unknown, { readonly message: string }>
+  readonly get: (
+    key: string,
+    consistency: "linearizable" | "stale"
+  ) => Effect.Effect<unknown, { readonly message: string }>
+  /** Whether this is what `get` answers where there is no such key. */
+  readonly isNothing: (answer: unknown) => boolean
+}
+
+/** One instance of the client library for `spec.clients` callers, until the scope closes. */
+export const make = (spec: LoadSpec): Effect.Effect<Driver, BenchFailed, Scope.Scope> => {
+  switch (spec.protocol) {
+    case "etcd":
+      return etcd(spec)
+    case "http":
+      return http(spec)
+    case "native":
+      return native(spec)
+  }
+}
+
+/** What is wrong with this answer to `get` for a key that was written, if anything. */
+export const problemWith = (driver: Driver, answer: unknown): string | undefined =>
+  driver.isNothing(answer) ? "A key that was written was not found" : undefined
+
+const maxConnections = 8
+const clientsPerConnection = 32
+const timeoutMillis = 5000
+
+const etcd = ({ clients, endpoints }: LoadSpec) =>
+  Effect.map(
+    EtcdClient.make({
+      endpoints,
+      connections: Math.min(maxConnections, Math.ceil(clients / clientsPerConnection)),
+      timeoutMillis
+    }),
+    (client): Driver => ({
+      put: client.put,
+      get: (key, consistency) => client.get(key, { serializable: consistency === "stale" }),
+      isNothing: (count) => count === 0
+    })
+  )
+
+const http = ({ endpoints }: LoadSpec) =>
+  overKv(
+    KvClient.layer({ endpoints: endpoints.map((endpoint) => `http://${endpoint}`) }).pipe(
+      Layer.provide(NodeHttpClient.layerUndici)
+    )
+  )
+
+const native = ({ endpoints, queryAt }: LoadSpec) =>
+  Effect.tap(
+    overKv(KvRemote.layer({ endpoints, queryAt }).pipe(Layer.provide(TcpClientTransport.layer()))),
+    connected
+  )
+
+/** A client connects when it is first asked. That thousands do so at once, from one process, is not what is measured. */
+const connected = (driver: Driver) =>
+  Effect.mapError(driver.get("any", "stale"), ({ message }) => new BenchFailed({ message }))
+
+const overKv = (layer: Layer.Layer<Kv, { readonly message: string }>) =>
+  Layer.build(layer).pipe(
+    Effect.flatMap((context) => Effect.provide(Kv, context)),
+    Effect.map(ofKv),
+    Effect.mapError((error) => new BenchFailed({ message: error.message }))
+  )
+
+const ofKv = (kv: Kv["Service"]): Driver => ({
+  put: kv.put,
+  get: (key, consistency) => kv.get(key, consistency === "stale" ? stale : linearizable),
+  isNothing: (entry) => Option.isOption(entry) && Option.isNone(entry)
+})
+
+const stale = { consistency: "stale" } as const
+const linearizable = { consistency: "linearizable" } as const

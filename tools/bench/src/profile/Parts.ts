@@ -1,0 +1,47 @@
+/**
+ * The parts that the time of an operation is divided into, by the file that was running: the nearest file of
+ * this project, counting from the function that was at work outwards. So what Node and Effect do on
+ * behalf of a file counts as that file's.
+ */
+
+type Rule = readonly [part: string, file: RegExp]
+
+/** The first that fits counts. */
+const rules: ReadonlyArray<Rule> = [
+  ["frame", /transport-tcp\/src\/internal\/(frames|clients\/ClientFrame)/],
+  ["socket", /transport-tcp\/src\//],
+  ["WAL", /storage-file\/src\/|node\/LogWriter/],
+  ["mailbox", /node\/Mailbox|calls\/ForwardDedup/],
+  ["log", /consensus\/RaftLog|core\/src\/internal\/model\/(LogEntry|LogIndex)/],
+  [
+    "replicate",
+    /consensus\/(Replication|Progress|LogMatching)|core\/src\/internal\/snapshots\/|node\/RoleFibers/
+  ],
+  [
+    "apply",
+    /node\/(Applier|Replica)|core\/src\/internal\/sessions|kv\/src\/(KvMachine|internal\/(machine\/KvSnapshot|store\/))/
+  ],
+  ["step", /core\/src\/internal\/consensus\/|node\/(Actor|Turn|Outbox|Peers)/],
+  ["client's call", /core\/src\/internal\/client\//],
+  ["reply", /core\/src\//],
+  ["cluster storage", /packages\/cluster\/src\//],
+  ["command codec", /kv\/src\//],
+  ["load generator", /bench\/src\/(load|ClosedLoop)/]
+]
+
+const effectsCluster = "Effect's cluster"
+
+/** The part of a file of this project or of Effect's cluster; `undefined` for other files. */
+export const partOf = (url: string): string | undefined => {
+  if (/\/effect\/dist\/(cluster|rpc|workflow)\//.test(url)) return effectsCluster
+  if (url.includes("node_modules/") || !url.startsWith("file:")) return undefined
+  return rules.find(([, file]) => file.test(url))?.[0]
+}
+
+/** What no file of ours asked for: the event loop, sockets as they wake, fibers as they are resumed. */
+export const runtime = "Node and Effect by themselves"
+export const garbage = "garbage collection"
+
+/** Whether a part is code of the library. */
+export const isOurs = (part: string): boolean =>
+  ![runtime, garbage, effectsCluster, "load generator"].includes(part)
