@@ -1,14 +1,32 @@
 /**
  * The monotonic clock, for measured times and timeouts. The wall clock may be changed at any time, so it is only for
  * timestamps.
+ *
+ * @since 0.1.0
  */
 import type * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 
-/** The reading of a monotonic clock in milliseconds. Only differences have a meaning. */
+export {
+  makeShared as makeTimeSlices,
+  type Shared as TimeSlices,
+  sliceMillis
+} from "./internal/model/TimeSlice.ts"
+
+/**
+ * The reading of a monotonic clock in milliseconds. Only differences have a meaning.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const millisOf = (clock: Clock.Clock): number => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
 
-/** The current reading in milliseconds. Only differences have a meaning. */
+/**
+ * The current reading in milliseconds. Only differences have a meaning.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const currentMillis: Effect.Effect<number> = Effect.clockWith((clock) =>
   Effect.succeed(millisOf(clock))
 )
@@ -16,6 +34,9 @@ export const currentMillis: Effect.Effect<number> = Effect.clockWith((clock) =>
 /**
  * Returns a function that is true for `millis` milliseconds from now. It limits `Effect.retry`, because schedules use
  * the wall clock.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const within = (millis: number): Effect.Effect<() => boolean> =>
   Effect.clockWith((clock) => {

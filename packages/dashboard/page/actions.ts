@@ -1,6 +1,6 @@
 /** What the buttons do: faults of a local cluster, and the changes that operators make. */
 import type * as Contract from "@effect-raft/dashboard/internal/Contract"
-import type { MembershipChange } from "@effect-raft/core/internal/model/Membership"
+import type { MembershipChange } from "@effect-raft/core/Membership"
 import { signal } from "@preact/signals"
 import { leaderOf } from "./frames.ts"
 import * as Request from "./request.ts"

@@ -32,7 +32,7 @@ import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLo
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import type { CredentialsInvalid, TlsFiles } from "@effect-raft/transport-tcp/internal/tls/Credentials"
+import type { CredentialsInvalid, TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 

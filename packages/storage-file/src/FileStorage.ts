@@ -15,7 +15,7 @@ import {
   type StoreOwner,
   StoreLocked
 } from "@effect-raft/core/RaftStorage"
-import type { GroupId } from "@effect-raft/core/internal/model/NodeId"
+import type { GroupId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RcMap from "effect/RcMap"

@@ -11,8 +11,8 @@
  */
 import { type ClientListener, RaftClientListener } from "@effect-raft/core/RaftClientTransport"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
-import type { PeerAddress } from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { PeerAddress } from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

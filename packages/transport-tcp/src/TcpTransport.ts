@@ -19,7 +19,7 @@ import {
   RaftTransport,
   TransportError
 } from "@effect-raft/core/RaftTransport"
-import type { PeerAddress } from "@effect-raft/core/internal/model/Membership"
+import type { PeerAddress } from "@effect-raft/core/Membership"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -34,6 +34,10 @@ import * as PeerListener from "./internal/peers/PeerListener.ts"
 import * as TcpEndpoint from "./internal/peers/TcpEndpoint.ts"
 import type { TcpOptions } from "./internal/peers/TcpSettings.ts"
 
+export { lookupForSocket as lookup } from "./internal/net/Address.ts"
+export { maxConnections } from "./internal/net/ConnectionLimit.ts"
+export { make as makeRateLimitedWarning } from "./internal/net/RateLimitedWarning.ts"
+
 const defaults = {
   insecure: false,
   maxUnsentMessages: 4096,
@@ -45,18 +49,33 @@ const defaults = {
   redialMaxMillis: 1000
 } as const
 
-/** The address at which a transport listens, with the actual port if port 0 was requested. */
+/**
+ * The address at which a transport listens, with the actual port if port 0 was requested.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class ListenAddress extends Context.Service<ListenAddress, PeerAddress>()(
   "@effect-raft/transport-tcp/ListenAddress"
 ) {}
 
-/** The connections between nodes, and the address at which this node listens. */
+/**
+ * The connections between nodes, and the address at which this node listens.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface TcpTransport {
   readonly transport: RaftTransport["Service"]
   readonly address: PeerAddress
 }
 
-/** Listens until the scope closes. */
+/**
+ * Listens until the scope closes.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const make: (options: TcpOptions) => Effect.Effect<TcpTransport, TransportError, Scope.Scope> =
   Effect.fnUntraced(function* (options) {
     const tcp = { ...defaults, maxConnections: ConnectionLimit.maxConnections("peers"), ...options }
@@ -91,7 +110,12 @@ export const make: (options: TcpOptions) => Effect.Effect<TcpTransport, Transpor
     return { transport: RaftTransport.of({ open }), address }
   })
 
-/** Listens at `options.listen`. Provides the transport and its address. */
+/**
+ * Listens at `options.listen`. Provides the transport and its address.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer = (options: TcpOptions): Layer.Layer<RaftTransport | ListenAddress, TransportError> =>
   Layer.effectContext(
     Effect.map(make(options), ({ address, transport }) =>

@@ -1,7 +1,5 @@
-/**
- * @effect-raft/transport-tcp: Raft peers over TCP.
- */
-export * as MessageCodec from "./internal/frames/MessageCodec.ts"
-export * as TcpTransport from "./TcpTransport.ts"
+/** Raft peers and clients over TCP, with optional mutual TLS. */
 export * as TcpClientServer from "./TcpClientServer.ts"
 export * as TcpClientTransport from "./TcpClientTransport.ts"
+export * as TcpTransport from "./TcpTransport.ts"
+export * as Tls from "./Tls.ts"

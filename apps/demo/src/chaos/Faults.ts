@@ -2,8 +2,8 @@
  * The faults of `effect-raft chaos`. Each one hits at most a minority of the nodes, and ends before the next one begins.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import type { MembershipChange } from "@effect-raft/core/internal/model/Membership"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { MembershipChange } from "@effect-raft/core/Membership"
+import { NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as SubscriptionRef from "effect/SubscriptionRef"

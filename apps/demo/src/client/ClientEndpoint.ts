@@ -3,15 +3,15 @@
  */
 import type * as NodeHttps from "node:https"
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
+import { ClusterName, defaultGroup } from "@effect-raft/core/Identity"
 import type { Kv } from "@effect-raft/kv/Kv"
 import * as KvClient from "@effect-raft/kv/KvClient"
 import type { Pin } from "@effect-raft/kv/internal/http/ClusterHeader"
 import * as Endpoint from "@effect-raft/kv/internal/http/Endpoint"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
-import * as Address from "@effect-raft/transport-tcp/internal/net/Address"
-import * as Credentials from "@effect-raft/transport-tcp/internal/tls/Credentials"
+import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -33,7 +33,7 @@ export const layerHttp = (
 
 /** An HTTP client with the certificate in these files, if there are any. */
 export const layerHttpWith = (
-  files: Credentials.TlsFiles | undefined
+  files: Tls.TlsFiles | undefined
 ): Layer.Layer<HttpClient.HttpClient, CommandFailed> =>
   files === undefined ? FetchHttpClient.layer : layerAgent(files)
 
@@ -42,11 +42,11 @@ export const layerHttpWith = (
  * member whose name servers do not answer would use up the threads for lookups, and the node could not connect with new members.
  */
 export const layerInNode = (
-  files: Credentials.TlsFiles | undefined
-): Layer.Layer<HttpClient.HttpClient, CommandFailed> => layerAgent(files, { lookup: Address.lookupForSocket })
+  files: Tls.TlsFiles | undefined
+): Layer.Layer<HttpClient.HttpClient, CommandFailed> => layerAgent(files, { lookup: TcpTransport.lookup })
 
 const layerAgent = (
-  files: Credentials.TlsFiles | undefined,
+  files: Tls.TlsFiles | undefined,
   options?: NodeHttps.AgentOptions
 ): Layer.Layer<HttpClient.HttpClient, CommandFailed> =>
   Layer.provide(
@@ -56,7 +56,7 @@ const layerAgent = (
       Effect.gen(function* () {
         const agents = yield* NodeHttpClient.makeAgent({ ...options, keepAlive: true })
         if (files === undefined) return agents
-        const { pem } = yield* Effect.mapError(Credentials.make(files), ({ message }) => fail(message))
+        const { pem } = yield* Effect.mapError(Tls.make(files), ({ message }) => fail(message))
         // Node reads them for each request, and uses a connection again only if they are the same. So a renewed certificate is used at once.
         for (const name of ["cert", "key", "ca"] as const)
           Object.defineProperty(agents.https.options, name, { enumerable: true, get: () => pem()[name] })

@@ -3,7 +3,7 @@
  * the process of a node does not load the clients.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
-import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
+import { ClusterId } from "@effect-raft/core/Identity"
 import * as Config from "effect/Config"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"

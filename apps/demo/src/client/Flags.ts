@@ -2,7 +2,7 @@
  * Flags that several commands use, with their parsing. Checks that need more than one flag are in the commands.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
-import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/Identity"
 import type { KeyRange } from "@effect-raft/kv/internal/store/KeyRange"
 import * as KvKey from "@effect-raft/kv/internal/store/KvKey"
 import * as Effect from "effect/Effect"

@@ -2,7 +2,7 @@
  * `--tls-cert`, `--tls-key` and `--tls-ca`: the certificates of a node or of a client. Both ends of a connection show a
  * certificate, so each needs all three flags.
  */
-import type { TlsFiles } from "@effect-raft/transport-tcp/internal/tls/Credentials"
+import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Flag from "effect/cli/Flag"

@@ -1,7 +1,7 @@
 /**
  * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It only reads.
  */
-import type { GroupId } from "@effect-raft/core/internal/model/NodeId"
+import type { GroupId } from "@effect-raft/core/Identity"
 import * as Inspect from "@effect-raft/storage-file/internal/admin/Inspect"
 import {
   type EntryRange,

@@ -1,7 +1,7 @@
 /** `effect-raft member` and `transfer`: show and change the members, and transfer the leadership. */
 import { messageOf } from "@effect-raft/core/RaftError"
-import type { MembershipChange } from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { MembershipChange } from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"

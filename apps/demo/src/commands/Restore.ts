@@ -1,6 +1,6 @@
 /** `effect-raft restore`: creates the directory of a node of a new cluster from a backup. */
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import { ClusterName, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import * as Membership from "@effect-raft/core/Membership"
+import { ClusterName, NodeId } from "@effect-raft/core/Identity"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as RestoreStore from "@effect-raft/storage-file/internal/admin/Restore"
 import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"

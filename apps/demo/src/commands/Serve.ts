@@ -1,7 +1,7 @@
 /**
  * `effect-raft serve`: runs one node in this process.
  */
-import * as Credentials from "@effect-raft/transport-tcp/internal/tls/Credentials"
+import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Latch from "effect/Latch"
@@ -141,7 +141,7 @@ export const serve = Command.make(
           Ports.urlOf(input.http, TlsFlags.filesOf(input.tls) === undefined ? "http" : "https")
         )
       }).pipe(
-        Effect.provideService(Credentials.ReloadRequested, reloadRequested),
+        Effect.provideService(Tls.ReloadRequested, reloadRequested),
         Effect.raceFirst(gate?.follow ?? Effect.never),
         Effect.raceFirst(input.stopWithStdin && gate === undefined ? stdinEnded : Effect.never)
       )
@@ -275,4 +275,4 @@ const plainTextMistake = (input: {
 }
 
 const isOnThisMachine = (address: string): boolean =>
-  Credentials.isLoopback(Host.hostPortFromStringUnsafe(address).host)
+  Tls.isLoopback(Host.hostPortFromStringUnsafe(address).host)

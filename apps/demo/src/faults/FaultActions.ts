@@ -1,7 +1,7 @@
 /**
  * What the buttons of the dashboard do to a cluster of `effect-raft up`.
  */
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeId } from "@effect-raft/core/Identity"
 import type { Fault, Link } from "@effect-raft/dashboard/internal/Contract"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"

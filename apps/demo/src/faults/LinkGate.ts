@@ -4,7 +4,7 @@
  * Only nodes that `effect-raft up` or `chaos` has started load this module. They read from standard input which messages to lose.
  */
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import * as Credentials from "@effect-raft/transport-tcp/internal/tls/Credentials"
+import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as Report from "@effect-raft/dashboard/internal/Report"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -33,7 +33,7 @@ export const make = (listeners: ReadonlyArray<Host.HostPort>): Effect.Effect<Lin
 export const requireLoopback = (
   listeners: ReadonlyArray<Host.HostPort>
 ): Effect.Effect<void, CommandFailed> => {
-  const outside = listeners.find(({ host }) => !Credentials.isLoopback(host))
+  const outside = listeners.find(({ host }) => !Tls.isLoopback(host))
   return outside === undefined
     ? Effect.void
     : Effect.fail(

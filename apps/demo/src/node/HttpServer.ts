@@ -7,11 +7,10 @@ import * as Https from "node:https"
 import type { Socket } from "node:net"
 import { TLSSocket } from "node:tls"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { NodeId } from "@effect-raft/core/Identity"
 import * as Permissions from "@effect-raft/kv/internal/http/Permissions"
-import * as ConnectionLimit from "@effect-raft/transport-tcp/internal/net/ConnectionLimit"
-import * as RateLimitedWarning from "@effect-raft/transport-tcp/internal/net/RateLimitedWarning"
-import * as Credentials from "@effect-raft/transport-tcp/internal/tls/Credentials"
+import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Effect from "effect/Effect"
@@ -61,7 +60,7 @@ export interface Options {
   /** The memory for request bodies in transfer and unread responses, for all connections. Default: 256 MiB, see ClientMemory. */
   readonly maxHeldBytes?: number
   /** Turns HTTPS on. A client without a valid certificate gets status 403 and the reason. */
-  readonly tls?: Credentials.TlsFiles | undefined
+  readonly tls?: Tls.TlsFiles | undefined
   /** The node to which the certificate must belong. Default: any. */
   readonly nodeId?: NodeId
 }
@@ -74,7 +73,7 @@ type Refuse = (socket: Socket) => Effect.Effect<HttpServerResponse.HttpServerRes
 
 const make = Effect.fnUntraced(function* (options: Options) {
   const { keepAliveTimeoutMillis = defaultKeepAliveMillis, listen, tls } = options
-  const warn = RateLimitedWarning.make()
+  const warn = TcpTransport.makeRateLimitedWarning()
   const warnNow = Effect.runForkWith(yield* Effect.context())
   const say = (message: string) => void warnNow(warn(message))
   const settings = {
@@ -92,7 +91,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
     patienceMillis: node.timeout / 10,
     say
   })
-  const refuseExcess = bound(node, options.maxConnections ?? ConnectionLimit.maxConnections("clients"), say)
+  const refuseExcess = bound(node, options.maxConnections ?? TcpTransport.maxConnections("clients"), say)
   const server = yield* NodeHttpServer.make(() => node, {
     host: Host.formatHost(listen.host),
     port: listen.port,
@@ -106,7 +105,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
   )
   const roleOf = yield* CertificateRole.RoleOf
   // Once for each connection, because it takes longer than a request.
-  const proofOf = Function.memoize((socket: TLSSocket) => Credentials.proofOf(socket, roleOf))
+  const proofOf = Function.memoize((socket: TLSSocket) => Tls.proofOf(socket, roleOf))
   const refuseDistrusted: Refuse = (socket) => {
     const distrust = socket instanceof TLSSocket ? proofOf(socket).distrust : undefined
     return distrust === undefined ? undefined : refusalOf(distrust, socket.remoteAddress, warn)
@@ -165,11 +164,11 @@ const withoutRole =
 
 const makeHttps = Effect.fnUntraced(function* (
   settings: Http.ServerOptions,
-  files: Credentials.TlsFiles,
+  files: Tls.TlsFiles,
   nodeId: NodeId | undefined,
   say: (message: string) => void
 ) {
-  const credentials = yield* Credentials.make(files)
+  const credentials = yield* Tls.make(files)
   const problem = nodeId === undefined ? undefined : credentials.requireNode(nodeId)
   if (problem !== undefined) return yield* fail(problem)
   if (credentials.roleOf(credentials.certificate()) === undefined) yield* Effect.logWarning(withoutRole)

@@ -3,11 +3,8 @@
  *
  * A restarted node continues the file. If the last line is incomplete because the node was killed, it starts a new line.
  */
-import { RaftTrace } from "@effect-raft/core/internal/trace/RaftTrace"
-import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
-import * as TraceRecorder from "@effect-raft/core/internal/trace/TraceRecorder"
+import * as RaftTrace from "@effect-raft/core/RaftTrace"
 import * as Cause from "effect/Cause"
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as FileSystem from "effect/FileSystem"
@@ -18,18 +15,14 @@ import type * as Scope from "effect/Scope"
 import { fail } from "../client/ExitCode.ts"
 
 /** Nodes under this layer write their trace to the file at `path`. */
-export const layer = (path: string) => Layer.effect(RaftTrace, make(path))
-
-const make = Effect.fnUntraced(function* (path: string) {
-  const clock = yield* Clock.Clock
-  const file = yield* open(path)
-  const { emit } = yield* makeSink((lines) => file.writeAll(new TextEncoder().encode(lines)))
-  // Times are since the epoch, but advance with the monotonic clock, so that they never go back.
-  const monotonicMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
-  const originMillis = clock.currentTimeMillisUnsafe() - monotonicMillis()
-  const nowMillis = () => originMillis + monotonicMillis()
-  return (nodeId: TraceRecorder.Options["nodeId"]) => TraceRecorder.make({ nodeId, nowMillis, emit })
-})
+export const layer = (path: string) =>
+  Layer.unwrap(
+    Effect.gen(function* () {
+      const file = yield* open(path)
+      const { emit } = yield* makeSink((lines) => file.writeAll(new TextEncoder().encode(lines)))
+      return RaftTrace.layer(emit)
+    })
+  )
 
 const open = (path: string) =>
   Effect.gen(function* () {
@@ -65,13 +58,13 @@ const reasonOf = ({ reason, message }: PlatformError.PlatformError): string => {
 
 export interface TraceSink {
   /** Never waits and never throws. */
-  readonly emit: (event: TraceEvent.TraceEvent) => void
+  readonly emit: (event: RaftTrace.TraceEvent) => void
 }
 
 /** Dropped events since the last one that was taken. */
 interface Gap {
   readonly count: number
-  readonly last: TraceEvent.TraceEvent
+  readonly last: RaftTrace.TraceEvent
 }
 
 /** How many events may wait to be written. */
@@ -89,13 +82,13 @@ export const makeSink = <E extends { readonly message: string }>(
   options: { readonly maxWaitingEvents?: number } = {}
 ): Effect.Effect<TraceSink, never, Scope.Scope> =>
   Effect.gen(function* () {
-    const waiting = yield* Queue.bounded<TraceEvent.TraceEvent, Cause.Done>(
+    const waiting = yield* Queue.bounded<RaftTrace.TraceEvent, Cause.Done>(
       options.maxWaitingEvents ?? defaultMaxWaitingEvents
     )
     let gap: Gap | undefined
 
-    const write = (events: ReadonlyArray<TraceEvent.TraceEvent>) =>
-      writeLines(events.map((event) => `${TraceEvent.toLine(event)}\n`).join(""))
+    const write = (events: ReadonlyArray<RaftTrace.TraceEvent>) =>
+      writeLines(events.map((event) => `${RaftTrace.toLine(event)}\n`).join(""))
 
     const writing = Queue.takeBetween(waiting, 1, maxBatchEvents).pipe(
       Effect.flatMap(write),
@@ -120,8 +113,8 @@ export const makeSink = <E extends { readonly message: string }>(
     }
   })
 
-const noteOf = ({ count, last }: Gap): TraceEvent.TraceEvent => ({
+const noteOf = ({ count, last }: Gap): RaftTrace.TraceEvent => ({
   _tag: "Dropped",
-  ...TraceEvent.momentOf(last),
+  ...RaftTrace.momentOf(last),
   count
 })

@@ -5,7 +5,7 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
+import * as Membership from "@effect-raft/core/Membership"
 import type { RaftStatus } from "@effect-raft/core/internal/model/RaftStatus"
 import type { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"

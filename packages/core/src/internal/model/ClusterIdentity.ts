@@ -19,7 +19,12 @@ const isId = Schema.isPattern(/^[0-9a-f]{32}$/, { description: "32 hexadecimal d
 export const StoreId = Schema.String.check(isId).pipe(Schema.brand("effect-raft/StoreId"))
 export type StoreId = typeof StoreId.Type
 
-/** Identifies one cluster. Nodes of different clusters refuse each other. */
+/**
+ * Identifies one cluster. Nodes of different clusters refuse each other.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const ClusterId = Schema.String.check(isId).pipe(Schema.brand("effect-raft/ClusterId"))
 export type ClusterId = typeof ClusterId.Type
 
@@ -39,7 +44,12 @@ export const StoredCluster = Schema.Struct({
 })
 export type StoredCluster = typeof StoredCluster.Type
 
-/** What a store contains besides the log and snapshots. */
+/**
+ * What a store contains besides the log and snapshots.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const StoredIdentity = Schema.Struct({
   storeId: StoreId,
   /** `null` while the node belongs to no cluster. */
@@ -79,7 +89,12 @@ const introductionCodec = Schema.fromJsonString(Schema.toCodecJson(Introduction)
 export const encodeIntroduction = Schema.encodeSync(introductionCodec)
 export const decodeIntroduction = Schema.decodeOption(introductionCodec)
 
-/** The identity of a new store. */
+/**
+ * The identity of a new store.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const newStore: Effect.Effect<StoredIdentity> = Effect.map(
   Effect.all(Array.from({ length: 8 }, () => Random.nextIntBetween(0, 0xffff))),
   (parts) => ({
@@ -91,6 +106,9 @@ export const newStore: Effect.Effect<StoredIdentity> = Effect.map(
 /**
  * The id of the cluster that these stores create: the exclusive or of their ids. It is random, because the ids are,
  * and a different store gives a different cluster id.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const clusterIdOf = (stores: Iterable<StoreId>): ClusterId => {
   let sum = 0n
@@ -98,5 +116,10 @@ export const clusterIdOf = (stores: Iterable<StoreId>): ClusterId => {
   return ClusterId.make(sum.toString(16).padStart(32, "0"))
 }
 
-/** The beginning of an id, for messages. */
+/**
+ * The beginning of an id, for messages.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const short = (id: ClusterId | StoreId): string => id.slice(0, 8)

@@ -33,7 +33,12 @@ export type EntryKind = typeof EntryKind.Type
 export const ProposalKind = Schema.Literals(["Command", "Session"])
 export type ProposalKind = typeof ProposalKind.Type
 
-/** Index and term of an entry. Logs that contain the same id are identical up to that entry (Log Matching). */
+/**
+ * Index and term of an entry. Logs that contain the same id are identical up to that entry (Log Matching).
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface EntryId {
   readonly index: LogIndex.LogIndex
   readonly term: Term
@@ -48,13 +53,21 @@ export interface NewEntry {
 /**
  * A decoded entry. `payload` is a view of the block. Copy it to keep a part of it for long; otherwise the whole block
  * stays in memory.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export interface LogEntry extends EntryId, NewEntry {
   /** The log's time when the leader appended the entry, in milliseconds since the epoch. */
   readonly timestampMillis: number
 }
 
-/** Consecutive encoded entries. `bytes` must never be modified. */
+/**
+ * Consecutive encoded entries. `bytes` must never be modified.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface EntryBlock {
   /** Index of the first entry. */
   readonly firstIndex: LogIndex.LogIndex
@@ -77,7 +90,12 @@ const kindsByCode: ReadonlyArray<EntryKind> = ["NoOp", "Command", "Configuration
 /** The length of an encoded entry with this payload. */
 export const encodedBytes = (payloadBytes: number): number => entryHeaderBytes + payloadBytes
 
-/** Encodes `entries` as consecutive entries of one term. `entries` must not be empty. */
+/**
+ * Encodes `entries` as consecutive entries of one term. `entries` must not be empty.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
 export const encodeBlock = (
   entries: ReadonlyArray<NewEntry>,
   options: {
@@ -120,7 +138,12 @@ const viewOf = ({ buffer }: Uint8Array): DataView => {
   return (view = new DataView(buffer))
 }
 
-/** Why bytes are not a valid block. */
+/**
+ * Why bytes are not a valid block.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class MalformedBlock extends Schema.TaggedError<MalformedBlock>()("MalformedBlock", {
   /** The offset of the first invalid entry. */
   offset: Schema.Natural,
@@ -134,6 +157,9 @@ export class MalformedBlock extends Schema.TaggedError<MalformedBlock>()("Malfor
 /**
  * Decodes the boundaries of entries from a disk or a peer. Payloads are not decoded, and nothing is copied: the block
  * is a view of `bytes`.
+ *
+ * @category encoding
+ * @since 0.1.0
  */
 export const decodeBlock = (
   bytes: Uint8Array,
@@ -179,14 +205,24 @@ const headerProblem = (view: DataView, at: number, lastTerm: number): string | u
 /** The number of entries in a block. */
 export const count = (block: EntryBlock): number => block.offsets.length
 
-/** Index of the last entry of a block. */
+/**
+ * Index of the last entry of a block.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const lastIndex = (block: EntryBlock): LogIndex.LogIndex =>
   LogIndex.plus(block.firstIndex, block.offsets.length - 1)
 
 const startOf = (block: EntryBlock, position: number): number =>
   position < block.offsets.length ? block.offsets[position]! : block.bytes.byteLength
 
-/** Term of the entry at `index`, which must be in the block. */
+/**
+ * Term of the entry at `index`, which must be in the block.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const termAt = (block: EntryBlock, index: LogIndex.LogIndex): Term => {
   if (block.firstTerm === block.lastTerm) return block.firstTerm
   const start = block.bytes.byteOffset + startOf(block, index - block.firstIndex)
@@ -197,7 +233,12 @@ export const termAt = (block: EntryBlock, index: LogIndex.LogIndex): Term => {
 export const bytesBetween = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.LogIndex): number =>
   startOf(block, to - block.firstIndex + 1) - startOf(block, from - block.firstIndex)
 
-/** Decodes the entry at `index`, which must be in the block. */
+/**
+ * Decodes the entry at `index`, which must be in the block.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const entryAt = (block: EntryBlock, index: LogIndex.LogIndex): LogEntry =>
   readEntry(block, index - block.firstIndex)
 
@@ -240,7 +281,12 @@ export const hasConfigurations = ({ bytes, offsets }: EntryBlock): boolean => {
   return false
 }
 
-/** The configuration entries of a block. */
+/**
+ * The configuration entries of a block.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const configurationsIn = (block: EntryBlock): ReadonlyArray<LogEntry> => {
   const found: Array<LogEntry> = []
   block.offsets.forEach((offset, position) => {

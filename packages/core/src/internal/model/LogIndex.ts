@@ -3,14 +3,24 @@
  */
 import * as Schema from "effect/Schema"
 
-/** A natural number; 0 means "before the first entry". */
+/**
+ * A natural number; 0 means "before the first entry".
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const LogIndex = Schema.Natural.pipe(Schema.brand("effect-raft/LogIndex"))
 export type LogIndex = typeof LogIndex.Type
 
 /** The index before the first entry. */
 export const zero: LogIndex = 0 as LogIndex
 
-/** The index `count` entries after `index`. `count` may be negative. */
+/**
+ * The index `count` entries after `index`. `count` may be negative.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const plus = (index: LogIndex, count: number): LogIndex => (index + count) as LogIndex
 
 export const min = (a: LogIndex, b: LogIndex): LogIndex => (a < b ? a : b)

@@ -9,17 +9,30 @@ import { LogIndex } from "./LogIndex.ts"
 import * as NodeId from "./NodeId.ts"
 import { Term } from "./Term.ts"
 
-/** The address at which a member listens for its peers, in the format of the transport ("127.0.0.1:7001"). */
+/**
+ * The address at which a member listens for its peers, in the format of the transport ("127.0.0.1:7001").
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const PeerAddress = Schema.String
 export type PeerAddress = typeof PeerAddress.Type
 
-/** A member and its address. */
+/**
+ * A member and its address.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const Member = Schema.Struct({ id: NodeId.NodeId, address: PeerAddress })
 export type Member = typeof Member.Type
 
 /**
  * A member that receives the log, and whose vote does not count. It answers vote requests, because the candidate may know
  * it as a voter.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export const Learner = Schema.Struct({
   ...Member.fields,
@@ -37,6 +50,9 @@ const shared = {
 /**
  * The members of the cluster. `Simple` is the normal form. `Joint` is used between two sets of voters: `outgoing` are
  * the voters of the old set, `voters` those of the new one.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export const Membership = Schema.TaggedUnion({
   Simple: shared,
@@ -48,7 +64,12 @@ export type Membership = typeof Membership.Type
 export const Configuration = Schema.Struct({ index: LogIndex, membership: Membership })
 export type Configuration = typeof Configuration.Type
 
-/** The initial membership of a new cluster. */
+/**
+ * The initial membership of a new cluster.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const ofVoters = (voters: Readonly<Record<string, PeerAddress>>): Membership => ({
   _tag: "Simple",
   voters: Object.entries(voters).map(([id, address]) => ({ id: NodeId.NodeId.make(id), address })),
@@ -58,7 +79,12 @@ export const ofVoters = (voters: Readonly<Record<string, PeerAddress>>): Members
 /** The membership of a node that has not joined a cluster yet. Without voters it starts no elections. */
 export const none: Membership = { _tag: "Simple", voters: [], learners: [] }
 
-/** Every member once: the voters of both sets, and the learners. */
+/**
+ * Every member once: the voters of both sets, and the learners.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const allMembers = (membership: Membership): ReadonlyArray<Member> => {
   const byId = new Map<NodeId.NodeId, Member>()
   for (const member of [...outgoingOf(membership), ...membership.voters, ...membership.learners]) {
@@ -70,7 +96,12 @@ export const allMembers = (membership: Membership): ReadonlyArray<Member> => {
 const outgoingOf = (membership: Membership): ReadonlyArray<Member> =>
   membership._tag === "Joint" ? membership.outgoing : []
 
-/** The sets of voters, each of which needs its own majority: one, or two in a joint membership. */
+/**
+ * The sets of voters, each of which needs its own majority: one, or two in a joint membership.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const votingSets = (membership: Membership): VotingSets => {
   let sets = knownVotingSets.get(membership)
   if (sets === undefined) knownVotingSets.set(membership, (sets = votingSetsIn(membership)))
@@ -102,15 +133,30 @@ const votingSetsIn = (membership: Membership): VotingSets => {
     : [ids(membership.voters)]
 }
 
-/** Whether `id` votes, in either set. */
+/**
+ * Whether `id` votes, in either set.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const isVoter = (membership: Membership, id: NodeId.NodeId): boolean =>
   votingSets(membership).some((set) => set.includes(id))
 
-/** Whether `id` is a voter or a learner. */
+/**
+ * Whether `id` is a voter or a learner.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const isMember = (membership: Membership, id: NodeId.NodeId): boolean =>
   isVoter(membership, id) || membership.learners.some((learner) => learner.id === id)
 
-/** Whether two memberships are equal. */
+/**
+ * Whether two memberships are equal.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const isSame: (one: Membership, other: Membership) => boolean = Schema.toEquivalence(Membership)
 
 const codec = Schema.fromJsonString(Schema.toCodecJson(Membership))
@@ -137,13 +183,21 @@ export const isReadable = (payload: Uint8Array): boolean => {
   }
 }
 
-/** Decodes a configuration entry; throws a `SchemaError` if it is invalid. */
+/**
+ * Decodes a configuration entry; throws a `SchemaError` if it is invalid.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
 export const fromPayload = (payload: Uint8Array): Membership => decodeJson(new TextDecoder().decode(payload))
 
 /**
  * A membership change. It contains only what should change, not the resulting membership, so that concurrent changes by
  * two operators do not undo each other. The leader decides whether it needs one step or a joint membership (paper,
  * section 6; thesis, chapter 4).
+ *
+ * @category models
+ * @since 0.1.0
  */
 export const MembershipChange = Schema.TaggedUnion({
   /**
@@ -167,7 +221,12 @@ export const MembershipChange = Schema.TaggedUnion({
 })
 export type MembershipChange = typeof MembershipChange.Type
 
-/** Why a change was rejected. The membership is unchanged. */
+/**
+ * Why a change was rejected. The membership is unchanged.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const MembershipRejection = Schema.TaggedUnion({
   /** Another change is not complete. Its entry is at `index`. */
   ChangeInFlight: { index: LogIndex },
@@ -240,7 +299,12 @@ const encodeMembership = Schema.encodeSync(Schema.toCodecJson(Membership))
 const encodeCarrier = Schema.encodeSync(Schema.toCodecJson(Carrier))
 const decodeCarrier = Schema.decodeSync(Schema.fromJsonString(Schema.toCodecJson(Carrier)))
 
-/** Encodes a forced configuration entry. `fromPayload` decodes its members. */
+/**
+ * Encodes a forced configuration entry. `fromPayload` decodes its members.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
 export const toRecoveryPayload = (membership: Membership, recovery: MembershipRecovery): Uint8Array => {
   const fields = [encodeMembership(membership), encodeCarrier({ [recordKey]: recovery })]
   return new TextEncoder().encode(JSON.stringify(Object.assign({}, ...fields)))

@@ -10,17 +10,37 @@ const isName = Schema.isPattern(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, {
   description: "1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit"
 })
 
-/** The id of a node. It must never be reused for another node of the same cluster (1 to 64 characters). */
+/**
+ * The id of a node. It must never be reused for another node of the same cluster (1 to 64 characters).
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const NodeId = Schema.String.check(isName)
 export type NodeId = typeof NodeId.Type
 
-/** The name of a cluster. Nodes with different cluster names refuse each other. */
+/**
+ * The name of a cluster. Nodes with different cluster names refuse each other.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const ClusterName = Schema.String.check(isName)
 export type ClusterName = typeof ClusterName.Type
 
-/** The name of a Raft group. Several groups may share a process, a transport and a disk. */
+/**
+ * The name of a Raft group. Several groups may share a process, a transport and a disk.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const GroupId = Schema.String.check(isName)
 export type GroupId = typeof GroupId.Type
 
-/** The group of an application with a single group. */
+/**
+ * The group of an application with a single group.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const defaultGroup: GroupId = GroupId.make("default")

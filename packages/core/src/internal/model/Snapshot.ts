@@ -14,6 +14,12 @@ import { Term } from "./Term.ts"
  */
 export const SnapshotId = Schema.String.check(Schema.isPattern(/^[A-Za-z0-9._-]{1,100}$/))
 
+/**
+ * What a snapshot covers, and the membership as of its last entry (paper, section 7).
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const SnapshotMeta = Schema.Struct({
   id: SnapshotId,
   /** The index of the last entry that the snapshot covers (lastIncludedIndex in the paper). */

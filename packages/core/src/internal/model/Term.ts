@@ -4,7 +4,12 @@
  */
 import * as Schema from "effect/Schema"
 
-/** A natural number that never decreases; 0 means "before the first election". */
+/**
+ * A natural number that never decreases; 0 means "before the first election".
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const Term = Schema.Natural.pipe(Schema.brand("effect-raft/Term"))
 export type Term = typeof Term.Type
 

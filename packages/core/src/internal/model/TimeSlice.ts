@@ -6,7 +6,12 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 
-/** A loop yields after this time. A single item may take longer. */
+/**
+ * A loop yields after this time. A single item may take longer.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const sliceMillis = 5
 
 /** Begins a slice. The returned function says whether it is over. */
@@ -15,7 +20,12 @@ export const begin = (nowMillis: () => number): (() => boolean) => {
   return () => nowMillis() >= endMillis
 }
 
-/** Slices that many fibers share, for example thousands of readers that one quorum round has woken. */
+/**
+ * Slices that many fibers share, for example thousands of readers that one quorum round has woken.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Shared {
   /** Runs `work` at once if the slice has time left. Otherwise it waits for a later slice, in order of arrival. */
   readonly run: <A>(work: () => A) => Effect.Effect<A>
@@ -23,6 +33,12 @@ export interface Shared {
   readonly serve: Effect.Effect<never>
 }
 
+/**
+ * Creates time slices that keep many fibers from blocking the event loop together. `nowMillis` is a monotonic clock.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const makeShared = Effect.fnUntraced(function* (nowMillis: () => number): Effect.fn.Return<Shared> {
   const waiting = yield* Queue.unbounded<Deferred.Deferred<void>>()
   let spentMillis = 0

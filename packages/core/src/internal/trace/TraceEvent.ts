@@ -182,6 +182,9 @@ const ticket = Schema.Natural
  * An event of a node. `Received`, `TimerFired`, `Proposed`, `ReadsRequested`, `MembershipRequested`,
  * `TransferRequested`, `ClusterCreated`, `PeerLost`, `PeersFound`, `Durable`, `SnapshotTaken` and `SnapshotReceived`
  * contain the node's state before the event; all others the state after it.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export const TraceEvent = Schema.TaggedUnion({
   /** The node starts. `recovered`: its storage was not empty. */
@@ -285,7 +288,12 @@ export type TraceEvent = typeof TraceEvent.Type
 /** The fields of every event. */
 export type Moment = Pick<TraceEvent, keyof typeof moment>
 
-/** Selects the fields that every event has. */
+/**
+ * Selects the fields that every event has.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const momentOf = (event: TraceEvent): Moment => ({
   node: event.node,
   timeMillis: event.timeMillis,
@@ -303,8 +311,18 @@ export const momentOf = (event: TraceEvent): Moment => ({
 export const detailsOf = (event: TraceEvent): ReadonlyArray<readonly [string, unknown]> =>
   Object.entries(event).filter(([field]) => field !== "_tag" && !(field in moment))
 
-/** Converts an event to one line, without the newline. */
+/**
+ * Converts an event to one line, without the newline.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
 export const toLine = (event: TraceEvent): string => JSON.stringify(event)
 
-/** Decodes a line; throws a `SchemaError` if it is invalid. */
+/**
+ * Decodes a line; throws a `SchemaError` if it is invalid.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
 export const fromLine = Schema.decodeSync(Schema.fromJsonString(TraceEvent))

@@ -5,8 +5,7 @@
  * that any earlier one has issued, also an earlier restore of the same backup. Only the clock knows of that one. So the
  * index is the time in microseconds, and the term the time in milliseconds: no cluster uses them up as fast.
  */
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import { LogIndex, Term } from "@effect-raft/core/LogEntry"
 
 /** Indexes are exact up to 2^53, about 9e15. The rest is for the entries of the new cluster. */
 export const maxIndex = 8e15

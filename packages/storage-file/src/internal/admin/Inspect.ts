@@ -5,12 +5,9 @@
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import { type StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import { StoredIdentity } from "@effect-raft/core/internal/model/ClusterIdentity"
-import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
-import { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import * as LogEntry from "@effect-raft/core/LogEntry"
+import { addToIndex, LogIndex, SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
+import { defaultGroup, GroupId, NodeId, StoredIdentity } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -236,7 +233,7 @@ const entriesOf = (bytes: Uint8Array, { records }: SegmentReader.SegmentScan) =>
 export const rangesOf = (blocks: ReadonlyArray<LogEntry.EntryBlock>): ReadonlyArray<EntryRange> => {
   const ranges: Array<EntryRange> = []
   for (const block of blocks) {
-    for (let index = block.firstIndex; index <= LogEntry.lastIndex(block); index = LogIndex.plus(index, 1)) {
+    for (let index = block.firstIndex; index <= LogEntry.lastIndex(block); index = addToIndex(index, 1)) {
       const term = LogEntry.termAt(block, index)
       const last = ranges.at(-1)
       if (last !== undefined && last.term === term && last.lastIndex === index - 1) {
@@ -289,8 +286,8 @@ export const part = (directory: ReadableDirectory, name: string) =>
 /** Consecutive entries of one term. */
 export const EntryRange = Schema.Struct({
   term: Term,
-  firstIndex: LogIndex.LogIndex,
-  lastIndex: LogIndex.LogIndex
+  firstIndex: LogIndex,
+  lastIndex: LogIndex
 })
 export type EntryRange = typeof EntryRange.Type
 
@@ -368,8 +365,8 @@ export const InspectionReport = Schema.Struct({
     Schema.Struct({
       currentTerm: Term,
       votedFor: Schema.NullOr(NodeId),
-      base: Schema.Struct({ index: LogIndex.LogIndex, term: Term }),
-      lastIndex: LogIndex.LogIndex,
+      base: Schema.Struct({ index: LogIndex, term: Term }),
+      lastIndex: LogIndex,
       entries: Schema.Array(EntryRange)
     })
   ),

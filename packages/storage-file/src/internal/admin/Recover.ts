@@ -9,12 +9,10 @@
  * at the index in that record (see `Continuation`).
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import { clusterIdOf, newStore } from "@effect-raft/core/internal/model/ClusterIdentity"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import { defaultGroup, type GroupId } from "@effect-raft/core/internal/model/NodeId"
-import type * as Term from "@effect-raft/core/internal/model/Term"
+import { clusterIdOf, defaultGroup, type GroupId, newStore } from "@effect-raft/core/Identity"
+import * as LogEntry from "@effect-raft/core/LogEntry"
+import { addToIndex, LogIndex, Term } from "@effect-raft/core/LogEntry"
+import * as Membership from "@effect-raft/core/Membership"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -43,16 +41,16 @@ export interface RecoverOptions {
 export interface Recovery {
   readonly owner: StoreOwner
   /** The last entry of the log. All entries up to it become committed. */
-  readonly lastIndex: LogIndex.LogIndex
-  readonly lastTerm: Term.Term
+  readonly lastIndex: LogIndex
+  readonly lastTerm: Term
   /** The former membership; `undefined` if the log does not have it. */
   readonly former: Membership.Membership | undefined
   readonly membership: Membership.Membership
   /** The index of the new membership. */
-  readonly index: LogIndex.LogIndex
-  readonly term: Term.Term
+  readonly index: LogIndex
+  readonly term: Term
   /** Later entries have indexes after this one, which is above all that the lost cluster has issued. */
-  readonly continuesAfter: LogIndex.LogIndex
+  readonly continuesAfter: LogIndex
 }
 
 /** The recovery was refused. Nothing was changed. */
@@ -86,7 +84,7 @@ export const recover = (
   }).pipe(Effect.scoped)
 
 /** A new cluster with the members that this one has had, until the log says that only this node is left. */
-const anotherCluster = ({ former = Membership.none }: Recovery) =>
+const anotherCluster = ({ former = Membership.ofVoters({}) }: Recovery) =>
   Effect.map(newStore, ({ storeId }) => ({
     storeId,
     cluster: { id: clusterIdOf([storeId]), isCreated: true, membership: former }
@@ -124,7 +122,7 @@ const planOf = Effect.fnUntraced(function* (
   { address, directory }: RecoverOptions
 ) {
   const former = membershipIn(recovered)
-  const self = Membership.allMembers(former ?? Membership.none).find(({ id }) => id === owner.nodeId)
+  const self = Membership.allMembers(former ?? Membership.ofVoters({})).find(({ id }) => id === owner.nodeId)
   if (former !== undefined && self === undefined) {
     return yield* refused(
       directory,
@@ -145,7 +143,7 @@ const planOf = Effect.fnUntraced(function* (
         "Start the node once, which adapts the log, stop it, and recover it then"
     )
   }
-  const index = LogIndex.plus(lastIndex, 1)
+  const index = addToIndex(lastIndex, 1)
   const continuesAfter = Continuation.indexAfter(
     { lastIndex: index, lastTimestampMillis: lastTimestampMillis(recovered) },
     yield* Clock.currentTimeMillis

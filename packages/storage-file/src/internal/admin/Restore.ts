@@ -5,10 +5,9 @@
  * a node without data.
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import { newStore } from "@effect-raft/core/internal/model/ClusterIdentity"
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { allMembers } from "@effect-raft/core/internal/model/Membership"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import { newStore } from "@effect-raft/core/Identity"
+import { LogIndex, type SnapshotMeta } from "@effect-raft/core/LogEntry"
+import { allMembers } from "@effect-raft/core/Membership"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"

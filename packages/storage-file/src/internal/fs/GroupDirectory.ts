@@ -4,7 +4,7 @@
  */
 import { join } from "node:path"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { defaultGroup, GroupId } from "@effect-raft/core/internal/model/NodeId"
+import { defaultGroup, GroupId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { LogDirectory, LogFileSystem, ReadableDirectory } from "./LogFileSystem.ts"

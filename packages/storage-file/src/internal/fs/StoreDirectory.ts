@@ -11,7 +11,7 @@ import {
   type StoreOwner,
   UnsupportedFormat
 } from "@effect-raft/core/RaftStorage"
-import { StoredIdentity } from "@effect-raft/core/internal/model/ClusterIdentity"
+import { StoredIdentity } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SegmentHeader from "../log/SegmentHeader.ts"

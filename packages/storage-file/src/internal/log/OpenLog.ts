@@ -6,7 +6,7 @@
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { HardState, LogExtent, StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
-import type * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import { type LogIndex } from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import type * as Scope from "effect/Scope"
@@ -33,7 +33,7 @@ export interface OpenLog extends SegmentFiles.SegmentOptions {
   hardState: HardState
   extent: LogExtent
   /** The largest index in the present segment. */
-  maxIndex: LogIndex.LogIndex
+  maxIndex: LogIndex
   /** The previous segment, until it is sealed. */
   previous: PreviousSegment | undefined
   closed: ReadonlyArray<SegmentFiles.ClosedSegment>
@@ -53,7 +53,7 @@ export interface PreviousSegment {
   /** Position and sequence number of its seal. */
   readonly position: number
   readonly sequence: number
-  readonly maxIndex: LogIndex.LogIndex
+  readonly maxIndex: LogIndex
   sealing: Fiber.Fiber<void, StorageError> | undefined
 }
 

@@ -27,11 +27,9 @@
  * records of an earlier segment.
  */
 import type { HardState, LogExtent, WriteBatch } from "@effect-raft/core/RaftStorage"
-import type { EntryId } from "@effect-raft/core/internal/model/LogEntry"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import * as Term from "@effect-raft/core/internal/model/Term"
+import { type EntryId, LogIndex, Term } from "@effect-raft/core/LogEntry"
+import * as LogEntry from "@effect-raft/core/LogEntry"
+import type { NodeId } from "@effect-raft/core/Identity"
 import { checksum } from "../fs/Checksum.ts"
 
 /** A complete record header. */
@@ -277,8 +275,8 @@ export const isSeal = (header: RecordHeader): boolean => (header.flags & flag.se
 
 export const isOpening = (header: RecordHeader): boolean => (header.flags & flag.opening) !== 0
 
-const noHardState: HardState = { currentTerm: Term.zero, votedFor: null }
-const noBase: EntryId = { index: LogIndex.zero, term: Term.zero }
+const noHardState: HardState = { currentTerm: Term.make(0), votedFor: null }
+const noBase: EntryId = { index: LogIndex.make(0), term: Term.make(0) }
 
 /** The opening of a segment, from its complete first record. */
 export const readOpening = (file: Uint8Array, at: number, header: RecordHeader): Opening => {
@@ -287,8 +285,8 @@ export const readOpening = (file: Uint8Array, at: number, header: RecordHeader):
     hardState,
     log: {
       base,
-      lastIndex: header.firstIndex as LogIndex.LogIndex,
-      committed: header.committed as LogIndex.LogIndex
+      lastIndex: header.firstIndex as LogIndex,
+      committed: header.committed as LogIndex
     }
   }
 }
@@ -304,7 +302,7 @@ export const readBatch = (
   const entriesStart = bodyStart + bytesBeforeVote(header) + header.voteBytes
   const block = LogEntry.decodeBlock(
     file.subarray(entriesStart, bodyStart + header.bodyBytes),
-    header.firstIndex as LogIndex.LogIndex
+    header.firstIndex as LogIndex
   )
   return block instanceof LogEntry.MalformedBlock ? block : { ...fieldsOf(file, at, header), blocks: [block] }
 }
@@ -317,12 +315,12 @@ const fieldsOf = (file: Uint8Array, at: number, header: RecordHeader): Omit<Writ
   return {
     ...(has(flag.hardState) && {
       hardState: {
-        currentTerm: header.currentTerm as Term.Term,
+        currentTerm: header.currentTerm as Term,
         votedFor: has(flag.vote) ? readVote(file, at, header) : null
       }
     }),
-    ...(header.committed > 0 && { committed: header.committed as LogIndex.LogIndex }),
-    ...(has(flag.truncation) && { truncateFrom: header.truncateFrom as LogIndex.LogIndex }),
+    ...(header.committed > 0 && { committed: header.committed as LogIndex }),
+    ...(has(flag.truncation) && { truncateFrom: header.truncateFrom as LogIndex }),
     ...(has(flag.base) && { base: readBase(file, at + recordHeaderBytes) })
   }
 }
@@ -335,7 +333,7 @@ const readVote = (file: Uint8Array, at: number, header: RecordHeader): NodeId =>
 const readBase = (file: Uint8Array, at: number): EntryId => {
   const view = new DataView(file.buffer, file.byteOffset + at, baseBytes)
   return {
-    index: view.getFloat64(0, true) as LogIndex.LogIndex,
-    term: view.getFloat64(8, true) as Term.Term
+    index: view.getFloat64(0, true) as LogIndex,
+    term: view.getFloat64(8, true) as Term
   }
 }

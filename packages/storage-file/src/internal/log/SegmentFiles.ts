@@ -6,7 +6,7 @@
  * are kept under another name and reused.
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import type { LogIndex } from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import type { LogDirectory, LogFile } from "../fs/LogFileSystem.ts"

@@ -12,7 +12,7 @@
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import { LogIndex } from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import type { LogDirectory, LogFile } from "../fs/LogFileSystem.ts"
@@ -74,7 +74,7 @@ export const rotate = Effect.fnUntraced(function* (log: OpenLog, recordBytes: nu
   const { file, maxIndex, nextSequence, position, segment } = log
   log.previous = { file, segment, position, sequence: nextSequence, maxIndex, sealing: undefined }
   log.next = undefined
-  log.maxIndex = LogIndex.zero
+  log.maxIndex = LogIndex.make(0)
   log.file = next.file
   log.segment = next.header
   log.segmentMarks = Record.marksOf(next.header)

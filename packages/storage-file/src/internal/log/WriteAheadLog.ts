@@ -9,10 +9,8 @@
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { StorageError, StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
-import type { EntryId } from "@effect-raft/core/internal/model/LogEntry"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import type { EntryId, LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
+import * as LogEntry from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { damaged } from "../fs/FileErrors.ts"
@@ -159,7 +157,8 @@ const finishWrite = (
 const advance = (log: Log, batch: WriteBatch): Effect.Effect<void> => {
   log.hardState = batch.hardState ?? log.hardState
   log.extent = RaftStorage.extentAfter(log.extent, batch)
-  for (const block of batch.blocks) log.maxIndex = LogIndex.max(log.maxIndex, LogEntry.lastIndex(block))
+  for (const block of batch.blocks)
+    log.maxIndex = Math.max(log.maxIndex, LogEntry.lastIndex(block)) as LogIndex
   log.hasWritten = true
   if (log.previous !== undefined && log.previous.sealing === undefined)
     return SegmentRotation.sealPrevious(log)

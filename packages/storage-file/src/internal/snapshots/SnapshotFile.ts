@@ -2,7 +2,7 @@
  * Reads and writes snapshot files. Everything that is read is checked. Only the requested chunks are in memory.
  */
 import { type SnapshotReader, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"

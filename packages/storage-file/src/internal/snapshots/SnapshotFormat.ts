@@ -25,7 +25,7 @@ import {
   StoreOwner,
   UnsupportedFormat
 } from "@effect-raft/core/RaftStorage"
-import { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import * as Schema from "effect/Schema"
 import { checksum } from "../fs/Checksum.ts"
 

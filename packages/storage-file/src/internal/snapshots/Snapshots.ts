@@ -14,7 +14,7 @@ import type {
   StorageError,
   StoreOwner
 } from "@effect-raft/core/RaftStorage"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
 import { type LogDirectory, type ReadableDirectory, useFile } from "../fs/LogFileSystem.ts"

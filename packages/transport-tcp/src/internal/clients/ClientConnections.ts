@@ -15,7 +15,6 @@ import {
   type ServerHandshake
 } from "@effect-raft/core/RaftClientTransport"
 import { Overloaded } from "@effect-raft/core/RaftError"
-import * as TimeSlice from "@effect-raft/core/internal/model/TimeSlice"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
@@ -69,7 +68,7 @@ export interface ClientConnections {
   /** Sums over all clients. */
   readonly total: { unsentBytes: number; unfinishedBytes: number }
   /** One poll of the event loop reads from all sockets, so their readers share the time for passing on requests. */
-  readonly slices: TimeSlice.Shared
+  readonly slices: Monotonic.TimeSlices
 }
 
 /** Starts the fibers that all connections share. They end with the Scope. */
@@ -80,7 +79,7 @@ export const make = Effect.fnUntraced(function* (options: ClientConnectionsOptio
     groups: new Set(),
     clients: new Set(),
     total: { unsentBytes: 0, unfinishedBytes: 0 },
-    slices: yield* TimeSlice.makeShared(() => Monotonic.millisOf(clock))
+    slices: yield* Monotonic.makeTimeSlices(() => Monotonic.millisOf(clock))
   }
   for (const fiber of [watchdog(all), all.slices.serve])
     yield* Effect.forkScoped(Effect.annotateLogs(fiber, { fiber: "client listener" }))
@@ -108,7 +107,7 @@ const closeGroup = Effect.fnUntraced(function* (all: ClientConnections, group: G
     const busy = new Set(isWithin() ? open.filter(isBusy) : [])
     for (const client of open) if (!busy.has(client)) client.connection.close(Connection.closedByThisEnd)
     if (busy.size === 0) return
-    yield* Effect.sleep(TimeSlice.sliceMillis)
+    yield* Effect.sleep(Monotonic.sliceMillis)
   }
 })
 

@@ -12,7 +12,7 @@ import {
   type ProposalRequest
 } from "@effect-raft/core/RaftClientTransport"
 import { OutcomeUnknown, RaftError, RaftErrorReason, Unreachable } from "@effect-raft/core/RaftError"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { NodeId } from "@effect-raft/core/Identity"
 import { traceParentBytes } from "@effect-raft/core/internal/model/Spans"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"

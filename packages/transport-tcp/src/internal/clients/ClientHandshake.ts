@@ -5,8 +5,7 @@
  * expects. The node answers `Welcome`, or `Refuse` with the reason as text.
  */
 import { type RaftClientService, refusalOf } from "@effect-raft/core/RaftClientTransport"
-import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
-import { ClusterName, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { ClusterId, ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { FrameReader } from "../frames/FrameReader.ts"

@@ -12,8 +12,7 @@
  * - A frame larger than a slab is assembled in a buffer of exactly its size. The rest of the chunk after its end is
  *   processed after the frame was read.
  */
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import * as Schema from "effect/Schema"
 import { frameHeaderBytes } from "./FrameWriter.ts"
 

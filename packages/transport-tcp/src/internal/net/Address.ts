@@ -62,7 +62,13 @@ export const lookupFrom =
     else callback(null, addresses[0]!.address, addresses[0]!.family)
   }
 
-/** {@link lookup} for the options of `node:net` and `node:http`. */
+/**
+ * The transports' DNS lookup, for the `lookup` option of `node:net` and `node:http`. It makes one call per name at a time,
+ * so a dead name server cannot occupy the threads that the transports need for their own lookups.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const lookupForSocket: Net.LookupFunction = (host, options, callback) =>
   void Effect.runFork(
     Effect.match(lookup(host), {

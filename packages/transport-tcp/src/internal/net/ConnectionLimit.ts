@@ -23,6 +23,9 @@ const limitOfProcess = (): number => {
 /**
  * How many connections a listener accepts: a quarter of the limit for each kind of clients and an eighth for peers.
  * More than a quarter remains for the node's own files and connections.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const maxConnections = (
   connectionsFrom: "clients" | "peers",

@@ -1,7 +1,7 @@
 /** Listens at a port, for peers or for clients, and runs a fiber for each connection. */
 import * as Net from "node:net"
 import { ListenFailed, TransportError } from "@effect-raft/core/RaftTransport"
-import type { PeerAddress } from "@effect-raft/core/internal/model/Membership"
+import type { PeerAddress } from "@effect-raft/core/Membership"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import type * as Scope from "effect/Scope"

@@ -3,12 +3,19 @@
  * scanner connects even more often.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 
 const maxRemembered = 256
 
-/** Returns a function that logs a warning, unless it logged the same text within the last `quietMillis`. */
-export const make = (quietMillis = 60_000): ((message: string) => Effect.Effect<void>) => {
+/**
+ * Returns a function that logs a warning, unless it logged the same text within `interval`. Default: one minute.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const make = (interval: Duration.Input = "1 minute"): ((message: string) => Effect.Effect<void>) => {
+  const quietMillis = Duration.toMillis(interval)
   const loggedAtMillis = new Map<string, number>()
   return (message) =>
     Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {

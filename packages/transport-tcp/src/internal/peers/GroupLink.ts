@@ -3,7 +3,7 @@
  * `PeerLink`.
  */
 import type { TransportHandler } from "@effect-raft/core/RaftTransport"
-import type { GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { GroupId, NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
 import type * as Host from "effect/net/Host"
 import type { Accept, Attributes, Introduce } from "./HandshakeFrames.ts"

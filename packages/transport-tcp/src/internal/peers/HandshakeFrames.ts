@@ -9,7 +9,7 @@
  * The handshake introduces one group. The others, and those that are opened later, are introduced on the open
  * connection with `Introduce`, and end with `Close`.
  */
-import { ClusterName, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Schema from "effect/Schema"
 import { frame } from "../frames/FrameWriter.ts"
 import * as SchemaFrame from "../frames/SchemaFrame.ts"

@@ -3,7 +3,7 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { HandshakeRefusal } from "@effect-raft/core/RaftTransport"
-import type { ClusterName, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { ClusterName, NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import type * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"

@@ -18,7 +18,7 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { HandshakeRefusal } from "@effect-raft/core/RaftTransport"
-import type { GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { GroupId, NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"

@@ -1,5 +1,5 @@
 /** The links of all nodes and groups that use one transport: one for each pair of nodes. */
-import type { ClusterName, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as FiberMap from "effect/FiberMap"

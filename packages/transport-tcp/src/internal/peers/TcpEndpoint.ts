@@ -6,8 +6,8 @@ import {
   InvalidAddress,
   TransportError
 } from "@effect-raft/core/RaftTransport"
-import type { PeerAddress } from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { PeerAddress } from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Result from "effect/Result"

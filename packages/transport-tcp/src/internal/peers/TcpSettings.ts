@@ -1,5 +1,5 @@
 /** Settings of the TCP transport. */
-import type { PeerAddress } from "@effect-raft/core/internal/model/Membership"
+import type { PeerAddress } from "@effect-raft/core/Membership"
 import type { TlsFiles } from "../tls/Credentials.ts"
 
 /** Settings of a transport; all but `listen` have a default. */

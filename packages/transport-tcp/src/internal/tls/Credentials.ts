@@ -12,7 +12,7 @@ import * as NodeFs from "node:fs/promises"
 import * as Tls from "node:tls"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { messageOf } from "@effect-raft/core/RaftError"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { NodeId } from "@effect-raft/core/Identity"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -24,7 +24,12 @@ import * as NetAddress from "effect/net/NetAddress"
 import * as RateLimitedWarning from "../net/RateLimitedWarning.ts"
 import * as Chain from "./Chain.ts"
 
-/** Paths of the certificates and the key; all files are in PEM. */
+/**
+ * Paths of the certificates and the key; all files are in PEM.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface TlsFiles {
   /** This node's certificate. Intermediate certificates may follow in the same file. */
   readonly certificateFile: string
@@ -41,14 +46,19 @@ export interface Pem {
   readonly ca: string
 }
 
-/** The newest certificates that fit together. */
+/**
+ * The newest certificates that fit together.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Credentials {
   readonly files: TlsFiles
   readonly pem: () => Pem
   /** This node's own certificate. */
   readonly certificate: () => NodeCrypto.X509Certificate
   /**
-   * Requires that the certificate belongs to this node, also after it was renewed. Returns why the present one does not,
+   * Requires that the certificate belongs to this node, also after it was renewed. Returns why the current one does not,
    * or `undefined`.
    */
   readonly requireNode: (nodeId: NodeId) => string | undefined
@@ -57,7 +67,12 @@ export interface Credentials {
   readonly supervise: (socket: Tls.TLSSocket) => void
 }
 
-/** Completes when the files should be read at once, such as at the next SIGHUP. It is run again after each read. Default: never. */
+/**
+ * Completes when the files should be read at once, such as at the next SIGHUP. It is run again after each read. Default: never.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export const ReloadRequested = Context.Reference<Effect.Effect<void>>(
   "@effect-raft/transport-tcp/ReloadRequested",
   {
@@ -65,7 +80,12 @@ export const ReloadRequested = Context.Reference<Effect.Effect<void>>(
   }
 )
 
-/** A file cannot be read or has the wrong contents. */
+/**
+ * A file cannot be read or has the wrong contents.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class CredentialsInvalid extends Schema.TaggedError<CredentialsInvalid>()("CredentialsInvalid", {
   detail: Schema.String
 }) {
@@ -77,7 +97,12 @@ export class CredentialsInvalid extends Schema.TaggedError<CredentialsInvalid>()
 /** Interval between two reads of the files. */
 const reloadMillis = 10_000
 
-/** Reads the files, and reads them again when they change, until the scope closes. */
+/**
+ * Reads the files, and reads them again when they change, until the scope closes.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsInvalid, Scope.Scope> =
   Effect.fnUntraced(function* (files) {
     let current = yield* load(files)
@@ -107,7 +132,7 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
         // Clients without a role could do everything then.
         if (roleOf(current.certificate) === "node" && roleOf(loaded.certificate) === undefined)
           return keepCurrent(
-            `the new certificate in ${files.certificateFile} has no role, but the present one has the role node`,
+            `the new certificate in ${files.certificateFile} has no role, but the current one has the role node`,
             Effect.logError
           )
         lastWarning = ""
@@ -257,6 +282,9 @@ const describe = (certificate: NodeCrypto.X509Certificate): string =>
 /**
  * What the other end's certificate proves. A certificate belongs to node n1 if its common name or one of its DNS names
  * is exactly `n1`, and it has no role for clients. OpenSSL checks everything else: signatures, dates, purposes.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export interface Proof {
   /** Why the certificate is rejected, for every node id; `undefined` if it is trusted, or if none is required. */
@@ -277,7 +305,12 @@ export const rejectedProof = (distrust: string): Proof => ({
   role: "reader"
 })
 
-/** The proof from an open TLS connection. */
+/**
+ * The proof from an open TLS connection.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): Proof => {
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined) return rejectedProof("it presents no certificate")
@@ -402,6 +435,11 @@ export const refusalOf = (security: Security, host: Host.Host): string | undefin
     : `${Host.formatHost(host)} is outside this machine, and without encryption others could read and change the messages; ` +
       "configure certificates (tls, --tls-cert), or allow unencrypted connections (insecure: true, --insecure) in a trusted network"
 
-/** Whether a host is certainly this machine. A name other than `localhost` may resolve to any address. */
+/**
+ * Whether a host is certainly this machine. A name other than `localhost` may resolve to any address.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const isLoopback = (host: Host.Host): boolean =>
   NetAddress.isIpAddress(host) ? NetAddress.isLoopback(host) : host === "localhost"

@@ -1,0 +1,10 @@
+/**
+ * The names and ids of nodes, groups, clusters and stores.
+ *
+ * Names are chosen by the operator; ids are random. Transports send them in each handshake and storage adapters keep them
+ * with the log, so that a node detects peers and files of another cluster.
+ *
+ * @since 0.1.0
+ */
+export { ClusterId, clusterIdOf, newStore, short, StoredIdentity } from "./internal/model/ClusterIdentity.ts"
+export { ClusterName, defaultGroup, GroupId, NodeId } from "./internal/model/NodeId.ts"

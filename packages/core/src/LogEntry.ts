@@ -1,0 +1,23 @@
+/**
+ * The contents of a Raft log: indexes, terms, entries, and the metadata of a snapshot (paper, sections 5.3 and 7).
+ *
+ * Entries travel in blocks, which the leader encodes once. A storage adapter writes `block.bytes` as they are, and
+ * reads them back with {@link decodeBlock}.
+ *
+ * @since 0.1.0
+ */
+export {
+  configurationsIn,
+  decodeBlock,
+  encodeBlock,
+  entryAt,
+  type EntryBlock,
+  type EntryId,
+  lastIndex,
+  type LogEntry,
+  MalformedBlock,
+  termAt
+} from "./internal/model/LogEntry.ts"
+export { LogIndex, plus as addToIndex } from "./internal/model/LogIndex.ts"
+export { SnapshotMeta } from "./internal/model/Snapshot.ts"
+export { Term } from "./internal/model/Term.ts"

@@ -1,0 +1,18 @@
+/**
+ * Mutual TLS with certificates in files, as the transports use it (docs/guides/tls.md). An HTTPS server or client can use
+ * the same certificates through {@link make} and {@link proofOf}.
+ *
+ * The files are read again every ten seconds. To renew a certificate, replace the files; new connections use the new one.
+ *
+ * @since 0.1.0
+ */
+export {
+  type Credentials,
+  CredentialsInvalid,
+  isLoopback,
+  make,
+  type Proof,
+  proofOf,
+  ReloadRequested,
+  type TlsFiles
+} from "./internal/tls/Credentials.ts"
