@@ -457,6 +457,34 @@ importers:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1))
 
+  tools/maelstrom:
+    dependencies:
+      '@effect-raft/core':
+        specifier: workspace:*
+        version: link:../../packages/core
+      '@effect-raft/storage-file':
+        specifier: workspace:*
+        version: link:../../packages/storage-file
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(redis@6.3.1)
+      effect:
+        specifier: 'catalog:'
+        version: 4.2.1
+    devDependencies:
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../../packages/testing
+      '@effect/vitest':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1)))
+      '@types/node':
+        specifier: 'catalog:'
+        version: 26.6.12
+      vitest:
+        specifier: 'catalog:'
+        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(yaml@2.9.1))
+
   tools/test-certificates:
     dependencies:
       node-forge:

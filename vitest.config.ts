@@ -1,5 +1,5 @@
 import { configDefaults, defineConfig } from "vitest/config"
-import { CountsReporter } from "./scripts/CountsReporter.ts"
+import { CountsReporter } from "./tools/vitest/CountsReporter.ts"
 
 // A file's name says when it runs: `pnpm test`, `pnpm test:processes`, `pnpm test:browser` or `pnpm hunt`. The packages are linked by
 // source, so nothing is built before. `TEST_COUNTS_FILE` names a file that gets the numbers of passed and failed tests.

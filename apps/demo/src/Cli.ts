@@ -99,8 +99,7 @@ const loaders = {
   inspect: async () => (await import("./commands/Inspect.ts")).inspect,
   chaos: async () => (await import("./commands/Chaos.ts")).chaos,
   sim: async () => (await import("./commands/Sim.ts")).sim,
-  learn: async () => (await import("./commands/Learn.ts")).learn,
-  maelstrom: async () => (await import("./commands/Maelstrom.ts")).maelstrom
+  learn: async () => (await import("./commands/Learn.ts")).learn
 }
 
 type Name = keyof typeof loaders

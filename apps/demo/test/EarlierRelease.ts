@@ -40,6 +40,6 @@ export const build = (directory: string): string => {
   const release = newestTag()
   const sources = release === undefined ? root : checkOut(release, NodePath.join(directory, "sources"))
   const bundle = NodePath.join(directory, "bundle")
-  run(sources, process.execPath, "scripts/bundle.ts", bundle)
+  run(sources, process.execPath, "tools/build/bundle.ts", bundle)
   return NodePath.join(bundle, "effect-raft")
 }

@@ -15,7 +15,7 @@ import * as Serving from "./Serving.ts"
 /** Writes the bundle into this directory, and returns its program. */
 const bundleTo = (directory: string) =>
   Effect.sync(() => {
-    const script = NodePath.resolve(import.meta.dirname, "../../../scripts/bundle.ts")
+    const script = NodePath.resolve(import.meta.dirname, "../../../tools/build/bundle.ts")
     const output = NodeChildProcess.execFileSync(process.execPath, [script, directory], { encoding: "utf8" })
     assert.strictEqual(output, "")
     return NodePath.join(directory, "effect-raft")
@@ -109,9 +109,6 @@ scenario("every command of the bundle works without the sources", () =>
       /^linearizable: /m
     )
     yield* expectDone(["sim", "--runs", "2", "--jobs", "2", "--duration", "1s"], /./)
-    const init = { type: "init", msg_id: 1, node_id: "n1", node_ids: ["n1"] }
-    const message = JSON.stringify({ src: "c1", dest: "n1", body: init })
-    yield* expectDone(["maelstrom"], /"init_ok"/, `${message}\n`)
 
     expect([...tried].toSorted()).toEqual((yield* Cli.load([])).map(({ name }) => name).toSorted())
 

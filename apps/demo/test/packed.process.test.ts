@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import { relativeLinks } from "../../../scripts/links/relativeLinks.ts"
+import { relativeLinks } from "../../../tools/check/markdown/relativeLinks.ts"
 import manifest from "../package.json" with { type: "json" }
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"

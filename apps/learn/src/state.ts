@@ -9,7 +9,7 @@ import { batch, computed, effect, type ReadonlySignal, signal } from "@preact/si
 import * as Address from "./Address.ts"
 import * as Story from "./Story.ts"
 
-// Written into the page by `scripts/site.ts`.
+// Written into the page by `tools/build/site.ts`.
 declare const STORIES: ReadonlyArray<Story.Story>
 declare const SCENARIOS: ReadonlyArray<Story.Story>
 export const stories = STORIES

@@ -14,6 +14,7 @@ import { BenchFailed } from "./Scenario.ts"
 import type { Bench, Finding, Scenario } from "./Scenario.ts"
 import * as Summary from "./Summary.ts"
 import { budget } from "./scenarios/BudgetRun.ts"
+import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
 import { core } from "./scenarios/Core.ts"
 import { disk } from "./scenarios/Disk.ts"
 import { simulation } from "./scenarios/Simulation.ts"
@@ -28,7 +29,7 @@ import { subscriptions } from "./scenarios/Subscriptions.ts"
 import { versus } from "./scenarios/Versus.ts"
 import { watches } from "./scenarios/Watches.ts"
 
-const scenarios: ReadonlyArray<Scenario> = [
+const benchmarks: ReadonlyArray<Scenario> = [
   budget,
   disk,
   versus,
@@ -45,11 +46,14 @@ const scenarios: ReadonlyArray<Scenario> = [
   simulation
 ]
 
+/** The fault runs need strace or root, so they run only when they are named. */
+const scenarios = [...benchmarks, diskErrors, fullDisk]
+
 const flags = {
   names: Argument.Literals(
     "scenario",
     scenarios.map(({ name }) => name)
-  ).pipe(Argument.withDescription("What to measure; everything where nothing is named"), Argument.variadic()),
+  ).pipe(Argument.withDescription("What to run; all benchmarks by default"), Argument.variadic()),
   quick: Flag.Boolean("quick").pipe(
     Flag.withDescription("One short round of each: whether it works, not a figure to be quoted"),
     Flag.withDefault(false)
@@ -112,7 +116,8 @@ const bench = Command.make(
   "bench",
   flags,
   Effect.fnUntraced(function* (input) {
-    const chosen = scenarios.filter(({ name }) => input.names.length === 0 || input.names.includes(name))
+    const chosen =
+      input.names.length === 0 ? benchmarks : scenarios.filter(({ name }) => input.names.includes(name))
     let found = 0
     for (const scenario of chosen) {
       found += yield* Effect.scoped(

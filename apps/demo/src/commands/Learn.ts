@@ -25,7 +25,7 @@ import * as Ports from "../cluster/Ports.ts"
 const site = Effect.gen(function* () {
   if (!import.meta.filename.endsWith(".ts")) return NodePath.join(import.meta.dirname, "site")
   const root = NodePath.resolve(import.meta.dirname, "../../../..")
-  const build = ChildProcess.make(process.execPath, [NodePath.join(root, "scripts/learn.ts")], {
+  const build = ChildProcess.make(process.execPath, [NodePath.join(root, "tools/build/learn.ts")], {
     stdout: "ignore",
     stderr: "inherit"
   })

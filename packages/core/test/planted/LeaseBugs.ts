@@ -12,7 +12,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
     machine: "Leases"
   },
   {
-    name: "a new leader's clock ends leases",
+    name: "a new leader's clock expires leases",
     claim: "the gap between two terms does not count for a lease (docs/decisions/0047)",
     file: "node/Replica.ts",
     find: "(term === last.term ? timestampMillis - last.timestampMillis : 0)",
@@ -21,7 +21,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the log's time stands still after the leader's clock was set back",
-    claim: "a lease that is not renewed ends while there is a leader (docs/decisions/0047)",
+    claim: "a lease that is not renewed expires while there is a leader (docs/decisions/0047)",
     file: "consensus/Timestamps.ts",
     find: "const slowest = 1 / 2",
     replace: "const slowest = 0",
@@ -29,7 +29,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a restored node does not know the uptime",
-    claim: "a lease ends at the same entry on every node (docs/decisions/0047)",
+    claim: "a lease expires at the same entry on every node (docs/decisions/0047)",
     file: "node/Replica.ts",
     find: "uptimeMillis: meta.uptimeMillis ?? 0,",
     replace: "uptimeMillis: 0,",

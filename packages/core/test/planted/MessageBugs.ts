@@ -6,7 +6,7 @@ const onlyMembers = "the simulator's outsiders are no members, and its members f
 
 export const messageBugs: ReadonlyArray<Bug> = [
   {
-    name: "a process that is no member is heard",
+    name: "a process that is not a member is heard",
     claim: "terms, votes and entries are taken from members only (docs/decisions/0057)",
     file: "consensus/MessageCheck.ts",
     find: "if (id === state.self) return false",
@@ -46,7 +46,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
     unseen: onlyMembers
   },
   {
-    name: "an answer of a former membership counts in the present one",
+    name: "a reply from a previous membership counts in the current one",
     claim: "of a peer that comes again the leader knows nothing (docs/decisions/0030)",
     file: "consensus/Replication.ts",
     find: " || round < known.firstRound",

@@ -81,7 +81,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "pre-votes are kept as votes",
-    claim: "a pre-vote is no vote (thesis, 9.6)",
+    claim: "a pre-vote is not a vote (thesis, 9.6)",
     file: "consensus/Election.ts",
     find: "votes: new Map(),",
     replace:
@@ -89,7 +89,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a late pre-vote is counted as a vote",
-    claim: "a pre-vote is no vote (thesis, 9.6)",
+    claim: "a pre-vote is not a vote (thesis, 9.6)",
     file: "consensus/Election.ts",
     find: 'if (role._tag !== "PreCandidate" || message.requestedTerm',
     replace:

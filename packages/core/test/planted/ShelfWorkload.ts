@@ -14,7 +14,7 @@ const next = ({ dice, client, count, last }: Turn<Command, Texts>): Request<Comm
   const value = `${client}.${count};`
   if (dice.happens(0.4)) return { _tag: "Read", query: (texts) => texts[key] ?? null, about: key }
   if (dice.happens(0.2)) return { _tag: "Propose", command: { _tag: "Append", key, value } }
-  // A client that has just read goes on to compare-and-set what it saw, now and then.
+  // A client that has just read proceeds to compare-and-set what it saw, now and then.
   if (last?.input._tag === "Read" && last.outcome._tag === "Ok" && dice.happens(0.5)) {
     const expected = last.outcome.output.value as string | null
     return { _tag: "Propose", command: { _tag: "Cas", key: last.input.about!, expected, value } }

@@ -90,7 +90,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     replace: "nextIndex < state.log.base.index"
   },
   {
-    name: "a machine goes on from its old state after a snapshot was installed",
+    name: "a machine continues from its old state after a snapshot was installed",
     claim: "the machine is reset from the snapshot (paper, figure 13, step 8)",
     file: "snapshots/SnapshotRestorer.ts",
     find: "prepared.restoration.finish()",
@@ -128,7 +128,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     unseen: "in virtual time an applier is never so far behind"
   },
   {
-    name: "a leader whose disk hangs leads on",
+    name: "a leader whose disk hangs does not step down",
     claim: "a leader steps down when its disk hangs (docs/ARCHITECTURE.md)",
     file: "consensus/StepDown.ts",
     find: "if (context.nowMillis - disk.sinceMillis < state.config.electionTimeoutMillis)",

@@ -65,15 +65,15 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
       "between the first byte of a next life and its name there are two flushes; retired-segments.test.ts looks at the order"
   },
   {
-    name: "a segment is written over with the marks of its former life",
-    claim: "what a former segment has left is not taken for what was written since (docs/decisions/0012)",
+    name: "a recycled segment keeps its previous marks",
+    claim: "what a previous segment has left is not taken for what was written since (docs/decisions/0012)",
     file: "log/Record.ts",
     find: "return former !== undefined && isNearMark(salt, former) ? ~salt >>> 0 : salt",
     replace: "return former ?? salt",
     aim: Aims.reusing
   },
   {
-    name: "the stamp of a former segment is taken for one of this",
+    name: "the stamp of a previous segment is taken for the current one's",
     claim: "a write that was cut short is told from damage (docs/decisions/0012)",
     file: "log/TornWrite.ts",
     find: "stamps[sector] === stamp",
@@ -174,7 +174,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a snapshot is looked up while it gets its name",
-    claim: "a reader has the former snapshot or the new one, whole (docs/decisions/0012)",
+    claim: "a reader has the previous snapshot or the new one, whole (docs/decisions/0012)",
     file: "snapshots/Snapshots.ts",
     find: "    }).pipe((open) => store.names.withPermit(open))",
     replace: "    })",

@@ -1,5 +1,5 @@
 /**
- * What became of each bug, as the page docs/planted-bugs.md.
+ * What became of each bug, as the page README.md.
  */
 import type { Bug } from "./Bug.ts"
 import type { Catch } from "./Hunt.ts"

@@ -1,7 +1,7 @@
 /**
  * `pnpm planted`: plants each bug and searches anew for the seed with which `pnpm hunt` begins, how often plans as
  * they are drawn find it (`--runs N` at most, 1,000, until `--catches N`, 10), and which tests fail. It writes
- * records.json and docs/planted-bugs.md.
+ * records.json and README.md.
  *
  * `--only TEXT` takes the bugs with this in their name, or in that of their chapter. `--what quick,drawn,tests`
  * does a part of the search, `--missing` only what the tables lack.
@@ -88,7 +88,7 @@ const format = (...files: ReadonlyArray<string>): void => {
 }
 
 const writePage = (): void => {
-  const page = path.join(root, "docs/planted-bugs.md")
+  const page = fileURLToPath(new URL("README.md", import.meta.url))
   const introduction = readFileSync(new URL("introduction.md", import.meta.url), "utf8")
   writeFileSync(page, Table.page(introduction, chapters, Records.read()))
   format(page, Records.file)

@@ -39,7 +39,7 @@ const builtIn = Effect.gen(function* () {
   const fs = yield* FileSystem.FileSystem
   // One for each server, because a build replaces what is there.
   const directory = yield* fs.makeTempDirectoryScoped({ prefix: "effect-raft-page-" })
-  const script = NodePath.resolve(import.meta.dirname, "../../../../scripts/dashboard.ts")
+  const script = NodePath.resolve(import.meta.dirname, "../../../../tools/build/dashboard.ts")
   const build = yield* ChildProcess.make(process.execPath, [script, directory])
   const { code, output } = yield* Effect.all(
     { code: build.exitCode, output: Stream.mkString(Stream.decodeText(build.all)) },

@@ -7,7 +7,7 @@ import { createRequire } from "node:module"
 import type { AxeResults } from "axe-core"
 import { type BrowserContextOptions, chromium, type Page } from "playwright-core"
 import { assert, expect, inject, test } from "vitest"
-import type * as Chromium from "../../../../scripts/browser/Chromium.ts"
+import type * as Chromium from "../../../../tools/vitest/Chromium.ts"
 
 declare module "vitest" {
   interface ProvidedContext {

@@ -2,11 +2,11 @@
 import { execFileSync } from "node:child_process"
 import * as path from "node:path"
 import type { TestProject } from "vitest/node"
-import * as Chromium from "../../../../scripts/browser/Chromium.ts"
+import * as Chromium from "../../../../tools/vitest/Chromium.ts"
 
 export default (project: TestProject): void => {
   project.provide("chromium", Chromium.find())
   // Prints the sizes, and fails if the page is too large.
-  const script = path.resolve(import.meta.dirname, "../../../../scripts/dashboard.ts")
+  const script = path.resolve(import.meta.dirname, "../../../../tools/build/dashboard.ts")
   execFileSync(process.execPath, [script], { stdio: "inherit" })
 }

@@ -18,7 +18,7 @@ export interface Cluster {
   readonly addressOf: (member: Member) => string
   /** The current leader; waits until there is one. */
   readonly leader: Effect.Effect<Member, BenchFailed>
-  /** When the present leader was elected, by the wall clock; of servers that do not say it there is none. */
+  /** When the current leader was elected, by the wall clock; of servers that do not say it there is none. */
   readonly electedMillis?: Effect.Effect<number, BenchFailed>
 }
 

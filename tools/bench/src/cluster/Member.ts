@@ -1,5 +1,5 @@
 /**
- * One server process of a cluster, that can be started, killed, frozen and started again. It ends with its scope.
+ * The launcher of all tools: a server process that can be started, killed, frozen and restarted. It ends with its scope.
  */
 import * as Effect from "effect/Effect"
 import * as Host from "effect/net/Host"
@@ -25,13 +25,16 @@ export interface MemberOptions {
 export interface Member {
   readonly id: string
   readonly clientAddress: string
+  readonly logFile: string
   /** 0 while it does not run. */
   readonly pid: () => number
   /** Starts the process and waits until it listens for clients. */
   readonly start: Effect.Effect<void, BenchFailed>
   /** Sends the signal and waits for the end of the process. */
   readonly kill: (signal: "SIGINT" | "SIGKILL" | "SIGTERM") => Effect.Effect<void>
-  /** Freezes the process, or lets it go on. */
+  /** Waits until the process has exited. Returns its exit code, or the signal that killed it. */
+  readonly exited: Effect.Effect<number | string>
+  /** Freezes the process, or resumes it. */
   readonly freeze: (isFrozen: boolean) => void
   /** Asks the probe inside; an empty record where there is none. */
   readonly probe: Effect.Effect<Readonly<Record<string, number>>>
@@ -64,9 +67,15 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
         }
         child.once("exit", () => resume(Effect.void))
         child.kill(signal)
-        // A frozen process takes no other signal than SIGKILL until it goes on.
+        // A frozen process takes no other signal than SIGKILL until it resumes.
         child.kill("SIGCONT")
       })
+
+    const exited = Effect.callback<number | string>((resume) => {
+      const status = child === undefined ? "not started" : (child.exitCode ?? child.signalCode)
+      if (status !== null) return resume(Effect.succeed(status))
+      child?.once("exit", (code, signal) => resume(Effect.succeed(code ?? String(signal))))
+    })
 
     const listening: Effect.Effect<void, BenchFailed> = Effect.suspend(() => {
       if (child?.exitCode === null && child.signalCode === null) return isListening(options.clientAddress)
@@ -83,6 +92,7 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
     return {
       id: options.id,
       clientAddress: options.clientAddress,
+      logFile: options.logFile,
       pid: () => child?.pid ?? 0,
       start: Effect.andThen(
         spawn,
@@ -93,6 +103,7 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
         })
       ),
       kill,
+      exited,
       freeze: (isFrozen) => void child?.kill(isFrozen ? "SIGSTOP" : "SIGCONT"),
       probe: Effect.suspend(() =>
         options.hasProbe && child?.connected === true ? askProbe(child) : Effect.succeed({})
@@ -107,7 +118,7 @@ const askProbe = (child: NodeChildProcess.ChildProcess) =>
   }).pipe(Effect.timeoutOrElse({ duration: 1000, orElse: () => Effect.succeed({}) }))
 
 /**
- * Waits for the next change of a file. To ask all servers a hundred times a second whether they listen took a twentieth of the processor
+ * Waits for the next change of a file. To ask all servers a hundred times a second whether they listen took a twentieth of the CPU
  * time that they need to start.
  */
 const untilWritten = (file: string): Effect.Effect<void> =>

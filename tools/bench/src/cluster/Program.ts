@@ -28,14 +28,14 @@ const installed: Program = {
 }
 
 const make: Effect.Effect<Program, BenchFailed> = Effect.callback((resume) => {
-  const child = NodeChildProcess.spawn(process.execPath, [NodePath.join(root, "scripts/bundle.ts")], {
+  const child = NodeChildProcess.spawn(process.execPath, [NodePath.join(root, "tools/build/bundle.ts")], {
     stdio: ["ignore", "ignore", "inherit"]
   })
   const failed = (detail: string) =>
     resume(Effect.fail(new BenchFailed({ message: `The program could not be bundled: ${detail}` })))
   child.once("error", (error) => failed(error.message))
   child.once("exit", (code) =>
-    code === 0 ? resume(Effect.succeed(installed)) : failed(`scripts/bundle.ts ended with ${code}`)
+    code === 0 ? resume(Effect.succeed(installed)) : failed(`tools/build/bundle.ts ended with ${code}`)
   )
 })
 

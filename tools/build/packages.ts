@@ -1,0 +1,84 @@
+/**
+ * `pnpm packages`, after the packages are packed: adds the documentation to `effect-raft`, and lets the links of all READMEs lead there.
+ *
+ * If the git remote `origin` has a web page, each package gets its address, which npm needs for provenance. The links of the READMEs lead there
+ * then, because npm's website shows the READMEs, and has no other package.
+ *
+ * The documentation has the same folders as in the repository, so that most links work as they are. A link to a file that is not packed, such as a
+ * test, becomes text.
+ */
+import { execFileSync, spawnSync } from "node:child_process"
+import * as fs from "node:fs"
+import * as os from "node:os"
+import * as path from "node:path"
+import { relink } from "../check/markdown/relink.ts"
+import { webAddress } from "../check/markdown/webAddress.ts"
+
+interface Manifest {
+  readonly name: string
+  readonly version: string
+}
+
+const root = path.resolve(import.meta.dirname, "../..")
+const packed = path.join(root, "packed")
+
+const manifestIn = (directory: string): Manifest =>
+  JSON.parse(fs.readFileSync(path.join(directory, "package.json"), "utf8")) as Manifest
+
+const documentation = execFileSync(
+  "git",
+  ["ls-files", "docs", "deploy", "apps/demo/examples", "apps/demo/README.md", "packages/*/README.md"],
+  { cwd: root, encoding: "utf8" }
+)
+  .trim()
+  .split("\n")
+
+const isPacked = (target: string): boolean =>
+  documentation.some((file) => file === target || file.startsWith(`${target}/`))
+
+/** Copies a file of the documentation. `above` replaces `../../` in its links. */
+const copy = (file: string, to: string, above = "../../"): void => {
+  fs.mkdirSync(path.dirname(to), { recursive: true })
+  if (!file.endsWith(".md")) return fs.copyFileSync(path.join(root, file), to)
+  const text = relink(fs.readFileSync(path.join(root, file), "utf8"), (link) => {
+    const target = path.posix.join(path.posix.dirname(file), link).replace(/\/$/, "")
+    return isPacked(target) ? link.replace("../../", () => above) : undefined
+  })
+  fs.writeFileSync(to, text)
+}
+
+const remotes = spawnSync("git", ["config", "--get", "remote.origin.url"], { cwd: root, encoding: "utf8" })
+const repository = webAddress(remotes.stdout)
+
+const { version } = manifestIn(path.join(root, "apps/demo"))
+for (const archive of fs.globSync(`*-${version}.tgz`, { cwd: packed })) {
+  const file = path.join(packed, archive)
+  const unpacked = fs.mkdtempSync(path.join(os.tmpdir(), "effect-raft-packages-"))
+  execFileSync("tar", ["-xzf", file, "-C", unpacked])
+  const directory = path.join(unpacked, "package")
+  const manifest = manifestIn(directory)
+  const { name } = manifest
+  const source = name === "effect-raft" ? "apps/demo" : name.replace("@effect-raft/", "packages/")
+  const online = repository === undefined ? undefined : `${repository}/blob/v${version}/`
+  if (repository !== undefined) {
+    const field = { type: "git", url: `git+${repository}.git`, directory: source }
+    fs.writeFileSync(
+      path.join(directory, "package.json"),
+      JSON.stringify({ ...manifest, repository: field }, null, 2)
+    )
+  }
+  if (name === "effect-raft") {
+    for (const each of documentation) copy(each, path.join(directory, each))
+    copy(`${source}/README.md`, path.join(directory, "README.md"), online ?? "")
+  } else {
+    copy(`${source}/README.md`, path.join(directory, "README.md"), online ?? "../../effect-raft/")
+  }
+  execFileSync("tar", ["-czf", file, "-C", unpacked, "package"])
+  fs.rmSync(unpacked, { recursive: true })
+}
+console.log(`The package effect-raft has ${documentation.length} files of the documentation`)
+console.log(
+  repository === undefined
+    ? "The packages have no address of a repository, because the git remote `origin` has no web page. npm refuses their provenance"
+    : `The repository of the packages is ${repository}`
+)

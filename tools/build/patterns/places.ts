@@ -1,0 +1,201 @@
+/**
+ * Where the real node uses each pattern of `apps/demo/examples/patterns`. The learn page shows this code, read from the
+ * source when it is built, and docs/from-go-to-effect.md links it.
+ */
+import * as fs from "node:fs"
+import * as path from "node:path"
+import { declarationOf, linesBetween } from "./excerpt.ts"
+
+export interface Place {
+  /** The example's file name, without its extension. */
+  readonly pattern: string
+  /** From the root of the repository. */
+  readonly file: string
+  /** A function or method in that file. */
+  readonly name: string
+  /** Of a long function, only the lines from the one with the first text to the one with the second. */
+  readonly lines?: readonly [from: string, to: string]
+  /** The code that makes it an instance of the pattern. A test checks that it is still there. */
+  readonly uses: string
+  readonly text: string
+}
+
+const core = "packages/core/src/internal"
+
+export const places: ReadonlyArray<Place> = [
+  {
+    pattern: "01-explicit-argument",
+    file: `${core}/node/RoleFibers.ts`,
+    name: "requestVotes",
+    uses: "(voter) => requestVote(node, voter)",
+    text: "A candidate starts one fiber for each voter, and passes the voter as an argument."
+  },
+  {
+    pattern: "02-wait-for-all",
+    file: `${core}/node/RoleFibers.ts`,
+    name: "requestVotes",
+    uses: 'concurrency: "unbounded"',
+    text: "The same function is the wait group. If the role changes first, interrupting it interrupts all requests."
+  },
+  {
+    pattern: "02-wait-for-all",
+    file: "packages/transport-tcp/src/internal/net/Connection.ts",
+    name: "run",
+    uses: "Effect.raceAllFirst",
+    text: "Each connection has a reader fiber and a writer fiber. Here the first that fails ends the others."
+  },
+  {
+    pattern: "03-stop-a-periodic-task",
+    file: `${core}/node/RoleFibers.ts`,
+    name: "heartbeat",
+    uses: "Effect.forever",
+    text: "The heartbeat loop has no flag and no exit."
+  },
+  {
+    pattern: "03-stop-a-periodic-task",
+    file: `${core}/node/RoleFibers.ts`,
+    name: "replace",
+    uses: "Scope.close",
+    text: "It stops when the leader steps down, because each role and term has a Scope of its own."
+  },
+  {
+    pattern: "04-critical-section",
+    file: `${core}/node/Turn.ts`,
+    name: "run",
+    uses: "MutableRef.set(node.stateRef",
+    text: "A turn is what `rf.mu` guards in the labs. It is a plain function, so no other fiber runs during it."
+  },
+  {
+    pattern: "04-critical-section",
+    file: "packages/storage-file/src/internal/snapshots/Snapshots.ts",
+    name: "commit",
+    uses: "withPermit",
+    text: "A lock is needed only across a wait. Here a `Semaphore` keeps readers out while a snapshot file is renamed."
+  },
+  {
+    pattern: "05-count-votes",
+    file: `${core}/consensus/Election.ts`,
+    name: "countVote",
+    uses: "Quorum.isWon",
+    text: "Each reply arrives in the mailbox, and the actor counts it with this pure function."
+  },
+  {
+    pattern: "06-channels",
+    file: `${core}/node/Node.ts`,
+    name: "make",
+    lines: ["const writes =", "const applyCh ="],
+    uses: "Queue.sliding",
+    text:
+      "The actor must never wait for a full buffer. So `writes` is limited by the rules instead of a capacity, and " +
+      "`applyCh` keeps only its latest message, which covers the earlier ones."
+  },
+  {
+    pattern: "06-channels",
+    file: `${core}/node/Calls.ts`,
+    name: "propose",
+    uses: "outcome: Deferred.makeUnsafe()",
+    text: "A proposal travels through the mailbox with a `Deferred` inside, on which its sender waits."
+  },
+  {
+    pattern: "07-producers-and-consumer",
+    file: `${core}/node/Actor.ts`,
+    name: "run",
+    uses: "Queue.takeAll(node.mailbox.queue)",
+    text: "Callers, connections, timers and the log writer produce mail. The actor is the one consumer."
+  },
+  {
+    pattern: "07-producers-and-consumer",
+    file: `${core}/node/LogWriter.ts`,
+    name: "run",
+    uses: "Queue.takeAll(writes)",
+    text: "The log writer takes all waiting writes at once, so they share one fsync."
+  },
+  {
+    pattern: "08-no-deadlock",
+    file: `${core}/node/RoleFibers.ts`,
+    name: "requestVote",
+    uses: "node.send(voter, request)",
+    text: "This fiber sends and retries. The reply goes to the mailbox, so the actor never waits for a peer."
+  },
+  {
+    pattern: "09-stale-replies",
+    file: `${core}/consensus/Transition.ts`,
+    name: "checkTerm",
+    uses: "message.term < state.currentTerm",
+    text: "Every message passes this function before a rule sees it."
+  },
+  {
+    pattern: "10-kill",
+    file: `${core}/node/Supervisor.ts`,
+    name: "watch",
+    uses: "FiberSet.join",
+    text: "The node stops when its Scope closes or one of its fibers fails. Every waiting caller is answered first."
+  },
+  {
+    pattern: "11-cond-as-latch",
+    file: `${core}/node/RoleFibers.ts`,
+    name: "retryReads",
+    uses: "Latch.await",
+    text: "A follower's retry timer sleeps on a `Latch` while no read is pending. It checks and closes in one step, and the actor opens it after a turn."
+  },
+  {
+    pattern: "11-cond-as-latch",
+    file: `${core}/model/Condition.ts`,
+    name: "until",
+    uses: "SubscriptionRef.changes",
+    text: "Many fibers wait for the applied index, so it is a `SubscriptionRef`: each sees the current value first."
+  },
+  {
+    pattern: "12-cond-as-deferred",
+    file: `${core}/calls/Proposals.ts`,
+    name: "await",
+    uses: "Deferred.await(proposal.outcome)",
+    text: "Each caller waits for its own `Deferred`. If it is interrupted, it removes its entry."
+  },
+  {
+    pattern: "12-cond-as-deferred",
+    file: `${core}/node/Applier.ts`,
+    name: "applyBatch",
+    lines: ["Deferred.doneUnsafe(", "      )"],
+    uses: "Effect.succeed(applied)",
+    text: "The applier completes it with the reply of the state machine."
+  },
+  {
+    pattern: "13-start-and-apply",
+    file: `${core}/Raft.ts`,
+    name: "serviceOf",
+    lines: ["submit:", "committed:"],
+    uses: '"Appended"',
+    text: "`submit` is a proposal that waits only until its entry is appended. `committed` reads applied entries from the log."
+  },
+  {
+    pattern: "13-start-and-apply",
+    file: `${core}/node/Applier.ts`,
+    name: "run",
+    uses: "Queue.take(node.applyCh)",
+    text: "Inside the node, `applyCh` is a `Queue` from the actor to the applier fiber."
+  },
+  {
+    pattern: "14-happens-before",
+    file: `${core}/node/Calls.ts`,
+    name: "settle",
+    uses: "proposals.answerSubmitted",
+    text: "Completing a `Deferred` runs its caller. So the first loop records everything, and only the second answers."
+  }
+]
+
+/** "Actor.run" */
+export const labelOf = ({ file, name }: Place): string => `${path.basename(file, ".ts")}.${name}`
+
+/** The current source of the place. Throws if it has moved. */
+export const codeOf = (place: Place): string => {
+  try {
+    const source = fs.readFileSync(path.resolve(import.meta.dirname, "../../..", place.file), "utf8")
+    const code = declarationOf(source, place.name)
+    return place.lines === undefined ? code : linesBetween(code, place.lines)
+  } catch (cause) {
+    throw new Error(`${labelOf(place)} has moved in ${place.file}: update tools/build/patterns/places.ts`, {
+      cause
+    })
+  }
+}
