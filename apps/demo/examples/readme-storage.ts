@@ -1,6 +1,6 @@
 import { Console, Effect, Layer, Schema } from "effect"
 import { RaftTransport, StateMachine } from "@effect-raft/core"
-import { FileStorage, NodeLogFileSystem } from "@effect-raft/storage-file"
+import { FileStorage } from "@effect-raft/storage-file"
 
 class Starts extends StateMachine.Service<Starts>()("app/Starts", {
   state: Schema.Int,
@@ -10,7 +10,7 @@ class Starts extends StateMachine.Service<Starts>()("app/Starts", {
 
 const node = Starts.layer({ nodeId: "n1", members: { n1: "memory:1" } }).pipe(
   Layer.provide(FileStorage.layer({ directory: "data/starts" })),
-  Layer.provide([NodeLogFileSystem.layer, RaftTransport.layerMemory])
+  Layer.provide(RaftTransport.layerMemory)
 )
 const program = Effect.gen(function* () {
   const starts = yield* Starts

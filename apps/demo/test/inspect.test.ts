@@ -9,10 +9,8 @@ import * as Membership from "@effect-raft/core/internal/model/Membership"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import { InspectionReport } from "@effect-raft/storage-file/internal/admin/Inspect"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as InProcess from "./InProcess.ts"
 
@@ -46,7 +44,7 @@ const storeDirectory = Effect.gen(function* () {
         yield* write(append(block(3, 3, 2)))
       })
     )
-  ).pipe(Effect.provide(Layer.provide(files, NodeLogFileSystem.layer)))
+  ).pipe(Effect.provide(files))
   return directory
 })
 

@@ -4,7 +4,7 @@
  */
 import * as fs from "node:fs"
 import * as path from "node:path"
-import { NewerBackup } from "@effect-raft/core/Backup"
+import { NewerBackup } from "@effect-raft/core/internal/backup/BackupFormat"
 import { ProgramTooOld } from "@effect-raft/core/RaftError"
 import { UnsupportedFormat } from "@effect-raft/core/RaftStorage"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"

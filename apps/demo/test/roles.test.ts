@@ -1,5 +1,9 @@
 /** What clients may do with the role of their certificate, over HTTP and the native protocol. */
-import { type ClientAnswer, neededRoles, RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import {
+  type ClientAnswer,
+  neededRoles,
+  RaftClientTransport
+} from "@effect-raft/core/internal/ports/RaftClientTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
 import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
 import { KvMachine } from "@effect-raft/kv/KvMachine"

@@ -1,6 +1,29 @@
 /**
  * The connections of remote clients to nodes. `layerMemory` connects clients and nodes of one process; the package
- * `@effect-raft/transport-tcp` uses TCP. An implementation has to pass `testing/contracts/RaftClientTransportContract`.
+ * `@effect-raft/transport-tcp` uses TCP. An implementation has to pass
+ * `RaftClientTransportContract` of `@effect-raft/testing`.
+ *
+ * @since 0.1.0
  */
-export * from "./internal/ports/RaftClientTransport.ts"
+export {
+  type AcceptedConnection,
+  type AcceptOptions,
+  type ClientAnswer,
+  type ClientConnection,
+  type ClientListener,
+  type ClientRequest,
+  ConnectFailed,
+  type ConnectionHandler,
+  type ConnectOptions,
+  isProposalRequest,
+  isStreamRequest,
+  type ProposalRequest,
+  RaftClientListener,
+  RaftClientService,
+  RaftClientTransport,
+  refusalOf,
+  type Room,
+  type ServerHandshake
+} from "./internal/ports/RaftClientTransport.ts"
 export { layer as layerMemory } from "./internal/memory/MemoryClientTransport.ts"
+export { traceParentBytes } from "./internal/model/Spans.ts"

@@ -1,6 +1,38 @@
 /**
  * The storage of a node: its log, its votes and its snapshots. `layerMemory` keeps them in memory, for tests; the package
- * `@effect-raft/storage-file` writes files. An implementation has to pass `testing/contracts/RaftStorageContract`.
+ * `@effect-raft/storage-file` writes files. An implementation has to pass
+ * `RaftStorageContract` of `@effect-raft/testing`.
+ *
+ * @since 0.1.0
  */
-export * from "./internal/ports/RaftStorage.ts"
+export {
+  applyBatch,
+  damageAdvice,
+  DamagedStore,
+  emptyState,
+  extentAfter,
+  extentOf,
+  ForeignStore,
+  type HardState,
+  IoFailed,
+  isUsed,
+  lastIndexOf,
+  type LogExtent,
+  type LogStore,
+  NotAStore,
+  problemWithBase,
+  problemWithBatch,
+  RaftStorage,
+  type RecoveredState,
+  type SnapshotPurpose,
+  type SnapshotReader,
+  type SnapshotStore,
+  type SnapshotWriter,
+  StorageError,
+  type StoredState,
+  StoreLocked,
+  StoreOwner,
+  UnsupportedFormat,
+  type WriteBatch
+} from "./internal/ports/RaftStorage.ts"
 export { layer as layerMemory } from "./internal/memory/MemoryStorage.ts"

@@ -1,6 +1,18 @@
 /**
  * The messages between nodes. `layerMemory` connects the nodes of one process; the package `@effect-raft/transport-tcp`
- * uses TCP. An implementation has to pass `testing/contracts/RaftTransportContract`.
+ * uses TCP. An implementation has to pass
+ * `RaftTransportContract` of `@effect-raft/testing`.
+ *
+ * @since 0.1.0
  */
-export * from "./internal/ports/RaftTransport.ts"
+export {
+  type Endpoint,
+  type EndpointOptions,
+  type HandshakeRefusal,
+  InvalidAddress,
+  ListenFailed,
+  RaftTransport,
+  TransportError,
+  type TransportHandler
+} from "./internal/ports/RaftTransport.ts"
 export { layer as layerMemory } from "./internal/memory/MemoryTransport.ts"

@@ -28,7 +28,6 @@ import type {
   NodeOptions
 } from "@effect-raft/core/StateMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
@@ -82,10 +81,7 @@ export const layerServices = ({
   tls
 }: ServiceOptions): Layer.Layer<RaftStorage | RaftTransport, TransportError> => {
   const security = { insecure, ...(tls !== undefined && { tls }) }
-  const peers = Layer.merge(
-    TcpTransport.layer({ listen, ...security }),
-    Layer.provide(FileStorage.layer({ directory }), NodeLogFileSystem.layer)
-  )
+  const peers = Layer.merge(TcpTransport.layer({ listen, ...security }), FileStorage.layer({ directory }))
   return clients === undefined
     ? peers
     : Layer.merge(

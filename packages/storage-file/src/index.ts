@@ -1,7 +1,3 @@
-/** The Raft log in files. */
+/** The Raft log in files. `SimulatedFiles` is imported by its path, because it needs `@effect-raft/testing`. */
+export * as FileAdmin from "./FileAdmin.ts"
 export * as FileStorage from "./FileStorage.ts"
-export * as Inspect from "./internal/admin/Inspect.ts"
-export * as LogFileSystem from "./internal/fs/LogFileSystem.ts"
-export * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
-export * as Recover from "./internal/admin/Recover.ts"
-export * as Restore from "./internal/admin/Restore.ts"

@@ -15,7 +15,7 @@ import * as ClusterIdentity from "@effect-raft/core/internal/model/ClusterIdenti
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
-import * as FileStorage from "@effect-raft/storage-file/FileStorage"
+import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
 import * as FsyncPolicy from "../src/internal/fs/FsyncPolicy.ts"
 import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import * as SegmentHeader from "../src/internal/log/SegmentHeader.ts"
@@ -269,9 +269,7 @@ describe("the directory", () => {
       const before = filesOf(directory)
       const foreign = { ...owner, nodeId: NodeId.make("n2") }
       const { reason } = yield* RaftStorage.use((storage) => Effect.scoped(storage.open(foreign))).pipe(
-        Effect.provide(
-          Layer.provide(FileStorage.layer({ directory, segmentBytes }), NodeLogFileSystem.layer)
-        ),
+        Effect.provide(Layer.provide(FileStore.layer({ directory, segmentBytes }), NodeLogFileSystem.layer)),
         Effect.flip
       )
       assert.strictEqual(reason._tag, "ForeignStore")

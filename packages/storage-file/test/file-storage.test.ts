@@ -4,7 +4,7 @@ import { join } from "node:path"
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
 import * as RaftStorageContract from "@effect-raft/testing/RaftStorageContract"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
-import * as FileStorage from "@effect-raft/storage-file/FileStorage"
+import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -22,7 +22,7 @@ describe("FileStorage on real files keeps the contract: it", () => {
   const onFiles = (homes: "Many" | "One") =>
     Layer.unwrap(
       Effect.map(temporaryDirectory, (root) =>
-        FileStorage.layer({ directory: homes === "One" ? join(root, "n1") : directoryOf(root), segmentBytes })
+        FileStore.layer({ directory: homes === "One" ? join(root, "n1") : directoryOf(root), segmentBytes })
       )
     ).pipe(Layer.provide(NodeLogFileSystem.layer))
   const manyHomes = RaftStorageContract.cases({ homes: "Many" })
@@ -41,7 +41,7 @@ describe("FileStorage on files in memory keeps the contract: it", () => {
   const run = (one: (files: MemoryLogFileSystem.MemoryLogFileSystem) => RaftStorageContract.ContractCase) =>
     Effect.suspend(() => {
       const files = MemoryLogFileSystem.make()
-      const layer = FileStorage.layer({ directory: directoryOf("/"), segmentBytes })
+      const layer = FileStore.layer({ directory: directoryOf("/"), segmentBytes })
       return Effect.provide(one(files).run, Layer.provide(layer, files.layer))
     })
   const casesOn = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>

@@ -4,7 +4,7 @@ import { join } from "node:path"
 import type { LogStore, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
-import * as FileStorage from "@effect-raft/storage-file/FileStorage"
+import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
 import * as Inspect from "../src/internal/admin/Inspect.ts"
 import * as Recover from "../src/internal/admin/Recover.ts"
 import { LogFileSystem } from "../src/internal/fs/LogFileSystem.ts"
@@ -20,7 +20,7 @@ const groupOf = (name: string): StoreOwner => ({ ...owner, groupId: GroupId.make
 /** A storage on this directory, as one program has it. */
 const storageIn = Effect.fnUntraced(function* (directory: string) {
   const files = yield* LogFileSystem
-  const storage = yield* FileStorage.make(files, { directory, segmentBytes })
+  const storage = yield* FileStore.make(files, { directory, segmentBytes })
   return (name: string) => storage.open(groupOf(name))
 })
 

@@ -69,7 +69,7 @@ describe("a recovered store", () => {
       yield* TestClock.setTime(9000)
       const files = yield* survivor()
       const recovery = yield* recover(files)
-      assert.deepStrictEqual(recovery.former, former)
+      assert.deepStrictEqual(recovery.previous, former)
       assert.deepStrictEqual(placesOf(recovery), { lastIndex: 5, lastTerm: 3, index: 6, term: 9000 })
       yield* withStore(files.layer, ({ recovered: { blocks, hardState } }) =>
         Effect.sync(() => {
@@ -116,7 +116,7 @@ describe("a recovered store", () => {
       const files = yield* survivor()
       yield* recover(files)
       const again = yield* recover(files, { address: "127.0.0.1:8001" })
-      assert.deepStrictEqual(again.former, Membership.ofVoters({ n1: "127.0.0.1:7001" }))
+      assert.deepStrictEqual(again.previous, Membership.ofVoters({ n1: "127.0.0.1:7001" }))
       assert.deepStrictEqual(placesOf(again), { lastIndex: 6, lastTerm: 5000, index: 7, term: 5001 })
       assert.strictEqual(again.membership.voters[0]?.address, "127.0.0.1:8001")
     })
@@ -251,7 +251,7 @@ describe("recovery is refused", () => {
       yield* withStore(files.layer, (store) => store.write(append(block(1, 1, 4))))
       assert.match(yield* refusal(files), /does not have the node's address; give the address/)
       const recovery = yield* recover(files, { address: "127.0.0.1:7001" })
-      assert.isUndefined(recovery.former)
+      assert.isUndefined(recovery.previous)
       assert.strictEqual(recovery.index, 5)
     })
   )

@@ -9,7 +9,7 @@ import {
   takeSnapshot
 } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageWitness from "@effect-raft/testing/internal/disk/StorageWitness"
-import * as FileStorage from "@effect-raft/storage-file/FileStorage"
+import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import * as SnapshotFile from "../src/internal/snapshots/SnapshotFile.ts"
 import * as SnapshotFormat from "../src/internal/snapshots/SnapshotFormat.ts"
@@ -115,7 +115,7 @@ describe("two snapshots at the same index, such as the node's own and the leader
         2
       )
       yield* Effect.scoped(Effect.flatMap(storage.open(owner), (store) => expectNewest(store, first)))
-    }).pipe(Effect.provide(Layer.provide(FileStorage.layer({ directory }), files.layer)))
+    }).pipe(Effect.provide(Layer.provide(FileStore.layer({ directory }), files.layer)))
   })
 })
 

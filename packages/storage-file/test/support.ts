@@ -12,7 +12,7 @@ import {
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
 import type { Snapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
-import * as FileStorage from "@effect-raft/storage-file/FileStorage"
+import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
 import { checksum } from "../src/internal/fs/Checksum.ts"
 import type { LogFileSystem, ReadableFile } from "../src/internal/fs/LogFileSystem.ts"
 import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
@@ -55,10 +55,10 @@ export const temporaryDirectory = Effect.acquireRelease(
 export const withStore = <A, E>(
   files: Layer.Layer<LogFileSystem>,
   use: (store: LogStore) => Effect.Effect<A, E>,
-  options: FileStorage.FileStorageOptions = { directory, segmentBytes }
+  options: FileStore.Options = { directory, segmentBytes }
 ): Effect.Effect<A, E | StorageError> =>
   RaftStorage.use((storage) => Effect.scoped(Effect.flatMap(storage.open(owner), use))).pipe(
-    Effect.provide(Layer.provide(FileStorage.layer(options), files))
+    Effect.provide(Layer.provide(FileStore.layer(options), files))
   )
 
 export const writeAll = (store: LogStore, batches: ReadonlyArray<WriteBatch>) =>

@@ -1,19 +1,17 @@
 /**
  * Listens for remote clients and checks each connection. One listener serves all groups of a program.
  *
- * ```ts
- * Layer.merge(Raft.layer(Counter, { ... }), Raft.layer(Orders, { groupId: "orders", ... })).pipe(
- *   Layer.provide(TcpClientServer.layer({ listen: "127.0.0.1:7201" }))
- * )
- * ```
- *
  * The connections of clients that do not complete the handshake, send nothing, or do not read are closed.
+ *
+ * @since 0.1.0
  */
 import { type ClientListener, RaftClientListener } from "@effect-raft/core/RaftClientTransport"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
 import type { PeerAddress } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
+import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
@@ -24,9 +22,15 @@ import * as ClientConnections from "./internal/clients/ClientConnections.ts"
 import * as ConnectionLimit from "./internal/net/ConnectionLimit.ts"
 import * as Listener from "./internal/net/Listener.ts"
 import * as RateLimitedWarning from "./internal/net/RateLimitedWarning.ts"
+import { toBytes } from "./internal/net/Sizes.ts"
 import type { TlsFiles } from "./internal/tls/Credentials.ts"
 
-/** Settings of a listener; all but `listen` have a default. */
+/**
+ * Settings of a listener; all but `listen` have a default.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Options {
   /** Where to listen for clients: "127.0.0.1:7201", "[::1]:7201". Port 0 takes any free port. */
   readonly listen: PeerAddress
@@ -34,63 +38,80 @@ export interface Options {
    * The address at which clients reach the listener, to which other nodes redirect them. Default: the address of
    * `listen`, unless that stands for every address of the machine.
    */
-  readonly address?: PeerAddress
+  readonly address?: PeerAddress | undefined
   /** The node's certificate; clients must present one too. Without it connections are not encrypted. */
-  readonly tls?: TlsFiles
+  readonly tls?: TlsFiles | undefined
   /** Whether connections without `tls` may leave this machine. Default: false. */
-  readonly insecure?: boolean
+  readonly insecure?: boolean | undefined
   /** Larger answers fail with `AnswerTooLarge`. Default: 16 MiB. */
-  readonly maxAnswerBytes?: number
+  readonly maxAnswerBytes?: ByteSize.Input | undefined
   /**
    * Further connections are closed immediately. Default: 10,000, or a quarter of the files that the process may open.
    */
-  readonly maxConnections?: number
-  /** Time limit for the handshake. Default: 5,000. */
-  readonly handshakeTimeoutMillis?: number
+  readonly maxConnections?: number | undefined
+  /** Time limit for the handshake. Default: 5 seconds. */
+  readonly handshakeTimeout?: Duration.Input | undefined
   /**
    * A connection is closed when the client sends nothing, or reads none of its answers, for this long. Idle clients
-   * send pings. Default: 15,000.
+   * send pings. Default: 15 seconds.
    */
-  readonly silenceMillis?: number
+  readonly idleTimeout?: Duration.Input | undefined
   /** While this many bytes of answers to one client are unsent, its further queries wait. Default: 1 MiB. */
-  readonly maxUnsentBytes?: number
+  readonly maxUnsentBytes?: ByteSize.Input | undefined
   /**
    * While this many bytes of answers to all clients together are unsent, queries fail with `Overloaded`. Default: 256
    * MiB.
    */
-  readonly maxTotalUnsentBytes?: number
+  readonly maxTotalUnsentBytes?: ByteSize.Input | undefined
   /**
    * Limit for the incomplete frames of all clients together. Above it the connection with the largest one is closed.
    * Default: 64 MiB.
    */
-  readonly maxUnfinishedBytes?: number
+  readonly maxUnfinishedBytes?: ByteSize.Input | undefined
 }
 
-const defaults = {
-  maxAnswerBytes: 16 * 1024 * 1024,
-  handshakeTimeoutMillis: 5000,
-  silenceMillis: 15_000,
-  maxUnsentBytes: 1024 * 1024,
-  maxTotalUnsentBytes: 256 * 1024 * 1024,
-  maxUnfinishedBytes: 64 * 1024 * 1024
-} as const
+const settingsOf = (options: Options) => ({
+  ...options,
+  maxConnections: options.maxConnections ?? ConnectionLimit.maxConnections("clients"),
+  maxAnswerBytes: toBytes(options.maxAnswerBytes, ByteSize.mebibytes(16)),
+  handshakeTimeoutMillis: Duration.toMillis(options.handshakeTimeout ?? "5 seconds"),
+  silenceMillis: Duration.toMillis(options.idleTimeout ?? "15 seconds"),
+  maxUnsentBytes: toBytes(options.maxUnsentBytes, ByteSize.mebibytes(1)),
+  maxTotalUnsentBytes: toBytes(options.maxTotalUnsentBytes, ByteSize.mebibytes(256)),
+  maxUnfinishedBytes: toBytes(options.maxUnfinishedBytes, ByteSize.mebibytes(64))
+})
 
-/** The address at which the node listens for clients, with the actual port if port 0 was requested. */
+/**
+ * The address at which the node listens for clients, with the actual port if port 0 was requested.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class ClientAddress extends Context.Service<ClientAddress, PeerAddress>()(
   "@effect-raft/transport-tcp/ClientAddress"
 ) {}
 
-/** A listener for clients. */
+/**
+ * A listener for clients.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface TcpClientServer {
   readonly listener: ClientListener
   /** The address at which it listens. */
   readonly address: PeerAddress
 }
 
-/** Listens until the scope closes. */
+/**
+ * Listens until the scope closes.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const make: (options: Options) => Effect.Effect<TcpClientServer, TransportError, Scope.Scope> =
   Effect.fnUntraced(function* (options) {
-    const settings = { ...defaults, maxConnections: ConnectionLimit.maxConnections("clients"), ...options }
+    const settings = settingsOf(options)
     const warn = RateLimitedWarning.make()
     const connections = yield* ClientConnections.make({ ...settings, warn })
     const { address, security } = yield* Listener.make(
@@ -121,7 +142,19 @@ const isEveryAddress = (address: PeerAddress): boolean => {
   return NetAddress.isIpAddress(host) && NetAddress.isUnspecified(host)
 }
 
-/** Listens at `options.listen` for the clients of every `Raft.layer` that is provided with this layer. */
+/**
+ * Listens at `options.listen` for the clients of every node that is provided with this layer.
+ *
+ * @example
+ * ```ts
+ * import { TcpClientServer } from "@effect-raft/transport-tcp"
+ *
+ * const clients = TcpClientServer.layer({ listen: "127.0.0.1:7201", maxAnswerBytes: "4 MiB" })
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer = (options: Options): Layer.Layer<ClientAddress, TransportError> =>
   Layer.effectContext(
     Effect.map(make(options), ({ address, listener }) =>

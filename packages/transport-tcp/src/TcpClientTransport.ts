@@ -1,14 +1,10 @@
 /**
  * Connects clients to nodes over TCP.
  *
- * ```ts
- * RaftClient.layer(Counter, { endpoints: ["127.0.0.1:7201", "127.0.0.1:7202"] }).pipe(
- *   Layer.provide(TcpClientTransport.layer())
- * )
- * ```
- *
  * When nothing has arrived on a connection for a while, or the client has sent nothing, it sends a ping. It closes the
  * connection if no reply comes. A node that is suspended, or whose machine is down, does not close its connections itself.
+ *
+ * @since 0.1.0
  */
 import {
   type ClientAnswer,
@@ -17,6 +13,7 @@ import {
   type ConnectOptions,
   RaftClientTransport
 } from "@effect-raft/core/RaftClientTransport"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
@@ -32,44 +29,73 @@ import * as Credentials from "./internal/tls/Credentials.ts"
 import { ConnectionLost, DialFailed } from "./internal/tls/PeerError.ts"
 import * as SecureSocket from "./internal/tls/SecureSocket.ts"
 
-/** Settings of a client's transport; all have a default. */
+/**
+ * Settings of a client's transport; all have a default.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Options {
   /** Whether connections without `tls` may leave this machine. Default: false. */
-  readonly insecure?: boolean
-  /** The client sends a ping when it has received or sent nothing for this long. Default: 500. */
-  readonly keepAliveMillis?: number
-  /** A connection is closed when nothing has arrived for this long. Default: 2,000. */
-  readonly silenceMillis?: number
+  readonly insecure?: boolean | undefined
+  /** The client sends a ping when it has received or sent nothing for this long. Default: 500 ms. */
+  readonly keepAliveInterval?: Duration.Input | undefined
+  /** A connection is closed when nothing has arrived for this long. Default: 2 seconds. */
+  readonly idleTimeout?: Duration.Input | undefined
 }
 
-interface Settings extends Required<Omit<Options, "insecure">> {
+interface Settings {
+  readonly keepAliveMillis: number
+  readonly silenceMillis: number
   readonly security: Credentials.Security
 }
 
 const settingsOf = (options: Options, security: Credentials.Security): Settings => ({
-  keepAliveMillis: options.keepAliveMillis ?? 500,
-  silenceMillis: options.silenceMillis ?? 2000,
+  keepAliveMillis: Duration.toMillis(options.keepAliveInterval ?? "500 millis"),
+  silenceMillis: Duration.toMillis(options.idleTimeout ?? "2 seconds"),
   security
 })
 
-/** The transport without encryption. Each connection belongs to the scope in which it was opened. */
+/**
+ * The transport without encryption. Each connection belongs to the scope in which it was opened.
+ *
+ * @example
+ * ```ts
+ * import { TcpClientTransport } from "@effect-raft/transport-tcp"
+ *
+ * const transport = TcpClientTransport.layer({ idleTimeout: "5 seconds" })
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport> =>
   Layer.succeed(RaftClientTransport, make(options))
 
-/** The transport with certificates on both ends, as between nodes (docs/guides/tls.md). */
+/**
+ * The transport with certificates on both ends, as between nodes (docs/guides/tls.md).
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layerTls = (
   options: Omit<Options, "insecure"> & { readonly tls: TlsFiles }
 ): Layer.Layer<RaftClientTransport, CredentialsInvalid> =>
   Layer.effect(
     RaftClientTransport,
-    Effect.map(Credentials.makeSecurity(options), (security) => make(options, security))
+    Effect.map(Credentials.makeSecurity(options), (security) => makeWith(options, security))
   )
 
-/** The connections of a client, without a layer. Default: only to nodes on this machine, in plain text. */
-export const make = (
-  options: Options = {},
-  security: Credentials.Security = { _tag: "Plain", anywhere: options.insecure === true }
-): RaftClientTransport["Service"] => {
+/**
+ * The service that {@link layer} provides.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const make = (options: Options = {}): RaftClientTransport["Service"] =>
+  makeWith(options, { _tag: "Plain", anywhere: options.insecure === true })
+
+const makeWith = (options: Options, security: Credentials.Security): RaftClientTransport["Service"] => {
   const settings = settingsOf(options, security)
   return RaftClientTransport.of({
     problemWith: (endpoint) => {
@@ -128,7 +154,7 @@ const answersIn = (reader: FrameReader): Array<ClientAnswer> => {
   return answers
 }
 
-/** Checks once per `keepAliveMillis`, which is cheaper than reading the clock for each answer. */
+/** Checks once per `keepAliveInterval`, which is cheaper than reading the clock for each answer. */
 const watchdog = Effect.fnUntraced(function* (
   { activity }: Connection.Connection,
   outbox: Outbox.Outbox<ClientFrame.Outgoing>,

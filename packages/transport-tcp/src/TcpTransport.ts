@@ -1,17 +1,13 @@
 /**
  * Sends Raft messages between nodes over TCP.
  *
- * ```ts
- * Raft.layer(Counter, { nodeId: "n1", members: { n1: "127.0.0.1:7001", ... } }).pipe(
- *   Layer.provide(TcpTransport.layer({ listen: "127.0.0.1:7001" }))
- * )
- * ```
- *
  * The layer owns the listening port and the connections. Several groups can use it at a time, and two nodes have one
  * connection for all of them. When the last group of a node closes, its connections, fibers and timers end; when the
  * layer closes, the port is closed. With `tls` both ends
  * present certificates that prove their node ids. Without it, addresses outside this machine are refused unless
  * `insecure` is set.
+ *
+ * @since 0.1.0
  */
 import {
   type EndpointOptions,
@@ -20,7 +16,9 @@ import {
   TransportError
 } from "@effect-raft/core/RaftTransport"
 import type { PeerAddress } from "@effect-raft/core/Membership"
+import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
@@ -32,22 +30,58 @@ import * as HandshakeFrames from "./internal/peers/HandshakeFrames.ts"
 import * as PeerLinks from "./internal/peers/PeerLinks.ts"
 import * as PeerListener from "./internal/peers/PeerListener.ts"
 import * as TcpEndpoint from "./internal/peers/TcpEndpoint.ts"
-import type { TcpOptions } from "./internal/peers/TcpSettings.ts"
+import { toBytes } from "./internal/net/Sizes.ts"
+import type { TlsFiles } from "./Tls.ts"
 
 export { lookupForSocket as lookup } from "./internal/net/Address.ts"
 export { maxConnections } from "./internal/net/ConnectionLimit.ts"
 export { make as makeRateLimitedWarning } from "./internal/net/RateLimitedWarning.ts"
 
-const defaults = {
-  insecure: false,
-  maxUnsentMessages: 4096,
-  maxUnsentBytes: 64 * 1024 * 1024,
-  handshakeTimeoutMillis: 5000,
-  keepAliveMillis: 1000,
-  silenceMillis: 5000,
-  redialMinMillis: 20,
-  redialMaxMillis: 1000
-} as const
+/**
+ * Settings of a transport; all but `listen` have a default.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Options {
+  /** Where to listen for peers: "127.0.0.1:7001", "[::1]:7001", "db-1:7001". Port 0 takes any free port. */
+  readonly listen: PeerAddress
+  /**
+   * Certificates. Connections are encrypted, and each end proves its node id. Either all nodes of a cluster have
+   * certificates or none. The certificate's common name or one of its DNS names must be the node id.
+   */
+  readonly tls?: TlsFiles | undefined
+  /** Whether connections without `tls` may leave this machine. Default: false. */
+  readonly insecure?: boolean | undefined
+  /** How many messages may wait for one peer. Default: 4,096. */
+  readonly maxUnsentMessages?: number | undefined
+  /** How many bytes may wait for one peer. Default: 64 MiB. */
+  readonly maxUnsentBytes?: ByteSize.Input | undefined
+  /** Time limit for connecting, and again for the handshake including TLS. Default: 5 seconds. */
+  readonly handshakeTimeout?: Duration.Input | undefined
+  /** An idle connection sends a keep-alive frame this often. Default: 1 second. */
+  readonly keepAliveInterval?: Duration.Input | undefined
+  /** A connection is closed when nothing has arrived for this long. Default: 5 seconds. */
+  readonly idleTimeout?: Duration.Input | undefined
+  /** Delay before the second attempt to connect; it doubles up to `maxReconnectDelay`. Default: 20 ms. */
+  readonly minReconnectDelay?: Duration.Input | undefined
+  /** The longest delay between two attempts to connect. Default: 1 second. */
+  readonly maxReconnectDelay?: Duration.Input | undefined
+  /** Further connections are closed immediately. Default: 256, or an eighth of the files that the process may open. */
+  readonly maxConnections?: number | undefined
+}
+
+const settingsOf = (options: Options) => ({
+  ...options,
+  maxConnections: options.maxConnections ?? ConnectionLimit.maxConnections("peers"),
+  maxUnsentMessages: options.maxUnsentMessages ?? 4096,
+  maxUnsentBytes: toBytes(options.maxUnsentBytes, ByteSize.mebibytes(64)),
+  handshakeTimeoutMillis: Duration.toMillis(options.handshakeTimeout ?? "5 seconds"),
+  keepAliveMillis: Duration.toMillis(options.keepAliveInterval ?? "1 second"),
+  silenceMillis: Duration.toMillis(options.idleTimeout ?? "5 seconds"),
+  redialMinMillis: Duration.toMillis(options.minReconnectDelay ?? "20 millis"),
+  redialMaxMillis: Duration.toMillis(options.maxReconnectDelay ?? "1 second")
+})
 
 /**
  * The address at which a transport listens, with the actual port if port 0 was requested.
@@ -76,9 +110,9 @@ export interface TcpTransport {
  * @category constructors
  * @since 0.1.0
  */
-export const make: (options: TcpOptions) => Effect.Effect<TcpTransport, TransportError, Scope.Scope> =
+export const make: (options: Options) => Effect.Effect<TcpTransport, TransportError, Scope.Scope> =
   Effect.fnUntraced(function* (options) {
-    const tcp = { ...defaults, maxConnections: ConnectionLimit.maxConnections("peers"), ...options }
+    const tcp = settingsOf(options)
     const warn = RateLimitedWarning.make()
     const endpoints = new Set<TcpEndpoint.TcpEndpoint>()
     const { address, security } = yield* Listener.make(
@@ -113,10 +147,17 @@ export const make: (options: TcpOptions) => Effect.Effect<TcpTransport, Transpor
 /**
  * Listens at `options.listen`. Provides the transport and its address.
  *
+ * @example
+ * ```ts
+ * import { TcpTransport } from "@effect-raft/transport-tcp"
+ *
+ * const peers = TcpTransport.layer({ listen: "127.0.0.1:7001", idleTimeout: "10 seconds" })
+ * ```
+ *
  * @category layers
  * @since 0.1.0
  */
-export const layer = (options: TcpOptions): Layer.Layer<RaftTransport | ListenAddress, TransportError> =>
+export const layer = (options: Options): Layer.Layer<RaftTransport | ListenAddress, TransportError> =>
   Layer.effectContext(
     Effect.map(make(options), ({ address, transport }) =>
       Context.make(RaftTransport, transport).pipe(Context.add(ListenAddress, address))

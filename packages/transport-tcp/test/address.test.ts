@@ -56,9 +56,9 @@ describe("a member whose name cannot be resolved", () => {
         const site = yield* TcpTransport.make({
           ...anyPort,
           insecure: true,
-          handshakeTimeoutMillis: 100,
-          redialMinMillis: 1,
-          redialMaxMillis: 2
+          handshakeTimeout: 100,
+          minReconnectDelay: 1,
+          maxReconnectDelay: 2
         })
         const first = yield* Scope.make()
         const { address } = yield* Effect.tap(TcpTransport.make(anyPort), (one) => openNode(one, b, {})).pipe(

@@ -10,11 +10,11 @@ import { listen } from "./support/SilentNode.ts"
 const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
 
 /** On a busy machine a large request can take longer than the default timeouts. */
-const silenceMillis = 60_000
+const idleTimeout = 60_000
 
 const site: RaftClientTransportContract.Site = {
-  transport: TcpClientTransport.make({ silenceMillis }),
-  listen: (clientService) => Effect.orDie(listen({ silenceMillis }, clientService)),
+  transport: TcpClientTransport.make({ idleTimeout }),
+  listen: (clientService) => Effect.orDie(listen({ idleTimeout }, clientService)),
   nowhere: "127.0.0.1:1"
 }
 

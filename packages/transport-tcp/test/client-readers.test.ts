@@ -78,7 +78,7 @@ describe("a client that does not read", () => {
       const lines = yield* Queue.unbounded<string>()
       const logger = Logger.make(({ message }) => void Queue.offerUnsafe(lines, String(message)))
       const line = yield* Effect.gen(function* () {
-        const { port, connection } = yield* serve({ silenceMillis: 100 })
+        const { port, connection } = yield* serve({ idleTimeout: 100 })
         const socket = yield* connect(port)
         const flooded = yield* connection
         yield* Effect.sync(() => socket.write(ClientFrame.ping)).pipe(
@@ -100,7 +100,7 @@ describe("a client that does not read", () => {
       const logger = Logger.make(({ message }) => void Queue.offerUnsafe(lines, String(message)))
       const line = yield* Effect.gen(function* () {
         // A check every 100 ms.
-        const { port } = yield* serve({ maxTotalUnsentBytes: answerBytes, handshakeTimeoutMillis: 400 })
+        const { port } = yield* serve({ maxTotalUnsentBytes: answerBytes, handshakeTimeout: 400 })
         yield* connect(port)
         return yield* Queue.take(lines)
       }).pipe(Effect.provide(Logger.layer([logger])))

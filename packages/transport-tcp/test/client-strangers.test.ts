@@ -113,7 +113,10 @@ const strangers: ReadonlyArray<readonly [name: string, bytes: Uint8Array | strin
   ],
   [
     "a client that sends damaged requests",
-    Buffer.concat([hello, written((writer) => (writer.begin(101, 8), writer.natural(1)))]),
+    Buffer.concat([
+      hello,
+      written((writer) => (writer.begin(101, 8), writer.raw(new Uint8Array(Float64Array.of(1).buffer))))
+    ]),
     /Closed.*checksum is wrong/
   ],
   [
@@ -158,7 +161,7 @@ describe("unknown programs at the port", () => {
 
   it.live("a client with a new field in its hello is accepted", () =>
     Effect.gen(function* () {
-      const address = yield* serve({ silenceMillis: 20 })
+      const address = yield* serve({ idleTimeout: 20 })
       const answer = yield* send(
         address,
         Buffer.concat([preamble, LaterHello.encode({ ...wanted, added: "new" })])
@@ -186,7 +189,7 @@ describe("unknown programs at the port", () => {
   it.live("a caller that sends nothing is disconnected after the handshake timeout", () =>
     logging((lines) =>
       Effect.gen(function* () {
-        yield* send(yield* serve({ handshakeTimeoutMillis: 40 }), "")
+        yield* send(yield* serve({ handshakeTimeout: 40 }), "")
         yield* logged(lines, /did not complete the handshake in 40 ms/)
       })
     )
@@ -195,7 +198,7 @@ describe("unknown programs at the port", () => {
   it.live("a client that stops sending is disconnected", () =>
     logging((lines) =>
       Effect.gen(function* () {
-        yield* send(yield* serve({ silenceMillis: 40 }), hello)
+        yield* send(yield* serve({ idleTimeout: 40 }), hello)
         yield* logged(lines, /nothing was received for/)
       })
     )
@@ -304,14 +307,14 @@ describe("a client that reaches", () => {
   it.live("a suspended node detects it, although the connection is open", () =>
     Effect.gen(function* () {
       const { address } = yield* listenRaw((socket) => socket.write(welcomed))
-      const { lost } = yield* connect(address, { keepAliveMillis: 10, silenceMillis: 40 })
+      const { lost } = yield* connect(address, { keepAliveInterval: 10, idleTimeout: 40 })
       assert.match(yield* lost, /nothing was received/)
     })
   )
 
   it.live("an idle node keeps the connection", () =>
     Effect.gen(function* () {
-      const { lost } = yield* connect(yield* serve(), { keepAliveMillis: 10, silenceMillis: 200 })
+      const { lost } = yield* connect(yield* serve(), { keepAliveInterval: 10, idleTimeout: 200 })
       const outcome = yield* Effect.timeoutOption(lost, 400)
       assert.strictEqual(outcome._tag, "None")
     })

@@ -139,7 +139,7 @@ describe("subscriptions over TCP", () => {
     Effect.gen(function* () {
       const clients = yield* Queue.unbounded<AcceptOptions>()
       const endpoint = yield* listen(
-        { silenceMillis: 10_000 },
+        { idleTimeout: 10_000 },
         {
           ...clientService,
           accept: (options) => {

@@ -5,7 +5,7 @@ import { Term } from "@effect-raft/core/internal/model/Term"
 import { raftMessage } from "@effect-raft/testing/internal/contracts/RaftMessageArbitrary"
 import { FrameReader, MalformedFrame } from "../src/internal/frames/FrameReader.ts"
 import { frameHeaderBytes, FrameWriter } from "../src/internal/frames/FrameWriter.ts"
-import * as MessageCodec from "../src/internal/frames/MessageCodec.ts"
+import * as MessageFrame from "../src/internal/frames/MessageFrame.ts"
 import * as Preamble from "../src/internal/frames/Preamble.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
@@ -25,7 +25,7 @@ const heartbeat: RaftMessage = {
   round: 0
 }
 
-describe("MessageCodec", () => {
+describe("MessageFrame", () => {
   it.prop(
     "messages are the same after encoding and decoding, in chunks of any size",
     [messages, cuts],
@@ -35,7 +35,7 @@ describe("MessageCodec", () => {
   )
 
   it.prop("the size of a message is known before it is encoded", [raftMessage], ([message]) => {
-    assert.strictEqual(encode([message]).byteLength, MessageCodec.encodedBytes(message))
+    assert.strictEqual(encode([message]).byteLength, MessageFrame.encodedBytes(message))
   })
 
   it.prop(
@@ -85,26 +85,30 @@ describe("MessageCodec", () => {
     )
     assert.match(
       detailOf((bytes) => bytes.writeUInt8(99, 4)),
-      /unknown type 99/
+      /frame of unknown type 99/
+    )
+    assert.match(
+      detailOf((bytes) => bytes.writeUInt8(99, 8)),
+      /message of unknown type 99/
     )
     assert.match(
       detailOf((bytes) => bytes.writeUInt16LE(1, 6)),
       /channel/
     )
     assert.match(
-      detailOf((bytes) => bytes.writeDoubleLE(-1, 8)),
+      detailOf((bytes) => bytes.writeDoubleLE(-1, 9)),
       /-1 is not a natural number/
     )
     assert.match(
-      detailOf((bytes) => bytes.writeDoubleLE(Number.NaN, 8)),
+      detailOf((bytes) => bytes.writeDoubleLE(Number.NaN, 9)),
       /NaN is not a natural number/
     )
     assert.match(
-      detailOf((bytes) => bytes.writeUInt8(2, 48)),
+      detailOf((bytes) => bytes.writeUInt8(2, 49)),
       /neither 0 nor 1/
     )
     assert.match(
-      detailOf((bytes) => bytes.fill(0xff, frameHeaderBytes), vote),
+      detailOf((bytes) => bytes.fill(0xff, frameHeaderBytes + 1), vote),
       /^an invalid message: [ -~]+$/
     )
   })
@@ -117,9 +121,9 @@ describe("MessageCodec", () => {
     reader.feed(frame)
     assert.isTrue(reader.next())
     assert.propertyVal(
-      MessageCodec.decode(reader),
+      MessageFrame.decode(reader),
       "detail",
-      "a message of 2000000 bytes; at most 1048576 are accepted"
+      "a message of 1999999 bytes; at most 1048576 are accepted"
     )
   })
 })
@@ -152,7 +156,7 @@ describe("FrameWriter", () => {
   it("reuses its buffer only when the system has taken everything", () => {
     const writer = new FrameWriter()
     const next = () => {
-      MessageCodec.encode(writer, { _tag: "ReadIndex", term: Term.make(1), requestId: 7 })
+      MessageFrame.encode(writer, { _tag: "ReadIndex", term: Term.make(1), requestId: 7 })
       return writer.take()
     }
     const first = next()

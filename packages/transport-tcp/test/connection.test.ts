@@ -1,7 +1,7 @@
 /** Keep-alive and batching of a connection, without sockets: two ends joined in memory, under a test's clock. */
 import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
 import { FrameReader } from "../src/internal/frames/FrameReader.ts"
-import * as MessageCodec from "../src/internal/frames/MessageCodec.ts"
+import * as MessageFrame from "../src/internal/frames/MessageFrame.ts"
 import type { Connection } from "../src/internal/net/Connection.ts"
 import { ping } from "../src/internal/peers/HandshakeFrames.ts"
 import * as LinkConnection from "../src/internal/peers/LinkConnection.ts"
@@ -78,7 +78,7 @@ const openEnd = Effect.fnUntraced(function* (
       onCheck: Effect.void
     })
     .pipe(Effect.forkScoped({ startImmediately: true }))
-  const send = (round: number, byteLength = MessageCodec.encodedBytes(message(round))) =>
+  const send = (round: number, byteLength = MessageFrame.encodedBytes(message(round))) =>
     connection.send({ message: message(round), byteLength, group: { channel: 0, isClosed: false } })
   return { send, fiber, received }
 })

@@ -2,7 +2,7 @@
 import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/model/Term"
 import { FrameReader, MalformedFrame } from "../src/internal/frames/FrameReader.ts"
-import * as MessageCodec from "../src/internal/frames/MessageCodec.ts"
+import * as MessageFrame from "../src/internal/frames/MessageFrame.ts"
 import { assert, describe, it } from "@effect/vitest"
 import { decode, encode, show, vote } from "./support/Frames.ts"
 
@@ -36,10 +36,9 @@ describe("FrameReader", () => {
     for (let at = 0; at < bytes.byteLength; at += 65_536) {
       reader.feed(bytes.slice(at, at + 65_536))
       while (reader.next()) {
-        const message = MessageCodec.decode(reader)
+        const message = MessageFrame.decode(reader)
         assert.notInstanceOf(message, MalformedFrame)
         if (message instanceof MalformedFrame) continue
-        if (MessageCodec.holdsViews(message)) reader.keep()
         seen.push(message)
       }
     }
@@ -47,7 +46,7 @@ describe("FrameReader", () => {
     const buffers = seen.flatMap((message) =>
       message._tag === "ForwardProposal" ? [message.payload.buffer.byteLength] : []
     )
-    const frameBytes = MessageCodec.encodedBytes(large)
+    const frameBytes = MessageFrame.encodedBytes(large)
     assert.deepStrictEqual(buffers, [frameBytes, frameBytes])
   })
 
@@ -85,7 +84,7 @@ describe("FrameReader", () => {
     for (const message of [large, large, vote, large]) {
       reader.feed(new Uint8Array(encode([message])))
       assert.isTrue(reader.next())
-      const read = MessageCodec.decode(reader)
+      const read = MessageFrame.decode(reader)
       assert.deepStrictEqual(show([read]), show([message]))
       reader.keep()
       if (!(read instanceof MalformedFrame) && read._tag === "ForwardProposal")

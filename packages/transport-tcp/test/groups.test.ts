@@ -39,7 +39,7 @@ const connect = (one: Node, other: Node) =>
 
 /** Two transports. Node a listens, and node b has it as a peer and dials. */
 const sites = Effect.gen(function* () {
-  const settings = { ...anyPort, keepAliveMillis: 20, silenceMillis: 2000 }
+  const settings = { ...anyPort, keepAliveInterval: 20, idleTimeout: 2000 }
   const [one, other] = [yield* TcpTransport.make(settings), yield* TcpTransport.make(settings)]
   return {
     openA: (groupId: GroupId) => openNode(one, a, {}, { groupId }),
@@ -139,10 +139,10 @@ describe("several groups of two nodes", () => {
       yield* Effect.gen(function* () {
         const settings = {
           ...anyPort,
-          keepAliveMillis: 10,
-          silenceMillis: 50,
-          redialMinMillis: 1,
-          redialMaxMillis: 2
+          keepAliveInterval: 10,
+          idleTimeout: 50,
+          minReconnectDelay: 1,
+          maxReconnectDelay: 2
         }
         const [one, other] = [yield* TcpTransport.make(settings), yield* TcpTransport.make(settings)]
         const ax = yield* openNode(one, a, {}, { groupId: x })

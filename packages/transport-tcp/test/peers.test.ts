@@ -339,7 +339,7 @@ describe("a peer that does not run", () => {
       const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
         const gone = yield* Effect.scoped(Effect.map(TcpTransport.make(anyPort), ({ address }) => address))
-        const shortTimes = { redialMinMillis: 1, redialMaxMillis: 2, silenceMillis: 50 }
+        const shortTimes = { minReconnectDelay: 1, maxReconnectDelay: 2, idleTimeout: 50 }
         const site = yield* TcpTransport.make({ ...anyPort, ...shortTimes })
         yield* openNode(site, a, { b: gone })
         assert.match(yield* Queue.take(lines), /^Debug: No connection with b/)

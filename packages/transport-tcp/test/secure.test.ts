@@ -234,7 +234,7 @@ describe("one end with TLS and one without", () => {
       const one = yield* Sites.start("b")
       // A node warns about a missing peer only after a while.
       const { layer, lines } = yield* captureLog
-      const site = yield* TcpTransport.make({ ...anyPort, tls, silenceMillis: 1 }).pipe(Effect.provide(layer))
+      const site = yield* TcpTransport.make({ ...anyPort, tls, idleTimeout: 1 }).pipe(Effect.provide(layer))
       yield* openNode(site, a, { b: one.address }).pipe(Effect.provide(layer))
       yield* logged(
         one.lines,
@@ -260,7 +260,7 @@ describe("one end with TLS and one without", () => {
       assert.match(refused.message, /Cannot listen for peers at 0\.0\.0\.0:0: .*insecure: true/)
       yield* TcpTransport.make({ listen: "0.0.0.0:0", insecure: true })
       const { layer, lines } = yield* captureLog
-      const site = yield* TcpTransport.make({ ...anyPort, silenceMillis: 1 }).pipe(Effect.provide(layer))
+      const site = yield* TcpTransport.make({ ...anyPort, idleTimeout: 1 }).pipe(Effect.provide(layer))
       yield* openNode(site, a, { b: "db-1.example:7001" }).pipe(Effect.provide(layer))
       yield* logged(
         lines,

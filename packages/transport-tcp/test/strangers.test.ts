@@ -91,7 +91,7 @@ describe("unknown programs at the port", () => {
     Effect.gen(function* () {
       const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
-        const early = yield* TcpTransport.make({ ...anyPort, redialMinMillis: 1, redialMaxMillis: 2 })
+        const early = yield* TcpTransport.make({ ...anyPort, minReconnectDelay: 1, maxReconnectDelay: 2 })
         const site = yield* TcpTransport.make(anyPort)
         yield* openNode(early, b, { a: site.address })
         yield* logged(lines, /Debug: Closed a connection .*: no node is open at this address yet/)
@@ -133,7 +133,7 @@ describe("unknown programs at the port", () => {
       yield* Effect.gen(function* () {
         const site = yield* TcpTransport.make(anyPort)
         yield* openNode(site, a, {})
-        const other = yield* TcpTransport.make({ ...anyPort, redialMinMillis: 1, redialMaxMillis: 2 })
+        const other = yield* TcpTransport.make({ ...anyPort, minReconnectDelay: 1, maxReconnectDelay: 2 })
         yield* openNode(other, b, { a: site.address }, { clusterName: ClusterName.make("x") })
         yield* logged(lines, /Warn: Refused a connection from 127/)
         yield* logged(lines, /Warn: a at 127\.0\.0\.1:\d+ refuses this node: node a belongs to cluster test/)

@@ -14,7 +14,7 @@ import {
 import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import { RaftMessage } from "@effect-raft/core/RaftMessage"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

@@ -8,7 +8,6 @@ import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -65,10 +64,7 @@ export const make = Effect.fnUntraced(function* (options: MemberOptions) {
 })
 
 const filesBelow = (directory: string) =>
-  Layer.provide(
-    FileStorage.layer({ directory: ({ nodeId }) => NodePath.join(directory, nodeId) }),
-    NodeLogFileSystem.layer
-  )
+  FileStorage.layer({ directory: ({ nodeId }) => NodePath.join(directory, nodeId) })
 
 /** Whether `init` is a repetition of the message that started this node. */
 export const isCalled = (member: Member, init: Message.Init): boolean =>

@@ -1,7 +1,7 @@
 /**
  * The exit codes of the `effect-raft` command. Errors for the user are {@link CommandFailed}, with a message and an exit code.
  */
-import * as FileErrors from "@effect-raft/storage-file/internal/fs/FileErrors"
+import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -91,4 +91,4 @@ export const writerCodesHelp =
 
 /** The reason of a file error, in the same words as in a node's log. */
 export const fileErrorText = (error: PlatformError.PlatformError): string =>
-  FileErrors.errnoMessage(error.reason.cause ?? error)
+  FileAdmin.errnoMessage(error.reason.cause ?? error)

@@ -4,8 +4,7 @@
  * The plan is stored in the cluster's directory as `cluster.json`, so that a later start has the same nodes and ports. A flag
  * that contradicts it is an error.
  */
-import * as FileErrors from "@effect-raft/storage-file/internal/fs/FileErrors"
-import * as StoreDirectory from "@effect-raft/storage-file/internal/fs/StoreDirectory"
+import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -128,10 +127,9 @@ export const keep = Effect.fnUntraced(
     const path = yield* Path.Path
     const file = path.join(directory, planFileName)
     const saved: SavedPlan = { clusterName, basePort, nodes: nodes.length }
-    yield* Effect.try({
-      try: () => StoreDirectory.make(directory),
-      catch: (cause) => unusableAs(directory, FileErrors.errnoMessage(cause))
-    })
+    yield* Effect.mapError(FileAdmin.makeDirectory(directory), ({ reason }) =>
+      unusableAs(directory, reason._tag === "IoFailed" ? reason.detail : reason.message)
+    )
     yield* fs.writeFileString(
       `${file}.new`,
       `${yield* Effect.orDie(Schema.encodeEffect(SavedPlanJson)(saved))}\n`

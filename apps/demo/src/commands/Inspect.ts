@@ -2,14 +2,8 @@
  * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It only reads.
  */
 import type { GroupId } from "@effect-raft/core/Identity"
-import * as Inspect from "@effect-raft/storage-file/internal/admin/Inspect"
-import {
-  type EntryRange,
-  InspectionReport,
-  type Verdict
-} from "@effect-raft/storage-file/internal/admin/Inspect"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
-import { headerBytes } from "@effect-raft/storage-file/internal/log/SegmentHeader"
+import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
+import { InspectionReport } from "@effect-raft/storage-file/FileAdmin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
@@ -58,10 +52,7 @@ const ofBackup = Effect.fnUntraced(function* (path: string, json: boolean) {
 })
 
 const ofDirectory = Effect.fnUntraced(function* (path: string, group: GroupId, json: boolean) {
-  const report = yield* Inspect.inspect(path, group).pipe(
-    Effect.provide(NodeLogFileSystem.layer),
-    Effect.mapError((error) => fail(error.message))
-  )
+  const report = yield* FileAdmin.inspect(path, group).pipe(Effect.mapError((error) => fail(error.message)))
   yield* Console.log(json ? toJson(report) : of(report))
   const { verdict } = report
   if (verdict._tag === "Damaged" || verdict._tag === "UnsupportedFormat") {
@@ -80,7 +71,7 @@ export const of = (report: InspectionReport): string =>
         `${records} records`,
         rangesOf(entries),
         `${usedBytes} of ${fileBytes} bytes`,
-        isSealed ? "sealed" : usedBytes > headerBytes ? "open" : "ready",
+        isSealed ? "sealed" : records > 0 ? "open" : "ready",
         problem ?? ""
       ])
     ),
@@ -139,7 +130,7 @@ const section = (title: string, rows: ReadonlyArray<ReadonlyArray<string>>): Rea
 /** A log can have many terms. */
 const shownRanges = 4
 
-const rangesOf = (ranges: ReadonlyArray<EntryRange>): string => {
+const rangesOf = (ranges: InspectionReport["segments"][number]["entries"]): string => {
   if (ranges.length === 0) return "no entries"
   const shown = ranges
     .slice(-shownRanges)
@@ -148,7 +139,7 @@ const rangesOf = (ranges: ReadonlyArray<EntryRange>): string => {
 }
 
 /** Whether a node can start on the directory. */
-const ofVerdict = (verdict: Verdict): string => {
+const ofVerdict = (verdict: InspectionReport["verdict"]): string => {
   switch (verdict._tag) {
     case "Empty":
       return "empty; a node would create a new store here"

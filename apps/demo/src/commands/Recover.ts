@@ -1,6 +1,5 @@
 /** `effect-raft recover`: continues with one remaining node after a majority of the voters was lost for good. */
-import * as Recover from "@effect-raft/storage-file/internal/admin/Recover"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
+import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -33,15 +32,12 @@ export const recover = Command.make(
   "recover",
   flags,
   Effect.fnUntraced(function* ({ address, directory, dryRun, group }) {
-    const recovery = yield* Recover.recover({
+    const recovery = yield* FileAdmin.recover({
       directory,
       groupId: group,
       dryRun,
-      ...(Option.isNone(address) ? {} : { address: address.value })
-    }).pipe(
-      Effect.provide(NodeLogFileSystem.layer),
-      Effect.mapError((error) => fail(error.message))
-    )
+      address: Option.getOrUndefined(address)
+    }).pipe(Effect.mapError((error) => fail(error.message)))
     yield* Effect.forEach(warnings, (warning) => Console.error(`WARNING: ${warning}`), { discard: true })
     yield* Console.log(textOf(recovery, directory, dryRun))
   })
@@ -74,12 +70,12 @@ const warnings = [
 ]
 
 const textOf = (
-  { continuesAfter, former, owner, index, lastIndex, lastTerm, membership, term }: Recover.Recovery,
+  { continuesAfter, previous, owner, index, lastIndex, lastTerm, membership, term }: FileAdmin.Recovery,
   directory: string,
   dryRun: boolean
 ): string => {
   const [self] = membership.voters
-  const before = former === undefined ? "not in the log" : MembersText.of(former)
+  const before = previous === undefined ? "not in the log" : MembersText.of(previous)
   return [
     dryRun ? "dry run: nothing was written" : `done: recorded in the entry at index ${index} of term ${term}`,
     `node:     ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,

@@ -2,8 +2,7 @@
 import * as Membership from "@effect-raft/core/Membership"
 import { ClusterName, NodeId } from "@effect-raft/core/Identity"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as RestoreStore from "@effect-raft/storage-file/internal/admin/Restore"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
+import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -55,7 +54,7 @@ export const restore = Command.make(
       nodeId: NodeId.make(nodeId)
     }
     const continuesAfter = yield* BackupFile.use(file, ({ contents }) =>
-      RestoreStore.restore({
+      FileAdmin.restore({
         directory,
         owner,
         meta: { ...header.snapshot, membership: Membership.ofVoters(members) },
@@ -63,7 +62,6 @@ export const restore = Command.make(
         continueAfter: Option.getOrUndefined(continueAfter)
       })
     ).pipe(
-      Effect.provide(NodeLogFileSystem.layer),
       Effect.mapError((error) =>
         error._tag === "CommandFailed"
           ? error

@@ -11,7 +11,6 @@ import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
@@ -142,7 +141,6 @@ const raftOf = (options: NodeOptions) =>
   }).pipe(
     Layer.provide(clientServerOf(options)),
     Layer.provide(FileStorage.layer({ directory: options.directory })),
-    Layer.provide(NodeLogFileSystem.layer),
     Layer.provide(options.gate?.transport ?? Layer.empty),
     Layer.provide(
       TcpTransport.layer({

@@ -11,7 +11,7 @@ import { Term } from "@effect-raft/core/internal/model/Term"
 import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
 import { FrameReader, MalformedFrame } from "@effect-raft/transport-tcp/internal/frames/FrameReader"
 import { FrameWriter } from "@effect-raft/transport-tcp/internal/frames/FrameWriter"
-import * as MessageCodec from "@effect-raft/transport-tcp/internal/frames/MessageCodec"
+import * as MessageFrame from "@effect-raft/transport-tcp/internal/frames/MessageFrame"
 import * as Preamble from "@effect-raft/transport-tcp/internal/frames/Preamble"
 import type { SchemaFrame } from "@effect-raft/transport-tcp/internal/frames/SchemaFrame"
 import * as HandshakeFrames from "@effect-raft/transport-tcp/internal/peers/HandshakeFrames"
@@ -139,9 +139,9 @@ const examples: Examples = {
 
 const message = (example: RaftMessage): Format =>
   frame(example, {
-    encode: (value) => written((writer) => MessageCodec.encode(writer, value)),
+    encode: (value) => written((writer) => MessageFrame.encode(writer, value)),
     decode: (reader) => {
-      const decoded = MessageCodec.decode(reader)
+      const decoded = MessageFrame.decode(reader)
       if (decoded instanceof MalformedFrame) throw decoded
       return decoded
     }

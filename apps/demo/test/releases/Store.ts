@@ -8,7 +8,6 @@ import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
 import type { KvCommand, KvReply } from "@effect-raft/kv/internal/machine/KvCommand"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -29,7 +28,6 @@ export const layer = (directory: string) =>
       })
     ),
     Layer.provide(FileStorage.layer({ directory, segmentBytes: 4096 })),
-    Layer.provide(NodeLogFileSystem.layer),
     Layer.provide(RaftTransport.layerMemory),
     Layer.provideMerge(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: 0 }))
   )

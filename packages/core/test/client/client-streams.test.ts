@@ -1,7 +1,11 @@
 /** The node's side of subscriptions: credit, clients that do not read, and turns. */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { type AcceptOptions, type ClientAnswer, creditOf } from "../../src/RaftClientTransport.ts"
+import {
+  type AcceptOptions,
+  type ClientAnswer,
+  creditOf
+} from "../../src/internal/ports/RaftClientTransport.ts"
 import * as Feed from "@effect-raft/testing/internal/Feed"
 import type * as RaftTest from "@effect-raft/testing/RaftTest"
 import { clientTestOf } from "./ClientTest.ts"

@@ -4,11 +4,11 @@ import { Term } from "@effect-raft/core/internal/model/Term"
 import { fingerprint } from "@effect-raft/testing/internal/contracts/RaftMessageArbitrary"
 import { FrameReader, MalformedFrame } from "../../src/internal/frames/FrameReader.ts"
 import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
-import * as MessageCodec from "../../src/internal/frames/MessageCodec.ts"
+import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
 
 export const encode = (messages: ReadonlyArray<RaftMessage>): Buffer => {
   const writer = new FrameWriter()
-  for (const message of messages) MessageCodec.encode(writer, message)
+  for (const message of messages) MessageFrame.encode(writer, message)
   return Buffer.from(writer.take())
 }
 
@@ -28,10 +28,9 @@ export const decode = (
     start = end
     try {
       while (reader.next()) {
-        const message = MessageCodec.decode(reader)
+        const message = MessageFrame.decode(reader)
         seen.push(message)
         if (message instanceof MalformedFrame) return seen
-        if (MessageCodec.holdsViews(message)) reader.keep()
       }
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error

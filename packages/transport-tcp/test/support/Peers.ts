@@ -10,7 +10,7 @@ import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/model/Term"
 import type * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
-import * as MessageCodec from "../../src/internal/frames/MessageCodec.ts"
+import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
 import * as HandshakeFrames from "../../src/internal/peers/HandshakeFrames.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import * as Effect from "effect/Effect"
@@ -138,7 +138,7 @@ export const anyPort = { listen: "127.0.0.1:0" } as const
 
 export const frameOf = (message: RaftMessage): Buffer => {
   const writer = new FrameWriter()
-  MessageCodec.encode(writer, message)
+  MessageFrame.encode(writer, message)
   return writer.take()
 }
 

@@ -29,7 +29,6 @@ import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
 import type { Term } from "@effect-raft/core/internal/model/Term"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as Record from "@effect-raft/storage-file/internal/log/Record"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -160,8 +159,7 @@ const owner = {
   nodeId: "n1" as NodeId
 }
 
-const storageAt = (directory: string) =>
-  FileStorage.layer({ directory }).pipe(Layer.provide(NodeLogFileSystem.layer))
+const storageAt = (directory: string) => FileStorage.layer({ directory })
 
 const failed = (error: { readonly message: string }) => new BenchFailed({ message: error.message })
 

@@ -9,7 +9,6 @@ import { runInNewContext } from "node:vm"
 import * as Raft from "@effect-raft/core/internal/Raft"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeLogFileSystem from "@effect-raft/storage-file/internal/fs/NodeLogFileSystem"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Ports from "@effect-raft/demo/cluster/Ports"
@@ -42,8 +41,7 @@ const startAll = Effect.fnUntraced(function* (directory: string, groups: number)
     ).pipe(
       Layer.provide(TcpClientServer.layer({ listen: `127.0.0.1:${base + 3 + at}` })),
       Layer.provide(TcpTransport.layer({ listen: members[nodeId]! })),
-      Layer.provide(FileStorage.layer({ directory: NodePath.join(directory, nodeId) })),
-      Layer.provide(NodeLogFileSystem.layer)
+      Layer.provide(FileStorage.layer({ directory: NodePath.join(directory, nodeId) }))
     )
   yield* Effect.forEach(ids, (id, at) => Layer.build(nodeOf(id, at)), { concurrency: "unbounded" })
 })

@@ -120,7 +120,12 @@ export class MemoryClients extends Context.Service<MemoryClients, MemoryClientTr
   "@effect-raft/core/MemoryClientTransport"
 ) {}
 
-/** The transport and its network. */
+/**
+ * The transport and its network.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer: Layer.Layer<MemoryClients | RaftClientTransport> = Layer.effectContext(
   Effect.map(make, (network) =>
     Context.make(MemoryClients, network).pipe(Context.add(RaftClientTransport, network.transport))

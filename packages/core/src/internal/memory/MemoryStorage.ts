@@ -113,7 +113,12 @@ const fail = (reason: RaftStorage.StorageError["reason"]) =>
 const locationOf = ({ clusterName, groupId, nodeId }: StoreOwner): string =>
   `memory:${clusterName}/${groupId}/${nodeId}`
 
-/** A new storage each time the layer is built. */
+/**
+ * A new storage each time the layer is built.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer: Layer.Layer<RaftStorage.RaftStorage> = Layer.sync(RaftStorage.RaftStorage, make)
 
 /** An unfinished snapshot. */

@@ -171,5 +171,10 @@ const idInUse = (nodeId: NodeId): TransportError =>
 /** A perfect network: messages to open nodes arrive immediately and in order. */
 export const make: Effect.Effect<RaftTransport["Service"]> = Effect.sync(() => makeWith(immediate))
 
-/** A perfect network for all nodes that share this layer. */
+/**
+ * A perfect network for all nodes that share this layer.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer: Layer.Layer<RaftTransport> = Layer.effect(RaftTransport, make)

@@ -11,7 +11,7 @@
  * Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and
  * the receiver.
  *
- * Over TCP, `MessageCodec` of `transport-tcp` encodes the frequent messages by hand, and the others from these Schemas.
+ * `wire/MessageCodec` encodes the frequent messages by hand, and the others from these Schemas.
  * They also serve the trace, the tests, and transports that send JSON.
  */
 import * as Effect from "effect/Effect"
@@ -229,7 +229,12 @@ export const StateDigest = Schema.TaggedStruct("StateDigest", {
 })
 export type StateDigest = typeof StateDigest.Type
 
-/** Every message between peers. */
+/**
+ * Every message between peers.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const RaftMessage = Schema.Union([
   PreVote,
   PreVoteReply,

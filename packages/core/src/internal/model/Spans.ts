@@ -20,7 +20,12 @@ const format = /^00-([0-9a-f]{32})-([0-9a-f]{16})-0([01])$/
 export const TraceParent = Schema.String.check(Schema.isPattern(format))
 export type TraceParent = typeof TraceParent.Type
 
-/** The size of every `TraceParent` in UTF-8. */
+/**
+ * The size of every `TraceParent` in UTF-8.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const traceParentBytes = 55
 
 /**

@@ -15,7 +15,12 @@ import type { ClusterId } from "../model/ClusterIdentity.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { TraceParent } from "../model/Spans.ts"
 
-/** The client could not connect. Nothing was sent. */
+/**
+ * The client could not connect. Nothing was sent.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ConnectFailed extends Schema.TaggedError<ConnectFailed>()("ConnectFailed", {
   endpoint: Schema.String,
   detail: Schema.String,
@@ -29,7 +34,12 @@ export class ConnectFailed extends Schema.TaggedError<ConnectFailed>()("ConnectF
   }
 }
 
-/** The functions of a client that the transport calls. All are synchronous and fast, and never throw. */
+/**
+ * The functions of a client that the transport calls. All are synchronous and fast, and never throw.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ConnectionHandler {
   /** Answers arrived. Their bytes may be views of a buffer, which is never modified afterwards. */
   readonly onAnswers: (answers: ReadonlyArray<ClientAnswer>) => void
@@ -37,7 +47,12 @@ export interface ConnectionHandler {
   readonly onLost: (detail: string) => void
 }
 
-/** The node to connect to, and the expected cluster, group and state machine. */
+/**
+ * The node to connect to, and the expected cluster, group and state machine.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ConnectOptions {
   /** A node's address for clients, in the format of the transport ("127.0.0.1:7201"). */
   readonly endpoint: string
@@ -49,12 +64,24 @@ export interface ConnectOptions {
   readonly handler: ConnectionHandler
 }
 
+/**
+ * The client's end of an open connection.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ClientConnection {
   readonly handshake: ServerHandshake
   /** Queues a request and returns immediately; `false` if it will certainly not be sent. */
   readonly send: (request: ClientRequest) => boolean
 }
 
+/**
+ * The service that an adapter provides to clients. It connects to the endpoint of a node.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class RaftClientTransport extends Context.Service<
   RaftClientTransport,
   {
@@ -65,7 +92,12 @@ export class RaftClientTransport extends Context.Service<
   }
 >()("@effect-raft/core/RaftClientTransport") {}
 
-/** A client's connection on the side of the node. The listener passes requests to it and sends the answers. */
+/**
+ * A client's connection on the side of the node. The listener passes requests to it and sends the answers.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface AcceptedConnection {
   /**
    * Accepts requests and returns immediately. Each request gets exactly one answer, unless the connection ends
@@ -81,9 +113,20 @@ export interface AcceptedConnection {
   readonly end: () => void
 }
 
-/** Whether a query can be answered now. Answers may be large, so they are only created when there is room for them. */
+/**
+ * Whether a query can be answered now. Answers may be large, so they are only created when there is room for them.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Room = "Now" | "Later" | Overloaded
 
+/**
+ * How a listener takes the answers for one connection.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface AcceptOptions {
   /**
    * Called before each query is answered. After "Later", the listener must call {@link AcceptedConnection.resume}.
@@ -117,6 +160,12 @@ export const excessOf = (
     ? undefined
     : new AnswerTooLarge({ bytes: bytes.byteLength, maxBytes: maxAnswerBytes, isApplied })
 
+/**
+ * The node's side: it serves the connections that a listener accepts.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class RaftClientService extends Context.Service<
   RaftClientService,
   {
@@ -126,7 +175,12 @@ export class RaftClientService extends Context.Service<
   }
 >()("@effect-raft/core/RaftClientService") {}
 
-/** A listener for remote clients. It serves all groups of the program. */
+/**
+ * A listener for remote clients. It serves all groups of the program.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ClientListener {
   /** The address at which clients reach it, to which other nodes redirect them; `null` if there is none. */
   readonly address: string | null
@@ -134,7 +188,12 @@ export interface ClientListener {
   readonly serve: (group: RaftClientService["Service"]) => Effect.Effect<void, never, Scope.Scope>
 }
 
-/** The listener that serves the group of a `Raft.layer`. Without one, a group has no remote clients. */
+/**
+ * The listener that serves the group of a `Raft.layer`. Without one, a group has no remote clients.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export const RaftClientListener = Context.Reference<ClientListener>("@effect-raft/core/RaftClientListener", {
   defaultValue: () => ({ address: null, serve: () => Effect.void })
 })
@@ -226,14 +285,37 @@ export interface CancelRequest {
 /** Requests that concern a stream. They are not answered like others. */
 export type StreamRequest = SubscribeRequest | CreditRequest | CancelRequest
 
-/** Requests that are proposed as log entries. */
+/**
+ * Requests that are proposed as log entries.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type ProposalRequest = ProposeRequest | OpenSessionRequest | SessionRequest
 
+/**
+ * What a client sends to a node.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type ClientRequest = ProposalRequest | QueryRequest | AwaitLeaderRequest | StreamRequest
 
+/**
+ * Whether a request appends to the log.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const isProposalRequest = (request: ClientRequest): request is ProposalRequest =>
   request._tag === "Propose" || request._tag === "OpenSession" || request._tag === "Session"
 
+/**
+ * Whether a request opens, continues or cancels a stream.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const isStreamRequest = (request: ClientRequest): request is StreamRequest =>
   request._tag === "Subscribe" || request._tag === "Credit" || request._tag === "Cancel"
 
@@ -276,6 +358,12 @@ export interface EndAnswer {
   readonly reason: RaftErrorReason
 }
 
+/**
+ * What a node sends to a client: a result, an error, or an item or the end of a stream.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type ClientAnswer = DoneAnswer | FailedAnswer | ItemAnswer | EndAnswer
 
 /** Both ends need memory for each item, also for an empty one. */
@@ -284,7 +372,12 @@ const itemOverheadBytes = 64
 /** The credit that an item uses. */
 export const creditOf = (item: Uint8Array): number => item.byteLength + itemOverheadBytes
 
-/** What a node sends to a client that has connected. */
+/**
+ * What a node sends to a client that has connected.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ServerHandshake {
   readonly clusterName: ClusterName
   /** The id of the cluster; `null` while the node belongs to none. */
@@ -301,7 +394,12 @@ export interface ServerHandshake {
   readonly leaderAt: string | null
 }
 
-/** Why a client that expects this cluster, group and state machine is refused, or `undefined`. */
+/**
+ * Why a client that expects this cluster, group and state machine is refused, or `undefined`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const refusalOf = (
   wanted: Pick<ServerHandshake, "clusterId" | "clusterName" | "groupId" | "machineName">,
   { clusterId, clusterName, groupId, machineName, nodeId }: ServerHandshake

@@ -21,17 +21,32 @@ import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as Term from "../model/Term.ts"
 
-/** The node that a store belongs to. Every file names it, and no other node can open the store. */
+/**
+ * The node that a store belongs to. Every file names it, and no other node can open the store.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const StoreOwner = Schema.Struct({ clusterName: ClusterName, groupId: GroupId, nodeId: NodeId })
 export type StoreOwner = typeof StoreOwner.Type
 
-/** The persistent state of the paper's figure 2, without the log. */
+/**
+ * The persistent state of the paper's figure 2, without the log.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface HardState {
   readonly currentTerm: Term.Term
   readonly votedFor: NodeId | null
 }
 
-/** Changes that become durable together. They are applied in this order: hard state, truncation, base, blocks. */
+/**
+ * Changes that become durable together. They are applied in this order: hard state, truncation, base, blocks.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface WriteBatch {
   readonly hardState?: HardState
   /** Remove the entries from this index on. Must be after the base of the log. */
@@ -52,7 +67,12 @@ export interface WriteBatch {
   readonly committed?: LogIndex.LogIndex
 }
 
-/** The contents of a store when it was opened. */
+/**
+ * The contents of a store when it was opened.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface RecoveredState {
   /** Term 0 and no vote if the store is new. */
   readonly hardState: HardState
@@ -73,7 +93,12 @@ export interface RecoveredState {
   readonly notes: ReadonlyArray<string>
 }
 
-/** An open store. Only one `write` may run at a time. */
+/**
+ * An open store. Only one `write` may run at a time.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface LogStore {
   readonly recovered: RecoveredState
   /**
@@ -90,10 +115,20 @@ export interface LogStore {
   readonly snapshots: SnapshotStore
 }
 
-/** Whether a snapshot is taken from the node's own state machine or received from the leader. */
+/**
+ * Whether a snapshot is taken from the node's own state machine or received from the leader.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type SnapshotPurpose = "Take" | "Receive"
 
-/** The snapshots of one store. Other fibers may use them while `write` runs. */
+/**
+ * The snapshots of one store. Other fibers may use them while `write` runs.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface SnapshotStore {
   /**
    * Begins to write a snapshot. With `resume`, it continues an unfinished snapshot with the same `purpose` and
@@ -114,6 +149,9 @@ export interface SnapshotStore {
  * Only one fiber may use it at a time. If an operation fails or is interrupted, only the writer becomes unusable: the
  * previous snapshot remains the newest one, and the log can be written. After a failure, the store may remove the
  * unfinished snapshot, so that a full disk has space for the log.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export interface SnapshotWriter {
   /** The number of bytes that are already written; 0 unless an unfinished snapshot is continued. */
@@ -127,6 +165,12 @@ export interface SnapshotWriter {
   readonly commit: Effect.Effect<void, StorageError>
 }
 
+/**
+ * An open snapshot, from which ranges of bytes are read.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface SnapshotReader {
   readonly meta: SnapshotMeta
   readonly sizeBytes: number
@@ -138,7 +182,12 @@ export interface SnapshotReader {
   readonly read: (offset: number, maxBytes: number) => Effect.Effect<Uint8Array, StorageError>
 }
 
-/** Another process, or another node in this process, has opened the store. */
+/**
+ * Another process, or another node in this process, has opened the store.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class StoreLocked extends Schema.TaggedError<StoreLocked>()("StoreLocked", {
   location: Schema.String,
   owner: Schema.String
@@ -148,7 +197,12 @@ export class StoreLocked extends Schema.TaggedError<StoreLocked>()("StoreLocked"
   }
 }
 
-/** The store belongs to another node, group or cluster. */
+/**
+ * The store belongs to another node, group or cluster.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignStore", {
   location: Schema.String,
   expected: StoreOwner,
@@ -161,11 +215,21 @@ export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignSto
   }
 }
 
-/** What an operator can do about a damaged store. */
+/**
+ * What an operator can do about a damaged store.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const damageAdvice =
   "Remove the node from the cluster and add it again with an empty directory; if it is the only node, restore a backup. Do not put an older copy of the directory in its place: the copy lacks votes and entries that the node has acknowledged"
 
-/** The store contains bytes that have changed since they were written. Nothing was changed. */
+/**
+ * The store contains bytes that have changed since they were written. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class DamagedStore extends Schema.TaggedError<DamagedStore>()("DamagedStore", {
   location: Schema.String,
   offset: Schema.Natural,
@@ -176,7 +240,12 @@ export class DamagedStore extends Schema.TaggedError<DamagedStore>()("DamagedSto
   }
 }
 
-/** The directory is not empty, and its contents are not those of a store. Nothing was changed. */
+/**
+ * The directory is not empty, and its contents are not those of a store. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class NotAStore extends Schema.TaggedError<NotAStore>()("NotAStore", {
   location: Schema.String,
   found: Schema.String
@@ -186,7 +255,12 @@ export class NotAStore extends Schema.TaggedError<NotAStore>()("NotAStore", {
   }
 }
 
-/** This program does not support the format version of the store. Nothing was changed. */
+/**
+ * This program does not support the format version of the store. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class UnsupportedFormat extends Schema.TaggedError<UnsupportedFormat>()("UnsupportedFormat", {
   location: Schema.String,
   found: Schema.Natural,
@@ -200,6 +274,9 @@ export class UnsupportedFormat extends Schema.TaggedError<UnsupportedFormat>()("
 /**
  * An operation of the file system failed. After a failed write of the log, do not use the store again. After a failed
  * write of a snapshot, do not use its writer again. Acknowledged data is safe.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class IoFailed extends Schema.TaggedError<IoFailed>()("IoFailed", {
   operation: Schema.String,
@@ -211,6 +288,12 @@ export class IoFailed extends Schema.TaggedError<IoFailed>()("IoFailed", {
   }
 }
 
+/**
+ * An operation of a store failed; `reason` says why.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class StorageError extends Schema.TaggedError<StorageError>()("StorageError", {
   reason: Schema.Union([StoreLocked, ForeignStore, NotAStore, DamagedStore, UnsupportedFormat, IoFailed])
 }) {
@@ -219,6 +302,12 @@ export class StorageError extends Schema.TaggedError<StorageError>()("StorageErr
   }
 }
 
+/**
+ * The service that a storage adapter provides. It opens the store of one node of one group.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class RaftStorage extends Context.Service<
   RaftStorage,
   {
@@ -230,7 +319,12 @@ export class RaftStorage extends Context.Service<
   }
 >()("@effect-raft/core/RaftStorage") {}
 
-/** The contents of a store: the result of all its batches. {@link applyBatch} modifies it. */
+/**
+ * The contents of a store: the result of all its batches. {@link applyBatch} modifies it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface StoredState {
   hardState: HardState
   base: EntryId
@@ -239,7 +333,12 @@ export interface StoredState {
   committed: LogIndex.LogIndex
 }
 
-/** An empty store. */
+/**
+ * An empty store.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const emptyState = (): StoredState => ({
   hardState: { currentTerm: Term.zero, votedFor: null },
   base: { index: LogIndex.zero, term: Term.zero },
@@ -247,7 +346,12 @@ export const emptyState = (): StoredState => ({
   committed: LogIndex.zero
 })
 
-/** Whether a node has already used this log. */
+/**
+ * Whether a node has already used this log.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const isUsed = ({
   base,
   blocks,
@@ -255,11 +359,21 @@ export const isUsed = ({
 }: Pick<StoredState, "base" | "hardState"> & { readonly blocks: ReadonlyArray<EntryBlock> }): boolean =>
   hardState.currentTerm > 0 || base.index > 0 || blocks.length > 0
 
-/** Index of the last entry, or of the base if there is none. */
+/**
+ * Index of the last entry, or of the base if there is none.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const lastIndexOf = (state: StoredState): LogIndex.LogIndex =>
   state.blocks.length === 0 ? state.base.index : LogEntry.lastIndex(state.blocks[state.blocks.length - 1]!)
 
-/** Where a log begins and ends, and what of it is committed: sufficient to check the next batch. */
+/**
+ * Where a log begins and ends, and what of it is committed: sufficient to check the next batch.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface LogExtent {
   /** The entry before the first one. */
   readonly base: EntryId
@@ -268,13 +382,24 @@ export interface LogExtent {
   readonly committed: LogIndex.LogIndex
 }
 
+/**
+ * The first and last positions of a stored log.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const extentOf = (state: StoredState): LogExtent => ({
   base: state.base,
   lastIndex: lastIndexOf(state),
   committed: state.committed
 })
 
-/** The extent of a log after a valid batch. */
+/**
+ * The extent of a log after a valid batch.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const extentAfter = (log: LogExtent, batch: WriteBatch): LogExtent => ({
   base: baseAfter(log, batch),
   lastIndex:
@@ -302,6 +427,9 @@ const lastIndexBeforeBlocks = (log: LogExtent, batch: WriteBatch): LogIndex.LogI
 /**
  * Why a batch is invalid for a log: it removes compacted or committed entries, leaves a gap, contains existing
  * entries or decreasing terms, or has a commit index after the end of the log.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const problemWithBatch = (log: LogExtent, batch: WriteBatch): string | undefined => {
   if (batch.truncateFrom !== undefined && batch.truncateFrom <= log.base.index)
@@ -326,7 +454,12 @@ export const problemWithBatch = (log: LogExtent, batch: WriteBatch): string | un
 /** Whether a snapshot covers all committed entries and replaces the whole log. */
 const isCovered = (log: LogExtent, batch: WriteBatch): boolean => baseAfter(log, batch).index >= log.committed
 
-/** Why the log cannot be compacted to the base of `batch`, if `snapshot` is the newest one. */
+/**
+ * Why the log cannot be compacted to the base of `batch`, if `snapshot` is the newest one.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const problemWithBase = (
   { base }: WriteBatch,
   snapshot: SnapshotMeta | undefined
@@ -337,7 +470,12 @@ export const problemWithBase = (
     : `the log begins after index ${base.index}, but the newest snapshot ends at index ${covered}`
 }
 
-/** Applies a valid batch to the contents of a store, without copying entries. */
+/**
+ * Applies a valid batch to the contents of a store, without copying entries.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const applyBatch = (state: StoredState, batch: WriteBatch): void => {
   if (batch.hardState !== undefined) state.hardState = batch.hardState
   if (batch.truncateFrom !== undefined) truncate(state.blocks, batch.truncateFrom)

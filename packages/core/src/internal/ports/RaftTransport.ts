@@ -14,7 +14,12 @@ import type { PeerAddress } from "../model/Membership.ts"
 import { type ClusterName, type GroupId, NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 
-/** The transport cannot listen at the address, for example because it is in use. */
+/**
+ * The transport cannot listen at the address, for example because it is in use.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ListenFailed extends Schema.TaggedError<ListenFailed>()("ListenFailed", {
   connectionsFrom: Schema.Literals(["peers", "clients"]).pipe(
     Schema.withConstructorDefault(Effect.succeed("peers"))
@@ -27,7 +32,12 @@ export class ListenFailed extends Schema.TaggedError<ListenFailed>()("ListenFail
   }
 }
 
-/** The transport cannot parse an address. */
+/**
+ * The transport cannot parse an address.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("InvalidAddress", {
   nodeId: NodeId,
   address: Schema.String,
@@ -38,6 +48,12 @@ export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("Invali
   }
 }
 
+/**
+ * A transport cannot listen, or an address is invalid; `reason` says which.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class TransportError extends Schema.TaggedError<TransportError>()("TransportError", {
   reason: Schema.Union([ListenFailed, InvalidAddress])
 }) {
@@ -46,7 +62,12 @@ export class TransportError extends Schema.TaggedError<TransportError>()("Transp
   }
 }
 
-/** The functions of a node that its transport calls. All are synchronous and fast, and never throw. */
+/**
+ * The functions of a node that its transport calls. All are synchronous and fast, and never throw.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface TransportHandler {
   /**
    * A message arrived. The blocks in it may be views of a buffer, which is never modified afterwards. A transport in
@@ -73,14 +94,24 @@ export interface TransportHandler {
   readonly onRefused?: (peer: NodeId, detail: string) => void
 }
 
-/** Why two nodes do not connect. */
+/**
+ * Why two nodes do not connect.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface HandshakeRefusal {
   readonly detail: string
   /** Not an error: a later attempt may succeed. */
   readonly isTemporary: boolean
 }
 
-/** The identity of a node, its peers, and its handler. */
+/**
+ * The identity of a node, its peers, and its handler.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface EndpointOptions {
   readonly clusterName: ClusterName
   readonly groupId: GroupId
@@ -92,7 +123,12 @@ export interface EndpointOptions {
   readonly handler: TransportHandler
 }
 
-/** A node's access to the network. */
+/**
+ * A node's access to the network.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Endpoint {
   /**
    * Queues a message and returns immediately; `false` if the message was dropped, because the peer is unknown or the
@@ -109,6 +145,12 @@ export interface Endpoint {
   readonly reintroduce: Effect.Effect<void>
 }
 
+/**
+ * The service that a transport adapter provides. It opens the endpoint of one node of one group.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class RaftTransport extends Context.Service<
   RaftTransport,
   {

@@ -350,7 +350,12 @@ export const Verdict = Schema.TaggedUnion({
 })
 export type Verdict = typeof Verdict.Type
 
-/** What the directory of a node contains. */
+/**
+ * What the directory of a node contains.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const InspectionReport = Schema.Struct({
   directory: Schema.String,
   /** The last process that opened it, as text; `null` if unknown. */

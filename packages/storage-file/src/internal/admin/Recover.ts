@@ -3,7 +3,7 @@
  *
  * This gives up Raft's guarantees: uncommitted entries of this log become committed, and committed entries that it does not have are
  * lost. So an operator has to decide it, for the node with the longest log, while the node is stopped. The new cluster refuses the
- * former members.
+ * previous members.
  *
  * It writes one entry: the new membership, in a new term, with a record of the recovery. When the node starts, it continues its log
  * at the index in that record (see `Continuation`).
@@ -17,34 +17,45 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
-import * as FileStorage from "../../FileStorage.ts"
+import * as FileStore from "../FileStore.ts"
 import { LogFileSystem } from "../fs/LogFileSystem.ts"
 import * as Continuation from "./Continuation.ts"
 import * as Inspect from "./Inspect.ts"
 
-/** Which node to recover, and how. */
+/**
+ * Which node to recover, and how.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface RecoverOptions {
   readonly directory: string
   /** The group to recover. Others in the same directory are not changed. Default: "default". */
   readonly groupId?: GroupId
   /** The new address of the node. Default: the one in the log. */
-  readonly address?: string
+  readonly address?: string | undefined
   /**
    * Only returns what would be done. Nothing is changed or locked, so this also works while the node runs.
    */
   readonly dryRun?: boolean
-  /** As in {@link FileStorage.FileStorageOptions}. */
-  readonly segmentBytes?: number
 }
 
-/** The result of a recovery, or of a dry run. */
+/** Tests use small segments. */
+type Settings = RecoverOptions & { readonly segmentBytes?: number }
+
+/**
+ * The result of a recovery, or of a dry run.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Recovery {
   readonly owner: StoreOwner
   /** The last entry of the log. All entries up to it become committed. */
   readonly lastIndex: LogIndex
   readonly lastTerm: Term
-  /** The former membership; `undefined` if the log does not have it. */
-  readonly former: Membership.Membership | undefined
+  /** The previous membership; `undefined` if the log does not have it. */
+  readonly previous: Membership.Membership | undefined
   readonly membership: Membership.Membership
   /** The index of the new membership. */
   readonly index: LogIndex
@@ -53,7 +64,12 @@ export interface Recovery {
   readonly continuesAfter: LogIndex
 }
 
-/** The recovery was refused. Nothing was changed. */
+/**
+ * The recovery was refused. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class RecoverRefused extends Schema.TaggedError<RecoverRefused>()("RecoverRefused", {
   location: Schema.String,
   detail: Schema.String
@@ -65,18 +81,18 @@ export class RecoverRefused extends Schema.TaggedError<RecoverRefused>()("Recove
 
 /** Makes the node of this directory the only member, durably. */
 export const recover = (
-  options: RecoverOptions
+  options: Settings
 ): Effect.Effect<Recovery, StorageError | RecoverRefused, LogFileSystem> =>
   Effect.gen(function* () {
     const owner = yield* ownerIn(options)
     if (options.dryRun === true) {
       const files = yield* LogFileSystem
-      const found = yield* FileStorage.lookInto(files, options.directory, owner)
+      const found = yield* FileStore.lookInto(files, options.directory, owner)
       return yield* planOf(found, owner, options)
     }
     const store = yield* open(options, owner)
     const plan = yield* planOf(store.recovered, owner, options)
-    // First, so that the former members refuse this node from now on. If the log were written first and this failed, the node could lead
+    // First, so that the previous members refuse this node from now on. If the log were written first and this failed, the node could lead
     // alone, beside a majority of the others.
     yield* store.saveIdentity(yield* anotherCluster(plan))
     yield* write(store, plan)
@@ -84,16 +100,16 @@ export const recover = (
   }).pipe(Effect.scoped)
 
 /** A new cluster with the members that this one has had, until the log says that only this node is left. */
-const anotherCluster = ({ former = Membership.ofVoters({}) }: Recovery) =>
+const anotherCluster = ({ previous = Membership.ofVoters({}) }: Recovery) =>
   Effect.map(newStore, ({ storeId }) => ({
     storeId,
-    cluster: { id: clusterIdOf([storeId]), isCreated: true, membership: former }
+    cluster: { id: clusterIdOf([storeId]), isCreated: true, membership: previous }
   }))
 
 const refused = (location: string, detail: string) => Effect.fail(new RecoverRefused({ location, detail }))
 
 /** The owner in the directory. It is only read, because opening an empty directory would create a store. */
-const ownerIn = Effect.fnUntraced(function* ({ directory, groupId = defaultGroup }: RecoverOptions) {
+const ownerIn = Effect.fnUntraced(function* ({ directory, groupId = defaultGroup }: Settings) {
   const { owner, otherGroups, verdict } = yield* Inspect.inspect(directory, groupId)
   if (owner === null || verdict._tag === "Empty") {
     const others = otherGroups.length === 0 ? "" : `, only of ${otherGroups.join(", ")}`
@@ -109,21 +125,23 @@ const ownerIn = Effect.fnUntraced(function* ({ directory, groupId = defaultGroup
 })
 
 const open = (
-  { directory, segmentBytes }: RecoverOptions,
+  { directory, segmentBytes }: Settings,
   owner: StoreOwner
 ): Effect.Effect<LogStore, StorageError, LogFileSystem | Scope.Scope> =>
   Effect.flatMap(LogFileSystem, (files) =>
-    FileStorage.make(files, { directory, ...(segmentBytes === undefined ? {} : { segmentBytes }) })
+    FileStore.make(files, { directory, ...(segmentBytes === undefined ? {} : { segmentBytes }) })
   ).pipe(Effect.flatMap((storage) => storage.open(owner)))
 
 const planOf = Effect.fnUntraced(function* (
   recovered: Omit<RecoveredState, "notes">,
   owner: StoreOwner,
-  { address, directory }: RecoverOptions
+  { address, directory }: Settings
 ) {
-  const former = membershipIn(recovered)
-  const self = Membership.allMembers(former ?? Membership.ofVoters({})).find(({ id }) => id === owner.nodeId)
-  if (former !== undefined && self === undefined) {
+  const previous = membershipIn(recovered)
+  const self = Membership.allMembers(previous ?? Membership.ofVoters({})).find(
+    ({ id }) => id === owner.nodeId
+  )
+  if (previous !== undefined && self === undefined) {
     return yield* refused(
       directory,
       `node ${owner.nodeId} is no longer a member according to its log; recover a node that is`
@@ -152,7 +170,7 @@ const planOf = Effect.fnUntraced(function* (
     owner,
     lastIndex,
     lastTerm: lastBlock?.lastTerm ?? base.term,
-    former,
+    previous,
     membership: {
       _tag: "Simple",
       voters: [{ id: owner.nodeId, address: reachedAt }],
@@ -179,11 +197,11 @@ const membershipIn = ({
 }
 
 const write = Effect.fnUntraced(function* (store: LogStore, plan: Recovery) {
-  const { continuesAfter, former, owner, index, membership, term } = plan
+  const { continuesAfter, previous, owner, index, membership, term } = plan
   const nowMillis = yield* Clock.currentTimeMillis
   const payload = Membership.toRecoveryPayload(membership, {
     atMillis: nowMillis,
-    former: former ?? null,
+    former: previous ?? null,
     by: owner.nodeId,
     continuesAfter
   })

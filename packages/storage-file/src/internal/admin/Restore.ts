@@ -13,7 +13,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as FileStorage from "../../FileStorage.ts"
+import * as FileStore from "../FileStore.ts"
 import * as DirectoryLock from "../fs/DirectoryLock.ts"
 import * as GroupDirectory from "../fs/GroupDirectory.ts"
 import { type LogDirectory, LogFileSystem } from "../fs/LogFileSystem.ts"
@@ -22,7 +22,12 @@ import * as WriteAheadLog from "../log/WriteAheadLog.ts"
 import * as Snapshots from "../snapshots/Snapshots.ts"
 import * as Continuation from "./Continuation.ts"
 
-/** The directory is not empty. Nothing was changed. */
+/**
+ * The directory is not empty. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("DirectoryNotEmpty", {
   location: Schema.String,
   found: Schema.String
@@ -32,7 +37,12 @@ export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("
   }
 }
 
-/** `continueAfter` is too old, out of its range, or missing for a cluster of several members. Nothing was changed. */
+/**
+ * `continueAfter` is too old, out of its range, or missing for a cluster of several members. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvalid>()("ContinueAfterInvalid", {
   continueAfter: Schema.UndefinedOr(Schema.Number),
   /** The lowest valid value. */
@@ -52,7 +62,12 @@ export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvali
   }
 }
 
-/** The node that the new store is for, and what it contains. */
+/**
+ * The node that the new store is for, and what it contains.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface RestoreOptions<E, R> {
   /** Created if it does not exist. */
   readonly directory: string
@@ -68,14 +83,14 @@ export interface RestoreOptions<E, R> {
    * required. A time before the backup or more than 30 minutes ago is refused.
    */
   readonly continueAfter?: number | undefined
-  /** As in {@link FileStorage.FileStorageOptions}. */
-  readonly segmentBytes?: number
-  readonly snapshotChunkBytes?: number
 }
+
+/** Tests use small segments and chunks. */
+type Settings<E, R> = RestoreOptions<E, R> & Omit<FileStore.Options, "directory">
 
 /** Creates the store durably. Returns the index after which its log continues. */
 export const restore = <E, R>(
-  options: RestoreOptions<E, R>
+  options: Settings<E, R>
 ): Effect.Effect<LogIndex, StorageError | DirectoryNotEmpty | ContinueAfterInvalid | E, LogFileSystem | R> =>
   Effect.gen(function* () {
     const lastIndex = yield* continuationOf(options)
@@ -130,13 +145,13 @@ const begin = Effect.fnUntraced(function* (directory: LogDirectory) {
 
 const write = <E, R>(
   directory: LogDirectory,
-  options: RestoreOptions<E, R>
+  options: Settings<E, R>
 ): Effect.Effect<void, StorageError | E, R | Scope.Scope> =>
   Effect.gen(function* () {
     const { contents, meta, owner } = options
     const {
-      segmentBytes = FileStorage.defaultSegmentBytes,
-      snapshotChunkBytes = FileStorage.defaultSnapshotChunkBytes
+      segmentBytes = FileStore.defaultSegmentBytes,
+      snapshotChunkBytes = FileStore.defaultSnapshotChunkBytes
     } = options
     const snapshots = yield* Snapshots.open(directory, { owner, chunkBytes: snapshotChunkBytes })
     const writer = yield* snapshots.writer({ meta, purpose: "Receive" })

@@ -19,7 +19,12 @@ const explanations: Readonly<Record<string, string>> = {
   ENOMEM: "this machine is out of memory"
 }
 
-/** An explanation of an error of Node; its own message if there is none. */
+/**
+ * An explanation of an error of Node; its own message if there is none.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const errnoMessage = (cause: unknown): string => {
   if (!(cause instanceof Error)) return String(cause)
   const code = codeOf(cause)

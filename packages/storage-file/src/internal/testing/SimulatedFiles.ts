@@ -16,8 +16,7 @@ import * as StorageWitness from "@effect-raft/testing/internal/disk/StorageWitne
 import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import * as FileStorage from "../../FileStorage.ts"
-import type { FileStorageOptions } from "../../FileStorage.ts"
+import * as FileStore from "../FileStore.ts"
 import type { LogDirectory, LogFile, LogFileSystem } from "../fs/LogFileSystem.ts"
 import * as MemoryLogFileSystem from "./MemoryLogFileSystem.ts"
 import type { RestartOptions } from "./MemoryLogFileSystem.ts"
@@ -57,7 +56,7 @@ export const make: FaultyDisk.Make = ({ onEvent, seed }) => {
       Effect.suspend(() => {
         const machine = machineOf(owner)
         if (machine.disk.isPowerOff()) losePower(machine)
-        return FileStorage.make(filesOf(machine), options).pipe(
+        return FileStore.make(filesOf(machine), options).pipe(
           Effect.flatMap((storage) => storage.open(owner)),
           Effect.tap(({ recovered }) => Effect.sync(() => recovered.notes.forEach(() => onEvent("tailsCut"))))
         )
@@ -117,7 +116,7 @@ const newMachine = (seed: string, onEvent: Machine["onEvent"]): Machine => {
   }
 }
 
-const drawOptions = (seed: string): FileStorageOptions => {
+const drawOptions = (seed: string): FileStore.Options => {
   const dice = new Dice()
   dice.reset(hashText(`${seed}/files`), 0)
   return {

@@ -9,11 +9,11 @@ import {
   type ClientAnswer,
   type ClientRequest,
   isProposalRequest,
-  type ProposalRequest
+  type ProposalRequest,
+  traceParentBytes
 } from "@effect-raft/core/RaftClientTransport"
 import { OutcomeUnknown, RaftError, RaftErrorReason, Unreachable } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/Identity"
-import { traceParentBytes } from "@effect-raft/core/internal/model/Spans"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import { type FrameReader, MalformedFrame } from "../frames/FrameReader.ts"

@@ -12,7 +12,6 @@
  * - A frame larger than a slab is assembled in a buffer of exactly its size. The rest of the chunk after its end is
  *   processed after the frame was read.
  */
-import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import * as Schema from "effect/Schema"
 import { frameHeaderBytes } from "./FrameWriter.ts"
 
@@ -38,7 +37,6 @@ export interface BufferPolicy {
 
 const defaultPolicy: BufferPolicy = { slabBytes: 64 * 1024, useInPlaceFromBytes: 4 * 1024 }
 const noBytes = new Uint8Array(0)
-const utf8 = new TextDecoder("utf-8", { fatal: true })
 
 /**
  * Pass chunks to {@link feed}. After each, call {@link next} until it returns `false`, and read the frame after each
@@ -157,45 +155,6 @@ export class FrameReader {
 
   uint32(): number {
     return this.view.getUint32(this.advance(4), true)
-  }
-
-  natural(): number {
-    const value = this.view.getFloat64(this.advance(8), true)
-    if (!Number.isSafeInteger(value) || value < 0)
-      throw new MalformedFrame({ detail: `${value} is not a natural number` })
-    return value
-  }
-
-  logIndex(): LogIndex {
-    return this.natural() as LogIndex
-  }
-
-  term(): Term {
-    return this.natural() as Term
-  }
-
-  flag(): boolean {
-    const value = this.byte()
-    if (value > 1) throw new MalformedFrame({ detail: `${value} is neither 0 nor 1` })
-    return value === 1
-  }
-
-  /** Reads `count` items of at least `leastBytes` each. Throws immediately if the frame is too short for that many. */
-  list<A>(count: number, leastBytes: number, read: () => A): Array<A> {
-    if (count * leastBytes > this.remaining())
-      throw new MalformedFrame({ detail: "a list that is longer than its frame" })
-    const items: Array<A> = []
-    for (let done = 0; done < count; done++) items.push(read())
-    return items
-  }
-
-  text(): string {
-    const bytes = this.bytestring()
-    try {
-      return utf8.decode(bytes)
-    } catch {
-      throw new MalformedFrame({ detail: "a text that is not UTF-8" })
-    }
   }
 
   /** Bytes after their length, as {@link raw} returns them. */

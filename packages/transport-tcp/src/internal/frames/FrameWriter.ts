@@ -15,9 +15,6 @@
 /** Size of the header of a frame. */
 export const frameHeaderBytes = 8
 
-/** The encoded size of {@link FrameWriter.text}. */
-export const textBytes = (value: string): number => 4 + Buffer.byteLength(value)
-
 /** Idle connections must stay small: there may be thousands. */
 const minBufferBytes = 1024
 
@@ -62,14 +59,10 @@ export class FrameWriter {
     this.at = this.buffer.writeUInt32LE(value, this.at)
   }
 
-  /** A natural number up to 2^53, as a float64. */
-  natural(value: number): void {
-    this.at = this.buffer.writeDoubleLE(value, this.at)
-  }
-
-  /** UTF-8, preceded by its length. */
-  text(value: string): void {
-    this.bytestring(Buffer.from(value))
+  /** Returns the next bytes of the current frame, for the caller to fill. */
+  claim(bytes: number): Uint8Array {
+    this.at += bytes
+    return new Uint8Array(this.buffer.buffer, this.buffer.byteOffset + this.at - bytes, bytes)
   }
 
   /** Bytes, preceded by their length. */

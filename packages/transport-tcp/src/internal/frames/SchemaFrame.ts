@@ -8,33 +8,6 @@ import { frame } from "./FrameWriter.ts"
 /** A decoded value can take a hundred times the memory of its bytes, so it has a lower limit than a frame. */
 const maxValueBytes = 1024 * 1024
 
-export interface Body<A> {
-  readonly encode: (value: A) => Uint8Array
-  /** Reads the rest of the current frame; throws `MalformedFrame`. Unknown fields are skipped. */
-  readonly decode: (reader: FrameReader) => A
-}
-
-/** The codec of a frame's body. `name` is for error messages. */
-export const body = <A>(name: string, schema: Schema.Codec<A, unknown>): Body<A> => {
-  const codec = SchemaBinary.toCodec(schema)
-  const encode = Schema.encodeSync(codec)
-  const decode = Schema.decodeUnknownResult(codec)
-  return {
-    encode: (value) => encode(value),
-    decode: (reader) => {
-      const bytes = reader.remaining()
-      if (bytes > maxValueBytes)
-        throw new MalformedFrame({
-          detail: `a ${name} of ${bytes} bytes; at most ${maxValueBytes} are accepted`
-        })
-      const decoded = decode(reader.raw(bytes))
-      if (Result.isSuccess(decoded)) return decoded.success
-      const problem = printable(decoded.failure.message.replace(/\s+/g, " "))
-      throw new MalformedFrame({ detail: `an invalid ${name}: ${problem}` })
-    }
-  }
-}
-
 export interface SchemaFrame<A> {
   /** The whole frame. */
   readonly encode: (value: A, channel?: number) => Uint8Array
@@ -50,12 +23,23 @@ export const make = <Name extends string, A>(
   name: Name,
   schema: Schema.Codec<A, unknown>
 ): SchemaFrame<A> => {
-  const { decode, encode } = body(name, schema)
+  const codec = SchemaBinary.toCodec(schema)
+  const encode = Schema.encodeSync(codec)
+  const decode = Schema.decodeUnknownResult(codec)
   return {
     encode: (value, channel) => frame(types[name], encode(value), channel),
     decode: (reader) => {
-      if (reader.type === types[name]) return decode(reader)
-      throw new MalformedFrame({ detail: `a frame of type ${reader.type} during the handshake` })
+      if (reader.type !== types[name])
+        throw new MalformedFrame({ detail: `a frame of type ${reader.type} during the handshake` })
+      const bytes = reader.remaining()
+      if (bytes > maxValueBytes)
+        throw new MalformedFrame({
+          detail: `a ${name} of ${bytes} bytes; at most ${maxValueBytes} are accepted`
+        })
+      const decoded = decode(reader.raw(bytes))
+      if (Result.isSuccess(decoded)) return decoded.success
+      const problem = printable(decoded.failure.message.replace(/\s+/g, " "))
+      throw new MalformedFrame({ detail: `an invalid ${name}: ${problem}` })
     }
   }
 }

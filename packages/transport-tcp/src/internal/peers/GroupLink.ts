@@ -4,7 +4,7 @@
  */
 import type { TransportHandler } from "@effect-raft/core/RaftTransport"
 import type { GroupId, NodeId } from "@effect-raft/core/Identity"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type * as Host from "effect/net/Host"
 import type { Accept, Attributes, Introduce } from "./HandshakeFrames.ts"
 

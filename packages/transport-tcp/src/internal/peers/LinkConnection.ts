@@ -3,11 +3,11 @@
  * third fiber that checks that the peer still sends. `net/Connection.ts` has the fibers.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import { type FrameReader, MalformedFrame } from "../frames/FrameReader.ts"
-import * as MessageCodec from "../frames/MessageCodec.ts"
+import * as MessageFrame from "../frames/MessageFrame.ts"
 import * as Connection from "../net/Connection.ts"
 import * as Outbox from "../net/Outbox.ts"
 import { ConnectionLost } from "../tls/PeerError.ts"
@@ -82,7 +82,7 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
             controlFrames -= 1
             writer.raw(item)
           } else if (!item.group.isClosed) {
-            MessageCodec.encode(writer, item.message, item.group.channel)
+            MessageFrame.encode(writer, item.message, item.group.channel)
           }
         }
       },
@@ -110,9 +110,8 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
         case frameTypes.Close:
           return handler.onClosed(Close.decode(reader))
       }
-      const message = MessageCodec.decode(reader)
+      const message = MessageFrame.decode(reader)
       if (message instanceof MalformedFrame) throw message
-      if (MessageCodec.holdsViews(message)) reader.keep()
       handler.onMessage(reader.channel, message)
     }
 

@@ -19,12 +19,12 @@
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { HandshakeRefusal } from "@effect-raft/core/RaftTransport"
 import type { GroupId, NodeId } from "@effect-raft/core/Identity"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Host from "effect/net/Host"
 import { printable } from "../frames/FrameReader.ts"
-import * as MessageCodec from "../frames/MessageCodec.ts"
+import * as MessageFrame from "../frames/MessageFrame.ts"
 import * as Connection from "../net/Connection.ts"
 import type { ConnectionLost } from "../tls/PeerError.ts"
 import { ConnectionGroups, GroupLink, type GroupLinkOptions } from "./GroupLink.ts"
@@ -127,7 +127,7 @@ export class PeerLink implements DialledLink {
   }
 
   send(group: GroupLink, message: RaftMessage): boolean {
-    const outgoing = { group, message, byteLength: MessageCodec.encodedBytes(message) }
+    const outgoing = { group, message, byteLength: MessageFrame.encodedBytes(message) }
     if (group.isClosed || group.isMissing || outgoing.byteLength > maxFrameBytes) return false
     if (this.connections[0] !== undefined) return this.connections[0].send(outgoing)
     // If it were dropped later, its sender would not know whether it had an effect.

@@ -416,8 +416,8 @@ export type Security =
 
 /** The settings of a listener or a client that select the protection. */
 export interface Options {
-  readonly tls?: TlsFiles
-  readonly insecure?: boolean
+  readonly tls?: TlsFiles | undefined
+  readonly insecure?: boolean | undefined
 }
 
 export const makeSecurity = ({

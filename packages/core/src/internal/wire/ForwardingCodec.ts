@@ -2,17 +2,12 @@
  * Encodes the messages with which followers forward commands to the leader, and the replies. `MessageCodec` adds the
  * term.
  */
-import { OutcomeUnknown, RaftErrorReason } from "@effect-raft/core/RaftError"
-import type { ProposalKind } from "@effect-raft/core/internal/model/LogEntry"
-import type {
-  ForwardOutcome,
-  ForwardProposal,
-  ForwardReply
-} from "@effect-raft/core/internal/model/RaftMessage"
+import { OutcomeUnknown, RaftErrorReason } from "../../RaftError.ts"
+import type { ProposalKind } from "../model/LogEntry.ts"
+import type { ForwardOutcome, ForwardProposal, ForwardReply } from "../model/RaftMessage.ts"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
-import { type FrameReader, MalformedFrame } from "./FrameReader.ts"
-import { type FrameWriter, textBytes } from "./FrameWriter.ts"
+import { MalformedMessage, type Reader, textBytes, type Writer } from "./MessageBytes.ts"
 
 const proposalCodes = { Command: 0, Session: 1 } as const
 /** Added to the code if the caller's span follows. */
@@ -29,7 +24,7 @@ export const proposalBytes = ({ payload, traceParent }: ForwardProposal): number
   13 + payload.byteLength + (traceParent === undefined ? 0 : textBytes(traceParent))
 
 export const encodeProposal = (
-  writer: FrameWriter,
+  writer: Writer,
   { kind, payload, requestId, traceParent }: ForwardProposal
 ): void => {
   writer.natural(requestId)
@@ -38,11 +33,11 @@ export const encodeProposal = (
   writer.bytestring(payload)
 }
 
-export const decodeProposal = (reader: FrameReader): Omit<ForwardProposal, "_tag" | "term"> => {
+export const decodeProposal = (reader: Reader): Omit<ForwardProposal, "_tag" | "term"> => {
   const requestId = reader.natural()
   const code = reader.byte()
   if (code >= 2 * withTraceParent)
-    throw new MalformedFrame({ detail: `a forwarded command of unknown kind ${code}` })
+    throw new MalformedMessage({ detail: `a forwarded command of unknown kind ${code}` })
   const kind: ProposalKind = code % withTraceParent === proposalCodes.Session ? "Session" : "Command"
   return code < withTraceParent
     ? { requestId, kind, payload: reader.bytestring() }
@@ -56,7 +51,7 @@ export const replyBytes = ({ outcome }: ForwardReply): number => 9 + outcomeByte
 const outcomeBytes = (outcome: ForwardOutcome): number =>
   outcome._tag === "Applied" ? 20 + outcome.reply.byteLength : textBytes(encodeReason(outcome.reason))
 
-export const encodeReply = (writer: FrameWriter, { outcome, requestId }: ForwardReply): void => {
+export const encodeReply = (writer: Writer, { outcome, requestId }: ForwardReply): void => {
   writer.natural(requestId)
   writer.byte(outcomeCodes[outcome._tag])
   if (outcome._tag === "Failed") return writer.text(encodeReason(outcome.reason))
@@ -65,12 +60,12 @@ export const encodeReply = (writer: FrameWriter, { outcome, requestId }: Forward
   return writer.bytestring(outcome.reply)
 }
 
-export const decodeReply = (reader: FrameReader): Pick<ForwardReply, "outcome" | "requestId"> => ({
+export const decodeReply = (reader: Reader): Pick<ForwardReply, "outcome" | "requestId"> => ({
   requestId: reader.natural(),
   outcome: decodeOutcome(reader)
 })
 
-const decodeOutcome = (reader: FrameReader): ForwardOutcome => {
+const decodeOutcome = (reader: Reader): ForwardOutcome => {
   const code = reader.byte()
   switch (code) {
     case outcomeCodes.Applied:
@@ -78,7 +73,7 @@ const decodeOutcome = (reader: FrameReader): ForwardOutcome => {
     case outcomeCodes.Failed:
       return { _tag: "Failed", reason: decodeReason(reader.text()) }
     default:
-      throw new MalformedFrame({ detail: `an outcome of unknown kind ${code}` })
+      throw new MalformedMessage({ detail: `an outcome of unknown kind ${code}` })
   }
 }
 

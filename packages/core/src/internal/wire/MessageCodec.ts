@@ -1,26 +1,26 @@
 /**
- * Encodes Raft messages as frames.
+ * Encodes Raft messages: one byte for the type, and then the fields.
  *
  * Messages that are sent for each command or read are encoded by hand, without their Schemas, so the range of a value
  * needs a check in the decoder. The others, such as votes and snapshots, are encoded from their Schemas.
  *
- * Entries are not encoded here: the leader has already encoded their blocks. A block is copied into the frame, and the
+ * Entries are not encoded here: the leader has already encoded their blocks. A block is copied into the message, and the
  * receiver's block is a view of its receive buffer.
  */
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type { Configuration } from "@effect-raft/core/internal/model/Membership"
-import * as Message from "@effect-raft/core/internal/model/RaftMessage"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import * as LogEntry from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import * as Membership from "../model/Membership.ts"
+import type { Configuration } from "../model/Membership.ts"
+import * as Message from "../model/RaftMessage.ts"
+import type { RaftMessage } from "../model/RaftMessage.ts"
+import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
+import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as ForwardingCodec from "./ForwardingCodec.ts"
-import { type FrameReader, MalformedFrame } from "./FrameReader.ts"
-import { frameHeaderBytes, type FrameWriter } from "./FrameWriter.ts"
-import * as SchemaFrame from "./SchemaFrame.ts"
+import { MalformedMessage, Reader, Writer } from "./MessageBytes.ts"
 
-/** The frame types of messages. A number is never reused. */
+/** The types of messages. A number is never reused. */
 const types = {
   Rare: 1,
   AppendEntries: 5,
@@ -34,7 +34,30 @@ const types = {
   CommitNotice: 16
 } as const
 
-const rare = SchemaFrame.body(
+/** A decoded value can take a hundred times the memory of its bytes. */
+const maxSchemaBytes = 1024 * 1024
+
+/** Encodes the rest of a message in Effect's `SchemaBinary` format, which skips unknown fields. */
+const schemaCodec = <A>(name: string, schema: Schema.Codec<A, unknown>) => {
+  const codec = SchemaBinary.toCodec(schema)
+  const decode = Schema.decodeUnknownResult(codec)
+  return {
+    encode: Schema.encodeSync(codec),
+    decode: (reader: Reader): A => {
+      const bytes = reader.remaining()
+      if (bytes > maxSchemaBytes)
+        throw new MalformedMessage({
+          detail: `a ${name} of ${bytes} bytes; at most ${maxSchemaBytes} are accepted`
+        })
+      const decoded = decode(reader.raw(bytes))
+      if (Result.isSuccess(decoded)) return decoded.success
+      const problem = decoded.failure.message.replace(/[^\x21-\x7e]+/g, " ").slice(0, 500)
+      throw new MalformedMessage({ detail: `an invalid ${name}: ${problem}` })
+    }
+  }
+}
+
+const rare = schemaCodec(
   "message",
   Schema.Union([
     Message.PreVote,
@@ -48,18 +71,23 @@ const rare = SchemaFrame.body(
   ])
 )
 
-/** The data comes before it in the frame, so that the receiver need not copy it. */
-const snapshotHeader = SchemaFrame.body(
+/** The data comes before it in the message, so that the receiver need not copy it. */
+const snapshotHeader = schemaCodec(
   "piece of a snapshot",
   Message.InstallSnapshot.mapFields(Struct.omit(["data"]))
 )
 
 // --- sizes --------------------------------------------------------------------------------------------
 
-/** The encoded size of `message`, with the header of its frame. */
-export const encodedBytes = (message: RaftMessage): number => frameHeaderBytes + bodyBytes(message)
+/**
+ * The size of an encoded message in bytes.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
+export const encodedBytes = (message: RaftMessage): number => 1 + bodyBytes(message)
 
-/** The size without the frame's header: 8 bytes for each number, including the term, and 4 for a length or a count. */
+/** The size without the type: 8 bytes for each number, including the term, and 4 for a length or a count. */
 const bodyBytes = (message: RaftMessage): number => {
   switch (message._tag) {
     case "AppendEntries": {
@@ -95,14 +123,37 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
 
 // --- encoding -----------------------------------------------------------------------------------------
 
-/** Appends `message` to `writer` as one frame. */
-export const encode = (writer: FrameWriter, message: RaftMessage, channel = 0): void => {
-  const bytes = bodyBytes(message)
+/**
+ * Encodes a message. To save a copy, pass a `target` of exactly {@link encodedBytes} bytes, such as a view of a send buffer.
+ *
+ * @example
+ * ```ts
+ * import { RaftMessage } from "@effect-raft/core"
+ *
+ * const roundTrip = (message: RaftMessage.RaftMessage): RaftMessage.RaftMessage => {
+ *   const decoded = RaftMessage.decode(RaftMessage.encode(message))
+ *   if (decoded instanceof RaftMessage.MalformedMessage) throw decoded
+ *   return decoded
+ * }
+ * ```
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
+export const encode = (
+  message: RaftMessage,
+  target: Uint8Array = new Uint8Array(encodedBytes(message))
+): Uint8Array => {
+  write(new Writer(target), message)
+  return target
+}
+
+const write = (writer: Writer, message: RaftMessage): void => {
   if (!hasOwnType(message)) {
-    writer.begin(types.Rare, bytes, channel)
+    writer.byte(types.Rare)
     return writer.raw(rare.encode(message))
   }
-  writer.begin(types[message._tag], bytes, channel)
+  writer.byte(types[message._tag])
   if (message._tag === "InstallSnapshot") {
     writer.bytestring(message.data)
     return writer.raw(snapshotHeader.encode(message))
@@ -143,7 +194,7 @@ export const encode = (writer: FrameWriter, message: RaftMessage, channel = 0): 
 const hasOwnType = (message: RaftMessage): message is Extract<RaftMessage, { _tag: keyof typeof types }> =>
   message._tag in types
 
-const encodeConfiguration = (writer: FrameWriter, { configuration }: WithConfiguration): void => {
+const encodeConfiguration = (writer: Writer, { configuration }: WithConfiguration): void => {
   writer.byte(configuration === undefined ? 0 : 1)
   if (configuration === undefined) return
   writer.natural(configuration.index)
@@ -152,19 +203,32 @@ const encodeConfiguration = (writer: FrameWriter, { configuration }: WithConfigu
 
 // --- decoding -----------------------------------------------------------------------------------------
 
-/** Reads the current frame of `reader` to its end. Returns a `MalformedFrame` instead of throwing it. */
-export const decode = (reader: FrameReader): RaftMessage | MalformedFrame => {
+/**
+ * Decodes exactly one message. Invalid bytes are safe: it returns a `MalformedMessage` and does not throw. Entries and
+ * commands are not copied, so `bytes` must not be overwritten afterwards if {@link holdsViews} is true.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
+export const decode = (bytes: Uint8Array): RaftMessage | MalformedMessage => {
   try {
+    const reader = new Reader(bytes)
     const message = decodeBody(reader)
-    reader.finish()
-    return message
+    return reader.remaining() === 0
+      ? message
+      : new MalformedMessage({ detail: `${reader.remaining()} unexpected bytes at the end of a message` })
   } catch (error) {
-    if (error instanceof MalformedFrame) return error
+    if (error instanceof MalformedMessage) return error
     throw error
   }
 }
 
-/** Whether a message holds views of the buffer that it was read from. */
+/**
+ * Whether a message holds views of the buffer that it was read from.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const holdsViews = (message: RaftMessage): boolean =>
   message._tag === "AppendEntries"
     ? message.blocks.length > 0
@@ -172,8 +236,9 @@ export const holdsViews = (message: RaftMessage): boolean =>
       message._tag === "ForwardReply" ||
       message._tag === "InstallSnapshot"
 
-const decodeBody = (reader: FrameReader): RaftMessage => {
-  switch (reader.type) {
+const decodeBody = (reader: Reader): RaftMessage => {
+  const type = reader.byte()
+  switch (type) {
     case types.AppendEntries:
       return decodeAppendEntries(reader)
     case types.CommitNotice:
@@ -214,11 +279,11 @@ const decodeBody = (reader: FrameReader): RaftMessage => {
     case types.Rare:
       return rare.decode(reader)
     default:
-      throw new MalformedFrame({ detail: `a frame of unknown type ${reader.type}` })
+      throw new MalformedMessage({ detail: `a message of unknown type ${type}` })
   }
 }
 
-const decodeAppendEntries = (reader: FrameReader): RaftMessage => {
+const decodeAppendEntries = (reader: Reader): RaftMessage => {
   const term = reader.term()
   const prevLogIndex = reader.logIndex()
   const prevLogTerm = reader.term()
@@ -226,24 +291,25 @@ const decodeAppendEntries = (reader: FrameReader): RaftMessage => {
   const round = reader.natural()
   const attached = decodeConfiguration(reader)
   let nextIndex = LogIndex.plus(prevLogIndex, 1)
-  const blocks = reader.list(reader.uint32(), 4, () => {
+  const blocks: Array<LogEntry.EntryBlock> = []
+  for (let left = reader.uint32(); left > 0; left--) {
     const block = LogEntry.decodeBlock(reader.bytestring(), nextIndex)
-    if (block instanceof LogEntry.MalformedBlock) throw new MalformedFrame({ detail: block.message })
+    if (block instanceof LogEntry.MalformedBlock) throw new MalformedMessage({ detail: block.message })
     nextIndex = LogIndex.plus(nextIndex, LogEntry.count(block))
     if (!Number.isSafeInteger(nextIndex))
-      throw new MalformedFrame({ detail: "entries beyond the last index" })
-    return block
-  })
+      throw new MalformedMessage({ detail: "entries beyond the last index" })
+    blocks.push(block)
+  }
   return { _tag: "AppendEntries", term, prevLogIndex, prevLogTerm, blocks, leaderCommit, round, ...attached }
 }
 
-const decodeConfiguration = (reader: FrameReader): WithConfiguration => {
+const decodeConfiguration = (reader: Reader): WithConfiguration => {
   if (!reader.flag()) return {}
   const index = reader.logIndex()
   const payload = reader.bytestring()
   try {
     return { configuration: { index, membership: Membership.fromPayload(payload) } }
   } catch {
-    throw new MalformedFrame({ detail: "a configuration that cannot be read" })
+    throw new MalformedMessage({ detail: "a configuration that cannot be read" })
   }
 }

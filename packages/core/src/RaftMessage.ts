@@ -1,0 +1,9 @@
+/**
+ * The messages between nodes, and their binary encoding. A transport need not look into a message: it calls
+ * {@link encode}, frames the bytes, and calls {@link decode} at the other end.
+ *
+ * @since 0.1.0
+ */
+export { RaftMessage } from "./internal/model/RaftMessage.ts"
+export { MalformedMessage } from "./internal/wire/MessageBytes.ts"
+export { decode, encode, encodedBytes, holdsViews } from "./internal/wire/MessageCodec.ts"

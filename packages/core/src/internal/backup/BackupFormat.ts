@@ -1,0 +1,345 @@
+/**
+ * The format of a backup.
+ *
+ * A backup is written and read sequentially. Everything in it is covered by a chain of SHA-256 digests: each one
+ * covers the previous digest and the bytes after it. So no part can be changed, removed, or replaced by a part of
+ * another backup without detection, and the last digest identifies the whole backup. The magic bytes, version and
+ * header length must keep their positions in all later versions, so that a program can distinguish a newer file from
+ * a damaged one. Numbers are little-endian:
+ *
+ * | bytes | contents |
+ * | --- | --- |
+ * | 8 | "raft-bak" |
+ * | 4 | format version |
+ * | 4 | length of the header |
+ * | … | the header, in JSON |
+ * | 32 | digest of all that |
+ *
+ * Then follow the pieces of the snapshot, and the end, which is a piece of length 0:
+ *
+ * | bytes | contents |
+ * | --- | --- |
+ * | 4 | length of the contents |
+ * | … | the contents; for the end, the total length of all contents (float64) |
+ * | 32 | digest of the previous digest, the length and the contents |
+ */
+import * as Bytes from "effect/Bytes"
+import * as Effect from "effect/Effect"
+import * as Pull from "effect/Pull"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as Digest from "effect/crypto/Digest"
+import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
+import { SnapshotMeta } from "../model/Snapshot.ts"
+
+/** The next digest of the chain. */
+const chain = (before: Uint8Array, ...parts: ReadonlyArray<Uint8Array>) =>
+  Digest.Digest.use((digest) => digest.digest(Digest.sha256, Bytes.concat([before, ...parts])))
+
+const noBytes: Uint8Array = new Uint8Array(0)
+
+/**
+ * Encodes a backup. The pieces are consumed only as the bytes are requested.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
+export const encode = <E, R>(
+  header: BackupHeader,
+  pieces: Stream.Stream<Uint8Array, E, R>
+): Stream.Stream<Uint8Array, E, R | Digest.Digest> =>
+  Stream.suspend(() => {
+    let digest = noBytes
+    let contentsBytes = 0
+    const link = (parts: ReadonlyArray<Uint8Array>) =>
+      Effect.map(chain(digest, ...parts), (next) => {
+        digest = next
+        return Bytes.concat([...parts, next])
+      })
+    const encodePiece = (piece: Uint8Array) => {
+      contentsBytes += piece.byteLength
+      return link([encodeLength(piece.byteLength), piece])
+    }
+    const encodeEnd = () => link([encodeLength(0), encodeTotal(contentsBytes)])
+    return Stream.fromEffect(link([encodeHeader(header)])).pipe(
+      Stream.concat(Stream.mapEffect(Stream.flatMap(pieces, bounded), encodePiece)),
+      Stream.concat(Stream.fromEffect(Effect.suspend(encodeEnd)))
+    )
+  })
+
+/** Splits a piece so that no piece is empty or larger than `maxPieceBytes`. */
+const bounded = (piece: Uint8Array): Stream.Stream<Uint8Array> => {
+  const count = Math.ceil(piece.byteLength / maxPieceBytes)
+  return Stream.fromArray(
+    Array.from({ length: count }, (_, at) => piece.subarray(at * maxPieceBytes, (at + 1) * maxPieceBytes))
+  )
+}
+
+/**
+ * A backup that is being read.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Backup<E> {
+  readonly header: BackupHeader
+  /** The snapshot; can be read only once. Fails if it is damaged or incomplete. */
+  readonly contents: Stream.Stream<Uint8Array, BackupError | E, Digest.Digest>
+  /** The last digest, which identifies the backup. Available when the contents have ended. */
+  readonly digest: () => Uint8Array
+}
+
+/**
+ * Reads and verifies the header of a backup. The contents can be read afterwards.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const open = <E, R>(
+  bytes: Stream.Stream<Uint8Array, E, R>
+): Effect.Effect<Backup<E>, BackupError | E, R | Scope.Scope | Digest.Digest> =>
+  Effect.gen(function* () {
+    const source = toSource(yield* Stream.toPull(bytes))
+    const { header, digest: first } = yield* readHeader(source)
+    let digest = first
+    let contentsBytes = 0
+
+    const next = Effect.gen(function* () {
+      const atByte = source.atByte()
+      const length = yield* source.take(lengthBytes)
+      const pieceBytes = readLength(length)
+      if (pieceBytes > maxPieceBytes) return yield* damaged(atByte, "its length is invalid")
+      const contents = yield* source.take(pieceBytes === 0 ? totalBytes : pieceBytes)
+      digest = yield* expectDigest(source, atByte, chain(digest, length, contents))
+      if (pieceBytes > 0) {
+        contentsBytes += pieceBytes
+        return contents
+      }
+      if (readTotal(contents) !== contentsBytes)
+        return yield* damaged(atByte, "its end has another total length than its contents")
+      if (yield* source.hasMore)
+        return yield* damaged(source.atByte(), "there are further bytes after its end")
+      return undefined
+    })
+
+    return {
+      header,
+      contents: Stream.unfold(undefined, () =>
+        Effect.map(next, (piece) => (piece === undefined ? undefined : ([piece, undefined] as const)))
+      ),
+      digest: () => digest
+    }
+  })
+
+const readHeader = Effect.fnUntraced(function* <E>(source: Source<E>) {
+  const prefix = yield* Effect.catchReason(source.take(prefixBytes), "BackupError", "CutOff", () =>
+    Effect.succeed(noBytes)
+  )
+  const found = readPrefix(prefix)
+  if (found === undefined) return yield* new BackupError({ reason: new NotABackup({}) })
+  if (found.version > formatVersion) {
+    const supported = formatVersion
+    return yield* new BackupError({ reason: new NewerBackup({ found: found.version, supported }) })
+  }
+  if (found.headerBytes > maxHeaderBytes) return yield* damaged(0, "the length of its header is invalid")
+  const json = yield* source.take(found.headerBytes)
+  const digest = yield* expectDigest(source, 0, chain(noBytes, prefix, json))
+  const header = yield* Effect.mapError(
+    decodeHeader(new TextDecoder().decode(json)),
+    ({ message }) => new BackupError({ reason: new Damaged({ atByte: 0, detail: message }) })
+  )
+  return { header, digest }
+})
+
+const damaged = (atByte: number, detail: string) =>
+  Effect.fail(new BackupError({ reason: new Damaged({ atByte, detail }) }))
+
+const expectDigest = Effect.fnUntraced(function* <E>(
+  source: Source<E>,
+  atByte: number,
+  expected: Effect.Effect<Uint8Array, never, Digest.Digest>
+) {
+  const found = yield* source.take(digestBytes)
+  const digest = yield* expected
+  return Bytes.Equivalence(digest, found) ? digest : yield* damaged(atByte, "its digest does not match")
+})
+
+/** Reads a stream by numbers of bytes. */
+interface Source<E> {
+  /** The number of bytes that were read. */
+  readonly atByte: () => number
+  /** Reads `bytes` bytes; fails with `CutOff` if the stream ends earlier. */
+  readonly take: (bytes: number) => Effect.Effect<Uint8Array, BackupError | E>
+  readonly hasMore: Effect.Effect<boolean, E>
+}
+
+const toSource = <E>(pull: Pull.Pull<ReadonlyArray<Uint8Array>, E>): Source<E> => {
+  let buffered: Array<Uint8Array> = []
+  let bufferedBytes = 0
+  let taken = 0
+
+  /** Waits for more bytes. `false` at the end of the stream. */
+  const readMore: Effect.Effect<boolean, E> = pull.pipe(
+    Effect.map((chunks) => {
+      buffered = buffered.concat(chunks)
+      for (const chunk of chunks) bufferedBytes += chunk.byteLength
+      return true
+    }),
+    Pull.catchDone(() => Effect.succeed(false))
+  )
+
+  const split = (bytes: number): Uint8Array => {
+    const all = buffered.length === 1 ? buffered[0]! : Bytes.concat(buffered)
+    buffered = [all.subarray(bytes)]
+    bufferedBytes -= bytes
+    taken += bytes
+    return all.subarray(0, bytes)
+  }
+
+  return {
+    atByte: () => taken,
+    take: Effect.fnUntraced(function* (bytes: number) {
+      while (bufferedBytes < bytes) {
+        if (!(yield* readMore)) {
+          return yield* new BackupError({ reason: new CutOff({ atByte: taken + bufferedBytes }) })
+        }
+      }
+      return split(bytes)
+    }),
+    hasMore: Effect.gen(function* () {
+      while (bufferedBytes === 0) if (!(yield* readMore)) return false
+      return true
+    })
+  }
+}
+
+/** The first bytes are not those of a backup. */
+export class NotABackup extends Schema.TaggedError<NotABackup>()("NotABackup", {}) {
+  override get message() {
+    return "this is not a backup of effect-raft"
+  }
+}
+
+/** A newer program has written the backup. */
+export class NewerBackup extends Schema.TaggedError<NewerBackup>()("NewerBackup", {
+  found: Schema.Natural,
+  supported: Schema.Natural
+}) {
+  override get message() {
+    return `it has format version ${this.found}, but this program supports only versions up to ${this.supported}. Use a newer program`
+  }
+}
+
+/** The backup is incomplete: only a part was copied, or the node that sent it stopped. */
+export class CutOff extends Schema.TaggedError<CutOff>()("CutOff", { atByte: Schema.Natural }) {
+  override get message() {
+    return `it is incomplete: it ends at byte ${this.atByte}. Use another backup`
+  }
+}
+
+/** The bytes have changed since they were written. */
+export class Damaged extends Schema.TaggedError<Damaged>()("Damaged", {
+  /** The beginning of the damaged part. */
+  atByte: Schema.Natural,
+  detail: Schema.String
+}) {
+  override get message() {
+    return `it is damaged in the part that begins at byte ${this.atByte}: ${this.detail}. Use another backup`
+  }
+}
+
+/**
+ * Why a backup cannot be read.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class BackupError extends Schema.TaggedError<BackupError>()("BackupError", {
+  reason: Schema.Union([NotABackup, NewerBackup, CutOff, Damaged])
+}) {
+  override get message() {
+    return this.reason.message
+  }
+}
+
+/**
+ * The origin of a backup.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const BackupHeader = Schema.Struct({
+  clusterName: ClusterName,
+  groupId: GroupId,
+  /** The node that created it. */
+  nodeId: NodeId,
+  /** The name of the state machine. Only a program with the same one can restore the backup. */
+  machine: Schema.String,
+  /** The node's clock when the backup was created, in milliseconds since the epoch. */
+  takenAtMillis: Schema.Finite,
+  /** The last index that the backup covers, and the membership there. */
+  snapshot: SnapshotMeta
+})
+export type BackupHeader = typeof BackupHeader.Type
+
+/** The version that this program writes, and the newest one that it reads. */
+export const formatVersion = 1
+
+/** The length of the magic bytes, the version and the length of the header. */
+export const prefixBytes = 16
+export const digestBytes = 32
+export const lengthBytes = 4
+/** The length of the contents of the end. */
+export const totalBytes = 8
+/** The largest piece. A reader holds about one piece in memory. */
+export const maxPieceBytes = 1024 * 1024
+/** The largest header, which contains the membership. */
+export const maxHeaderBytes = 1024 * 1024
+
+const magic = new TextEncoder().encode("raft-bak")
+
+const codec = Schema.fromJsonString(Schema.toCodecJson(BackupHeader))
+const encodeJson = Schema.encodeSync(codec)
+
+/** Decodes the JSON of a header. */
+export const decodeHeader = Schema.decodeUnknownEffect(codec)
+
+/** Encodes the prefix and the header. */
+export const encodeHeader = (header: BackupHeader): Uint8Array => {
+  const json = new TextEncoder().encode(encodeJson(header))
+  const bytes = new Uint8Array(prefixBytes + json.byteLength)
+  bytes.set(magic)
+  viewOf(bytes).setUint32(8, formatVersion, true)
+  viewOf(bytes).setUint32(12, json.byteLength, true)
+  bytes.set(json, prefixBytes)
+  return bytes
+}
+
+/** Decodes the prefix; `undefined` if the bytes are not a backup. */
+const readPrefix = (
+  prefix: Uint8Array
+): { readonly version: number; readonly headerBytes: number } | undefined => {
+  if (prefix.byteLength < prefixBytes || magic.some((byte, at) => prefix[at] !== byte)) return undefined
+  return { version: viewOf(prefix).getUint32(8, true), headerBytes: viewOf(prefix).getUint32(12, true) }
+}
+
+/** Encodes the length before the contents of a piece. */
+const encodeLength = (bytes: number): Uint8Array => {
+  const length = new Uint8Array(lengthBytes)
+  viewOf(length).setUint32(0, bytes, true)
+  return length
+}
+
+const readLength = (length: Uint8Array): number => viewOf(length).getUint32(0, true)
+
+/** Encodes the contents of the end. */
+const encodeTotal = (contentsBytes: number): Uint8Array => {
+  const total = new Uint8Array(totalBytes)
+  viewOf(total).setFloat64(0, contentsBytes, true)
+  return total
+}
+
+const readTotal = (total: Uint8Array): number => viewOf(total).getFloat64(0, true)
+
+const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)

@@ -1,0 +1,76 @@
+/**
+ * Operations on a node's data directory: inspect it, restore it from a backup, or recover a cluster that has lost its
+ * majority. `effect-raft inspect`, `restore` and `recover` call these functions.
+ *
+ * @since 0.1.0
+ */
+import type { GroupId } from "@effect-raft/core/Identity"
+import type { LogIndex } from "@effect-raft/core/LogEntry"
+import type { StorageError } from "@effect-raft/core/RaftStorage"
+import * as Effect from "effect/Effect"
+import * as Inspect from "./internal/admin/Inspect.ts"
+import * as Recover from "./internal/admin/Recover.ts"
+import * as Restore from "./internal/admin/Restore.ts"
+import * as FileErrors from "./internal/fs/FileErrors.ts"
+import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
+import * as StoreDirectory from "./internal/fs/StoreDirectory.ts"
+
+export { InspectionReport } from "./internal/admin/Inspect.ts"
+export { type RecoverOptions, RecoverRefused, type Recovery } from "./internal/admin/Recover.ts"
+export { ContinueAfterInvalid, DirectoryNotEmpty, type RestoreOptions } from "./internal/admin/Restore.ts"
+export { errnoMessage } from "./internal/fs/FileErrors.ts"
+
+/**
+ * Reports the contents of a group's store, and whether a node can start on it. It changes nothing, and also works on a
+ * damaged directory and while the node runs. Fails with `IoFailed` if it cannot read, and with `NotAStore` if the
+ * directory contains other files. Default group: "default".
+ *
+ * @example
+ * ```ts
+ * import { FileAdmin } from "@effect-raft/storage-file"
+ * import { Effect } from "effect"
+ *
+ * const verdict = Effect.map(FileAdmin.inspect("./data/n1"), (report) => report.verdict._tag)
+ * ```
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const inspect = (
+  directory: string,
+  groupId?: GroupId
+): Effect.Effect<Inspect.InspectionReport, StorageError> =>
+  Effect.provide(Inspect.inspect(directory, groupId), NodeLogFileSystem.layer)
+
+/**
+ * Makes the stopped node of this directory the only member of a new cluster, durably. Use it only when a majority of the
+ * voters is lost for good: acknowledged writes that are not in this log are lost.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const recover = (
+  options: Recover.RecoverOptions
+): Effect.Effect<Recover.Recovery, StorageError | Recover.RecoverRefused> =>
+  Effect.provide(Recover.recover(options), NodeLogFileSystem.layer)
+
+/**
+ * Creates the store of a node of a new cluster from a snapshot, such as the contents of `Backup.open`. Returns the index
+ * after which its log continues.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const restore = <E, R>(
+  options: Restore.RestoreOptions<E, R>
+): Effect.Effect<LogIndex, StorageError | Restore.DirectoryNotEmpty | Restore.ContinueAfterInvalid | E, R> =>
+  Effect.provide(Restore.restore(options), NodeLogFileSystem.layer)
+
+/**
+ * Creates a directory and its missing parents as the store does: durably, and only for this user. Fails with `IoFailed`.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const makeDirectory = (directory: string): Effect.Effect<void, StorageError> =>
+  Effect.try({ try: () => StoreDirectory.make(directory), catch: FileErrors.ioFailed("create", directory) })

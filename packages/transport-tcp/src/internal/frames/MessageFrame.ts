@@ -1,0 +1,26 @@
+/** A Raft message in a frame. */
+import * as RaftMessage from "@effect-raft/core/RaftMessage"
+import { type FrameReader, MalformedFrame } from "./FrameReader.ts"
+import { frameHeaderBytes, type FrameWriter } from "./FrameWriter.ts"
+
+const frameType = 1
+
+/** The size of the frame, with its header. */
+export const encodedBytes = (message: RaftMessage.RaftMessage): number =>
+  frameHeaderBytes + RaftMessage.encodedBytes(message)
+
+export const encode = (writer: FrameWriter, message: RaftMessage.RaftMessage, channel = 0): void => {
+  const bytes = RaftMessage.encodedBytes(message)
+  writer.begin(frameType, bytes, channel)
+  RaftMessage.encode(message, writer.claim(bytes))
+}
+
+/** Reads the current frame, and keeps its buffer if the message needs it. Returns a `MalformedFrame` instead of throwing it. */
+export const decode = (reader: FrameReader): RaftMessage.RaftMessage | MalformedFrame => {
+  if (reader.type !== frameType)
+    return new MalformedFrame({ detail: `a frame of unknown type ${reader.type}` })
+  const message = RaftMessage.decode(reader.raw(reader.remaining()))
+  if (message._tag === "MalformedMessage") return new MalformedFrame({ detail: message.detail })
+  if (RaftMessage.holdsViews(message)) reader.keep()
+  return message
+}
