@@ -37,9 +37,9 @@ const filled = () => {
 }
 
 const restore = (bytes: Uint8Array, pieceBytes: number) => {
-  const restoring = structure.restore(0)
+  const restoring = structure.restore({ index: 0, version: 0 })
   for (let at = 0; at < bytes.byteLength; at += pieceBytes) restoring.add(bytes.subarray(at, at + pieceBytes))
-  return restoring.finish()
+  return restoring.finish(new ClusterState())
 }
 
 describe("a snapshot", () => {

@@ -5,9 +5,9 @@ import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import type { RaftStatus } from "./internal/Raft.ts"
 import { RaftError } from "./RaftError.ts"
-import type { Class, NodeOf } from "./StateMachine.ts"
+import type { Of, RaftStatus } from "./RaftNode.ts"
+import type { Class } from "./StateMachine.ts"
 
 /**
  * Runs `task` on the leader: once in each term, interrupted when this node is no longer the leader. It starts when a
@@ -32,7 +32,7 @@ import type { Class, NodeOf } from "./StateMachine.ts"
 export const run = <Self, Name extends string, State, Command, Methods, A, E, R>(
   machine: Class<Self, Name, State, Command, Methods>,
   task: (token: number) => Effect.Effect<A, E, R>
-): Effect.Effect<never, E | RaftError, R | NodeOf<Self>> =>
+): Effect.Effect<never, E | RaftError, R | Of<Self>> =>
   Effect.flatMap(machine.Node, (node) => {
     const confirmed = Effect.retry(
       node.read(() => undefined),

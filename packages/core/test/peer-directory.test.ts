@@ -2,7 +2,7 @@
  * The peers of a node: the members of the last configuration in its log, and former members that may become members
  * again.
  */
-import { RaftConfig } from "@effect-raft/core/RaftConfig"
+import { ResolvedConfig } from "../src/internal/model/ResolvedConfig.ts"
 import * as Configurations from "../src/internal/consensus/Configurations.ts"
 import * as NodeState from "../src/internal/consensus/NodeState.ts"
 import * as LogEntry from "../src/internal/model/LogEntry.ts"
@@ -24,7 +24,7 @@ const changes = [voters("n1", "n2", "n3"), voters("n1", "n2", "n4"), voters("n1"
 /** n1 after a restart, without a known commit index. */
 const restarted = NodeState.initial({
   self: NodeId.make("n1"),
-  config: RaftConfig.make({}),
+  config: ResolvedConfig.make({}),
   membership: atStart,
   hardState: { currentTerm: Term.Term.make(1), votedFor: null },
   base: { index: LogIndex.zero, term: Term.zero },

@@ -13,7 +13,7 @@ it.effect.each<readonly [string, RaftOptions.Options, ReadonlyArray<string>]>([
   [
     "a heartbeat interval that is too long",
     { nodeId: "n1", members, config: { heartbeatIntervalMillis: 300 } },
-    ["config: ", "heartbeatIntervalMillis (300) must be at most half of electionTimeoutMillis (500)"]
+    ["config: ", "heartbeatInterval (300 ms) must be at most half of electionTimeout (500 ms)"]
   ],
   [
     "a limit of 0",

@@ -8,7 +8,7 @@ import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import type { RaftConfig } from "../src/RaftConfig.ts"
+import type { ResolvedConfig } from "../src/internal/model/ResolvedConfig.ts"
 import { IoFailed, type SnapshotStore, StorageError } from "../src/RaftStorage.ts"
 import * as RaftLog from "../src/internal/consensus/RaftLog.ts"
 import * as LogEntry from "../src/internal/model/LogEntry.ts"
@@ -39,7 +39,7 @@ const run = (options: {
   readonly stateBytes: ReadonlyArray<number>
   readonly restoredBytes?: number
   readonly isAtRest?: boolean
-  readonly config?: RaftConfig
+  readonly config?: ResolvedConfig
 }): Effect.Effect<ReadonlyArray<number>> =>
   Effect.gen(function* () {
     const taken: Array<number> = []

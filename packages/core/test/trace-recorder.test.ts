@@ -1,6 +1,6 @@
 /** The events that a recorder emits for one node. */
 import { assert, describe, it } from "@effect/vitest"
-import { RaftConfig } from "../src/RaftConfig.ts"
+import { ResolvedConfig } from "../src/internal/model/ResolvedConfig.ts"
 import * as NodeState from "../src/internal/consensus/NodeState.ts"
 import * as LogIndex from "../src/internal/model/LogIndex.ts"
 import * as Membership from "../src/internal/model/Membership.ts"
@@ -14,7 +14,7 @@ describe("a recorder", () => {
   const [n1, n2] = [NodeId.make("n1"), NodeId.make("n2")]
   const initial = NodeState.initial({
     self: n1,
-    config: RaftConfig.make({}),
+    config: ResolvedConfig.make({}),
     membership: Membership.ofVoters({ n1: "memory:n1" }),
     hardState: { currentTerm: Term.zero, votedFor: null },
     base: { index: LogIndex.zero, term: Term.zero },

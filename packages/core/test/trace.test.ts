@@ -5,7 +5,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import { RaftConfig } from "../src/RaftConfig.ts"
+import { ResolvedConfig } from "../src/internal/model/ResolvedConfig.ts"
 import type { NodeId } from "../src/internal/model/NodeId.ts"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
@@ -24,7 +24,7 @@ const eventfulRun = (seed: string) =>
   Effect.gen(function* () {
     // A fiber yields after a number of operations, so what it did before would change the order in which the nodes start.
     yield* Effect.yieldNow
-    const config = RaftConfig.make({
+    const config = ResolvedConfig.make({
       maxUncommittedBytes: 200,
       snapshotEveryEntries: 4,
       snapshotTrailingEntries: 0,

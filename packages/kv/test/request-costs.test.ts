@@ -1,5 +1,5 @@
 /** Limits that keep a single request cheap are checked by the node, whichever API the request has come through. */
-import { binaryCodec } from "@effect-raft/core/internal/MachineClass"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import * as KvCommand from "../src/internal/machine/KvCommand.ts"
@@ -23,7 +23,12 @@ it("a bound that is too long is refused in a transaction, a query and a watch", 
     ...WatchCodec.WatchRequest.fields,
     range: Schema.Struct({ from: Schema.String, to: Schema.NullOr(Schema.String) })
   })
-  const request = binaryCodec(unchecked).encode({ range, after: 0, entries: "None", previous: false })
+  const request = BinaryCodec.fromSchema(unchecked).encode({
+    range,
+    after: 0,
+    entries: "None",
+    previous: false
+  })
   assert.throws(() => KvMachine.machine.make().subscribe!(request, () => {}), tooLong)
 })
 

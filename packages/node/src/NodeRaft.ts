@@ -16,17 +16,12 @@
  * ```
  */
 import * as Leadership from "@effect-raft/core/Leadership"
-import { InvalidOptions, type RaftStartError } from "@effect-raft/core/internal/Raft"
-import type { InvalidClientOptions } from "@effect-raft/core/internal/RaftClient"
+import { type ClientOptions as MachineClientOptions, InvalidOptions } from "@effect-raft/core/RaftConfig"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import type { RaftTransport, TransportError } from "@effect-raft/core/RaftTransport"
-import type {
-  Class,
-  ClientOptions as MachineClientOptions,
-  NodeOf,
-  NodeOptions
-} from "@effect-raft/core/StateMachine"
+import type { Class } from "@effect-raft/core/StateMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
@@ -52,7 +47,7 @@ export interface ServiceOptions {
 }
 
 /** A node: its place in the cluster, its files and its ports. */
-export interface Options extends NodeOptions, Omit<ServiceOptions, "listen"> {
+export interface Options extends RaftNode.Options, Omit<ServiceOptions, "listen"> {
   /** Default: the address of this node in `members`, or `address`. */
   readonly listen?: string | undefined
 }
@@ -61,7 +56,7 @@ export interface Options extends NodeOptions, Omit<ServiceOptions, "listen"> {
 export const layer = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
   { clients, directory, insecure, listen, maxAnswerBytes, tls, ...options }: Options
-): Layer.Layer<Self | NodeOf<Self>, RaftStartError | TransportError> => {
+): Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError> => {
   const address = listen ?? options.address ?? options.members?.[options.nodeId]
   if (address === undefined) {
     const detail = `${options.nodeId} has no address: add it to the members, or set listen`
@@ -106,7 +101,7 @@ export interface ClientOptions extends MachineClientOptions {
 export const layerClient = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
   { insecure = false, tls, ...options }: ClientOptions
-): Layer.Layer<Self, InvalidClientOptions | CredentialsInvalid> =>
+): Layer.Layer<Self, InvalidOptions | CredentialsInvalid> =>
   Layer.provide(
     machine.layerClient(options),
     tls === undefined ? TcpClientTransport.layer({ insecure }) : TcpClientTransport.layerTls({ tls })
@@ -118,7 +113,7 @@ export const layerClient = <Self, Name extends string, State, Command, Methods>(
  */
 export const launch = <Self, Name extends string, State, Command, Methods, A, E, R>(
   machine: Class<Self, Name, State, Command, Methods>,
-  app: Layer.Layer<A | NodeOf<Self>, E, R>
+  app: Layer.Layer<A | RaftNode.Of<Self>, E, R>
 ): Effect.Effect<never, E | RaftError, R> =>
   Effect.provide(
     Effect.flatMap(machine.Node, ({ failure, statusChanges }) =>

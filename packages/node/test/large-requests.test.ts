@@ -1,4 +1,5 @@
 /** Requests of a remote client that are larger than the nodes accept. */
+import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
@@ -30,7 +31,7 @@ class Length extends StateMachine.Service<Length>()("test/Length", {
 const mebibyte = 1024 * 1024
 
 /** The service on each of two nodes, and in a client. */
-const start = (config: StateMachine.NodeOptions["config"], exactlyOnce: boolean) =>
+const start = (config: RaftConfig, exactlyOnce: boolean) =>
   Effect.gen(function* () {
     const members = yield* Effect.map(addresses, ({ n1, n2 }) => ({ n1, n2 }))
     const clients = yield* addresses

@@ -1,9 +1,8 @@
 /** For the operators of a program with a node: changes of its members, and backups. */
-import { Clock, Effect, Layer, Stream } from "effect"
-import { Digest } from "effect/crypto"
+import { Effect, Layer } from "effect"
 import { HttpRouter, HttpServerRequest, HttpServerResponse } from "effect/http"
 import { ClusterMachine } from "@effect-raft/cluster"
-import { Backup, Membership, type RaftError } from "@effect-raft/core"
+import { Membership, type RaftError } from "@effect-raft/core"
 import { NodeHttpServer } from "@effect/platform-node"
 import { createServer } from "node:http"
 
@@ -18,14 +17,8 @@ const changeMembers = Effect.gen(function* () {
 }).pipe(Effect.catchTag("RaftError", refusal))
 
 const backup = Effect.gen(function* () {
-  const { nodeId, snapshot, status } = yield* ClusterMachine.Node
-  const { clusterName, groupId } = yield* status
-  const { meta, pieces } = yield* snapshot
-  const takenAtMillis = yield* Clock.currentTimeMillis
-  const header = { clusterName, groupId, nodeId, machine: ClusterMachine.key, takenAtMillis, snapshot: meta }
-  // One piece at a time, because all of them together are as large as the state.
-  const bytes = Backup.encode(header, Stream.fromIterable(pieces, { chunkSize: 1 }))
-  return HttpServerResponse.stream(Stream.provide(bytes, Digest.layerWebCrypto))
+  const node = yield* ClusterMachine.Node
+  return HttpServerResponse.stream((yield* node.backup).bytes)
 }).pipe(Effect.catchTag("RaftError", refusal))
 
 /** Also a page in a browser on this machine can send requests. It has another host name, and may let it point to this machine. */

@@ -3,7 +3,7 @@
  */
 import * as Leadership from "@effect-raft/core/Leadership"
 import * as Raft from "@effect-raft/core/internal/Raft"
-import { RaftConfig } from "@effect-raft/core/RaftConfig"
+import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import { RaftError } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/Identity"
 import { Kv } from "@effect-raft/kv/Kv"
@@ -132,7 +132,7 @@ const raftOf = (options: NodeOptions) =>
     clusterName: options.clusterName,
     nodeId: options.nodeId,
     ...(options.join ? joining(options) : { members: options.members }),
-    config: RaftConfig.make({
+    config: ResolvedConfig.make({
       electionTimeoutMillis: options.electionTimeoutMillis,
       heartbeatIntervalMillis: options.heartbeatIntervalMillis,
       maxUncommittedBytes: ClientMemory.atMost(64 * mebibyte)

@@ -4,7 +4,8 @@
  * A recording is repeated with the present program. Old commands must give the same replies and the same state as then, or nodes that
  * read an old log differ from those that have read it before.
  */
-import { binaryCodec, type RemoteMachine } from "@effect-raft/core/internal/MachineClass"
+import { type RemoteMachine } from "@effect-raft/core/internal/MachineClass"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
 import { restoreFrom } from "@effect-raft/core/internal/model/Machine"
@@ -141,7 +142,7 @@ class Account extends StateMachine.Service<Account>()("test/Account", {
 }) {}
 
 /** The request of a client for the changes of a state, as the private module `SubscriptionRequest` encodes it. */
-const changes = binaryCodec(
+const changes = BinaryCodec.fromSchema(
   Schema.Union([
     Schema.TaggedStruct("Changes", { after: Schema.Int, hasState: Schema.Boolean, version: Schema.Natural }),
     Schema.TaggedStruct("Answers", { after: Schema.Int, query: Schema.Uint8Array })

@@ -1,7 +1,7 @@
 /** A node of the key-value store with its data in a directory, and its HTTP API. It has no peers. */
 import { createServer } from "node:http"
 import * as Raft from "@effect-raft/core/internal/Raft"
-import { RaftConfig } from "@effect-raft/core/RaftConfig"
+import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
@@ -24,7 +24,7 @@ export const layer = (directory: string) =>
       Raft.layer(KvMachine, {
         nodeId,
         members: { [nodeId]: member.address },
-        config: RaftConfig.make({ snapshotEveryEntries: 20, snapshotTrailingEntries: 5 })
+        config: ResolvedConfig.make({ snapshotEveryEntries: 20, snapshotTrailingEntries: 5 })
       })
     ),
     Layer.provide(FileStorage.layer({ directory, segmentBytes: 4096 })),

@@ -9,13 +9,8 @@ import * as Context from "effect/Context"
 import type * as Schema from "effect/Schema"
 import type { Raft } from "./Raft.ts"
 import type { ClientOf, RaftClient, RemoteMachineClass } from "./RaftClient.ts"
-import {
-  binaryCodec,
-  type BinaryCodec,
-  type Instance,
-  type RemoteMachine,
-  verified
-} from "./model/Machine.ts"
+import { type Instance, type RemoteMachine, verified } from "./model/Machine.ts"
+import * as BinaryCodec from "../BinaryCodec.ts"
 
 export { reducer } from "./machine/Reducer.ts"
 export * from "./model/Machine.ts"
@@ -29,8 +24,8 @@ type PlainCodec<A, E> = Schema.ConstraintCodec<A, E>
 export interface QueryOptions<View, Query, QueryE, Answer, AnswerE> {
   readonly query: PlainCodec<Query, QueryE>
   readonly answer: PlainCodec<Answer, AnswerE>
-  readonly queryCodec?: BinaryCodec<Query>
-  readonly answerCodec?: BinaryCodec<Answer>
+  readonly queryCodec?: BinaryCodec.BinaryCodec<Query>
+  readonly answerCodec?: BinaryCodec.BinaryCodec<Answer>
   /** Reads the state. Synchronous; must not modify or keep the view. */
   readonly ask: (view: NoInfer<View>, query: NoInfer<Query>) => NoInfer<Answer>
 }
@@ -44,8 +39,8 @@ export const Service =
       readonly command: PlainCodec<Command, CommandE>
       readonly reply: PlainCodec<Reply, ReplyE>
       /** `encode` must throw for each value that `decode` would refuse; {@link verified} makes sure of that. */
-      readonly commandCodec?: BinaryCodec<Command>
-      readonly replyCodec?: BinaryCodec<Reply>
+      readonly commandCodec?: BinaryCodec.BinaryCodec<Command>
+      readonly replyCodec?: BinaryCodec.BinaryCodec<Reply>
       /** The highest version that this program supports, together with all lower ones. Default: 0. */
       readonly version?: number
       /** The version that introduced a command. Until the group runs it, the command is refused. Default: 0. */
@@ -56,8 +51,8 @@ export const Service =
   ): RemoteMachineClass<Self, Command, Reply, View, Query, Answer> =>
     makeClass<Self, Command, Reply, View, Query, Answer>({
       name,
-      command: options.commandCodec ?? verified(binaryCodec(options.command)),
-      reply: options.replyCodec ?? binaryCodec(options.reply),
+      command: options.commandCodec ?? verified(BinaryCodec.fromSchema(options.command)),
+      reply: options.replyCodec ?? BinaryCodec.fromSchema(options.reply),
       ...(options.version === undefined ? undefined : { version: options.version }),
       ...(options.sinceVersion === undefined ? undefined : { sinceVersion: options.sinceVersion }),
       make: options.make,
@@ -68,8 +63,8 @@ export const Service =
 const queryCodecs = <View, Query, QueryE, Answer, AnswerE>(
   options: QueryOptions<View, Query, QueryE, Answer, AnswerE>
 ) => {
-  const query = options.queryCodec ?? binaryCodec(options.query)
-  const answer = options.answerCodec ?? binaryCodec(options.answer)
+  const query = options.queryCodec ?? BinaryCodec.fromSchema(options.query)
+  const answer = options.answerCodec ?? BinaryCodec.fromSchema(options.answer)
   return {
     queries: { query, answer },
     ask: (view: View, bytes: Uint8Array) => answer.encode(options.ask(view, query.decode(bytes)))

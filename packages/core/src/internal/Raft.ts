@@ -1,10 +1,5 @@
 /**
- * The service of a node. The methods of a `StateMachine.Service` call it. Programs with a machine of the module `Machine`
- * use it directly.
- *
- * A {@link Raft} is a program's access to the group through one node. Most programs need only `propose` and `read`.
- * `submit` and `committed` correspond to `Start` and `applyCh` of the MIT 6.5840 labs. `status`, `leader` and `changes`
- * describe the node.
+ * The service of a node, below the typed methods of a `StateMachine`.
  */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -13,13 +8,14 @@ import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { RaftClientListener, type RaftClientService } from "./ports/RaftClientTransport.ts"
-import { fromReason, type MachineFailure, type ProgramTooOld, type RaftError } from "../RaftError.ts"
+import { fromReason, type RaftError } from "../RaftError.ts"
+import type { StartError } from "../RaftNode.ts"
 import * as LogSummary from "./LogSummary.ts"
-import type { RaftConfig } from "../RaftConfig.ts"
+import type { ResolvedConfig } from "./model/ResolvedConfig.ts"
 import * as RaftOptions from "./RaftOptions.ts"
-import type { InvalidOptions, Options } from "./RaftOptions.ts"
-import type { RaftStorage, StorageError } from "./ports/RaftStorage.ts"
-import type { RaftTransport, TransportError } from "./ports/RaftTransport.ts"
+import type { Options } from "./RaftOptions.ts"
+import type { RaftStorage } from "./ports/RaftStorage.ts"
+import type { RaftTransport } from "./ports/RaftTransport.ts"
 import * as Proposals from "./calls/Proposals.ts"
 import * as Reads from "./calls/Reads.ts"
 import * as LeadershipTransfer from "./consensus/LeadershipTransfer.ts"
@@ -43,7 +39,6 @@ import * as SessionOperations from "./sessions/SessionOperations.ts"
 export type { Committed } from "./node/CommittedCommands.ts"
 export type { EntryId } from "./model/LogEntry.ts"
 export type { Waiting } from "./node/RunningNode.ts"
-export { InvalidOptions } from "./RaftOptions.ts"
 export type { Options } from "./RaftOptions.ts"
 export { Health, RaftStatus, Role } from "./model/RaftStatus.ts"
 
@@ -83,7 +78,7 @@ export interface Raft<Command, Reply, View> {
   readonly nodeId: NodeId
   readonly groupId: GroupId
   /** The settings of this node, with their defaults. */
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
 
   /**
    * Replicates a command, and returns the state machine's reply when the command is durable on a quorum and applied on
@@ -119,7 +114,7 @@ export interface Raft<Command, Reply, View> {
   /** Reads the state. `f` runs synchronously on this node and must not keep the view. */
   readonly read: <A>(
     f: (view: View) => A,
-    options?: { readonly consistency?: Consistency }
+    options?: { readonly consistency?: Consistency | undefined }
   ) => Effect.Effect<A, RaftError>
 
   /**
@@ -194,7 +189,7 @@ export interface Raft<Command, Reply, View> {
 }
 
 /** Why a node could not start. */
-export type RaftStartError = InvalidOptions | StorageError | TransportError | MachineFailure | ProgramTooOld
+export type RaftStartError = StartError
 
 /**
  * Starts a node that replicates the state machine. Requires a `RaftTransport` and a `RaftStorage`. If it is also provided with a
@@ -207,20 +202,23 @@ export const layer = <Self, Command, Reply, View>(
   machineClass: MachineClass<Self, Command, Reply, View>,
   options: Options
 ): Layer.Layer<Self, RaftStartError, RaftTransport | RaftStorage> =>
-  Layer.effect(
-    machineClass.Raft,
-    Effect.gen(function* () {
-      const listener = yield* RaftClientListener
-      const checked = ClientService.withAddress(yield* RaftOptions.check(options), listener.address)
-      const node = yield* Wiring.make({ machine: machineClass.machine, ...checked })
-      const streams = yield* ClientStreams.make(node, checked.config)
-      const raft = serviceOf(machineClass, node, streams, checked)
-      yield* listener.serve(raft.clientService)
-      // Finalizers run in reverse order, so here the node still works and its clients are still connected.
-      yield* Effect.addFinalizer((exit) => transferOnShutdown(node, exit))
-      return raft
-    })
-  )
+  Layer.effect(machineClass.Raft, make(machineClass.machine, options))
+
+/** Like `layer`, until the Scope closes. */
+export const make = Effect.fnUntraced(function* <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  options: Options
+) {
+  const listener = yield* RaftClientListener
+  const checked = ClientService.withAddress(yield* RaftOptions.check(options), listener.address)
+  const node = yield* Wiring.make({ machine, ...checked })
+  const streams = yield* ClientStreams.make(node, checked.config)
+  const raft = serviceOf(machine, node, streams, checked)
+  yield* listener.serve(raft.clientService)
+  // Finalizers run in reverse order, so here the node still works and its clients are still connected.
+  yield* Effect.addFinalizer((exit) => transferOnShutdown(node, exit))
+  return raft
+})
 
 /**
  * Transfers leadership when the application closes the node, so that the other nodes do not wait for an election timeout
@@ -253,8 +251,8 @@ const statusChanges = (node: RunningNode<unknown>): Stream.Stream<AnnouncedStatu
   )
 
 /** Makes the `Raft` service of a node: encodes commands, decodes replies, and converts errors and the status. */
-const serviceOf = <Self, Command, Reply, View>(
-  { machine }: MachineClass<Self, Command, Reply, View>,
+const serviceOf = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
   node: RunningNode<View>,
   streams: ClientStreams.ClientStreams,
   { attributes, nodeId, clusterName, groupId, config }: RaftOptions.Checked

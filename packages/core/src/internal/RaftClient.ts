@@ -5,17 +5,6 @@
  * connection for all calls. A call is only retried if that is safe: always for a query, and for a command only while it
  * certainly had no effect. Otherwise the call fails with `OutcomeUnknown`, and the caller decides.
  *
- * ```ts
- * const program = Effect.gen(function* () {
- *   const counter = yield* Counter.Client
- *   return yield* counter.propose({ _tag: "Increment", by: 1 })
- * })
- *
- * const client = RaftClient.layer(Counter, { endpoints: ["127.0.0.1:7201", "127.0.0.1:7202"] }).pipe(
- *   Layer.provide(TcpClientTransport.layer())
- * )
- * ```
- *
  * Interruption ends only the wait: a command that was already sent may still be applied.
  */
 import type * as Context from "effect/Context"
@@ -27,6 +16,7 @@ import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { MachineClass } from "./Raft.ts"
 import { type QueryConsistency, RaftClientTransport } from "./ports/RaftClientTransport.ts"
+import { type ClientOptions, InvalidOptions } from "../RaftConfig.ts"
 import type { RaftError } from "../RaftError.ts"
 import * as Requests from "./client/Requests.ts"
 import * as Router from "./client/Router.ts"
@@ -79,74 +69,40 @@ export interface RaftClient<Command, Reply, Query, Answer> {
   readonly callsUnderWay: Effect.Effect<number>
 }
 
-/** Options of a client. Times are in milliseconds. */
-export interface Options {
-  /** Addresses at which nodes listen for clients, in the format of the transport. A part of the nodes is sufficient. */
-  readonly endpoints: ReadonlyArray<string>
-  /** The client refuses nodes of other clusters. Default: "effect-raft". */
-  readonly clusterName?: string
-  /**
-   * The id of the cluster, as in its status. The client refuses nodes of other clusters, also of a restored or recovered
-   * one. Default: that of the first node that answers.
-   */
-  readonly clusterId?: string | undefined
-  /** Default: "default". */
-  readonly groupId?: string
-  /** The timeout of a call, including all retries. Default: 10,000. */
-  readonly timeoutMillis?: number
-  /** The timeout for connecting to a node. Default: 1,000. */
-  readonly connectTimeoutMillis?: number
-  /**
-   * After this time without any reply from the leader, the client asks another node for the current leader, and changes
-   * to it if there is a new one. Default: 50.
-   */
-  readonly stallTimeoutMillis?: number
-  /** The delay before the first retry. It doubles with each further one. Default: 4. */
-  readonly firstPauseMillis?: number
-  /** The longest delay before a retry. Default: 250. */
-  readonly maxPauseMillis?: number
-  /** The largest number of pending calls. Further ones fail with `Overloaded`. Default: 16,384. */
-  readonly maxCalls?: number
-  /**
-   * The node that answers queries. "leader" has the shortest delay. "any" uses the first node that responds and
-   * relieves the leader, but linearizable queries still need a round of the leader. Default: "leader".
-   */
-  readonly queryAt?: "leader" | "any"
-}
+type Durations = "timeout" | "connectTimeout" | "stallTimeout" | "firstPause" | "maxPause"
 
-/** The names of the options in milliseconds. */
-export const durations: ReadonlyArray<keyof Options> = [
+/** `ClientOptions` with numbers for its durations. */
+export interface Options
+  extends Omit<ClientOptions, Durations | "exactlyOnce">, Partial<Record<`${Durations}Millis`, number>> {}
+
+export const optionNames: ReadonlyArray<keyof Options> = [
+  "endpoints",
+  "clusterName",
+  "clusterId",
+  "groupId",
   "timeoutMillis",
   "connectTimeoutMillis",
   "stallTimeoutMillis",
   "firstPauseMillis",
-  "maxPauseMillis"
+  "maxPauseMillis",
+  "maxCalls",
+  "queryAt"
 ]
-
-/** The options of a client are invalid. Nothing was connected. */
-export class InvalidClientOptions extends Schema.TaggedError<InvalidClientOptions>()("InvalidClientOptions", {
-  option: Schema.String,
-  detail: Schema.String
-}) {
-  override get message() {
-    return `${this.option}: ${this.detail}`
-  }
-}
 
 /** Provides the client of `machine` as the service `machine.Client`. */
 export const layer = <Self, Command, Reply, View, Query, Answer>(
   machine: RemoteMachineClass<Self, Command, Reply, View, Query, Answer>,
   options: Options
-): Layer.Layer<ClientOf<Self>, InvalidClientOptions, RaftClientTransport> =>
+): Layer.Layer<ClientOf<Self>, InvalidOptions, RaftClientTransport> =>
   Layer.effect(machine.Client, make(machine.machine, options))
 
 /** Creates a client that is closed with the Scope. It connects with the first call. */
-export const make = <Command, Reply, View, Query, Answer>(
-  machine: RemoteMachine<Command, Reply, View, Query, Answer>,
+export const make = <Command, Reply, Query, Answer>(
+  machine: Requests.Codecs<Command, Reply, Query, Answer>,
   options: Options
 ): Effect.Effect<
   RaftClient<Command, Reply, Query, Answer>,
-  InvalidClientOptions,
+  InvalidOptions,
   RaftClientTransport | Scope.Scope
 > =>
   Effect.gen(function* () {
@@ -181,7 +137,7 @@ const check = Effect.fnUntraced(function* (options: Options, transport: RaftClie
   }
   for (const [option, value] of Object.entries(settings)) {
     if (!Number.isInteger(value) || value <= 0)
-      return yield* invalid(option, `expected a whole number above 0, got ${value}`)
+      return yield* invalid(option.replace("Millis", ""), `expected a whole number above 0, got ${value}`)
   }
   return {
     ...settings,
@@ -194,12 +150,12 @@ const check = Effect.fnUntraced(function* (options: Options, transport: RaftClie
   }
 })
 
-const invalid = (option: string, detail: string) => Effect.fail(new InvalidClientOptions({ option, detail }))
+const invalid = (option: string, detail: string) => Effect.fail(new InvalidOptions({ option, detail }))
 
 const decodeName = <A>(option: string, schema: Schema.ConstraintDecoder<A>, value: string | null) =>
   Effect.mapError(
     Schema.decodeUnknownEffect(schema)(value),
-    (error) => new InvalidClientOptions({ option, detail: `invalid value "${value}": ${error.message}` })
+    (error) => new InvalidOptions({ option, detail: `invalid value "${value}": ${error.message}` })
   )
 
 /** Represents the {@link RaftClient} of a state machine in the requirements of an effect. */

@@ -3,45 +3,16 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { RaftConfig } from "../RaftConfig.ts"
-import { type Membership, none, ofVoters, type PeerAddress } from "./model/Membership.ts"
+import { InvalidOptions } from "../RaftConfig.ts"
+import type * as RaftNode from "../RaftNode.ts"
+import { ResolvedConfig } from "./model/ResolvedConfig.ts"
+import { type Membership, none, ofVoters } from "./model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "./model/NodeId.ts"
 import type * as Node from "./node/Node.ts"
 
-/** The options of `Raft.layer`. */
-export interface Options {
-  /** Must be one of `members`, unless the node joins an existing cluster. */
-  readonly nodeId: string
-  /**
-   * The first voters of a new cluster: their ids, and the addresses at which their peers connect to them. Must be the
-   * same on every node. Once the cluster is created, its log determines the members, and this option only their current
-   * addresses.
-   */
-  readonly members?: Readonly<Record<string, PeerAddress>>
-  /** The current address of this node for its peers. Default: from `members`, or else from the log. */
-  readonly address?: PeerAddress
-  /**
-   * Instead of `members`: the node joins an existing cluster. It waits until the leader of a cluster, to which it was
-   * added with `changeMembership`, sends it the log. Until then it serves no requests and starts no elections.
-   */
-  readonly join?: boolean
-  /** A readable name. Nodes with different cluster names refuse each other. Default: "effect-raft". */
-  readonly clusterName?: string
-  /** The name of the group, if the program runs several. Must be the same on every node. Default: "default". */
-  readonly groupId?: string
-  readonly config?: (typeof RaftConfig)["~type.make.in"]
-  /** Information about this node for its peers, such as the URL of its HTTP API. */
-  readonly attributes?: Readonly<Record<string, string>>
-}
-
-/** The options of a node are invalid. Nothing was started. */
-export class InvalidOptions extends Schema.TaggedError<InvalidOptions>()("InvalidOptions", {
-  option: Schema.String,
-  detail: Schema.String
-}) {
-  override get message() {
-    return `${this.option}: ${this.detail}`
-  }
+/** The options of `Raft.make`. */
+export interface Options extends Omit<RaftNode.Options, "config" | "exactlyOnce"> {
+  readonly config?: (typeof ResolvedConfig)["~type.make.in"]
 }
 
 /** The validated options, as `Wiring` needs them. */
@@ -52,8 +23,9 @@ export const check = (options: Options): Effect.Effect<Checked, InvalidOptions> 
   Effect.gen(function* () {
     const nodeId = yield* decode("nodeId", NodeId, options.nodeId)
     const config = yield* Effect.mapError(
-      RaftConfig.makeEffect(options.config ?? {}),
-      (issue) => new InvalidOptions({ option: "config", detail: new Schema.SchemaError(issue).message })
+      ResolvedConfig.makeEffect(options.config ?? {}),
+      (issue) =>
+        new InvalidOptions({ option: "config", detail: publicNames(new Schema.SchemaError(issue).message) })
     )
     const addresses = new Map(Object.entries(options.members ?? {}))
     return {
@@ -67,6 +39,8 @@ export const check = (options: Options): Effect.Effect<Checked, InvalidOptions> 
       attributes: options.attributes ?? {}
     }
   })
+
+const publicNames = (message: string): string => message.replaceAll("Millis", "")
 
 /** The initial membership of a new cluster; empty for a node that joins an existing one. */
 const foundersOf = (options: Options, nodeId: NodeId): Effect.Effect<Membership, InvalidOptions> =>

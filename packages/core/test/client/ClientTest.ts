@@ -6,6 +6,7 @@ import * as Scope from "effect/Scope"
 import type { RaftStartError } from "../../src/internal/Raft.ts"
 import * as RaftClient from "../../src/internal/RaftClient.ts"
 import { RaftClientTransport } from "../../src/RaftClientTransport.ts"
+import type { InvalidOptions } from "../../src/RaftConfig.ts"
 import * as RaftServer from "../../src/internal/RaftServer.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
@@ -22,7 +23,7 @@ export interface RemoteAccess<Client = TallyClient> {
   /** A client that knows all nodes, or those given. */
   readonly client: (
     options?: Partial<RaftClient.Options>
-  ) => Effect.Effect<Client, RaftClient.InvalidClientOptions, Scope.Scope>
+  ) => Effect.Effect<Client, InvalidOptions, Scope.Scope>
   /** Closes the node to clients, but not to its peers. */
   readonly close: (nodeId: NodeId) => Effect.Effect<void>
   /** Crashes the node and closes its client connections. */

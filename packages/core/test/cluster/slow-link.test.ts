@@ -5,12 +5,12 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import { RaftConfig } from "../../src/RaftConfig.ts"
+import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest } from "./ClusterTest.ts"
 
-const defaults = RaftConfig.make({})
+const defaults = ResolvedConfig.make({})
 const megabyte = 1024 * 1024
 
 /** For each node, the time of the leader's last message and the longest interval without one. */

@@ -4,7 +4,6 @@ import * as Stream from "effect/Stream"
 import * as Leadership from "../../src/Leadership.ts"
 import type { RaftStatus } from "../../src/internal/Raft.ts"
 import { fromReason, StaleToken } from "../../src/RaftError.ts"
-import type { Node } from "../../src/StateMachine.ts"
 import type { Term } from "../../src/internal/model/Term.ts"
 import { Bank } from "./Bank.ts"
 
@@ -21,7 +20,7 @@ const node = {
     Stream.never
   ),
   read: () => Effect.void
-} as unknown as Node<never>
+} as unknown as (typeof Bank.Node)["Service"]
 
 it.effect("a task that was replaced waits for the next term of this node; other errors end it", () =>
   Effect.gen(function* () {

@@ -5,7 +5,7 @@
  * The node is `n1`; its peers are `n2`, `n3` and so on. Its disk is fast unless the test slows it down. A leader is
  * created by an election, so that no test starts in a state that the rules cannot reach.
  */
-import type { RaftConfig } from "../../src/RaftConfig.ts"
+import type { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
 import type { Action } from "../../src/internal/consensus/Action.ts"
 import * as Election from "../../src/internal/consensus/Election.ts"
 import type { Event } from "../../src/internal/consensus/Event.ts"
@@ -34,7 +34,7 @@ export interface Given {
   readonly voters?: number
   readonly learners?: number
   readonly membership?: Membership.Membership
-  readonly config?: Partial<RaftConfig>
+  readonly config?: Partial<ResolvedConfig>
 }
 
 /** The node under test. Its messages and actions are those of the last event. */

@@ -3,7 +3,7 @@
  * followers that are slightly behind.
  */
 import { describe, expect, it } from "vitest"
-import type { RaftConfig } from "../../src/RaftConfig.ts"
+import type { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
 import * as Compaction from "../../src/internal/consensus/Compaction.ts"
 import * as Progress from "../../src/internal/consensus/Progress.ts"
 import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
@@ -115,7 +115,7 @@ describe("if snapshots are closer together than the length of the largest window
    */
   const dropped = (
     n2: Partial<Progress.Progress>,
-    config: Partial<RaftConfig> = {},
+    config: Partial<ResolvedConfig> = {},
     present = log
   ): number => {
     const { state } = leader({

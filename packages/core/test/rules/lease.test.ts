@@ -3,7 +3,7 @@
  * valid.
  */
 import { describe, expect, it } from "vitest"
-import { RaftConfig } from "../../src/RaftConfig.ts"
+import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
 import * as Build from "./Build.ts"
 import type { Given, Subject } from "./Harness.ts"
 import { follower, followerOf, leader } from "./Harness.ts"
@@ -121,11 +121,13 @@ describe("a follower with leases enabled", () => {
 
 describe("invalid lease settings are refused", () => {
   it("leases without CheckQuorum", () => {
-    expect(() => new RaftConfig({ leaseReads: true, checkQuorum: false })).toThrow("Schema validation failed")
+    expect(() => new ResolvedConfig({ leaseReads: true, checkQuorum: false })).toThrow(
+      "Schema validation failed"
+    )
   })
 
   it("a clock drift that leaves no lease", () => {
-    expect(() => new RaftConfig({ maxClockDriftPercent: 100 })).toThrow("Schema validation failed")
+    expect(() => new ResolvedConfig({ maxClockDriftPercent: 100 })).toThrow("Schema validation failed")
   })
 })
 

@@ -1,6 +1,7 @@
 /**
  * The key-value service over the native protocol: `Kv` on top of a `RaftClient`.
  */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { Consistency } from "@effect-raft/core/internal/Raft"
 import * as RaftClient from "@effect-raft/core/internal/RaftClient"
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
@@ -28,9 +29,8 @@ export interface Options extends RaftClient.Options {
 }
 
 /** `Kv` on the nodes at `endpoints`, which are addresses of the client transport. */
-export const layer = (
-  options: Options
-): Layer.Layer<Kv, RaftClient.InvalidClientOptions, RaftClientTransport> => Layer.effect(Kv, make(options))
+export const layer = (options: Options): Layer.Layer<Kv, InvalidOptions, RaftClientTransport> =>
+  Layer.effect(Kv, make(options))
 
 const make = Effect.fnUntraced(function* (options: Options) {
   const { exactlyOnce = false, maxValueBytes = defaultMaxValueBytes } = options

@@ -2,7 +2,7 @@
  * A node without a cluster: one copy of the machine in memory behind the `Raft` interface. The test selects its errors.
  * It goes through the machine's codecs, as a log would.
  */
-import { RaftConfig } from "@effect-raft/core/RaftConfig"
+import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
@@ -112,7 +112,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     layer: Layer.succeed(KvMachine.Raft, {
       nodeId,
       groupId: defaultGroup,
-      config: RaftConfig.make({}),
+      config: ResolvedConfig.make({}),
       proposeAt,
       propose: (command) => Effect.map(proposeAt(command), ({ reply }) => reply),
       submit: (command) => Effect.map(proposeAt(command), ({ index, term }) => ({ index, term })),

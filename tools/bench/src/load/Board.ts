@@ -1,6 +1,7 @@
 /** A state machine for subscribers: a command is an item of 100 bytes for one of them, or for all. */
 import * as Machine from "@effect-raft/core/internal/MachineClass"
-import type { BinaryCodec, Instance } from "@effect-raft/core/internal/MachineClass"
+import type { Instance } from "@effect-raft/core/internal/MachineClass"
+import type { BinaryCodec } from "@effect-raft/core/BinaryCodec"
 import * as Schema from "effect/Schema"
 
 /** The command for all subscribers. */

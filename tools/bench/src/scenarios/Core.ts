@@ -5,6 +5,7 @@
  * The machine is a counter: with a codec written by hand, with that of its Schema, and as the service that programs use,
  * whose commands are applied exactly once by default.
  */
+import type { BinaryCodec } from "@effect-raft/core/BinaryCodec"
 import * as Raft from "@effect-raft/core/internal/Raft"
 import * as Machine from "@effect-raft/core/internal/MachineClass"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -56,7 +57,7 @@ const variantsOf = (bench: Bench, inFlight: number): ReadonlyArray<Variant<Bench
 const schemas = { command: Schema.Int, reply: Schema.Int }
 
 /** A 32-bit number, little-endian. */
-const codec: Machine.BinaryCodec<number> = {
+const codec: BinaryCodec<number> = {
   encode: (value) => Uint8Array.of(value, value >> 8, value >> 16, value >> 24),
   decode: (bytes) => bytes[0]! | (bytes[1]! << 8) | (bytes[2]! << 16) | (bytes[3]! << 24)
 }

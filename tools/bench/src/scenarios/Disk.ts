@@ -18,7 +18,7 @@ import * as NodePath from "node:path"
 import * as NodePerfHooks from "node:perf_hooks"
 import { setImmediate } from "node:timers/promises"
 import * as Raft from "@effect-raft/core/internal/Raft"
-import { RaftConfig } from "@effect-raft/core/RaftConfig"
+import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import { type LogStore, RaftStorage, type StorageError } from "@effect-raft/core/RaftStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
 import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
@@ -190,7 +190,7 @@ const fileStorage = (bench: Bench, waiting: number, fresh: () => string, cuts: n
   )
 
 const term = 1 as Term
-const config = RaftConfig.make({})
+const config = ResolvedConfig.make({})
 const payload = new Uint8Array(valueBytes).fill(1)
 const entries = Array.from({ length: largestWaiting }, () => ({ kind: "Command", payload }) as const)
 const anywhere = { firstIndex: LogIndex.plus(LogIndex.zero, 1), term, timestampMillis: 0 }

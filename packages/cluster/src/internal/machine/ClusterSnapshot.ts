@@ -2,12 +2,12 @@
  * Snapshots of the state: one frame for each record, and an empty frame at the end. A frame is the length of its contents (4
  * bytes, little-endian) and a record in binary form.
  */
-import { binaryCodec } from "@effect-raft/core/internal/MachineClass"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import type { Structure, StructureRestoration } from "@effect-raft/core/StateMachine"
 import * as Bytes from "effect/Bytes"
 import { ClusterRecord, ClusterState } from "./ClusterState.ts"
 
-const codec = binaryCodec(ClusterRecord)
+const codec = BinaryCodec.fromSchema(ClusterRecord)
 const headerBytes = 4
 const pieceBytes = 64 * 1024
 

@@ -6,7 +6,7 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import {
   MembershipRejected,
   NotLeader,
@@ -37,7 +37,7 @@ export interface AdminCalls {
 }
 
 export interface Options {
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   /** Adds a request to the mailbox, or returns why it is refused. */
   readonly enqueue: (event: MembershipRequested | TransferRequested) => RaftErrorReason | undefined
   readonly endpoint: Endpoint

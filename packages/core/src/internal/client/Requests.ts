@@ -4,11 +4,18 @@
 import * as Effect from "effect/Effect"
 import type { ProposalRequest, QueryConsistency } from "../ports/RaftClientTransport.ts"
 import { fromReason, InvalidCommand, InvalidQuery, messageOf, type RaftError } from "../../RaftError.ts"
-import type { BinaryCodec, Machine, RemoteMachine } from "../model/Machine.ts"
+import type { RemoteMachine } from "../model/Machine.ts"
+import type { BinaryCodec } from "../../BinaryCodec.ts"
 import * as Spans from "../model/Spans.ts"
 import * as SessionOperations from "../sessions/SessionOperations.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { Router } from "./Router.ts"
+
+/** What a client needs of a state machine. */
+export type Codecs<Command, Reply, Query, Answer> = Pick<
+  RemoteMachine<Command, Reply, unknown, Query, Answer>,
+  "name" | "command" | "reply" | "queries"
+>
 
 /** Sends a request that becomes a log entry, with the caller's span. */
 const sendProposal = <A>(
@@ -23,15 +30,18 @@ const sendProposal = <A>(
     return Effect.mapBoth(router.call(traced, false), { onFailure: fromReason, onSuccess: decode })
   })
 
-const encodeCommand = <Command, Reply, View>(machine: Machine<Command, Reply, View>, command: Command) =>
+const encodeCommand = <Command, Reply, Query, Answer>(
+  machine: Codecs<Command, Reply, Query, Answer>,
+  command: Command
+) =>
   Effect.try({
     try: () => machine.command.encode(command),
     catch: (cause) => new InvalidCommand({ detail: messageOf(cause) })
   })
 
-export const propose = <Command, Reply, View>(
+export const propose = <Command, Reply, Query, Answer>(
   router: Router,
-  machine: Machine<Command, Reply, View>,
+  machine: Codecs<Command, Reply, Query, Answer>,
   command: Command
 ): Effect.Effect<Reply, RaftError> =>
   Effect.matchEffect(encodeCommand(machine, command), {
@@ -40,9 +50,9 @@ export const propose = <Command, Reply, View>(
       sendProposal(router, (id) => ({ _tag: "Propose", id, command: bytes }), machine.reply)
   })
 
-export const query = <Command, Reply, View, Query, Answer>(
+export const query = <Command, Reply, Query, Answer>(
   router: Router,
-  { name, queries }: RemoteMachine<Command, Reply, View, Query, Answer>,
+  { name, queries }: Codecs<Command, Reply, Query, Answer>,
   query: Query,
   consistency: QueryConsistency
 ): Effect.Effect<Answer, RaftError> =>
@@ -62,9 +72,9 @@ export const query = <Command, Reply, View, Query, Answer>(
  * A record whose answer is lost is not retried here. `Session` does that, because it knows whether an earlier attempt
  * may have been applied.
  */
-export const makeSessions = <Command, Reply, View>(
+export const makeSessions = <Command, Reply, Query, Answer>(
   router: Router,
-  machine: Machine<Command, Reply, View>
+  machine: Codecs<Command, Reply, Query, Answer>
 ): SessionOperations.SessionOperations<Command, Reply> =>
   SessionOperations.makeWith({
     open: sendProposal(router, (id) => ({ _tag: "OpenSession", id }), SessionRecord.answerCodec),

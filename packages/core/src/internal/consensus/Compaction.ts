@@ -11,7 +11,7 @@
  * for the bytes of the largest window if snapshots are more frequent. So the log stays bounded, and a follower that
  * does not respond holds nothing back.
  */
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { NodeState, Readings } from "./NodeState.ts"
@@ -43,7 +43,7 @@ const hasUnresponsivePeer = ({ config, role }: NodeState, context: Readings): bo
 
 const isResponding = (
   { contactMillis, isLost }: Progress,
-  { electionTimeoutMillis }: RaftConfig,
+  { electionTimeoutMillis }: ResolvedConfig,
   { nowMillis }: Readings
 ): boolean => !isLost && nowMillis - contactMillis < electionTimeoutMillis
 

@@ -7,7 +7,7 @@
  * more than 2t. If nodes disagree about the order, or the first ones are down, the later ones still time out; a
  * node's second attempt uses a random timeout.
  */
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { NodeState, Readings } from "./NodeState.ts"
@@ -40,13 +40,13 @@ export const delayAfter = (state: NodeState, leader: NodeId): number =>
   delayOf(slotAfter(state, leader), state.config)
 
 /** How long a node that has just started waits for the heartbeat of a leader, in milliseconds. */
-export const heartbeatDelay = (config: RaftConfig): number => delayOf(1, config)
+export const heartbeatDelay = (config: ResolvedConfig): number => delayOf(1, config)
 
-const delayOf = (slots: number, { heartbeatIntervalMillis }: RaftConfig): number =>
+const delayOf = (slots: number, { heartbeatIntervalMillis }: ResolvedConfig): number =>
   Math.floor((slots * heartbeatIntervalMillis) / 5)
 
 /** The length of one slot: a heartbeat interval, or less if the slots of all voters would exceed [t, 2t). */
-const slotMillis = (voters: number, config: RaftConfig): number =>
+const slotMillis = (voters: number, config: ResolvedConfig): number =>
   Math.min(config.heartbeatIntervalMillis, config.electionTimeoutMillis / (voters || 1))
 
 /**

@@ -5,7 +5,7 @@
  * Fields that only one role needs are in that role: a follower has no `nextIndex`, and a leader has no election
  * deadline. Times are readings of a monotonic clock in milliseconds.
  */
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { HardState } from "../ports/RaftStorage.ts"
 import type { EntryId, EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -154,7 +154,7 @@ export interface Durability {
 
 export interface NodeState {
   readonly self: NodeId
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   /**
    * Whether the cluster has been created. Until then the node starts no elections, and `Handshakes` drops all messages of
    * peers, so it does not vote either.
@@ -208,7 +208,7 @@ export interface StepContext extends Readings {
 /** The state at the start of the process: a follower without a leader, with the contents of its storage. */
 export const initial = (options: {
   readonly self: NodeId
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   /** The membership to use if neither the log nor a snapshot contains one. */
   readonly membership: Membership.Membership
   /** Default: true. */
@@ -268,7 +268,7 @@ export const initial = (options: {
  * `electionPriority` of p it is drawn only from the first 1/(1+p) of that range. Followers of a leader use
  * `ElectionTimeout` instead.
  */
-export const electionDelayMillis = (config: RaftConfig, jitter: number): number =>
+export const electionDelayMillis = (config: ResolvedConfig, jitter: number): number =>
   config.electionTimeoutMillis +
   Math.floor((config.electionTimeoutMillis * jitter) / (1 + config.electionPriority))
 

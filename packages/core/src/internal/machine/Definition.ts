@@ -2,11 +2,13 @@
  * The types of a state machine's definition. A command or query has its schemas and its handler in one place, and the
  * handler's types are inferred from the schemas.
  */
+import type * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
 import type { RaftError } from "../../RaftError.ts"
-import type { ApplyMeta, BinaryCodec, Restoration } from "../model/Machine.ts"
+import type { ApplyMeta, Restoration, SnapshotOrigin } from "../model/Machine.ts"
+import type { BinaryCodec } from "../../BinaryCodec.ts"
 
 /** A schema without services, because handlers and codecs are synchronous. */
 export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
@@ -14,19 +16,58 @@ export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
 // --- the state ----------------------------------------------------------------------------------------
 
 /**
- * A state in a mutable data structure, instead of an immutable value with a Schema. A handler must not throw, except a
- * `CommandDefect` before it has changed anything: after any other exception the state is unknown, and every node stops.
+ * A state in a mutable data structure, instead of an immutable value with a Schema. Its handlers must not throw, except a
+ * `CommandDefect` before they have changed anything: after any other exception the state is unknown, and every node stops.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export interface Structure<State> {
-  /** As `Instance.snapshot` in the module `Machine`. */
+  /**
+   * Returns the state in pieces. Must be cheap to call, and later commands must not change the pieces, even if they are
+   * consumed later. They are consumed at most once.
+   */
   readonly snapshot: (state: State) => Iterable<Uint8Array>
-  /** Begins to decode a snapshot that was taken with this version of the state machine. */
-  readonly restore: (version: number) => StructureRestoration<State>
+  /** Begins to decode a snapshot that was taken after the log entry at `index`, with this `version` of the machine. */
+  readonly restore: (origin: SnapshotOrigin) => StructureRestoration<State>
+  /**
+   * Begins a digest of the state, which nodes compare to detect divergence. The returned function does a few
+   * milliseconds of work per call, and returns a natural number at the end. Later commands must not change the result.
+   * Default: the digest of a snapshot, which is right only if equal states have equal snapshots.
+   */
+  readonly digest?: (state: State) => () => number | undefined
 }
 
-/** Decodes a snapshot. `finish` returns the new state. */
+/**
+ * Decodes a snapshot while the current state stays in use. It may be abandoned at any time.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface StructureRestoration<State> extends Pick<Restoration, "add"> {
-  readonly finish: () => State
+  /**
+   * Returns the state that replaces `current`, and hands its open cursors over to it. Throws, and leaves `current`
+   * unchanged, if the snapshot is invalid.
+   */
+  readonly finish: (current: State) => State
+}
+
+/**
+ * The position of one subscriber in a stream of a state machine. The node pulls from it while the subscriber has room,
+ * which gives backpressure.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Cursor<Item> {
+  /**
+   * The next item, or `undefined` if there is none now. Called after `open`, after each item, after each `onReady`, and
+   * every 10 seconds, so that an idle stream can report progress. Must be fast. If it throws, the stream fails with
+   * `InvalidQuery` and that message.
+   */
+  readonly next: () => Item | undefined
+  /** The stream has ended. Called once; nothing is called after it. */
+  readonly close: () => void
 }
 
 // oxlint-disable-next-line typescript/no-explicit-any -- `snapshot` takes a state, so no other structure is a Structure<unknown>
@@ -35,7 +76,7 @@ export type AnyStructure = Structure<any>
 export type StateOf<S> = S extends PlainSchema ? S["Type"] : S extends Structure<infer State> ? State : never
 
 /** A value; for a {@link Structure} a function, because every node needs its own. */
-export type InitialOf<S> = S extends PlainSchema ? S["Type"] : () => StateOf<S>
+export type InitialOf<S> = S extends PlainSchema ? S["Type"] : (context: Context.Context<never>) => StateOf<S>
 
 // --- the types of a command or query ------------------------------------------------------------------
 
@@ -45,8 +86,13 @@ export type Payload<P> = unknown extends P ? {} : P extends Schema.Struct.Fields
 export type Success<S> = unknown extends S ? void : S extends Schema.Top ? S["Type"] : void
 export type Failure<S> = unknown extends S ? never : S extends Schema.Top ? S["Type"] : never
 
-/** The result of `apply`: the next state and the reply, or an error, which leaves the state unchanged. */
-export type Outcome<State, A, E> =
+/**
+ * The result of `apply`: the next state and the reply, or an error, which leaves the state unchanged.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ApplyResult<State, A, E> =
   | ([A] extends [void]
       ? { readonly state: State; readonly error?: undefined }
       : { readonly state: State; readonly success: A; readonly error?: undefined })
@@ -57,45 +103,99 @@ export type Outcome<State, A, E> =
 export type Payloads<P> = { readonly [K in keyof P]: { readonly payload?: P[K] & Schema.Struct.Fields } }
 export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
 export type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
-export type Appliers<State, P, Out> = {
+export type Appliers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     /** The version of the state machine that introduced this command. Default: 0. */
     readonly since?: number
+    readonly codecs?: CodecsAt<P, A, K>
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: ApplyMeta) => Out[K]
   }
 }
-export type Readers<State, P, Out> = {
-  readonly [K in keyof Out]: { readonly read: (state: State, payload: Payload<At<P, K>>) => Out[K] }
+export type Readers<State, P, A, Out> = {
+  readonly [K in keyof Out]: {
+    readonly codecs?: CodecsAt<P, A, K>
+    readonly read: (state: State, payload: Payload<At<P, K>>) => Out[K]
+  }
+}
+export type Openers<State, P, A, Out> = {
+  readonly [K in keyof Out]: {
+    readonly codecs?: CodecsAt<P, A, K>
+    /**
+     * Throws if the payload is invalid. Call `onReady`, also from a handler, when `next` may have an item again. A client
+     * that resumes may be ahead of this node: then the cursor has no item until the node has caught up.
+     */
+    readonly open: (state: State, payload: Payload<At<P, K>>, onReady: () => void) => Out[K]
+  }
 }
 
-/** A command as a value, as in `changes` and in simulations. */
+type CodecsAt<P, A, K> = NoInfer<MethodCodecs<Payload<At<P, K>>, Success<At<A, K>>>>
+
+/** A command as a value. */
 export type CommandOf<P> = {
   readonly [K in keyof P]: Simplify<{ readonly _tag: K } & Payload<P[K]>>
 }[keyof P]
 
 type Simplify<T> = { [K in keyof T]: T[K] } & {}
 
-/** Codecs to use instead of the binary encoding of the schemas. */
-export interface Codecs<Command> {
-  readonly command?: BinaryCodec<Command>
+/** Replace the codecs that are derived from the Schemas of a method. Their format must never change. */
+export interface MethodCodecs<P, A> {
+  readonly payload?: BinaryCodec<P>
+  readonly success?: BinaryCodec<A>
 }
 
 // --- the methods --------------------------------------------------------------------------------------
 
 /**
- * How recent the state is that a query sees (see `Raft.Consistency`). At a remote client "lease" is the same as
- * "linearizable".
+ * How recent the state must be that a query sees.
+ *
+ * - "linearizable": it has all writes that were acknowledged on any node before the query began. Costs a round trip to a
+ *   quorum, but no disk write (thesis, section 6.4).
+ * - "lease": the same if clocks differ by at most `maxClockDriftPercent`, but a leader with a lease needs no round trip.
+ *   Without `leaseReads`, on a follower and for remote clients it is "linearizable".
+ * - "stale": whatever this node has applied. Costs nothing.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Consistency = "linearizable" | "lease" | "stale"
+
+/**
+ * The second argument of a query.
+ *
+ * @category options
+ * @since 0.1.0
  */
 export interface QueryOptions {
-  readonly consistency?: "linearizable" | "lease" | "stale" | undefined
+  /** Default: "linearizable". */
+  readonly consistency?: Consistency | undefined
 }
 
+/**
+ * The second argument of a command.
+ *
+ * @category options
+ * @since 0.1.0
+ */
 export interface CommandOptions {
   /**
    * A fencing token of `Leadership.run`. The command is applied only if no other leader was elected since. Otherwise it
    * fails with `StaleToken`.
    */
   readonly token?: number | undefined
+}
+
+/**
+ * The second argument of a stream.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface StreamOptions<Item> {
+  /**
+   * Whether an item says that this node lacks what was asked for. A remote client then tries the other nodes, and emits
+   * the item only if none of them does better.
+   */
+  readonly isMiss?: ((item: Item) => boolean) | undefined
 }
 
 /** Fields with a constructor default can be left out. The caller computes them, so they may be random. */
@@ -110,14 +210,22 @@ type Followed<P, A> = {
   /**
    * The answer of one node, which may be behind the leader, and then each new one. Answers that are replaced quickly may
    * be left out. A remote client continues at another node; in a node, the stream fails when the node stops
-   * or is not up to date (see `Raft.outdated`).
+   * or is not up to date (see `RaftNode.outdated`).
    */
   readonly changes: {} extends Input<P>
     ? (payload?: Input<P>) => Stream.Stream<A, RaftError>
     : (payload: Input<P>) => Stream.Stream<A, RaftError>
 }
 
-export type Methods<CP, CA, CE, QP, QA> = {
+/**
+ * A remote client that loses its node calls `payload` again and continues at another one. So it must say where to
+ * resume; then no item is lost or repeated, unless an operator such as `Stream.buffer` reads ahead of the consumer.
+ */
+type StreamMethod<P, A> = (payload: () => Input<P>, options?: StreamOptions<A>) => Stream.Stream<A, RaftError>
+
+export type Methods<CP, CA, CE, QP, QA, SP, SA> = {
+  readonly [K in keyof SP]: StreamMethod<SP[K], Success<At<SA, K>>>
+} & {
   readonly [K in keyof CP]: Method<CP[K], Success<At<CA, K>>, Failure<At<CE, K>>, CommandOptions>
 } & {
   readonly [K in keyof QP]: Method<QP[K], Success<At<QA, K>>, never, QueryOptions> &

@@ -1,32 +1,29 @@
 /**
  * Makes the implementation of a state machine from its definition: its codecs and running copies.
  *
- * A command has the binary encoding of a tagged union. A reply begins with a byte that says whether the success or the
- * error of the command follows. Only the caller knows the command and therefore the schema, so a reply that comes from
- * another process or through a session stays encoded until `resultOf` decodes it.
+ * A reply begins with a byte that says whether the success or the error of the command follows. Only the caller knows the
+ * command and therefore the schema, so a reply that comes from another process or through a session stays encoded until
+ * `resultOf` decodes it.
  */
-import * as Bytes from "effect/Bytes"
+import * as Context from "effect/Context"
 import * as Schema from "effect/Schema"
+import * as BinaryCodec from "../../BinaryCodec.ts"
 import {
   type ApplyMeta,
-  binaryCodec,
-  type BinaryCodec,
-  type Instance,
+  type Instance as Running,
   type RemoteMachine,
-  restoration,
   type Subscription,
   verified
 } from "../model/Machine.ts"
-import type { Codecs, PlainSchema, Structure } from "./Definition.ts"
-import { History, type Update } from "./History.ts"
-import type { ReplayedMachine } from "./StateReplay.ts"
-import { attempt, encoded } from "./Reducer.ts"
+import * as Codecs from "./Codecs.ts"
+import type { AnySchemas, Tagged } from "./Codecs.ts"
+import type { Cursor, PlainSchema, Structure } from "./Definition.ts"
+import type { History, Update } from "./History.ts"
+import * as Instance from "./Instance.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
+import type { ReplayedMachine } from "./StateReplay.ts"
 
-/** A command or query as a value. */
-export interface Tagged {
-  readonly _tag: string
-}
+export type { Tagged }
 
 /** The result of a command. */
 export interface CommandResult {
@@ -46,13 +43,7 @@ export interface AnyDefinition {
   readonly commands: Readonly<Record<string, AnyCommand>>
   readonly queries?: Readonly<Record<string, AnyQuery>>
   readonly upgrade?: (state: unknown, versions: { readonly from: number; readonly to: number }) => unknown
-  readonly codecs?: Codecs<Tagged>
-}
-
-export interface AnySchemas {
-  readonly payload?: Schema.Struct.Fields
-  readonly success?: PlainSchema
-  readonly error?: PlainSchema
+  readonly streams?: Readonly<Record<string, AnyStream>>
 }
 
 interface AnyCommand extends AnySchemas {
@@ -68,12 +59,17 @@ interface AnyQuery extends Omit<AnySchemas, "error"> {
   readonly read: (state: unknown, payload: object) => unknown
 }
 
+interface AnyStream extends Omit<AnySchemas, "error"> {
+  readonly open: (state: unknown, payload: object, onReady: () => void) => Cursor<unknown>
+}
+
 /** What nodes and clients need (`machine`), and what the methods of the service need. */
 export interface Implementation {
   readonly machine: RemoteMachine<Tagged, Reply, History<unknown>, Tagged, Uint8Array>
   /** For subscribers to `changes`, which apply the commands to a copy of the state themselves. */
   readonly replayed: ReplayedMachine<unknown, Tagged>
-  readonly initial: () => unknown
+  /** A running copy. The initial state of a structure may depend on References in the context. */
+  readonly instance: (context: Context.Context<never>) => Running<Tagged, Reply, History<unknown>>
   /** Applies a command, as every node does. */
   readonly apply: (
     state: unknown,
@@ -86,7 +82,11 @@ export interface Implementation {
   readonly payloadMaker: (tag: string) => (payload: object | undefined) => object
   /** The encoded answer to a query. */
   readonly answer: (state: unknown, query: Tagged) => Uint8Array
+  /** Decodes the answer to a query, or an item of a stream. */
   readonly decodeAnswer: (tag: string, bytes: Uint8Array) => unknown
+  /** The request that subscribes to a stream of the definition. */
+  readonly streamRequest: (stream: Tagged) => Uint8Array
+  readonly openStream: (state: unknown, payload: Uint8Array, onReady: () => void) => Subscription
   /** Decodes an item of the subscription for `changes`. */
   readonly decodeUpdate: (bytes: Uint8Array) => Update<unknown>
 }
@@ -96,30 +96,17 @@ export const stateQuery = "~State"
 
 const reservedNames = ["state", "changes"]
 
-const isSchema = (state: AnyDefinition["state"]): state is PlainSchema => Schema.isSchema(state)
-
-const noValue: BinaryCodec<unknown> = { encode: () => new Uint8Array(0), decode: () => undefined }
-
-const codecOf = (schema: PlainSchema | undefined): BinaryCodec<unknown> =>
-  schema === undefined ? noValue : binaryCodec(schema)
-
-const unionOf = (definitions: Readonly<Record<string, AnySchemas>>) =>
-  Schema.TaggedUnion(
-    Object.fromEntries(Object.entries(definitions).map(([tag, { payload }]) => [tag, payload ?? {}]))
-  ) as unknown as Schema.ConstraintCodec<Tagged, unknown>
-
 export const make = (name: string, definition: AnyDefinition): Implementation => {
-  const { commands, queries = {}, state: form } = definition
-  expectFreeNames(name, [...Object.keys(commands), ...Object.keys(queries)])
+  const { commands, queries = {}, state: form, streams = {} } = definition
+  checkDefinition(name, definition)
   const version = Math.max(definition.version ?? 0, ...Object.values(commands).map(({ since }) => since ?? 0))
-  const command = verified(definition.codecs?.command ?? binaryCodec(unionOf(commands)))
+  const command = verified(Codecs.ofMethods(name, "command", commands))
   const replies = new Map(
-    Object.entries(commands).map(([tag, { error, success }]) => [
+    Object.entries(commands).map(([tag, schemas]) => [
       tag,
-      { success: codecOf(success), error: codecOf(error) }
+      { success: Codecs.ofSuccess(schemas), error: Codecs.ofSchema(schemas.error) }
     ])
   )
-  const initial = () => (isSchema(form) ? definition.initial : (definition.initial as () => unknown)())
   const upgrade: ReplayedMachine<unknown, Tagged>["upgrade"] = (state, versions) =>
     definition.upgrade?.(state, versions) ?? state
 
@@ -130,17 +117,40 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
       : { state, result: { tag, isError: true, value: outcome.error } }
   }
 
-  const answers = new Map(Object.entries(queries).map(([tag, { success }]) => [tag, codecOf(success)]))
-  answers.set(stateQuery, codecOf(isSchema(form) ? form : undefined))
-  const query = binaryCodec(unionOf({ ...queries, [stateQuery]: {} }))
+  const answers = new Map(
+    Object.entries({ ...queries, ...streams }).map(([tag, schemas]) => [tag, Codecs.ofSuccess(schemas)])
+  )
+  answers.set(stateQuery, Codecs.ofSchema(Instance.isSchema(form) ? form : undefined))
+  const query = Codecs.ofMethods(name, "query", { ...queries, [stateQuery]: {} })
+  const stream = Codecs.ofMethods(name, "stream", streams)
   const read = (state: unknown, { _tag: tag, ...payload }: Tagged) =>
     tag === stateQuery ? state : queries[tag]!.read(state, payload)
   const answer: Implementation["answer"] = (state, asked) =>
     answers.get(asked._tag)!.encode(read(state, asked))
 
-  return {
+  const implementation: Implementation = {
     apply,
-    initial,
+    instance: (context) =>
+      Instance.make(
+        implementation,
+        form,
+        Instance.isSchema(form)
+          ? definition.initial
+          : (definition.initial as (context: Context.Context<never>) => unknown)(context)
+      ),
+    streamRequest: (asked) => RemoteStreams.request.encode({ _tag: "Stream", payload: stream.encode(asked) }),
+    openStream: (state, bytes, onReady) => {
+      const { _tag: tag, ...payload } = stream.decode(bytes)
+      const cursor = streams[tag]!.open(state, payload, onReady)
+      const { encode } = answers.get(tag)!
+      return {
+        next: () => {
+          const item = cursor.next()
+          return item === undefined ? undefined : encode(item)
+        },
+        close: () => cursor.close()
+      }
+    },
     answer,
     replayed: {
       version,
@@ -154,7 +164,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
       const codec = replies.get(tag)![isError ? "error" : "success"]
       return { tag, isError, value: codec.decode(reply.subarray(1)) }
     },
-    payloadMaker: (tag) => makerOf({ ...commands, ...queries }[tag]?.payload ?? {}),
+    payloadMaker: (tag) => makerOf({ ...commands, ...queries, ...streams }[tag]?.payload ?? {}),
     decodeAnswer: (tag, bytes) => answers.get(tag)!.decode(bytes),
     decodeUpdate: (bytes) => RemoteStreams.decodeUpdate(bytes, answers.get(stateQuery)!),
     machine: {
@@ -173,22 +183,30 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
         },
         decode: (bytes) => bytes.slice()
       },
-      queries: { query, answer: { encode: (bytes) => bytes, decode: (bytes) => bytes } },
+      queries: { query, answer: BinaryCodec.bytes },
       ask: (history, bytes) => answer(history.state, query.decode(bytes)),
-      make: () => instanceOf(form, { answer, apply, codecOfCommand: command, initial, query, upgrade })
+      make: () => implementation.instance(Context.empty())
     }
   }
+  return implementation
 }
 
-const expectFreeNames = (name: string, tags: ReadonlyArray<string>): void => {
-  for (const tag of tags) {
+const checkDefinition = (name: string, { commands, queries, state, streams }: AnyDefinition): void => {
+  const methods = [commands, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
+  for (const [tag, { payload = {} }] of methods) {
     if (reservedNames.includes(tag))
       throw new Error(
         `${name}: every machine has a method "${tag}"; use another name for the command or query`
       )
-    if (tags.indexOf(tag) !== tags.lastIndexOf(tag))
-      throw new Error(`${name}: "${tag}" is a command and a query; use two names`)
+    if (methods.filter(([other]) => other === tag).length > 1)
+      throw new Error(`${name}: "${tag}" names more than one command, query or stream; use two names`)
+    if ("_tag" in payload)
+      throw new Error(`${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it`)
   }
+  if (streams !== undefined && Instance.isSchema(state))
+    throw new Error(
+      `${name}: streams need a Structure as the state; with a Schema, use changes() of the machine or of a query`
+    )
 }
 
 const makerOf = (fields: Schema.Struct.Fields) => {
@@ -207,72 +225,5 @@ const withoutStackTraces = <A>(handle: () => A): A => {
     return handle()
   } finally {
     errors.stackTraceLimit = stackTraceLimit
-  }
-}
-
-const instanceOf = (
-  form: AnyDefinition["state"],
-  {
-    answer,
-    apply,
-    codecOfCommand,
-    initial,
-    query,
-    upgrade
-  }: Pick<Implementation, "answer" | "apply" | "initial"> &
-    Pick<ReplayedMachine<unknown, Tagged>, "upgrade"> & {
-      readonly codecOfCommand: BinaryCodec<Tagged>
-      readonly query: BinaryCodec<Tagged>
-    }
-): Instance<Tagged, Reply, History<unknown>> => {
-  const history = new History<unknown>(initial())
-  const codec = isSchema(form) ? verified(binaryCodec(form)) : undefined
-  const applyCommand: Implementation["apply"] =
-    codec === undefined
-      ? apply
-      : (state, command, meta) => attempt(() => apply(state, command, meta), command._tag)
-  let latest: { query: Uint8Array; index: number; version: number; answer: Uint8Array } | undefined
-  /** Most streams have the same query, so its answer is computed once. */
-  const answerNow = (bytes: Uint8Array, asked: Tagged): Uint8Array => {
-    const { index, state, version } = history
-    if (latest?.index !== index || latest.version !== version || !Bytes.Equivalence(latest.query, bytes))
-      latest = { query: bytes, index, version, answer: answer(state, asked) }
-    return latest.answer
-  }
-  const open = (request: Uint8Array): Subscription["next"] => {
-    const requested = RemoteStreams.request.decode(request)
-    if (requested._tag === "Answers") {
-      const asked = query.decode(requested.query)
-      return RemoteStreams.openAnswers(history, () => answerNow(requested.query, asked), requested.after)
-    }
-    if (codec === undefined)
-      throw new Error("the state has no Schema, so only answers to queries can be replayed")
-    return RemoteStreams.openChanges(history, codec, requested)
-  }
-  return {
-    apply: (command, meta, bytes) => {
-      const { result, state } = applyCommand(history.state, command, meta)
-      if (result.isError) return result
-      if (codec === undefined) history.mutate(state, meta)
-      else if (state !== history.state) history.change(state, meta, bytes ?? codecOfCommand.encode(command))
-      return result
-    },
-    view: () => history,
-    snapshot: () => {
-      const { state } = history
-      // The state is encoded while the iterator is consumed, not now.
-      return isSchema(form) ? { [Symbol.iterator]: () => encoded(codec!, state) } : form.snapshot(state)
-    },
-    restore: (origin) => {
-      if (codec !== undefined)
-        return restoration((bytes) => history.replace({ ...origin, state: codec.decode(bytes) }))
-      const restoring = (form as Structure<unknown>).restore(origin.version)
-      return {
-        add: (piece) => restoring.add(piece),
-        finish: () => history.replace({ ...origin, state: restoring.finish() })
-      }
-    },
-    upgrade: (from, to) => history.upgrade(upgrade(history.state, { from, to }), to),
-    subscribe: (request, onReady) => ({ next: open(request), close: history.onChange(onReady) })
   }
 }

@@ -5,11 +5,12 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
-import { fromReason, InvalidCommand, InvalidQuery, messageOf, type RaftError } from "../../RaftError.ts"
+import type { RaftError } from "../../RaftError.ts"
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "./Answers.ts"
+import { type Channel, invalidQuery, tryCommand, tryQuery } from "./Channel.ts"
 import type { History } from "./History.ts"
-import type { CommandOptions, QueryOptions } from "./Definition.ts"
+import type { CommandOptions, QueryOptions, StreamOptions } from "./Definition.ts"
 import type { Change } from "./StateReplay.ts"
 import * as Implementation from "./Implementation.ts"
 import type { Reply, Tagged } from "./Implementation.ts"
@@ -22,14 +23,15 @@ export interface Access {
   readonly changes: (after: number | undefined) => Stream.Stream<Change<unknown, Tagged>, RaftError>
   /** The answer to a query, and then each new one. */
   readonly answers: (query: Tagged) => Stream.Stream<unknown, RaftError>
+  readonly subscribe: Channel["subscribe"]
   /** For the spans of methods. */
   readonly attributes: () => MethodSpans.Attributes
 }
 
 export const make = (
   implementation: Implementation.Implementation,
-  { commands, queries = {} }: Implementation.AnyDefinition,
-  { answers, attributes, changes, propose, query }: Access
+  { commands, queries = {}, streams = {} }: Implementation.AnyDefinition,
+  { answers, attributes, changes, propose, query, subscribe }: Access
 ): Record<string, unknown> => {
   const spanName = (method: string) => Spans.nameOf(implementation.machine.name, method)
   const stateSpan = spanName("state")
@@ -41,7 +43,7 @@ export const make = (
     changes: (options?: { readonly after?: number | undefined }) => changes(options?.after)
   }
   for (const tag of Object.keys(commands)) {
-    const makeCommand = makerOf(implementation, tag, InvalidCommand)
+    const makeCommand = makerOf(implementation, tag, tryCommand)
     const toResult = (reply: Reply): Effect.Effect<unknown, unknown> => {
       const { isError, value } = implementation.resultOf(tag, reply)
       return isError ? Effect.fail(value) : Effect.succeed(value)
@@ -57,7 +59,7 @@ export const make = (
       })
   }
   for (const tag of Object.keys(queries)) {
-    const makeQuery = makerOf(implementation, tag, InvalidQuery)
+    const makeQuery = makerOf(implementation, tag, tryQuery)
     const span = spanName(tag)
     const ask = (payload?: object, options?: QueryOptions) =>
       Effect.withFiber((fiber) =>
@@ -71,6 +73,16 @@ export const make = (
     methods[tag] = Object.assign(ask, {
       changes: (payload?: object) => Stream.unwrap(Effect.map(makeQuery(payload), answers))
     })
+  }
+  for (const tag of Object.keys(streams)) {
+    const makePayload = implementation.payloadMaker(tag)
+    const decode = (item: Uint8Array) => implementation.decodeAnswer(tag, item)
+    methods[tag] = (payload: () => object, { isMiss }: StreamOptions<unknown> = {}) => {
+      const request = () => implementation.streamRequest({ _tag: tag, ...makePayload(payload()) })
+      const items = subscribe({ request, isMiss: isMiss && ((item) => isMiss(decode(item))) })
+      // An invalid first payload is the caller's error; a later one is a defect.
+      return Stream.unwrap(Effect.as(tryQuery(request), Stream.map(items, decode)))
+    }
   }
   return methods
 }
@@ -88,7 +100,7 @@ export const localQueries = (
   const codec = implementation.machine.queries!.query
   const asDecoded = (query: Tagged) =>
     Effect.flatMap(
-      attempt(() => codec.encode(query)),
+      tryQuery(() => codec.encode(query)),
       (bytes) =>
         bytes.byteLength > maxBytes
           ? Effect.fail(
@@ -96,7 +108,7 @@ export const localQueries = (
                 `it takes ${bytes.byteLength} bytes; at most ${maxBytes} are allowed (maxCommandBytes)`
               )
             )
-          : attempt(() => codec.decode(bytes))
+          : tryQuery(() => codec.decode(bytes))
     )
   const answer = (state: unknown, query: Tagged) =>
     Result.try({
@@ -125,20 +137,9 @@ type ReadHere = <A>(
   options: QueryOptions | undefined
 ) => Effect.Effect<A, RaftError>
 
-const invalidQuery = (cause: unknown) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
-
-const attempt = <A>(code: () => A) => Effect.try({ try: code, catch: invalidQuery })
-
 /** Makes commands or queries of their payloads. */
-const makerOf = (
-  implementation: Implementation.Implementation,
-  tag: string,
-  Invalid: typeof InvalidCommand | typeof InvalidQuery
-) => {
+const makerOf = (implementation: Implementation.Implementation, tag: string, attempt: typeof tryCommand) => {
   const makePayload = implementation.payloadMaker(tag)
   return (payload: object | undefined): Effect.Effect<Tagged, RaftError> =>
-    Effect.try({
-      try: () => ({ ...makePayload(payload), _tag: tag }),
-      catch: (cause) => fromReason(new Invalid({ detail: messageOf(cause) }))
-    })
+    attempt(() => ({ _tag: tag, ...makePayload(payload) }))
 }

@@ -2,15 +2,8 @@
  * Running copies of state machines with an immutable state.
  */
 import type * as Schema from "effect/Schema"
-import {
-  type ApplyMeta,
-  binaryCodec,
-  type BinaryCodec,
-  CommandDefect,
-  type Instance,
-  restoration,
-  verified
-} from "../model/Machine.ts"
+import { type ApplyMeta, CommandDefect, type Instance, restoration, verified } from "../model/Machine.ts"
+import * as BinaryCodec from "../../BinaryCodec.ts"
 
 /** A factory of instances with an immutable state, for `Machine.Service`. */
 export const reducer = <Command, Reply, State, StateE>(machine: {
@@ -27,7 +20,7 @@ export const reducer = <Command, Reply, State, StateE>(machine: {
     versions: { readonly from: number; readonly to: number }
   ) => NoInfer<State>
 }): (() => Instance<Command, Reply, State>) => {
-  const codec = verified(binaryCodec(machine.state))
+  const codec = verified(BinaryCodec.fromSchema(machine.state))
   return () => {
     let state: State = machine.initial
     return {
@@ -82,6 +75,6 @@ class HandlerExhausted extends Error {
 }
 
 /** Encodes a state when the first piece is consumed. */
-export function* encoded<State>(codec: BinaryCodec<State>, state: State): Generator<Uint8Array> {
+export function* encoded<State>(codec: BinaryCodec.BinaryCodec<State>, state: State): Generator<Uint8Array> {
   yield codec.encode(state)
 }

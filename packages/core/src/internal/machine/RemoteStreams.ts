@@ -5,7 +5,8 @@
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import { LogIndex } from "../model/LogIndex.ts"
-import { binaryCodec, type BinaryCodec, type Subscription } from "../model/Machine.ts"
+import { type Subscription } from "../model/Machine.ts"
+import * as BinaryCodec from "../../BinaryCodec.ts"
 import { Term } from "../model/Term.ts"
 import type { History, Update, Position } from "./History.ts"
 
@@ -19,11 +20,14 @@ const ChangesRequest = Schema.TaggedStruct("Changes", {
 /** The answers to a query. `after` is the index of the state that the last answer is from; -1 for none. */
 const AnswersRequest = Schema.TaggedStruct("Answers", { after: Schema.Int, query: Schema.Uint8Array })
 
-export const request = binaryCodec(Schema.Union([ChangesRequest, AnswersRequest]))
+/** A stream that the machine defines itself. */
+const StreamRequest = Schema.TaggedStruct("Stream", { payload: Schema.Uint8Array })
+
+export const request = BinaryCodec.fromSchema(Schema.Union([ChangesRequest, AnswersRequest, StreamRequest]))
 
 // --- the changes of the state -------------------------------------------------------------------------
 
-const update = binaryCodec(
+const update = BinaryCodec.fromSchema(
   Schema.Struct({
     from: Schema.optionalKey(
       Schema.Struct({ index: Schema.Natural, version: Schema.Natural, state: Schema.Uint8Array })
@@ -44,7 +48,7 @@ const update = binaryCodec(
   })
 )
 
-export const decodeUpdate = (bytes: Uint8Array, state: BinaryCodec<unknown>): Update<unknown> => {
+export const decodeUpdate = (bytes: Uint8Array, state: BinaryCodec.BinaryCodec<unknown>): Update<unknown> => {
   const { commands, from } = update.decode(bytes)
   return from === undefined ? { commands } : { commands, from: { ...from, state: state.decode(from.state) } }
 }
@@ -52,7 +56,7 @@ export const decodeUpdate = (bytes: Uint8Array, state: BinaryCodec<unknown>): Up
 /** Serves `changes` of the state to a remote client. */
 export const openChanges = (
   history: History<unknown>,
-  codec: BinaryCodec<unknown>,
+  codec: BinaryCodec.BinaryCodec<unknown>,
   { version, ...start }: typeof ChangesRequest.Type
 ): Subscription["next"] => {
   let position: Position = start
@@ -74,13 +78,13 @@ const here = <State>({ index, state, version }: History<State>) => ({ index, sta
 /** Most subscribers get the same update. */
 const encodings = new WeakMap<Update<unknown>, Uint8Array>()
 
-const encodeOnce = (found: Update<unknown>, codec: BinaryCodec<unknown>): Uint8Array => {
+const encodeOnce = (found: Update<unknown>, codec: BinaryCodec.BinaryCodec<unknown>): Uint8Array => {
   let bytes = encodings.get(found)
   if (bytes === undefined) encodings.set(found, (bytes = encode(found, codec)))
   return bytes
 }
 
-const encode = ({ commands, from }: Update<unknown>, codec: BinaryCodec<unknown>): Uint8Array =>
+const encode = ({ commands, from }: Update<unknown>, codec: BinaryCodec.BinaryCodec<unknown>): Uint8Array =>
   update.encode(
     from === undefined ? { commands } : { commands, from: { ...from, state: codec.encode(from.state) } }
   )
@@ -88,7 +92,7 @@ const encode = ({ commands, from }: Update<unknown>, codec: BinaryCodec<unknown>
 // --- the answers to a query ---------------------------------------------------------------------------
 
 /** An answer, and the index of the state that it is from. */
-const answerItem = binaryCodec(Schema.Struct({ index: Schema.Natural, answer: Schema.Uint8Array }))
+const answerItem = BinaryCodec.fromSchema(Schema.Struct({ index: Schema.Natural, answer: Schema.Uint8Array }))
 
 export const decodeAnswer = answerItem.decode
 

@@ -1,26 +1,34 @@
 /**
- * Options with durations and sizes in Effect's notation, such as `electionTimeout: "1 second"` and
- * `maxCommandBytes: "4 MiB"`. The modules below use numbers with the unit in the name.
+ * Converts options in Effect's notation, such as `electionTimeout: "1 second"` and `maxCommandBytes: "4 MiB"`, to the
+ * numbers that the modules below use, whose names carry their unit.
  */
 import * as ByteSize from "effect/ByteSize"
 import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { InvalidOptions } from "../../RaftConfig.ts"
 
-/** `T` with `Duration.Input` for each `...Millis`, whose name loses the unit, and `ByteSize.Input` for each `...Bytes`. */
-export type Settings<T> = {
-  readonly [K in keyof T as K extends `${infer Name}Millis` ? Name : K]?:
-    | (K extends `${string}Millis` ? Duration.Input : K extends `${string}Bytes` ? ByteSize.Input : T[K])
-    | undefined
-}
-
-/** Converts settings to numbers. `durations` has the names of the options in milliseconds, with their unit. */
-export const toNumbers = (settings: object, durations: ReadonlyArray<string>): Record<string, unknown> =>
-  Object.fromEntries(
-    Object.entries(settings).flatMap(([name, value]: [string, unknown]) => {
-      if (value === undefined) return []
-      if (durations.includes(`${name}Millis`))
-        return [[`${name}Millis`, Duration.toMillis(value as Duration.Input)]]
-      if (name.endsWith("Bytes"))
-        return [[name, ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(value as ByteSize.Input))]]
-      return [[name, value]]
-    })
-  )
+/** `known` has the names of the result. Fails for any other option, because a typo would silently leave the default. */
+export const toNumbers = Effect.fnUntraced(function* (settings: object, known: ReadonlyArray<string>) {
+  const numbers: Record<string, unknown> = {}
+  for (const [option, value] of Object.entries(settings) as Array<[string, unknown]>) {
+    if (value === undefined) continue
+    const invalid = (expected: string) =>
+      new InvalidOptions({ option, detail: `invalid value ${JSON.stringify(value)}: expected ${expected}` })
+    if (known.includes(`${option}Millis`)) {
+      const duration = Duration.fromInput(value as Duration.Input)
+      if (Option.isNone(duration)) return yield* invalid('a duration such as "500 millis" or "2 seconds"')
+      numbers[`${option}Millis`] = Math.ceil(Duration.toMillis(duration.value))
+    } else if (option.endsWith("Millis") || !known.includes(option)) {
+      const names = known.map((name) => name.replace(/Millis$/, "")).join(", ")
+      return yield* new InvalidOptions({ option, detail: `unknown option; expected one of: ${names}` })
+    } else if (option.endsWith("Bytes")) {
+      const bytes = Option.flatMap(ByteSize.fromInput(value as ByteSize.Input), ByteSize.toNumber)
+      if (Option.isNone(bytes)) return yield* invalid('a number of bytes, or a size such as "4 MiB"')
+      numbers[option] = bytes.value
+    } else {
+      numbers[option] = value
+    }
+  }
+  return numbers
+})

@@ -4,7 +4,7 @@
  */
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
-import * as SchemaBinary from "effect/encoding/SchemaBinary"
+import type { BinaryCodec } from "../../BinaryCodec.ts"
 import { LogIndex } from "./LogIndex.ts"
 import type * as StateDigest from "./StateDigest.ts"
 import type { Term } from "./Term.ts"
@@ -180,28 +180,6 @@ export const restoreFrom = (
   const restoring = instance.restore(origin)
   for (const piece of pieces) restoring.add(piece)
   restoring.finish()
-}
-
-/**
- * Encodes and decodes values. Both functions throw a `SchemaError` for an invalid value. The caller owns the encoded
- * bytes, which must be the same for equal values on every node, because replies to sessions are replicated. A decoded
- * value may contain views of the bytes: a state machine must copy what it keeps of a command; otherwise the block of
- * the log stays in memory.
- */
-export interface BinaryCodec<A> {
-  readonly encode: (value: A) => Uint8Array
-  readonly decode: (bytes: Uint8Array) => A
-}
-
-/** The compact binary encoding of a schema, which supports schema evolution. The caller owns the encoded bytes. */
-export const binaryCodec = <A, E>(schema: Schema.ConstraintCodec<A, E>): BinaryCodec<A> => {
-  const encoder = SchemaBinary.encoder(schema)
-  const decode = Schema.decodeSync(SchemaBinary.toCodec(schema))
-  // The encoder reuses its buffer.
-  return {
-    encode: (value) => encoder.encode(value).slice(),
-    decode: (bytes) => decode(bytes as Uint8Array<ArrayBuffer>)
-  }
 }
 
 /**

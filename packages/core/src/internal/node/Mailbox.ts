@@ -8,7 +8,7 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { PendingProposal } from "../calls/Proposals.ts"
 import type { Event, MembershipRequested, TransferRequested } from "../consensus/Event.ts"
 
@@ -35,7 +35,7 @@ export interface Mailbox {
   readonly close: () => ReadonlyArray<Mail>
 }
 
-export const make = Effect.fnUntraced(function* (config: RaftConfig): Effect.fn.Return<Mailbox> {
+export const make = Effect.fnUntraced(function* (config: ResolvedConfig): Effect.fn.Return<Mailbox> {
   const queue = yield* Queue.unbounded<Mail>()
   let [messages, requests] = [0, 0]
   let lastBatch: ReadonlyArray<Mail> = []

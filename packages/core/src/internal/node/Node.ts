@@ -12,7 +12,7 @@ import * as Queue from "effect/Queue"
 import * as Random from "effect/Random"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Monotonic from "../../Monotonic.ts"
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { AppendedProposals } from "../calls/Proposals.ts"
 import { PendingReads } from "../calls/Reads.ts"
 import type { Action, Persist } from "../consensus/Action.ts"
@@ -42,7 +42,7 @@ export interface Options<Command, Reply, View> {
   readonly addresses: ReadonlyMap<string, PeerAddress>
   /** The address of this node, if it was configured. */
   readonly address: PeerAddress | null
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   readonly attributes: Readonly<Record<string, string>>
 }
 

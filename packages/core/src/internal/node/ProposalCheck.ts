@@ -2,7 +2,7 @@
  * Checks proposals that arrive as bytes, from a client or from another node. An entry that cannot be decoded must not
  * get into the log, because every node would stop when it applies the entry.
  */
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { CommandTooLarge, InvalidCommand, messageOf, VersionNotActive } from "../../RaftError.ts"
 import type { Proposal } from "../calls/Proposals.ts"
 import type { Machine } from "../model/Machine.ts"
@@ -10,7 +10,7 @@ import * as SessionRecord from "../sessions/SessionRecord.ts"
 
 /** The commands that a node accepts. */
 export interface AcceptedCommands<Command> {
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   readonly machine: Pick<Machine<Command, unknown, unknown>, "command" | "sinceVersion">
   /** The version of the state machine that the group runs. */
   readonly machineVersion: () => number

@@ -11,7 +11,7 @@ import * as ClusterIdentity from "../model/ClusterIdentity.ts"
 import type { Machine } from "../model/Machine.ts"
 import { type Membership, allMembers } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import {
   isUsed,
   type StoreOwner,
@@ -25,7 +25,7 @@ import * as ForcedRecovery from "./ForcedRecovery.ts"
 export interface Options<Command, Reply, View> {
   readonly machine: Machine<Command, Reply, View>
   readonly owner: StoreOwner
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   /** The initial membership, for a cluster that is not created yet. */
   readonly membership: Membership
   readonly newRequestId: () => number

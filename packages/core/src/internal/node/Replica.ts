@@ -8,13 +8,13 @@ import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import {
   type ApplyMeta,
-  type BinaryCodec,
   CommandDefect,
   CommandFailed,
   type Restoration,
   type Machine,
   type Subscribe
 } from "../model/Machine.ts"
+import type { BinaryCodec } from "../../BinaryCodec.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as Term from "../model/Term.ts"

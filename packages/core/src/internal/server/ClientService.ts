@@ -25,7 +25,7 @@ import {
   type AcceptedConnection,
   type AcceptOptions
 } from "../ports/RaftClientTransport.ts"
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as CertificateRole from "../../CertificateRole.ts"
 import {
   Forbidden,
@@ -67,7 +67,7 @@ export interface Options<Command, Reply, View> {
   readonly clusterName: ClusterName
   readonly groupId: GroupId
   readonly nodeId: NodeId
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   readonly streams: ClientStreams
 }
 

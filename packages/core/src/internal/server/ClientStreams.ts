@@ -18,7 +18,7 @@ import {
   type StreamRequest,
   type SubscribeRequest
 } from "../ports/RaftClientTransport.ts"
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { InvalidQuery, messageOf, Overloaded, type RaftErrorReason, ShuttingDown } from "../../RaftError.ts"
 import type { Subscription } from "../model/Machine.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
@@ -41,7 +41,7 @@ export interface ClientStreams {
 }
 
 /** Serves streams until the Scope closes or the node stops. Then all streams end with the reason. */
-export const make = (node: Node, config: RaftConfig): Effect.Effect<ClientStreams, never, Scope.Scope> =>
+export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientStreams, never, Scope.Scope> =>
   Effect.gen(function* () {
     const { electionTimeoutMillis, maxClientStreams } = config
     const connections = new Set<ConnectionStreams>()

@@ -3,7 +3,7 @@
  * `Session.open` uses them for a session that numbers and retries its commands, and keeps itself alive.
  */
 import * as Effect from "effect/Effect"
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import {
   AlreadyAcknowledged,
   fromReason,
@@ -140,7 +140,7 @@ const checkToken = (token: number | undefined): Effect.Effect<void, InvalidComma
 export const make = <Command, Reply, View>(
   node: Proposals.ForwardingNode,
   machine: Machine<Command, Reply, View>,
-  config: RaftConfig
+  config: ResolvedConfig
 ): SessionOperations<Command, Reply> => {
   const send = (record: SessionRecord.SessionRecord): Effect.Effect<SessionAnswer, RaftError> => {
     const payload = SessionRecord.encode(record)
@@ -162,7 +162,7 @@ export const make = <Command, Reply, View>(
 }
 
 /** The record that opens a session with the limits of this node. They are part of the log from then on. */
-export const openRecord = (config: RaftConfig): SessionRecord.Open => ({
+export const openRecord = (config: ResolvedConfig): SessionRecord.Open => ({
   _tag: "Open",
   limits: {
     timeoutMillis: config.sessionTimeoutMillis,

@@ -13,7 +13,8 @@
  */
 import * as Schema from "effect/Schema"
 import { LogIndex } from "../model/LogIndex.ts"
-import { binaryCodec, CommandFailed } from "../model/Machine.ts"
+import { CommandFailed } from "../model/Machine.ts"
+import * as BinaryCodec from "../../BinaryCodec.ts"
 import { SessionId, SessionLimits } from "../model/SessionId.ts"
 import { Term } from "../model/Term.ts"
 
@@ -178,4 +179,4 @@ export const hasAppliedCommand = (answer: SessionAnswer): boolean =>
   (answer._tag === "Applied" || (answer._tag === "Failed" && answer.reason.isApplied)) && !answer.isRepeated
 
 /** Encodes an answer, for a node that has forwarded the entry, or for a remote client. */
-export const answerCodec = binaryCodec(SessionAnswer)
+export const answerCodec = BinaryCodec.fromSchema(SessionAnswer)

@@ -13,13 +13,8 @@
 import * as Schema from "effect/Schema"
 import type { EntryId } from "../model/LogEntry.ts"
 import { LogIndex } from "../model/LogIndex.ts"
-import {
-  type ApplyMeta,
-  binaryCodec,
-  CommandFailed,
-  hasLeaseEnded,
-  type LeaseTime
-} from "../model/Machine.ts"
+import { type ApplyMeta, CommandFailed, hasLeaseEnded, type LeaseTime } from "../model/Machine.ts"
+import * as BinaryCodec from "../../BinaryCodec.ts"
 import { SessionId, SessionLimits } from "../model/SessionId.ts"
 import { Term } from "../model/Term.ts"
 import type { SessionAnswer } from "./SessionRecord.ts"
@@ -54,7 +49,7 @@ type OpenSession = typeof SavedSession.Type & { readonly replies: Map<number, ty
 /** The sessions' part of a snapshot. It precedes the state machine's bytes; `SnapshotMeta` contains its length. */
 const SavedTable = Schema.Array(SavedSession)
 
-const savedTable = binaryCodec(SavedTable)
+const savedTable = BinaryCodec.fromSchema(SavedTable)
 
 /** Applies an encoded command to the state machine, and returns the encoded reply. */
 export type Run = (command: Uint8Array) => Uint8Array | CommandFailed

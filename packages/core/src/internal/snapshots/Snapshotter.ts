@@ -8,7 +8,7 @@
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
-import type { RaftConfig } from "../../RaftConfig.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { messageOf } from "../../RaftError.ts"
 import * as RaftMetrics from "../../RaftMetrics.ts"
 import type { SnapshotStore } from "../ports/RaftStorage.ts"
@@ -27,7 +27,7 @@ import * as FailedSnapshots from "./FailedSnapshots.ts"
  * as large as the snapshot, so that snapshots add a sixth to the written bytes. Beyond that it may be twice as large,
  * which adds half.
  */
-const bytesUntilDue = (config: RaftConfig, snapshotBytes: number): number => {
+const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number => {
   const { snapshotAtLeastBytes: least, snapshotEveryBytes: most } = config
   return Math.min(most, Math.max(least, Math.min(6 * snapshotBytes, 8 * least), 2 * snapshotBytes))
 }
@@ -36,7 +36,7 @@ const bytesUntilDue = (config: RaftConfig, snapshotBytes: number): number => {
  * The same while there are no writes: half the size of the snapshot. So an idle node writes at most twice as many
  * bytes as clients had written.
  */
-const bytesUntilDueWhenIdle = (config: RaftConfig, snapshotBytes: number): number =>
+const bytesUntilDueWhenIdle = (config: ResolvedConfig, snapshotBytes: number): number =>
   Math.min(bytesUntilDue(config, snapshotBytes), Math.max(config.snapshotAtLeastBytes, snapshotBytes / 2))
 
 /** Index, term and timestamp of an applied entry. */
@@ -74,7 +74,7 @@ export interface Snapshotter {
 }
 
 export const make = (options: {
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   readonly store: SnapshotStore
   /** The last index of the newest snapshot on disk. */
   readonly lastIndex: LogIndex.LogIndex

@@ -18,7 +18,8 @@
  * All others have the binary form of their schema, behind a byte (2 for a command, 3 for a reply).
  */
 import { ByteSlab } from "@effect-raft/core/internal/model/ByteSlab"
-import { binaryCodec, type BinaryCodec, verified } from "@effect-raft/core/internal/MachineClass"
+import { verified } from "@effect-raft/core/internal/MachineClass"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as Schema from "effect/Schema"
 import { isRevision, Key, Revision } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"
@@ -86,16 +87,16 @@ export const KvReply = Schema.Union([WriteReply, OtherReply])
 export type KvReply = typeof KvReply.Type
 
 /** A codec that is made at its first use. Making those of transactions and ranges is a twentieth of the start of a process. */
-export const lazily = <A>(make: () => BinaryCodec<A>): BinaryCodec<A> => {
-  let codec: BinaryCodec<A> | undefined
+export const lazily = <A>(make: () => BinaryCodec.BinaryCodec<A>): BinaryCodec.BinaryCodec<A> => {
+  let codec: BinaryCodec.BinaryCodec<A> | undefined
   return {
     encode: (value) => (codec ??= make()).encode(value),
     decode: (bytes) => (codec ??= make()).decode(bytes)
   }
 }
 
-const otherCommands = lazily(() => verified(binaryCodec(OtherCommand)))
-const otherReplies = lazily(() => binaryCodec(OtherReply))
+const otherCommands = lazily(() => verified(BinaryCodec.fromSchema(OtherCommand)))
+const otherReplies = lazily(() => BinaryCodec.fromSchema(OtherReply))
 const otherCommand = 2
 const otherReply = 3
 
@@ -114,7 +115,7 @@ const withLease = 4
 const slab = new ByteSlab()
 
 /** The binary form of a command. A decoded value is a view of the bytes it was read from. */
-export const commandCodec: BinaryCodec<KvCommand> = {
+export const commandCodec: BinaryCodec.BinaryCodec<KvCommand> = {
   encode: (command) =>
     command._tag === "Put" || command._tag === "Delete"
       ? encodeWrite(command)
@@ -210,7 +211,7 @@ const encodeReply = (kind: number, number: number): Uint8Array => {
 }
 
 /** The binary form of a reply. */
-export const replyCodec: BinaryCodec<KvReply> = {
+export const replyCodec: BinaryCodec.BinaryCodec<KvReply> = {
   encode: (reply) => {
     switch (reply._tag) {
       case "Written":

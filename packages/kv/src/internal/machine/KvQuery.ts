@@ -5,7 +5,7 @@
  * (`RecordFormat`). The other queries are a byte 1, their answers a byte 2, and the binary encoding of their Schemas.
  */
 import { ByteSlab } from "@effect-raft/core/internal/model/ByteSlab"
-import { binaryCodec, type BinaryCodec } from "@effect-raft/core/internal/MachineClass"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as Schema from "effect/Schema"
 import { Entry, isRevision, Key } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"
@@ -56,15 +56,15 @@ const OtherAnswer = Schema.Union([StateRevision, RangeAnswer])
 export const KvAnswer = Schema.Union([Schema.NullOr(Entry), OtherAnswer])
 export type KvAnswer = typeof KvAnswer.Type
 
-const otherQueries = lazily(() => binaryCodec(OtherQuery))
-const otherAnswers = lazily(() => binaryCodec(OtherAnswer))
+const otherQueries = lazily(() => BinaryCodec.fromSchema(OtherQuery))
+const otherAnswers = lazily(() => BinaryCodec.fromSchema(OtherAnswer))
 const otherQuery = 1
 const otherAnswer = 2
 
 const getCode = 0
 const slab = new ByteSlab()
 
-export const queryCodec: BinaryCodec<KvQuery> = {
+export const queryCodec: BinaryCodec.BinaryCodec<KvQuery> = {
   encode: (query) => {
     if (query._tag !== "Get") return behind(otherQuery, otherQueries.encode(query))
     const { key } = query
@@ -90,7 +90,7 @@ const valueSlabBytes = 8 * 1024
 const values = new ByteSlab(valueSlabBytes)
 
 /** The caller may change a decoded value. Small values share buffers of a few kilobytes. */
-export const answerCodec: BinaryCodec<KvAnswer> = {
+export const answerCodec: BinaryCodec.BinaryCodec<KvAnswer> = {
   encode: (answer) => {
     if (answer === null) return absent
     if ("_tag" in answer) return behind(otherAnswer, otherAnswers.encode(answer))

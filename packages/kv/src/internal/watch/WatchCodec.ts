@@ -10,7 +10,7 @@
  * | 2 last entries | that of the state | in the order of their keys |
  * | 3 compacted | the first one after which the node has all changes | none |
  */
-import { binaryCodec } from "@effect-raft/core/internal/MachineClass"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as Schema from "effect/Schema"
 import { Range } from "../machine/RangeRequest.ts"
 import type { Entry } from "../store/Entry.ts"
@@ -39,7 +39,7 @@ export const WatchRequest = Schema.Struct({
 })
 export type WatchRequest = typeof WatchRequest.Type
 
-export const request = binaryCodec(WatchRequest)
+export const request = BinaryCodec.fromSchema(WatchRequest)
 
 /** What a node sends. */
 export type Item =

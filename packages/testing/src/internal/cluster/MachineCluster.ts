@@ -6,7 +6,8 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import type * as Raft from "@effect-raft/core/internal/Raft"
-import type { Class, Node } from "@effect-raft/core/StateMachine"
+import type { RaftNode } from "@effect-raft/core/RaftNode"
+import type { Class } from "@effect-raft/core/StateMachine"
 import type { History } from "@effect-raft/core/internal/machine/History"
 import type { Reply, Tagged } from "@effect-raft/core/internal/machine/Implementation"
 import * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
@@ -25,7 +26,7 @@ export interface MachineCluster<State, Methods> extends Omit<Low, "propose" | "r
   /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
   readonly at: (nodeId: NodeId) => Methods
   /** The service `Bank.Node` of one node. Its calls do not advance the time. */
-  readonly node: (nodeId: NodeId) => Node<State>
+  readonly node: (nodeId: NodeId) => RaftNode<State, Tagged>
   /** The state that one node has now. */
   readonly stateOf: (nodeId: NodeId) => State
 }
@@ -67,7 +68,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       ...cluster,
       client: driven(cluster, client),
       at: (nodeId) => each.get(nodeId)!,
-      node: (nodeId) => internals.nodeOf(cluster.raft(nodeId)) as Node<State>,
+      node: (nodeId) => internals.nodeOf(cluster.raft(nodeId)) as RaftNode<State, Tagged>,
       stateOf: (nodeId) =>
         Effect.runSync(
           cluster.raft(nodeId).read((history) => history.state as State, { consistency: "stale" })

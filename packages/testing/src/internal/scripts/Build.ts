@@ -4,7 +4,7 @@
  * A log is written as the list of its entries' terms, as in the figures of the paper: `[1, 1, 2]` has three entries.
  * The content of an entry is derived from its index and term, so equal entries are equal in all logs.
  */
-import { RaftConfig } from "@effect-raft/core/RaftConfig"
+import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
 import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
 import type { Membership } from "@effect-raft/core/internal/model/Membership"
@@ -42,8 +42,8 @@ export const membership = (options: { readonly voters: number; readonly learners
 }
 
 /** Times that are easy to count with: an election after 100 to 200 ms, a heartbeat every 20 ms. */
-export const config = (settings: Partial<RaftConfig> = {}): RaftConfig =>
-  new RaftConfig({ electionTimeoutMillis: 100, heartbeatIntervalMillis: 20, ...settings })
+export const config = (settings: Partial<ResolvedConfig> = {}): ResolvedConfig =>
+  new ResolvedConfig({ electionTimeoutMillis: 100, heartbeatIntervalMillis: 20, ...settings })
 
 const encodeText = new TextEncoder()
 const decodeText = new TextDecoder()

@@ -3,7 +3,7 @@
  * itself: the test selects which message arrives next, which timer fires, which disk finishes a write and which node
  * loses its power. So a script can describe a case step by step, and a seed can try unusual orders.
  */
-import type { RaftConfig } from "@effect-raft/core/RaftConfig"
+import type { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import * as Election from "@effect-raft/core/internal/consensus/Election"
 import type { Event } from "@effect-raft/core/internal/consensus/Event"
@@ -36,7 +36,7 @@ export interface Options {
   readonly membership: Membership
   /** Nodes that belong to no cluster yet, and wait to be added. */
   readonly spares?: ReadonlyArray<NodeId>
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   /** The initial contents of the disks, by default nothing. */
   readonly stored?: Readonly<Record<string, RaftStorage.StoredState>>
   readonly snapshots?: Readonly<Record<string, SnapshotMeta>>

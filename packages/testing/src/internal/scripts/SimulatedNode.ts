@@ -4,7 +4,7 @@
  * It does what the actor does with fibers: it writes in the order of the tickets, sends some messages only after a
  * write is durable, and loses everything else in a crash.
  */
-import type { RaftConfig } from "@effect-raft/core/RaftConfig"
+import type { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type {
   Action,
@@ -42,7 +42,7 @@ export interface Turn {
 
 export interface Options {
   readonly id: NodeId
-  readonly config: RaftConfig
+  readonly config: ResolvedConfig
   readonly membership: Membership
   readonly stored: RaftStorage.StoredState
   /** The snapshot before the stored log. */

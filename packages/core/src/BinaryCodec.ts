@@ -1,0 +1,58 @@
+/**
+ * Synchronous conversion between values and bytes.
+ *
+ * A state machine derives its codecs from its Schemas. Write one yourself only for a hot command whose encoding shows
+ * in a profile, or for the snapshots of a `StateMachine.Structure`.
+ *
+ * @since 0.1.0
+ */
+import * as Schema from "effect/Schema"
+import * as SchemaBinary from "effect/encoding/SchemaBinary"
+
+/**
+ * Both functions throw for an invalid input. The caller owns the encoded bytes, and equal values must have equal bytes on
+ * every node. A decoded value may contain views of the bytes: a state machine must copy what it keeps of a command, or the
+ * whole block of the log stays in memory.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface BinaryCodec<A> {
+  readonly encode: (value: A) => Uint8Array
+  readonly decode: (bytes: Uint8Array) => A
+}
+
+/**
+ * Effect's compact binary encoding of a Schema, which tolerates added optional fields. It is compiled at first use,
+ * because most processes need only a few of their codecs.
+ *
+ * @example
+ * ```ts
+ * import { Schema } from "effect"
+ * import { BinaryCodec } from "@effect-raft/core"
+ *
+ * const codec = BinaryCodec.fromSchema(Schema.Struct({ name: Schema.String }))
+ * const { name } = codec.decode(codec.encode({ name: "Ada" }))
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const fromSchema = <A, E>(schema: Schema.ConstraintCodec<A, E>): BinaryCodec<A> => {
+  let encoder: ReturnType<typeof SchemaBinary.encoder<typeof schema>> | undefined
+  let decode: ((bytes: Uint8Array<ArrayBuffer>) => A) | undefined
+  return {
+    // The encoder reuses its buffer.
+    encode: (value) => (encoder ??= SchemaBinary.encoder(schema)).encode(value).slice(),
+    decode: (bytes) =>
+      (decode ??= Schema.decodeSync(SchemaBinary.toCodec(schema)))(bytes as Uint8Array<ArrayBuffer>)
+  }
+}
+
+/**
+ * Passes bytes through, without a copy.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const bytes: BinaryCodec<Uint8Array> = { encode: (value) => value, decode: (value) => value }

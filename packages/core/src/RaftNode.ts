@@ -1,0 +1,205 @@
+/**
+ * The node that runs in this process: its status, its log, and what operators do with it.
+ *
+ * `yield* Counter.Node` returns it wherever `Counter.layer` or `NodeRaft.layer` is provided. Applications send commands
+ * through the methods of `Counter` itself, which work the same in a node and in a remote client.
+ *
+ * @since 0.1.0
+ */
+import type * as Duration from "effect/Duration"
+import type * as Effect from "effect/Effect"
+import type * as Stream from "effect/Stream"
+import type { BackupHeader } from "./Backup.ts"
+import type { InvalidOptions, RaftConfig } from "./RaftConfig.ts"
+import type { MachineFailure, ProgramTooOld, RaftError } from "./RaftError.ts"
+import type { LogSummary } from "./internal/LogSummary.ts"
+import type { Channel } from "./internal/machine/Channel.ts"
+import type { QueryOptions } from "./internal/machine/Definition.ts"
+import type { EntryId } from "./internal/model/LogEntry.ts"
+import type { Membership, MembershipChange } from "./internal/model/Membership.ts"
+import type { RaftStatus } from "./internal/model/RaftStatus.ts"
+import type { Committed } from "./internal/node/CommittedCommands.ts"
+import type { RaftClientService } from "./internal/ports/RaftClientTransport.ts"
+import type { StorageError } from "./internal/ports/RaftStorage.ts"
+import type { TransportError } from "./internal/ports/RaftTransport.ts"
+
+export type { LogSummary } from "./internal/LogSummary.ts"
+export { describeHealth, Health, RaftStatus, Role } from "./internal/model/RaftStatus.ts"
+export type { Committed } from "./internal/node/CommittedCommands.ts"
+
+/**
+ * The place of a node in its cluster.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** 1 to 64 letters, digits, dots, dashes or underscores. One of `members`, unless the node joins a cluster. */
+  readonly nodeId: string
+  /**
+   * The first voters of a new cluster, with the addresses at which their peers reach them. Must be the same on every
+   * node. Once the cluster exists, its log determines the members, and this option only their current addresses.
+   */
+  readonly members?: Readonly<Record<string, string>> | undefined
+  /** The current address of this node for its peers. Default: from `members`, or else from the log. */
+  readonly address?: string | undefined
+  /**
+   * Instead of `members`: the node waits until the leader of a cluster to which it was added sends it the log. Until
+   * then it serves no requests and starts no elections.
+   */
+  readonly join?: boolean | undefined
+  /** Nodes with different cluster names refuse each other. Default: "effect-raft". */
+  readonly clusterName?: string | undefined
+  /** The name of the Raft group, if a process runs several. Must be the same on every node. Default: "default". */
+  readonly groupId?: string | undefined
+  /** Timeouts and limits. */
+  readonly config?: RaftConfig | undefined
+  /** Information for the peers of this node, such as the URL of its HTTP API. See {@link RaftNode.attributesOf}. */
+  readonly attributes?: Readonly<Record<string, string>> | undefined
+  /**
+   * Whether a command is sent again after its reply was lost, and still applied once (thesis, section 6.3). Without it,
+   * such a call fails with `OutcomeUnknown`, and commands cost about half as much. Default: true.
+   */
+  readonly exactlyOnce?: boolean | undefined
+}
+
+/**
+ * Why a node could not start.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type StartError = InvalidOptions | StorageError | TransportError | MachineFailure | ProgramTooOld
+
+/**
+ * Stands for `Counter.Node` in the requirements of an effect, as `RaftNode.Of<Counter>`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Of<Self> {
+  readonly "~effect-raft/RaftNode": Self
+}
+
+/**
+ * A node of any state machine, for code that operates nodes.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Any = Omit<RaftNode<unknown, unknown>, "submit">
+
+/**
+ * One node of a group.
+ *
+ * @example
+ * ```ts
+ * import { Console, Effect, Schema, Stream } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const logRoles = Effect.gen(function* () {
+ *   const node = yield* Counter.Node
+ *   yield* Stream.runForEach(node.statusChanges, ({ role, term }) => Console.log(role, term))
+ * })
+ * ```
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface RaftNode<State, Command> {
+  readonly nodeId: string
+  readonly groupId: string
+  /** The name that was given to `StateMachine.Service`. */
+  readonly machineName: string
+  /** The settings that code around a node must respect, with their defaults. */
+  readonly config: {
+    readonly electionTimeout: Duration.Duration
+    readonly requestTimeout: Duration.Duration
+    readonly maxCommandBytes: number
+  }
+
+  /** The current status. */
+  readonly status: Effect.Effect<RaftStatus>
+
+  /**
+   * The status now, after every change of role, term, leader or membership, and when a leadership transfer begins or
+   * ends. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
+   * ends, or fails like `failure`.
+   */
+  readonly statusChanges: Stream.Stream<RaftStatus, RaftError>
+
+  /** The range and the terms of this node's log. */
+  readonly log: Effect.Effect<LogSummary>
+
+  /** The `attributes` that a peer sent when it connected, or this node's own. Empty if they are not known. */
+  readonly attributesOf: (nodeId: string) => Readonly<Record<string, string>>
+
+  /** The address at which a node accepts remote clients, if it does and this node knows it. */
+  readonly clientAddressOf: (nodeId: string) => string | undefined
+
+  /**
+   * Reads the state; linearizable by default. `f` runs synchronously on this node. It must not modify the state, nor keep
+   * a mutable one.
+   */
+  readonly read: <A>(f: (state: State) => A, options?: QueryOptions) => Effect.Effect<A, RaftError>
+
+  /**
+   * Appends a command to the leader's log and returns its position at once: `Start` in the MIT 6.824 labs. It may not be
+   * on any disk yet, and `committed` may show another command at its index. Fails with `NotLeader` on other nodes and
+   * during a leadership transfer.
+   */
+  readonly submit: (command: Command) => Effect.Effect<EntryId, RaftError>
+
+  /**
+   * The committed commands from a log index on, in order, and then each new one: `applyCh` in the labs. Fails with
+   * `Compacted` if the log no longer has the next one, and like `outdated`.
+   */
+  readonly committed: (options: { readonly from: number }) => Stream.Stream<Committed<Command>, RaftError>
+
+  /**
+   * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns the new one
+   * when it is committed. Fails with `NotLeader` on other nodes, with `MembershipRejected` if nothing was changed, and with
+   * `OutcomeUnknown` if the leader steps down or the request times out first; then `status` shows the membership.
+   *
+   * Interruption ends only the wait: the change may still complete.
+   */
+  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
+
+  /**
+   * Transfers leadership to `to`, or to the voter with the longest log, and returns the new leader (thesis, section
+   * 3.10). Commands wait meanwhile, for at most an election timeout; after that the call fails with `TransferFailed`.
+   * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
+   */
+  readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>
+
+  /**
+   * Takes a backup with all writes that were acknowledged before the call; see the module `Backup`. The call is cheap,
+   * and `bytes` can be run once. While `bytes` is referenced and not consumed, memory use grows with later writes.
+   */
+  readonly backup: Effect.Effect<
+    { readonly header: BackupHeader; readonly bytes: Stream.Stream<Uint8Array> },
+    RaftError
+  >
+
+  /**
+   * Never succeeds. Fails when this node's state is more than four election timeouts old: with `NoLeader` if there is no
+   * contact with a leader, otherwise with `Lagging`. Also fails when the node stops. All streams of the state end with it;
+   * use `Stream.retry` to wait until the node has caught up.
+   */
+  readonly outdated: Effect.Effect<never, RaftError>
+
+  /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
+  readonly failure: Effect.Effect<never, RaftError>
+
+  /** The state machine's methods in encoded form, for a gateway that serves them over another protocol. */
+  readonly channel: Channel
+
+  /** What a listener of a `RaftClientTransport` calls to serve remote clients. */
+  readonly clientService: RaftClientService["Service"]
+}

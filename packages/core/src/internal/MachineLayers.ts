@@ -1,0 +1,234 @@
+/**
+ * The services of a `StateMachine` class: its methods in a node, in a remote client and in memory, and its `RaftNode`.
+ */
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Result from "effect/Result"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as Digest from "effect/crypto/Digest"
+import * as Backup from "../Backup.ts"
+import * as BinaryCodec from "../BinaryCodec.ts"
+import type { ClientOptions } from "../RaftConfig.ts"
+import { fromReason, type RaftError } from "../RaftError.ts"
+import type * as RaftNode from "../RaftNode.ts"
+import * as MachineClass from "./MachineClass.ts"
+import * as Raft from "./Raft.ts"
+import * as RaftClient from "./RaftClient.ts"
+import * as Session from "./Session.ts"
+import * as Changes from "./machine/Changes.ts"
+import * as Channel from "./machine/Channel.ts"
+import type { AnySchemas, Tagged } from "./machine/Codecs.ts"
+import type { CommandOptions, QueryOptions } from "./machine/Definition.ts"
+import type { History } from "./machine/History.ts"
+import * as Implementation from "./machine/Implementation.ts"
+import type { Reply } from "./machine/Implementation.ts"
+import * as Memory from "./machine/Memory.ts"
+import * as Methods from "./machine/Methods.ts"
+import { toNumbers } from "./machine/Settings.ts"
+import type { LogIndex } from "./model/LogIndex.ts"
+import { CommandFailed } from "./model/Machine.ts"
+import { ResolvedConfig } from "./model/ResolvedConfig.ts"
+import { encodeReply } from "./node/Replica.ts"
+import { clientAttribute } from "./server/ClientService.ts"
+
+/** The service below the methods. Its view is a `History`: the current state on this node, and the last commands. */
+type UntypedRaft = Raft.Raft<Tagged, Reply, History<unknown>>
+
+type ExactlyOnce = Pick<RaftNode.Options, "exactlyOnce">
+
+/** What the testing kit needs of a class. */
+export interface Internals<Methods> {
+  readonly machine: RaftClient.RemoteMachineClass<object, Tagged, Reply, History<unknown>, Tagged, Uint8Array>
+  /** The methods through the node that `raft` returns. It is asked for each call, because in a test nodes restart. */
+  readonly methodsAt: (
+    raft: () => UntypedRaft,
+    options?: ExactlyOnce
+  ) => Effect.Effect<Methods, never, Scope.Scope>
+  readonly nodeOf: (raft: UntypedRaft) => RaftNode.RaftNode<unknown, Tagged>
+  readonly schemas: Readonly<Record<string, AnySchemas>>
+}
+
+/** Converts the `config` of a node to the numbers that `Raft.layer` takes. */
+export const toConfig = (config: RaftNode.Options["config"] = {}) =>
+  toNumbers(config, Object.keys(ResolvedConfig.fields))
+
+/** The key of a state machine's service, with the static members of its class. */
+export const make = (name: string, definition: Implementation.AnyDefinition) => {
+  const implementation = Implementation.make(name, definition)
+  const Key = Context.Service<object, object>(name)
+  const Node = Context.Service<RaftNode.Of<unknown>, RaftNode.RaftNode<unknown, Tagged>>(`${name}/Node`)
+  const methodsOf = (access: Methods.Access) => Methods.make(implementation, definition, access)
+
+  const layer = ({ config, exactlyOnce, ...options }: RaftNode.Options) =>
+    Layer.effectContext(
+      Effect.gen(function* () {
+        const context = yield* Effect.context()
+        const machine = { ...implementation.machine, make: () => implementation.instance(context) }
+        const raft = yield* Raft.make(machine, { ...options, config: yield* toConfig(config) })
+        const access = yield* accessAt(implementation, () => raft, { exactlyOnce })
+        const node = nodeOf(implementation, raft, access.propose)
+        return Context.make(Key, methodsOf(access)).pipe(Context.add(Node, node))
+      })
+    )
+
+  const layerClient = (options: ClientOptions) =>
+    Layer.effect(
+      Key,
+      Effect.map(clientChannel(name, options), (channel) =>
+        methodsOf(
+          Channel.toAccess(implementation, channel, () => ({ "raft.group": options.groupId ?? "default" }))
+        )
+      )
+    )
+
+  const internals: Internals<unknown> = {
+    machine: MachineClass.makeClass(implementation.machine),
+    methodsAt: (raft, options = {}) => Effect.map(accessAt(implementation, raft, options), methodsOf),
+    nodeOf: (raft) => nodeOf(implementation, raft, raft.propose),
+    schemas: { ...definition.commands, ...definition.queries }
+  }
+
+  return Object.assign(Key, {
+    layer,
+    layerClient,
+    layerMemory: Layer.effect(Key, Effect.map(Memory.make(implementation), methodsOf)),
+    fromChannel: (channel: Channel.Channel) =>
+      methodsOf(Channel.toAccess(implementation, channel, () => ({}))),
+    Node,
+    internals
+  })
+}
+
+/** Commands with a token always use a session, because only session records contain a token. */
+const proposerOf = <Command, R>(
+  operations: Session.SessionOperations<Command, R>,
+  proposeWithoutSession: (command: Command) => Effect.Effect<R, RaftError>,
+  { exactlyOnce = true }: ExactlyOnce
+) =>
+  Effect.map(
+    Session.proposer(operations),
+    (propose) => (command: Command, options?: CommandOptions) =>
+      exactlyOnce || options?.token !== undefined ? propose(command, options) : proposeWithoutSession(command)
+  )
+
+/** A client that only passes bytes on. */
+const clientChannel = Effect.fnUntraced(function* (name: string, { exactlyOnce, ...options }: ClientOptions) {
+  const { bytes } = BinaryCodec
+  const client = yield* RaftClient.make(
+    { name, command: bytes, reply: copied, queries: { query: bytes, answer: bytes } },
+    { endpoints: [], ...(yield* toNumbers(options, RaftClient.optionNames)) }
+  )
+  return {
+    propose: yield* proposerOf(client.sessions, client.propose, { exactlyOnce }),
+    query: (query, options) => client.query(query, options?.consistency === "stale" ? stale : undefined),
+    subscribe: client.subscribe
+  } satisfies Channel.Channel
+})
+
+const stale = { consistency: "stale" } as const
+
+/** A decoded reply may have views of its bytes, which must not keep the buffer of a connection in memory. */
+const copied: BinaryCodec.BinaryCodec<Uint8Array> = {
+  encode: (reply) => reply,
+  decode: (reply) => reply.slice()
+}
+
+const accessAt = (
+  implementation: Implementation.Implementation,
+  raft: () => UntypedRaft,
+  options: ExactlyOnce
+) => {
+  const call = <A, E>(f: (raft: UntypedRaft) => Effect.Effect<A, E>) => Effect.suspend(() => f(raft()))
+  const follow = <A>(f: (node: UntypedRaft) => Stream.Stream<A, RaftError>) =>
+    Stream.suspend(() => {
+      const node = raft()
+      return Stream.interruptWhen(f(node), node.outdated)
+    })
+  const queriesAt = ({ config, read }: UntypedRaft) =>
+    Methods.localQueries(implementation, read, config.maxCommandBytes)
+  const sessions: UntypedRaft["sessions"] = {
+    open: call(({ sessions }) => sessions.open),
+    propose: (request) => call(({ sessions }) => sessions.propose(request)),
+    keepAlive: (request) => call(({ sessions }) => sessions.keepAlive(request)),
+    close: (session) => call(({ sessions }) => sessions.close(session))
+  }
+  // A forwarded reply arrives encoded. A local one is encoded too, so that a reply that violates its schema fails the
+  // call on every node.
+  const proposeWithoutSession = (command: Tagged) =>
+    Effect.flatMap(
+      call(({ proposeAt }) => proposeAt(command)),
+      ({ index, reply }) => {
+        const bytes = encodeReply(implementation.machine.reply, index, reply)
+        return bytes instanceof CommandFailed ? Effect.fail(fromReason(bytes)) : Effect.succeed(bytes)
+      }
+    )
+  return Effect.map(proposerOf(sessions, proposeWithoutSession, options), (propose): Methods.Access => ({
+    propose,
+    query: (query, options) => Effect.suspend(() => queriesAt(raft()).query(query, options)),
+    changes: (after) =>
+      follow((node) => Changes.fromNode(implementation, after, (look) => node.read(look, stale))),
+    answers: (query) => follow((node) => queriesAt(node).answers(query)),
+    subscribe: ({ request }) => Stream.suspend(() => raft().subscribe(request())),
+    attributes: () => {
+      const { groupId, nodeId } = raft()
+      return { "raft.group": groupId, "raft.node": nodeId }
+    }
+  }))
+}
+
+const nodeOf = (
+  { machine }: Implementation.Implementation,
+  raft: UntypedRaft,
+  propose: Methods.Access["propose"]
+): RaftNode.RaftNode<unknown, Tagged> => ({
+  nodeId: raft.nodeId,
+  groupId: raft.groupId,
+  machineName: machine.name,
+  config: {
+    electionTimeout: Duration.millis(raft.config.electionTimeoutMillis),
+    requestTimeout: Duration.millis(raft.config.requestTimeoutMillis),
+    maxCommandBytes: raft.config.maxCommandBytes
+  },
+  status: raft.status,
+  statusChanges: raft.changes,
+  log: raft.log,
+  attributesOf: raft.attributesOf,
+  clientAddressOf: (nodeId) => raft.attributesOf(nodeId)[clientAttribute],
+  read: (f, options?: QueryOptions) => raft.read((history) => f(history.state), options),
+  submit: raft.submit,
+  committed: ({ from }) => raft.committed({ from: from as LogIndex }),
+  changeMembership: raft.changeMembership,
+  transferLeadership: raft.transferLeadership,
+  backup: Effect.gen(function* () {
+    const { clusterName, groupId, nodeId } = yield* raft.status
+    const { meta, pieces } = yield* raft.snapshot
+    const takenAtMillis = yield* Clock.currentTimeMillis
+    const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis, snapshot: meta }
+    // One piece at a time, because all of them together are as large as the state.
+    const bytes = Backup.encode(header, Stream.fromIterable(pieces, { chunkSize: 1 }))
+    return { header, bytes: Stream.provide(bytes, Digest.layerWebCrypto) }
+  }),
+  outdated: raft.outdated,
+  failure: raft.failure,
+  channel: {
+    propose: (bytes, options) =>
+      Channel.tryCommand(() => machine.command.decode(bytes)).pipe(
+        Effect.flatMap((command) => propose(command, options)),
+        Effect.map(machine.reply.encode)
+      ),
+    query: (bytes, options) =>
+      Effect.flatMap(
+        raft.read(
+          (history) => Result.try({ try: () => machine.ask!(history, bytes), catch: Channel.invalidQuery }),
+          options
+        ),
+        (answer) => Effect.fromResult(answer)
+      ),
+    subscribe: ({ request }) => Stream.suspend(() => raft.subscribe(request()))
+  },
+  clientService: raft.clientService
+})
