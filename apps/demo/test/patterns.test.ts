@@ -2,7 +2,7 @@
  * The patterns of the lecture, each asserted: what the wrong version shows, what the right one does, and in
  * which (virtual) time.
  */
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -304,7 +304,7 @@ describe("13 Start and applyCh", () => {
 
   it.effect("a command that an isolated leader started is replaced", () =>
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Start.Register, { size: 3, seed: "1" })
+      const cluster = yield* TestCluster.make(Start.Register, { size: 3, seed: "1" })
       const deposed = yield* cluster.awaitLeader()
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== deposed)
       cluster.network.isolate(deposed)

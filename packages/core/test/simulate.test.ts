@@ -1,5 +1,5 @@
 /**
- * `RaftTest.simulate` accepts a deterministic machine and detects one that is not, with a message that names the
+ * `Simulate.simulate` accepts a deterministic machine and detects one that is not, with a message that names the
  * difference and its index. The same plan gives the same run.
  */
 import { assert, describe, it } from "@effect/vitest"
@@ -9,8 +9,9 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as Feed from "@effect-raft/testing/internal/Feed"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as Feed from "./client/Feed.ts"
+import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
+import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
@@ -18,7 +19,7 @@ import * as TraceEvent from "../src/internal/trace/TraceEvent.ts"
 import { Journal } from "./cluster/Journal.ts"
 import * as ReducerMachine from "./ReducerMachine.ts"
 
-const workload = <View>(): RaftTest.Workload<string, View> => ({
+const workload = <View>(): Workload<string, View> => ({
   next: ({ client, count }) => ({ _tag: "Propose", command: `${client}.${count}` })
 })
 
@@ -50,17 +51,17 @@ class Drifting extends ReducerMachine.Service<Drifting>()("test/Drifting", {
   apply: (total) => ({ state: total + (Math.random() < 0.01 ? 1 : 0), reply: 0 })
 }) {}
 
-const failureOf = (exit: Exit.Exit<unknown>): RaftTest.SimulationFailed => {
+const failureOf = (exit: Exit.Exit<unknown>): Simulate.SimulationFailed => {
   assert.isTrue(Exit.isFailure(exit))
   const defect = Exit.isFailure(exit) ? Cause.squash(exit.cause) : undefined
-  assert.instanceOf(defect, RaftTest.SimulationFailed)
+  assert.instanceOf(defect, Simulate.SimulationFailed)
   return defect
 }
 
-describe("RaftTest.simulate", () => {
+describe("Simulate.simulate", () => {
   it.effect("accepts a deterministic machine", () =>
     Effect.gen(function* () {
-      const summary = yield* RaftTest.simulate(Journal, workload<ReadonlyArray<string>>(), {
+      const summary = yield* Simulate.simulate(Journal, workload<ReadonlyArray<string>>(), {
         seed: 100,
         runs: 10
       })
@@ -73,7 +74,7 @@ describe("RaftTest.simulate", () => {
     it.effect(`a machine that uses data that is not replicated is detected (${machine.machine.name})`, () =>
       Effect.gen(function* () {
         const exit = yield* Effect.exit(
-          RaftTest.simulate(machine, workload<number>(), { seed: 1, runs: 20, size: 3 })
+          Simulate.simulate(machine, workload<number>(), { seed: 1, runs: 20, size: 3 })
         )
         const failed = failureOf(exit)
         // The sessions compare replies too, and may come first.
@@ -90,7 +91,7 @@ describe("RaftTest.simulate", () => {
   it.effect("a machine whose replies are equal but whose state is not is detected", () =>
     Effect.gen(function* () {
       const exit = yield* Effect.exit(
-        RaftTest.simulate(Drifting, workload<number>(), { seed: 1, runs: 20, size: 3 })
+        Simulate.simulate(Drifting, workload<number>(), { seed: 1, runs: 20, size: 3 })
       )
       const failed = failureOf(exit)
       assert.strictEqual(failed.property, "Divergence")

@@ -7,7 +7,7 @@ import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Raft from "../src/internal/Raft.ts"
 import type { RaftError } from "../src/RaftError.ts"
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
+import * as MachineContract from "@effect-raft/testing/internal/contracts/MachineContract"
 import * as ReducerMachine from "./ReducerMachine.ts"
 
 const CounterCommand = Schema.TaggedUnion({ Increment: { by: Schema.Int }, Reset: {} })
@@ -24,8 +24,8 @@ class Counter extends ReducerMachine.Service<Counter>()("test/Counter", {
 }) {}
 
 describe("a reducer meets the contract", () => {
-  for (const { name, check } of StateMachineContract.cases) {
-    it.prop(name, [StateMachineContract.commands(CounterCommand)], ([commands]) =>
+  for (const { name, check } of MachineContract.cases) {
+    it.prop(name, [MachineContract.commands(CounterCommand)], ([commands]) =>
       check(Counter.machine, commands)
     )
   }
@@ -40,13 +40,13 @@ describe("the contract", () => {
   ] satisfies ReadonlyArray<typeof CounterCommand.Type>
 
   const violated = (machine: typeof Counter.machine): ReadonlyArray<string> =>
-    StateMachineContract.cases
+    MachineContract.cases
       .filter(({ check }) => {
         try {
           check(machine, run)
           return false
         } catch (error) {
-          if (error instanceof StateMachineContract.ContractViolation) return true
+          if (error instanceof MachineContract.ContractViolation) return true
           throw error
         }
       })

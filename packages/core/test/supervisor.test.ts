@@ -8,7 +8,7 @@ import * as Scope from "effect/Scope"
 import { type RaftErrorReason, StorageFailure } from "../src/RaftError.ts"
 import { NodeId } from "../src/internal/model/NodeId.ts"
 import * as Supervisor from "../src/internal/node/Supervisor.ts"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./cluster/ClusterTest.ts"
 import { Journal } from "./cluster/Journal.ts"
 
@@ -53,7 +53,7 @@ const runWithDefectIn = (victim: string | undefined) => {
   const observe = () => ({ onStop: (reason: RaftErrorReason) => void reasons.push(reason) })
   return virtually(
     "defects",
-    Effect.flatMap(RaftTest.make(Journal, { size: 3, seed: "defects", observe }), (cluster) =>
+    Effect.flatMap(TestCluster.make(Journal, { size: 3, seed: "defects", observe }), (cluster) =>
       cluster.advance("3 seconds")
     )
   ).pipe(

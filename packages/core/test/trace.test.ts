@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
 import { ResolvedConfig } from "../src/internal/model/ResolvedConfig.ts"
 import type { NodeId } from "../src/internal/model/NodeId.ts"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Outsider from "@effect-raft/testing/internal/simulation/Outsider"
@@ -32,9 +32,14 @@ const eventfulRun = (seed: string) =>
       // So that a leader that returns after a partition still sends as a leader, and receives the newer term.
       checkQuorum: false
     })
-    const cluster = yield* RaftTest.make(Journal, { size: 3, seed, config, network: LinkFaults.unreliable })
+    const cluster = yield* TestCluster.make(Journal, {
+      size: 3,
+      seed,
+      config,
+      network: LinkFaults.unreliable
+    })
     for (const nodeId of cluster.nodeIds) {
-      yield* cluster.disk.setWriteLatencyMillis(cluster.ownerOf(nodeId), 3)
+      yield* cluster.disk.setWriteLatency(cluster.ownerOf(nodeId), 3)
     }
     const old = yield* cluster.awaitLeader()
     const others = cluster.nodeIds.filter((nodeId) => nodeId !== old)
@@ -200,7 +205,7 @@ describe("a trace", () => {
 
   it.effect("is not recorded if it is disabled", () =>
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Journal, { size: 1, seed: "1", trace: false })
+      const cluster = yield* TestCluster.make(Journal, { size: 1, seed: "1", trace: false })
       yield* cluster.awaitLeader()
       assert.deepStrictEqual([cluster.trace(), cluster.traceEvents()], [[], []])
     })

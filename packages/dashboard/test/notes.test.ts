@@ -1,5 +1,5 @@
 /** What a node notes while no page is open, and what is left of it later. */
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -94,7 +94,7 @@ describe("notes", () => {
 describe("a node without a page", () => {
   it.effect("notes the next leader after its leader has died, how long there was none, and new members", () =>
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "1" })
+      const cluster = yield* TestCluster.make(KvMachine, { size: 3, seed: "1" })
       const first = yield* cluster.awaitLeader()
       const notes = yield* Notes.make
       const [watcher] = cluster.nodeIds.filter((id) => id !== first)

@@ -1,5 +1,5 @@
 /** The end of leases in a cluster: the leader removes those that were not renewed. */
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
@@ -13,7 +13,7 @@ import { KvMachine } from "../src/KvMachine.ts"
 
 /** A cluster whose nodes provide `Kv`. */
 const start = Effect.gen(function* () {
-  const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "leases" })
+  const cluster = yield* TestCluster.make(KvMachine, { size: 3, seed: "leases" })
   for (const nodeId of cluster.nodeIds)
     yield* Layer.build(Layer.provide(Kv.layer, Layer.succeed(KvMachine.Raft, cluster.raft(nodeId))))
   const grant = (ttlMillis: number) =>

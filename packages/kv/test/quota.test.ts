@@ -1,6 +1,6 @@
 /** The quota of the store, in a cluster in virtual time. */
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -13,7 +13,7 @@ const mebibyte = 1024 * 1024
 /** The leader runs with a quota of 1 MiB, one follower with 2 MiB, and the other one without. */
 const start = Effect.gen(function* () {
   const config = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
-  const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "quota", config })
+  const cluster = yield* TestCluster.make(KvMachine, { size: 3, seed: "quota", config })
   const small = yield* cluster.awaitLeader()
   const [large, unset] = cluster.nodeIds.filter((nodeId) => nodeId !== small) as [NodeId, NodeId]
   for (const [nodeId, options] of [

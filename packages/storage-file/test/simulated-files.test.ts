@@ -3,11 +3,12 @@
  * checks pass, all kinds of failures occur, and a seed gives the same run again.
  */
 import * as Machine from "@effect-raft/core/internal/MachineClass"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
+import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
-import * as SimulatedFiles from "../src/internal/testing/SimulatedFiles.ts"
+import * as SimulatedFiles from "../src/SimulatedFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -22,14 +23,14 @@ class Total extends Machine.Service<Total>()("test/Total", {
   })
 }) {}
 
-const workload: RaftTest.Workload<string, number> = {
+const workload: Workload<string, number> = {
   next: ({ client, count }) => ({ _tag: "Propose", command: `${client}.${count}.`.padEnd(count % 700, "x") })
 }
 
 describe("the simulator on the write-ahead log", () => {
   it.effect("all checks pass with torn, failing and full disks", () =>
     Effect.gen(function* () {
-      const { counters } = yield* RaftTest.simulate(Total, workload, {
+      const { counters } = yield* Simulate.simulate(Total, workload, {
         seed: 1,
         runs: 40,
         durationMillis: 5_000,

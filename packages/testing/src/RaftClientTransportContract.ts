@@ -5,6 +5,8 @@
  * ```ts
  * for (const { name, run } of RaftClientTransportContract.cases(mySite)) it.live(name, () => run)
  * ```
+ *
+ * @since 0.1.0
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -20,12 +22,16 @@ import type {
   RaftClientService,
   RaftClientTransport,
   ServerHandshake
-} from "@effect-raft/core/internal/ports/RaftClientTransport"
+} from "@effect-raft/core/RaftClientTransport"
 import { NotLeader, OutcomeUnknown, Overloaded } from "@effect-raft/core/RaftError"
-import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
-import { ClusterName, defaultGroup, GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { ClusterId, ClusterName, defaultGroup, GroupId, NodeId } from "@effect-raft/core/Identity"
 
-/** The transport does not meet a requirement. */
+/**
+ * The transport does not meet a requirement.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ContractViolation extends Schema.TaggedError<ContractViolation>()("ContractViolation", {
   detail: Schema.String
 }) {
@@ -34,7 +40,12 @@ export class ContractViolation extends Schema.TaggedError<ContractViolation>()("
   }
 }
 
-/** A transport, and a listener that it reaches. */
+/**
+ * A transport, and a listener that it reaches.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Site {
   readonly transport: RaftClientTransport["Service"]
   /** Opens a listener for clients until the scope closes. Succeeds with its address. */
@@ -43,13 +54,23 @@ export interface Site {
   readonly nowhere: string
 }
 
-/** One requirement. `run` fails, dies or does not end if it is not met. */
+/**
+ * One requirement. `run` fails, dies or does not end if it is not met.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ContractCase {
   readonly name: string
   readonly run: Effect.Effect<void, ContractViolation | ConnectFailed>
 }
 
-/** All cases, each with its own site. */
+/**
+ * All cases, each with its own site.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const cases = (site: Effect.Effect<Site, never, Scope.Scope>): ReadonlyArray<ContractCase> =>
   requirements.map(({ name, test }) => ({ name, run: site.pipe(Effect.flatMap(test), Effect.scoped) }))
 

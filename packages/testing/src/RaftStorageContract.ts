@@ -8,10 +8,12 @@
  *   it.effect(name, () => Effect.provide(run, Layer.fresh(MyStorage.layer)))
  * }
  * ```
+ *
+ * @since 0.1.0
  */
 import * as Effect from "effect/Effect"
-import type { StoreOwner, WriteBatch } from "@effect-raft/core/internal/ports/RaftStorage"
-import { defaultGroup, GroupId } from "@effect-raft/core/internal/model/NodeId"
+import type { StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
+import { defaultGroup, GroupId } from "@effect-raft/core/Identity"
 import * as LogBaseScripts from "./internal/contracts/LogBaseScripts.ts"
 import * as SnapshotContract from "./internal/contracts/SnapshotContract.ts"
 import * as SnapshotWriterContract from "./internal/contracts/SnapshotWriterContract.ts"
@@ -43,6 +45,12 @@ import {
 export { ContractViolation } from "./internal/contracts/StorageContractKit.ts"
 export type { ContractCase } from "./internal/contracts/StorageContractKit.ts"
 
+/**
+ * What the cases may assume about the storage under test.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ContractOptions<R = never> {
   /**
    * "Many": the service has a store for each owner. "One": its stores belong to the first node that opens one.
@@ -52,7 +60,12 @@ export interface ContractOptions<R = never> {
   readonly losePower?: (owner: StoreOwner) => Effect.Effect<void, never, R>
 }
 
-/** All cases that apply to the store. */
+/**
+ * All cases that apply to the store.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const cases = <R = never>(options: ContractOptions<R>): ReadonlyArray<ContractCase<R>> => [
   ...[...shortScripts, ...LogBaseScripts.shortScripts].map((script) => ({
     name: script.name,

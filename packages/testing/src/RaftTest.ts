@@ -1,103 +1,238 @@
 /**
- * Tests a state machine in a cluster in memory.
+ * Tests a state machine in a whole cluster in memory: real nodes, a simulated network and disks, and virtual time.
  *
- * `make` starts a cluster for a test of a particular situation: a node crashes, a link fails. It advances the
- * `TestClock`.
+ * {@link make} starts a cluster for a particular situation, such as a partition. {@link simulate} runs the machine under
+ * random faults. Both check the safety properties of the Raft paper (figure 3) at each step of each node.
  *
- * ```ts
- * it.effect("survives its leader", () =>
- *   Effect.gen(function*() {
- *     const cluster = yield* RaftTest.make(Counter, { size: 3, seed: "1" })
- *     yield* cluster.client.Increment({ by: 1 })
- *     yield* cluster.kill(yield* cluster.awaitLeader())
- *     assert.strictEqual(yield* cluster.client.Increment({ by: 1 }), 2)
- *   }))
- * ```
- *
- * `simulate` runs the machine under random faults, once for each seed.
- *
- * ```ts
- * it.effect("holds under faults", () =>
- *   RaftTest.simulate(Counter, { next: ({ dice }) => ({ _tag: "Increment", by: dice.within([1, 5]) }) }, { runs: 200 }))
- * ```
- *
- * Both also take a machine of the module `Machine`, with `propose` and `read` instead of methods.
+ * @since 0.1.0
  */
-import type * as Effect from "effect/Effect"
-import type * as Scope from "effect/Scope"
-import type { RaftStartError, MachineClass } from "@effect-raft/core/internal/Raft"
+import type { RaftConfig } from "@effect-raft/core/RaftConfig"
+import type { RaftNode, StartError } from "@effect-raft/core/RaftNode"
+import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import type { Class } from "@effect-raft/core/StateMachine"
-import type { History } from "@effect-raft/core/internal/machine/History"
-import type { Tagged } from "@effect-raft/core/internal/machine/Implementation"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { toConfig } from "@effect-raft/core/unstable"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import type { Fate, FaultyDisk, LinkSettings } from "./Faults.ts"
 import * as MachineCluster from "./internal/cluster/MachineCluster.ts"
-import * as TestCluster from "./internal/cluster/TestCluster.ts"
-import type { Cluster, Options } from "./internal/cluster/TestCluster.ts"
-import * as Simulate from "./internal/simulation/Simulate.ts"
-import type { Options as SimulateOptions, Summary } from "./internal/simulation/Simulate.ts"
-import type { Turn, Workload } from "./internal/simulation/Workload.ts"
+import type { NotReached } from "./internal/cluster/TestCluster.ts"
+import * as LinkFaults from "./internal/network/LinkFaults.ts"
 
 export { NotReached } from "./internal/cluster/TestCluster.ts"
-export type { MachineCluster } from "./internal/cluster/MachineCluster.ts"
-export type { Cluster, Options } from "./internal/cluster/TestCluster.ts"
-export { SimulationFailed } from "./internal/simulation/Simulate.ts"
-export type { Options as SimulateOptions, Summary } from "./internal/simulation/Simulate.ts"
-export type { Completed, Request, Turn, Workload } from "./internal/simulation/Workload.ts"
+export {
+  type Answer,
+  type Call,
+  type Read,
+  type Report,
+  type RunOptions,
+  simulate,
+  type SimulateOptions,
+  simulateSeed,
+  SimulationFailed,
+  type Streams,
+  type Turn,
+  type Workload
+} from "./internal/simulation/MachineSimulation.ts"
+export { addToSummary, emptySummary, type Summary } from "./internal/simulation/Simulate.ts"
 
 /**
- * Starts a cluster that runs until the scope closes. `programOf` selects the version of the state machine that a node
- * uses from its next start.
+ * The settings of a cluster; all have a default.
+ *
+ * @category models
+ * @since 0.1.0
  */
-export const make: {
-  <Self, Name extends string, State, Command, Methods>(
-    machine: Class<Self, Name, State, Command, Methods>,
-    options: Options,
-    programOf?: (nodeId: NodeId) => Class<Self, Name, State, Command, Methods>
-  ): Effect.Effect<MachineCluster.MachineCluster<State, Methods>, RaftStartError, Scope.Scope>
-  <Self, Command, Reply, View>(
-    machine: MachineClass<Self, Command, Reply, View>,
-    options: Options,
-    programOf?: (nodeId: NodeId) => MachineClass<Self, Command, Reply, View>
-  ): Effect.Effect<Cluster<Command, Reply, View>, RaftStartError, Scope.Scope>
-} = ((machine: object, options: Options, programOf: never) =>
-  "internals" in machine
-    ? MachineCluster.make(machine as never, options, programOf)
-    : TestCluster.make(machine as never, options, programOf)) as never
-
-/** The requests of the clients in a simulation. */
-export interface MachineWorkload<State, Command> {
-  /** Returns the next command, or a function that reads the state. Take all random numbers from `turn.dice`. */
-  readonly next: (
-    turn: Pick<Turn<never, never>, "client" | "count" | "dice">
-  ) => Command | ((state: State) => unknown)
+export interface Options<Machine> {
+  /** The number of members, with the ids n1, n2, … Default: 3. */
+  readonly size?: number | undefined
+  /** The number of further nodes, which wait to be added at the address `memory:<id>`. Default: 0. */
+  readonly spares?: number | undefined
+  /** The source of all randomness: the same seed gives the same run. Default: "1". */
+  readonly seed?: string | undefined
+  /** The `config` of every node. */
+  readonly config?: RaftConfig | undefined
+  /** The initial settings of all links. Default: `Faults.reliable`. */
+  readonly network?: LinkSettings | undefined
+  /** The disks of the nodes. Default: `Faults.makeMemoryDisk()`. */
+  readonly disk?: FaultyDisk | undefined
+  /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
+  readonly trace?: boolean | undefined
+  /** The version of the state machine that a node runs from its next start, to test a rolling upgrade. */
+  readonly machineOf?: ((nodeId: string) => Machine) | undefined
 }
 
-/** Runs one seed after the other under random faults. Dies with `SimulationFailed` at the first failure. */
-export const simulate: {
-  <Self, Name extends string, State, const Command, Methods>(
-    machine: Class<Self, Name, State, Command, Methods>,
-    workload: MachineWorkload<State, Command>,
-    options?: SimulateOptions<Tagged, History<unknown>>
-  ): Effect.Effect<Summary>
-  <Self, Command, Reply, View>(
-    machine: MachineClass<Self, Command, Reply, View>,
-    workload: Workload<Command, View>,
-    options?: SimulateOptions<Command, View>
-  ): Effect.Effect<Summary>
-} = ((machine: object, workload: never, options: never) =>
-  "internals" in machine
-    ? Simulate.simulate(
-        (machine as Class<unknown, string, unknown, Tagged, unknown>).internals.machine,
-        toWorkload(workload),
-        options
-      )
-    : Simulate.simulate(machine as never, workload, options)) as never
+/**
+ * A running cluster. Virtual time passes only in the methods of `client` and `at`, in `stop` and `restart`, and in
+ * `awaitLeader`, `until`, `drive` and `advance`. A node id that the cluster does not have is a defect.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Cluster<State, Command, Methods> {
+  readonly nodeIds: ReadonlyArray<string>
 
-const toWorkload = ({ next }: MachineWorkload<unknown, Tagged>): Workload<Tagged, History<unknown>> => ({
-  next: (turn) => {
-    const request = next(turn)
-    return typeof request === "function"
-      ? { _tag: "Read", query: ({ state }) => request(state) }
-      : { _tag: "Propose", command: request }
+  /**
+   * The service of the state machine, as `yield* Counter` returns it, through a running node that knows the leader. Its
+   * commands are retried and applied exactly once.
+   */
+  readonly client: Methods
+  /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
+  readonly at: (nodeId: string) => Methods
+  /** The `RaftNode` of a node's latest start. Its calls do not advance the time: pass them to `drive`. */
+  readonly node: (nodeId: string) => RaftNode<State, Command>
+  /** The state that a running node has now, which may be stale. */
+  readonly stateOf: (nodeId: string) => State
+
+  /** Starts a stopped node with the contents of its disk. */
+  readonly start: (nodeId: string) => Effect.Effect<void, StartError>
+  /** Stops a node gracefully. A leader transfers its leadership first. */
+  readonly stop: (nodeId: string) => Effect.Effect<void>
+  /** `stop`, and then `start`. */
+  readonly restart: (nodeId: string) => Effect.Effect<void, StartError>
+  /** A power failure: writes that were not fsynced are lost, unless `fate` is "Kept". */
+  readonly kill: (nodeId: string, fate?: Fate) => Effect.Effect<void>
+  /** Like `kill`, and the disk is empty at the next `start`. */
+  readonly wipe: (nodeId: string) => Effect.Effect<void>
+
+  /** Only nodes of the same group reach each other; those in no group form another one. Replaces an earlier partition. */
+  readonly partition: (...groups: ReadonlyArray<ReadonlyArray<string>>) => Effect.Effect<void>
+  /** Cuts a node off from all others. */
+  readonly isolate: (nodeId: string) => Effect.Effect<void>
+  /** Drops the messages of one direction, including those in transit. */
+  readonly cut: (link: { readonly from: string; readonly to: string }) => Effect.Effect<void>
+  /** Undoes every `partition`, `isolate` and `cut`. */
+  readonly heal: Effect.Effect<void>
+  /** Replaces the settings of one direction, or of all links. */
+  readonly setLinks: (
+    settings: LinkSettings,
+    link?: { readonly from: string; readonly to: string }
+  ) => Effect.Effect<void>
+  /** The faults of a node's disk. */
+  readonly disk: (nodeId: string) => {
+    /** Writes do not return until `repair`. */
+    readonly hang: Effect.Effect<void>
+    /** Each write takes this long. */
+    readonly setWriteLatency: (latency: Duration.Input) => Effect.Effect<void>
+    /** The next write fails, which stops the node. */
+    readonly failNextWrite: Effect.Effect<void>
+    /** Removes these faults. */
+    readonly repair: Effect.Effect<void>
   }
-})
+
+  /** Waits for a leader that a majority follows, and returns its id. `among` restricts the candidates. */
+  readonly awaitLeader: (
+    options?: Within & { readonly among?: ReadonlyArray<string> }
+  ) => Effect.Effect<string, NotReached>
+  /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
+  readonly until: (what: string, holds: () => boolean, options?: Within) => Effect.Effect<void, NotReached>
+  /** Runs an effect, and advances the time until it completes. */
+  readonly drive: <A, E, R>(
+    effect: Effect.Effect<A, E, R>,
+    options?: Within
+  ) => Effect.Effect<A, E | NotReached, R>
+  readonly advance: (duration: Duration.Input) => Effect.Effect<void>
+
+  /** What has happened so far, as one line of text for each event. */
+  readonly trace: () => ReadonlyArray<string>
+  /** The same as data. */
+  readonly traceEvents: () => ReadonlyArray<TraceEvent>
+}
+
+interface Within {
+  /** The call fails with `NotReached` after this much virtual time. Default: 10 seconds. */
+  readonly within?: Duration.Input
+}
+
+/**
+ * Starts a cluster that runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. If a safety
+ * property is violated, or two nodes give different replies, the current call dies with the seed and the last events.
+ *
+ * @example
+ * ```ts
+ * import { StateMachine } from "@effect-raft/core"
+ * import { RaftTest } from "@effect-raft/testing"
+ * import { assert, it } from "@effect/vitest"
+ * import { Effect, Schema } from "effect"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Add: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + by }) } }
+ * }) {}
+ *
+ * it.effect("the majority continues without its leader", () =>
+ *   Effect.gen(function* () {
+ *     const cluster = yield* RaftTest.make(Counter)
+ *     yield* cluster.isolate(yield* cluster.awaitLeader())
+ *     yield* cluster.client.Add({ by: 1 })
+ *     assert.strictEqual(yield* cluster.client.state(), 1)
+ *   })
+ * )
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const make = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  options: Options<Pick<Class<unknown, Name, unknown, unknown, unknown>, "internals" | "key">> = {}
+): Effect.Effect<Cluster<State, Command, Methods>, StartError, Scope.Scope> =>
+  Effect.gen(function* () {
+    const { disk, machineOf, seed = "1", size = 3, spares = 0, trace = true } = options
+    const config = yield* toConfig(options.config)
+    const settings = { size, spares, seed, trace, config, network: LinkFaults.resolve(options.network ?? {}) }
+    const cluster = yield* MachineCluster.make(
+      machine,
+      disk === undefined ? settings : { ...settings, disk },
+      machineOf
+    )
+    const { network, nodeIds } = cluster
+
+    /** A fault for a misspelled id would do nothing, and the test would pass. */
+    const known = (nodeId: string): string => {
+      if (nodeIds.includes(nodeId)) return nodeId
+      throw new Error(`invalid node id "${nodeId}": expected one of ${nodeIds.join(", ")}`)
+    }
+    const linkOf = ({ from, to }: { readonly from: string; readonly to: string }) => ({
+      from: known(from),
+      to: known(to)
+    })
+
+    return {
+      nodeIds,
+      client: cluster.client,
+      at: (nodeId) => cluster.at(known(nodeId)),
+      node: (nodeId) => cluster.node(known(nodeId)),
+      stateOf: (nodeId) => cluster.stateOf(known(nodeId)),
+      start: (nodeId) => cluster.start(known(nodeId)),
+      stop: (nodeId) => cluster.stop(known(nodeId)),
+      restart: (nodeId) => cluster.restart(known(nodeId)),
+      kill: (nodeId, fate) => cluster.kill(known(nodeId), fate),
+      wipe: (nodeId) => cluster.wipe(known(nodeId)),
+      partition: (...groups) => Effect.sync(() => network.partition(groups.map((group) => group.map(known)))),
+      isolate: (nodeId) => Effect.sync(() => network.isolate(known(nodeId))),
+      cut: (link) => Effect.sync(() => network.cut(linkOf(link))),
+      heal: Effect.sync(() => network.heal()),
+      setLinks: (changed, link) =>
+        Effect.sync(() =>
+          link === undefined
+            ? network.configure(LinkFaults.resolve(changed))
+            : network.configureLink(linkOf(link), LinkFaults.resolve(changed))
+        ),
+      disk: (nodeId) => {
+        const owner = cluster.ownerOf(known(nodeId))
+        return {
+          hang: cluster.disk.hang(owner),
+          setWriteLatency: (latency) => cluster.disk.setWriteLatency(owner, latency),
+          failNextWrite: cluster.disk.failNextWrite(owner),
+          repair: cluster.disk.mend(owner)
+        }
+      },
+      awaitLeader: cluster.awaitLeader,
+      until: cluster.until,
+      drive: cluster.drive,
+      advance: cluster.advance,
+      trace: cluster.trace,
+      traceEvents: cluster.traceEvents
+    }
+  })

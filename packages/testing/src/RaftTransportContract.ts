@@ -7,13 +7,15 @@
  * ```ts
  * for (const { name, run } of RaftTransportContract.cases(myNetwork)) it.live(name, () => run)
  * ```
+ *
+ * @since 0.1.0
  */
 import * as Arbitrary from "effect/Arbitrary"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import type { EndpointOptions, TransportError } from "@effect-raft/core/internal/ports/RaftTransport"
-import { ClusterName, GroupId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { EndpointOptions, TransportError } from "@effect-raft/core/RaftTransport"
+import { ClusterName, GroupId } from "@effect-raft/core/Identity"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import { raftMessage } from "./internal/contracts/RaftMessageArbitrary.ts"
 import {
   a,
@@ -36,16 +38,31 @@ import {
 
 export { ContractViolation, type Site } from "./internal/contracts/TransportContractNode.ts"
 
-/** One requirement. `run` fails, dies or does not end if it is not met. */
+/**
+ * One requirement. `run` fails, dies or does not end if it is not met.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ContractCase {
   readonly name: string
   readonly run: Effect.Effect<void, ContractViolation | TransportError>
 }
 
-/** Makes a new network. Its result makes the sites of that network, one for each node. */
+/**
+ * Makes a new network. Its result makes the sites of that network, one for each node.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Network = Effect.Effect<Sites, TransportError, Scope.Scope>
 
-/** All cases, each on a new network. */
+/**
+ * All cases, each on a new network.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const cases = (network: Network): ReadonlyArray<ContractCase> =>
   requirements.map(({ name, test }) => ({
     name,

@@ -1,5 +1,5 @@
 /** The lin-kv machine fulfils the contract of state machines, and its compare-and-set works as specified. */
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
+import * as MachineContract from "@effect-raft/testing/internal/contracts/MachineContract"
 import { describe, expect, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { type LinKvCommand, LinKvMachine, type LinKvReply } from "../src/LinKv.ts"
@@ -12,10 +12,10 @@ const Command = Schema.TaggedUnion({
   CompareAndSet: { key: Key, from: Value, to: Value, createIfAbsent: Schema.Boolean }
 })
 
-const runs = StateMachineContract.commands(Command)
+const runs = MachineContract.commands(Command)
 
 describe("the contract", () => {
-  for (const { name, check } of StateMachineContract.cases) {
+  for (const { name, check } of MachineContract.cases) {
     it.prop(name, [runs], ([commands]) => check(LinKvMachine.machine, commands))
   }
 })
@@ -24,7 +24,7 @@ it.prop("the machine gives the same answers as a map", [runs], ([commands]) => {
   const machine = LinKvMachine.machine.make()
   const map = new Map<string, string>()
   commands.forEach((command, position) => {
-    expect(machine.apply(command, StateMachineContract.metaAt(position))).toEqual(applyTo(map, command))
+    expect(machine.apply(command, MachineContract.metaAt(position))).toEqual(applyTo(map, command))
   })
 })
 

@@ -2,8 +2,8 @@
  * Clients that read and write a few keys through all nodes, and record their calls with the results.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import * as History from "@effect-raft/testing/internal/linearizability/History"
-import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/internal/linearizability/KvModel"
+import * as Linearizability from "@effect-raft/testing/Linearizability"
+import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/Linearizability"
 import { Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
 import * as Effect from "effect/Effect"
@@ -38,7 +38,7 @@ export const nodeOf = (nodes: ReadonlyArray<NodePlan>, client: number): NodePlan
   nodes[(client - 1) % nodes.length]!
 
 export const make = Effect.fnUntraced(function* (nodes: ReadonlyArray<NodePlan>, seed: string) {
-  const recorder = yield* History.make<KvInput, KvOutput>()
+  const recorder = yield* Linearizability.makeRecorder<KvInput, KvOutput>()
   let operations = 0
   let lastWriteMillis = yield* Monotonic.currentMillis
 

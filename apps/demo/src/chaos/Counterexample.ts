@@ -1,10 +1,9 @@
 /**
  * The shortest proof that a history is not linearizable: a few of its operations that already have no valid order.
  */
-import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
-import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
+import * as Linearizability from "@effect-raft/testing/Linearizability"
 
-type Operations = ReadonlyArray<KvModel.KvOperation>
+type Operations = ReadonlyArray<Linearizability.KvOperation>
 
 /** The most histories to check, and the steps for each. */
 const maxChecks = 1_000
@@ -38,7 +37,7 @@ export const shortest = (operations: Operations): Operations => {
 }
 
 const hasNoOrder = (operations: Operations): boolean =>
-  Linearizability.check(KvModel.KvModel, operations, { maxSteps })._tag === "NotLinearizable"
+  Linearizability.check(Linearizability.KvModel, operations, { maxSteps })._tag === "NotLinearizable"
 
 /**
  * Adds the writes whose values are read, so that what is left out can be left out of a valid order too. A comparison that failed may
@@ -47,7 +46,7 @@ const hasNoOrder = (operations: Operations): boolean =>
 const withWriters = (
   chosen: Operations,
   all: Operations,
-  writers: ReadonlyMap<string, KvModel.KvOperation>
+  writers: ReadonlyMap<string, Linearizability.KvOperation>
 ): Operations => {
   const wanted = new Set(chosen)
   for (const operation of wanted) {
@@ -60,10 +59,10 @@ const withWriters = (
   return all.filter((operation) => wanted.has(operation) || (needsAll && operation.input.op !== "get"))
 }
 
-const hasFailedComparison = ({ input, outcome }: KvModel.KvOperation): boolean =>
+const hasFailedComparison = ({ input, outcome }: Linearizability.KvOperation): boolean =>
   input.op === "cas" && outcome._tag === "Ok" && outcome.output === false
 
-const valuesIn = ({ input, outcome }: KvModel.KvOperation) => {
+const valuesIn = ({ input, outcome }: Linearizability.KvOperation) => {
   const read = input.op === "get" && outcome._tag === "Ok" ? outcome.output : undefined
   const expected = input.op === "cas" ? input.expected : undefined
   return {

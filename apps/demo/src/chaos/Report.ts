@@ -1,8 +1,7 @@
 /**
  * What `effect-raft chaos` has found out, as sentences and as JSON.
  */
-import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
-import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
+import * as Linearizability from "@effect-raft/testing/Linearizability"
 import * as Schema from "effect/Schema"
 import * as Table from "../client/Table.ts"
 import type { NodePlan } from "../cluster/ClusterPlan.ts"
@@ -20,7 +19,7 @@ export interface Event {
 export interface Run {
   readonly seed: number
   readonly nodes: ReadonlyArray<NodePlan>
-  readonly history: ReadonlyArray<KvModel.KvOperation>
+  readonly history: ReadonlyArray<Linearizability.KvOperation>
   /** How often each fault was caused. */
   readonly faults: ReadonlyMap<Faults.Name, number>
   readonly events: ReadonlyArray<Event>
@@ -32,7 +31,7 @@ export interface Report {
   readonly acknowledgedWrites: number
   readonly longestOutage: Outage
   /** If it is not linearizable: operations on one key that have no valid order, as few as possible. */
-  readonly counterexample: ReadonlyArray<KvModel.KvOperation>
+  readonly counterexample: ReadonlyArray<Linearizability.KvOperation>
 }
 
 /** A time without an acknowledged write. */
@@ -46,7 +45,7 @@ export interface Outage {
 export const make = (run: Run): Report => {
   const { history, events } = run
   const writes = history.filter(({ input }) => input.op !== "get")
-  const verdict = Linearizability.check(KvModel.KvModel, history)
+  const verdict = Linearizability.check(Linearizability.KvModel, history)
   return {
     run,
     verdict: verdicts[verdict._tag],
@@ -65,14 +64,17 @@ const verdicts = {
   TooHard: "undecided"
 } as const
 
-const isAcknowledged = ({ outcome }: KvModel.KvOperation): boolean => outcome._tag === "Ok"
+const isAcknowledged = ({ outcome }: Linearizability.KvOperation): boolean => outcome._tag === "Ok"
 
 const millisOf = (nanos: number): number => nanos / 1_000_000
 
 /** An event is reported at most this long after its first effect. */
 const reportMillis = 100
 
-const longestOutage = (writes: ReadonlyArray<KvModel.KvOperation>, events: ReadonlyArray<Event>): Outage => {
+const longestOutage = (
+  writes: ReadonlyArray<Linearizability.KvOperation>,
+  events: ReadonlyArray<Event>
+): Outage => {
   const byReturn = writes.toSorted((a, b) => a.returnNanos - b.returnNanos)
   // Before the first one, the clients start.
   let fromMillis = millisOf(byReturn.find(isAcknowledged)?.returnNanos ?? 0)
@@ -117,13 +119,16 @@ export const complaint = ({ counterexample, run, verdict }: Report): string => {
   ].join("\n")
 }
 
-const rowOf = (operation: KvModel.KvOperation, nodes: ReadonlyArray<NodePlan>): ReadonlyArray<string> => [
+const rowOf = (
+  operation: Linearizability.KvOperation,
+  nodes: ReadonlyArray<NodePlan>
+): ReadonlyArray<string> => [
   `  ${seconds(millisOf(operation.callNanos))} to ${seconds(millisOf(operation.returnNanos))}`,
   `client ${operation.client} at ${Clients.nodeOf(nodes, operation.client).id}`,
   actionOf(operation)
 ]
 
-const actionOf = ({ input, outcome }: KvModel.KvOperation): string => {
+const actionOf = ({ input, outcome }: Linearizability.KvOperation): string => {
   const output = outcome._tag === "Ok" ? outcome.output : undefined
   const isLost = outcome._tag === "Unknown" ? " (no answer)" : ""
   switch (input.op) {
@@ -137,7 +142,7 @@ const actionOf = ({ input, outcome }: KvModel.KvOperation): string => {
 }
 
 /** In most cases the last operation is a read of a value that is too old. */
-const explain = (counterexample: ReadonlyArray<KvModel.KvOperation>): ReadonlyArray<string> => {
+const explain = (counterexample: ReadonlyArray<Linearizability.KvOperation>): ReadonlyArray<string> => {
   const last = counterexample.at(-1)
   return last?.input.op === "get" ? ["The last read is wrong: it does not see what was written before."] : []
 }
@@ -158,7 +163,9 @@ export const toJson = ({ acknowledgedWrites, counterexample, longestOutage, run,
       faults: Object.fromEntries(run.faults),
       longestOutage,
       events: run.events,
-      counterexample: counterexample.map((operation) => Schema.encodeSync(KvModel.FromLine)(operation))
+      counterexample: counterexample.map((operation) =>
+        Schema.encodeSync(Linearizability.KvOperationFromJson)(operation)
+      )
     },
     undefined,
     2

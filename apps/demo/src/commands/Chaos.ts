@@ -1,5 +1,5 @@
 /** `effect-raft chaos`: breaks a cluster while clients use it, and checks what they have seen. */
-import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import * as Linearizability from "@effect-raft/testing/Linearizability"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
@@ -92,5 +92,5 @@ export const chaos = Command.make(
 const saveHistory = (file: string, { history }: Report.Run) =>
   Effect.gen(function* () {
     const fs = yield* FileSystem.FileSystem
-    yield* fs.writeFileString(file, yield* KvModel.encode(history))
+    yield* fs.writeFileString(file, yield* Linearizability.encodeKvHistory(history))
   }).pipe(Effect.mapError((error) => fail(`cannot write ${file}: ${error.message}`)))

@@ -5,9 +5,8 @@
  * Every value is written only once. So a revision identifies a value, and compare-and-set on a revision can be checked as
  * compare-and-set on the value.
  */
-import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
-import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
-import type { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
+import * as Linearizability from "@effect-raft/testing/Linearizability"
+import type { Dice } from "@effect-raft/testing/Faults"
 import type { Completed, Request, Turn, Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import type { KvCommand, KvReply, KvWrite } from "@effect-raft/kv/internal/machine/KvCommand"
 import { KvMachine, type KvView } from "@effect-raft/kv/KvMachine"
@@ -59,7 +58,7 @@ const lastRead = (last: Turn<KvCommand, KvView>["last"]) =>
 /** The history as operations of the key-value model. */
 export const operationsOf = (
   history: ReadonlyArray<Completed<KvCommand, KvView>>
-): ReadonlyArray<KvModel.KvOperation> => {
+): ReadonlyArray<Linearizability.KvOperation> => {
   // A revision is an index of the log, so it belongs to one key.
   const texts = new Map<number, string>()
   for (const { input, outcome } of history) {
@@ -79,7 +78,7 @@ export const operationsOf = (
 const inputOf = (
   request: Request<KvCommand, KvView>,
   texts: ReadonlyMap<number, string>
-): KvModel.KvInput => {
+): Linearizability.KvInput => {
   if (request._tag === "Read") return { op: "get", key: request.about! }
   if (request.command._tag === "Txn") return PairRequests.inputOf(request.command, texts)
   // This workload has no others.
@@ -92,7 +91,7 @@ const inputOf = (
   return { op: "cas", key, expected, value }
 }
 
-const outputOf = (request: Request<KvCommand, KvView>, value: unknown): KvModel.KvOutput => {
+const outputOf = (request: Request<KvCommand, KvView>, value: unknown): Linearizability.KvOutput => {
   if (request._tag === "Read") return (value as Found | null)?.text ?? null
   const reply = value as KvReply
   if (request.command._tag === "Txn") return PairRequests.outputOf(reply)
@@ -106,8 +105,8 @@ const outputOf = (request: Request<KvCommand, KvView>, value: unknown): KvModel.
  */
 const orderOf = (
   history: ReadonlyArray<Completed<KvCommand, KvView>>,
-  operations: ReadonlyArray<KvModel.KvOperation>
-): ReadonlyArray<KvModel.KvOperation> => {
+  operations: ReadonlyArray<Linearizability.KvOperation>
+): ReadonlyArray<Linearizability.KvOperation> => {
   const placed: Array<Placed> = []
   history.forEach(({ input, outcome }, at) => {
     if (outcome._tag !== "Ok") return
@@ -123,7 +122,7 @@ const orderOf = (
 }
 
 interface Placed {
-  readonly operation: KvModel.KvOperation
+  readonly operation: Linearizability.KvOperation
   /** The revision that a read saw; 0 if the key did not exist, and for a command. */
   readonly revision: number
   /** An index of the log, or a number between two indexes; 0 while it is unknown. */
@@ -174,8 +173,10 @@ export const workload: Workload<KvCommand, KvView> = {
   check: (history) => {
     const operations = operationsOf(history)
     const order = orderOf(history, operations)
-    const verdict = Linearizability.check(KvModel.KvModel, operations, { order })
+    const verdict = Linearizability.check(Linearizability.KvModel, operations, { order })
     // If the check takes too long, it has no result, and the run passes.
-    return verdict._tag === "NotLinearizable" ? Linearizability.render(KvModel.KvModel, verdict) : undefined
+    return verdict._tag === "NotLinearizable"
+      ? Linearizability.render(Linearizability.KvModel, verdict)
+      : undefined
   }
 }

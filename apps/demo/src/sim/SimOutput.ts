@@ -1,10 +1,10 @@
 /**
  * The output of `effect-raft sim`: the files for trace and history, the progress line and the summary.
  */
-import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import * as Linearizability from "@effect-raft/testing/Linearizability"
 import type { Summary } from "@effect-raft/testing/internal/simulation/Simulate"
 import type * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
-import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
+import * as RaftTrace from "@effect-raft/core/RaftTrace"
 import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
 import type { KvView } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
@@ -27,11 +27,11 @@ export const write = (files: Files, run: Run): Effect.Effect<void, CommandFailed
       yield* writeText(
         "--trace",
         files.trace,
-        run.traceEvents.map((event) => `${TraceEvent.toLine(event)}\n`).join("")
+        run.traceEvents.map((event) => `${RaftTrace.toLine(event)}\n`).join("")
       )
     }
     if (files.history !== undefined) {
-      const lines = yield* Effect.orDie(KvModel.encode(KvWorkload.operationsOf(run.history)))
+      const lines = yield* Effect.orDie(Linearizability.encodeKvHistory(KvWorkload.operationsOf(run.history)))
       yield* writeText("--history", files.history, lines)
     }
   })

@@ -96,7 +96,7 @@ export const runAll = (options: Options): Effect.Effect<Outcome, WorkerError | R
   Effect.gen(function* () {
     const jobs = Math.min(options.jobs, options.runs)
     const run = yield* makeRun(jobs, options.settings)
-    let summary = Simulate.nothingYet(options.firstSeed)
+    let summary = Simulate.emptySummary(options.firstSeed)
     let failedSeed: number | undefined
     yield* seedsOf(options).pipe(
       Stream.mapEffect((seed) => Effect.map(run(seed), (figures) => ({ seed, figures })), {
@@ -107,7 +107,7 @@ export const runAll = (options: Options): Effect.Effect<Outcome, WorkerError | R
           failedSeed = seed
           return false
         }
-        summary = Simulate.withRun(summary, { ...figures, seed })
+        summary = Simulate.addToSummary(summary, { ...figures, seed })
         return options.onRun(summary)
       }),
       Stream.runDrain

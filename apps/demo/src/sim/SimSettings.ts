@@ -1,13 +1,11 @@
 /**
  * The settings of simulated runs: storage, faults and size. Together with a seed they determine a run.
  */
-import type * as FaultyDisk from "@effect-raft/testing/internal/disk/FaultyDisk"
-import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
-import { hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import * as Faults from "@effect-raft/testing/Faults"
 import type * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
 import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
 import type { KvView } from "@effect-raft/kv/KvMachine"
-import * as SimulatedFiles from "@effect-raft/storage-file/internal/testing/SimulatedFiles"
+import * as SimulatedFiles from "@effect-raft/storage-file/SimulatedFiles"
 import * as Schema from "effect/Schema"
 
 export const kinds = ["memory", "wal", "mixed"] as const
@@ -15,11 +13,11 @@ export type Kind = (typeof kinds)[number]
 
 /** The storage of the nodes. With "mixed" it depends on the seed. */
 const disksOf =
-  (kind: Kind): FaultyDisk.Make =>
+  (kind: Kind): Faults.MakeDisk =>
   (options) =>
-    kind === "wal" || (kind === "mixed" && hashText(`${options.seed}/storage`) % 2 === 0)
+    kind === "wal" || (kind === "mixed" && Faults.makeDice(`${options.seed}/storage`).happens(0.5))
       ? SimulatedFiles.make(options)
-      : MemoryDisk.make()
+      : Faults.makeMemoryDisk()
 
 export const faultKinds = ["swarm", "none"] as const
 

@@ -2,7 +2,6 @@
  * Programs in the simulator that watch ranges. They move from node to node, and every node has a short history. Each must receive every
  * change once and in order, or learn that some are missing.
  */
-import { oneOf } from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { CheckSubscribers, SubscribedNodes } from "@effect-raft/testing/internal/simulation/Workload"
 import type { Entry } from "@effect-raft/kv/internal/store/Entry"
 import * as KeyRange from "@effect-raft/kv/internal/store/KeyRange"
@@ -40,13 +39,13 @@ export const start = (nodes: SubscribedNodes): Effect.Effect<CheckSubscribers, n
       revision: Effect.succeed(0),
       subscribe: (request) =>
         Stream.suspend(() =>
-          nodes.subscribe(oneOf(nodes.dice, nodes.nodeIds), request()).pipe(
+          nodes.subscribe(nodes.dice.oneOf(nodes.nodeIds), request()).pipe(
             Stream.interruptWhen(Effect.sleep(nodes.dice.within(stayMillis))),
             Stream.catch(() => Stream.fromEffectDrain(Effect.sleep(pauseMillis)))
           )
         ).pipe(Stream.forever)
     }
-    const range = () => oneOf(nodes.dice, ranges)
+    const range = () => nodes.dice.oneOf(ranges)
     // The watch only resumes after revisions that it has received, so none is in the future.
     const programs = [
       watch({ ...access, revision: Effect.succeed(Infinity) }, range()),

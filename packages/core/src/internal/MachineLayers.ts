@@ -49,6 +49,8 @@ export interface Internals<Methods> {
     options?: ExactlyOnce
   ) => Effect.Effect<Methods, never, Scope.Scope>
   readonly nodeOf: (raft: UntypedRaft) => RaftNode.RaftNode<unknown, Tagged>
+  readonly resultOf: Implementation.Implementation["resultOf"]
+  readonly commands: Readonly<Record<string, AnySchemas>>
   readonly schemas: Readonly<Record<string, AnySchemas>>
 }
 
@@ -89,6 +91,8 @@ export const make = (name: string, definition: Implementation.AnyDefinition) => 
     machine: MachineClass.makeClass(implementation.machine),
     methodsAt: (raft, options = {}) => Effect.map(accessAt(implementation, raft, options), methodsOf),
     nodeOf: (raft) => nodeOf(implementation, raft, raft.propose),
+    resultOf: implementation.resultOf,
+    commands: definition.commands,
     schemas: { ...definition.commands, ...definition.queries }
   }
 

@@ -10,11 +10,11 @@ import type { InvalidOptions } from "../../src/RaftConfig.ts"
 import * as RaftServer from "../../src/internal/RaftServer.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
-import type * as RaftTest from "@effect-raft/testing/RaftTest"
+import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { type ClusterOptions, clusterTestOf } from "../cluster/ClusterTest.ts"
 import { Tally } from "./Tally.ts"
 
-export type TallyCluster = RaftTest.Cluster<string, number, ReadonlyArray<string>>
+export type TallyCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
 export type TallyClient = (typeof Tally.Client)["Service"]
 
 /** Remote access to the nodes of a cluster. */
@@ -63,7 +63,7 @@ export const clientTestOf =
     name: string,
     options: ClusterOptions,
     body: (
-      cluster: RaftTest.Cluster<Command, Reply, View>,
+      cluster: TestCluster.Cluster<Command, Reply, View>,
       remote: RemoteAccess<RaftClient.RaftClient<Command, Reply, Query, Answer>>
     ) => Effect.Effect<void, E, Scope.Scope>
   ): void =>
@@ -78,7 +78,7 @@ export const clientTest = clientTestOf(Tally)
 
 const remoteAccessTo = <Self, Command, Reply, View, Query, Answer>(
   { machine }: RaftClient.RemoteMachineClass<Self, Command, Reply, View, Query, Answer>,
-  cluster: RaftTest.Cluster<Command, Reply, View>
+  cluster: TestCluster.Cluster<Command, Reply, View>
 ): Effect.Effect<RemoteAccess<RaftClient.RaftClient<Command, Reply, Query, Answer>>, never, Scope.Scope> =>
   Effect.gen(function* () {
     const clientNetwork = yield* MemoryClientTransport.make

@@ -6,13 +6,13 @@ import {
   type ClientAnswer,
   creditOf
 } from "../../src/internal/ports/RaftClientTransport.ts"
-import * as Feed from "@effect-raft/testing/internal/Feed"
-import type * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as Feed from "./Feed.ts"
+import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clientTestOf } from "./ClientTest.ts"
 
 const feedTest = clientTestOf(Feed.Feed)
 
-type FeedCluster = RaftTest.Cluster<string, number, ReadonlyArray<string>>
+type FeedCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
 
 /** A connection to the only node. Returns what was answered, and the connection. */
 const connect = (cluster: FeedCluster, options: Partial<AcceptOptions> = {}) => {

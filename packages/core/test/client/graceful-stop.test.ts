@@ -8,7 +8,7 @@ import { RaftClientListener, RaftClientTransport } from "../../src/RaftClientTra
 import * as RaftServer from "../../src/internal/RaftServer.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "../cluster/ClusterTest.ts"
 import { addressOf } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
@@ -20,7 +20,7 @@ it.effect("the commands of remote clients succeed while the leader is stopped", 
     seed,
     Effect.gen(function* () {
       const { listen, transport } = yield* MemoryClientTransport.make
-      const cluster = yield* RaftTest.make(Tally, {
+      const cluster = yield* TestCluster.make(Tally, {
         size: 3,
         seed,
         // A command takes four milliseconds, so a few are always in progress.

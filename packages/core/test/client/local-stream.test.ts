@@ -4,13 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as Feed from "@effect-raft/testing/internal/Feed"
-import type * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as Feed from "./Feed.ts"
+import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clusterTestOf } from "../cluster/ClusterTest.ts"
 
 const feedTest = clusterTestOf(Feed.Feed)
 
-type FeedCluster = RaftTest.Cluster<string, number, ReadonlyArray<string>>
+type FeedCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
 
 const subscribe = (cluster: FeedCluster, from = 0) =>
   cluster.raft(cluster.nodeIds[0]!).subscribe(Feed.requestFrom(from)).pipe(Stream.map(Feed.textOf))

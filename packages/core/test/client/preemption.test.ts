@@ -5,7 +5,7 @@ import * as Result from "effect/Result"
 import * as Scheduler from "effect/Scheduler"
 import * as Stream from "effect/Stream"
 import * as Session from "../../src/internal/Session.ts"
-import * as Feed from "@effect-raft/testing/internal/Feed"
+import * as Feed from "./Feed.ts"
 import { addressOf, clientTestOf } from "./ClientTest.ts"
 
 for (const steps of [3, 4, 7, 16]) {

@@ -8,14 +8,14 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { RaftClient } from "../../src/internal/RaftClient.ts"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as Feed from "@effect-raft/testing/internal/Feed"
-import type * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as Feed from "./Feed.ts"
+import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { addressOf, clientTestOf } from "./ClientTest.ts"
 
 const feedTest = clientTestOf(Feed.Feed)
 
 type FeedClient = RaftClient<string, number, never, never>
-type FeedCluster = RaftTest.Cluster<string, number, ReadonlyArray<string>>
+type FeedCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
 
 /** A subscriber that remembers what it has seen, and continues from there. */
 const subscriber = (client: FeedClient, beforeEach: Effect.Effect<void> = Effect.void) => {

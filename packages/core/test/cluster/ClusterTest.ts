@@ -7,12 +7,12 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import type { MachineClass } from "../../src/internal/Raft.ts"
 import { Journal } from "./Journal.ts"
 
-export type ClusterOptions = Omit<RaftTest.Options, "seed">
-export type JournalCluster = RaftTest.Cluster<string, number, ReadonlyArray<string>>
+export type ClusterOptions = Omit<TestCluster.Options, "seed">
+export type JournalCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
 
 const traceLines = Number(process.env["RAFT_TRACE_LINES"] ?? 40)
 
@@ -32,13 +32,13 @@ export const clusterTestOf =
   <E>(
     name: string,
     options: ClusterOptions,
-    body: (cluster: RaftTest.Cluster<Command, Reply, View>) => Effect.Effect<void, E, Scope.Scope>
+    body: (cluster: TestCluster.Cluster<Command, Reply, View>) => Effect.Effect<void, E, Scope.Scope>
   ): void => {
     const seed = `${process.env["RAFT_SEED"] ?? ""}${name}`
     it.effect(name, () =>
       virtually(
         seed,
-        Effect.flatMap(RaftTest.make(machine, { ...options, seed }), (cluster) =>
+        Effect.flatMap(TestCluster.make(machine, { ...options, seed }), (cluster) =>
           Effect.onError(body(cluster), () => show(seed, cluster.trace()))
         )
       )

@@ -6,12 +6,11 @@ import * as Random from "effect/Random"
 import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
 import * as Transition from "../../src/internal/consensus/Transition.ts"
 import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import type { Options } from "@effect-raft/testing/RaftTest"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
 import { Journal } from "./Journal.ts"
 
-type Rules = NonNullable<Options["rules"]>
+type Rules = NonNullable<TestCluster.Options["rules"]>
 
 /** Rules with one mistake each, by a description of the mistake. */
 const broken: Readonly<Record<string, Rules>> = {
@@ -53,7 +52,7 @@ const runWithFaults = (rules: Rules | undefined, seed: string) =>
   virtually(
     seed,
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Journal, {
+      const cluster = yield* TestCluster.make(Journal, {
         size: 3,
         seed,
         notifyLost: false,
@@ -62,7 +61,7 @@ const runWithFaults = (rules: Rules | undefined, seed: string) =>
         ...(rules === undefined ? undefined : { rules })
       })
       const { nodeIds, network, disk } = cluster
-      for (const nodeId of nodeIds) yield* disk.setWriteLatencyMillis(cluster.ownerOf(nodeId), 5)
+      for (const nodeId of nodeIds) yield* disk.setWriteLatency(cluster.ownerOf(nodeId), 5)
 
       for (let round = 0; round < 40; round++) {
         yield* cluster.advance(yield* Random.nextIntBetween(1, 1000))

@@ -2,13 +2,13 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { Journal } from "./Journal.ts"
 
 const run = (seed: string) =>
   Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Journal, { size: 3, seed, network: LinkFaults.unreliable })
+    const cluster = yield* TestCluster.make(Journal, { size: 3, seed, network: LinkFaults.unreliable })
     yield* cluster.propose("a", yield* cluster.awaitLeader())
     yield* cluster.kill(yield* cluster.awaitLeader())
     yield* cluster.propose("b", yield* cluster.awaitLeader())

@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as Machine from "../../src/internal/MachineClass.ts"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clusterTestOf, virtually } from "./ClusterTest.ts"
 
 let copies = 0
@@ -66,7 +66,7 @@ class Copy extends Machine.Service<Copy>()("test/Copy", {
 it.effect("a test cluster fails if two nodes reply differently to the same command", () =>
   Effect.gen(function* () {
     const program = Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Copy, { size: 3, seed: "1" })
+      const cluster = yield* TestCluster.make(Copy, { size: 3, seed: "1" })
       yield* cluster.propose(1)
       yield* cluster.advance("1 second")
     })

@@ -38,7 +38,7 @@ const brokenPromise = (disk: RecoveredState, to: NodeId, message: RaftMessage): 
 
 const slowDown = (cluster: JournalCluster, nodeId: NodeId) =>
   Effect.flatMap(Random.nextIntBetween(0, 60), (millis) =>
-    cluster.disk.setWriteLatencyMillis(cluster.ownerOf(nodeId), millis)
+    cluster.disk.setWriteLatency(cluster.ownerOf(nodeId), millis)
   )
 
 /** Rounds with the default settings, in which no log is ever compacted, and rounds in which all are. */

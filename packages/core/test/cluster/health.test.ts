@@ -8,7 +8,7 @@ import type { RaftError } from "../../src/RaftError.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { Backlog } from "../../src/internal/node/Backlog.ts"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as MachineCluster from "@effect-raft/testing/internal/cluster/MachineCluster"
 import { Bank } from "../machine/Bank.ts"
 import { clusterTest, type JournalCluster, virtually } from "./ClusterTest.ts"
 
@@ -33,7 +33,7 @@ describe("a follower that hears the leader but no longer applies", () => {
     virtually(
       "changes",
       Effect.gen(function* () {
-        const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "changes", config })
+        const cluster = yield* MachineCluster.make(Bank, { size: 3, seed: "changes", config })
         const follower = followerOf(cluster, yield* cluster.awaitLeader())
         const bank = cluster.at(follower)
         const ends = yield* Effect.forEach([bank.changes(), bank.Balance.changes({ of: "ann" })], endOf)
@@ -108,7 +108,7 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const slow = followerOf(cluster, leader)
       yield* cluster.advance("200 millis")
-      yield* cluster.disk.setWriteLatencyMillis(cluster.ownerOf(slow), 200)
+      yield* cluster.disk.setWriteLatency(cluster.ownerOf(slow), 200)
       const ends = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
         endOf(cluster.raft(nodeId).committed({ from: LogIndex.zero }))
       )
@@ -133,7 +133,7 @@ it.effect("a hung disk in a quiet cluster is in the status, and is logged once, 
   return virtually(
     "disk",
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "disk" })
+      const cluster = yield* MachineCluster.make(Bank, { size: 3, seed: "disk" })
       const follower = followerOf(cluster, yield* cluster.awaitLeader())
       const health = Effect.map(cluster.node(follower).status, ({ health }) => health)
       yield* cluster.advance("1 second")
@@ -146,7 +146,7 @@ it.effect("a hung disk in a quiet cluster is in the status, and is logged once, 
       assert.isBelow(hung.lagMillis!, 500, "entries are applied before they are flushed")
 
       yield* cluster.disk.release(cluster.ownerOf(follower))
-      yield* cluster.disk.setWriteLatencyMillis(cluster.ownerOf(follower), 30)
+      yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 30)
       yield* cluster.client.Deposit({ to: "ann", amount: 1 })
       yield* cluster.advance("1 second")
       assert.deepInclude(yield* health, { state: "Healthy", unflushedMillis: 0, fsyncMillis: 30 })

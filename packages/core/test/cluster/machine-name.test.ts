@@ -2,7 +2,7 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
 import { Journal } from "./Journal.ts"
 
@@ -16,7 +16,7 @@ it.effect("a founding member with another state machine is refused, and no clust
     "refused",
     Effect.gen(function* () {
       const options = { size: 3, seed: "refused", isCreated: false }
-      const cluster = yield* RaftTest.make(Journal, options, (nodeId) =>
+      const cluster = yield* TestCluster.make(Journal, options, (nodeId) =>
         nodeId === "n3" ? Renamed : Journal
       )
       yield* cluster.advance("10 seconds")
@@ -34,7 +34,7 @@ it.effect("a cluster that was stopped starts with a new name of its state machin
     "renamed",
     Effect.gen(function* () {
       let program: typeof Journal = Journal
-      const cluster = yield* RaftTest.make(Journal, { size: 3, seed: "renamed" }, () => program)
+      const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "renamed" }, () => program)
       yield* cluster.propose("before")
       for (const nodeId of cluster.nodeIds) yield* cluster.stop(nodeId)
       program = Renamed

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
 import * as ReducerMachine from "../ReducerMachine.ts"
 
@@ -37,7 +37,7 @@ class New extends ReducerMachine.Service<Old>()("test/Versioned", { ...common, v
 class Newest extends ReducerMachine.Service<Old>()("test/Versioned", { ...common, version: 3, upgrade }) {}
 
 type Program = typeof Old | typeof New
-type VersionedCluster = RaftTest.Cluster<string, string, ReadonlyArray<string>>
+type VersionedCluster = TestCluster.Cluster<string, string, ReadonlyArray<string>>
 
 interface Rolling {
   readonly cluster: VersionedCluster
@@ -47,7 +47,7 @@ interface Rolling {
 
 const rolling = (
   name: string,
-  options: Omit<RaftTest.Options, "seed"> & { readonly program: Program },
+  options: Omit<TestCluster.Options, "seed"> & { readonly program: Program },
   body: (rolling: Rolling) => Effect.Effect<void, unknown, Scope.Scope>
 ) =>
   it.effect(name, () =>
@@ -57,7 +57,7 @@ const rolling = (
         const programs = new Map<NodeId, Program>()
         const { program, ...rest } = options
         const programOf = (nodeId: NodeId) => programs.get(nodeId) ?? program
-        const cluster = yield* RaftTest.make(Old, { ...rest, seed: name }, programOf)
+        const cluster = yield* TestCluster.make(Old, { ...rest, seed: name }, programOf)
         const install = (nodeId: NodeId, next: Program) =>
           Effect.suspend(() => {
             programs.set(nodeId, next)

@@ -7,8 +7,6 @@ import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Fault, Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
 
-const { oneOf } = DrawPlan
-
 const faultsEndMillis = 2_500
 
 /** From then on, one leader is in office. */
@@ -19,7 +17,7 @@ const durationMillis = calmFromMillis + 1_200
 export const draw = (seed: string): Plan => {
   const dice = new Dice()
   dice.reset(hashText(`${seed}/leases`), 0)
-  const size = oneOf(dice, [1, 3, 3, 3, 5])
+  const size = dice.oneOf([1, 3, 3, 3, 5])
   const nodes = Array.from({ length: size }, (_, at) => `n${at + 1}` as NodeId)
   const plan = DrawPlan.faultFreePlan(seed, { size, durationMillis, clients: 3, operationsPerSecond: 60 })
   return {
@@ -28,7 +26,7 @@ export const draw = (seed: string): Plan => {
     interleave: dice.happens(0.5),
     network: {
       ...plan.network,
-      delayMillis: oneOf(dice, [
+      delayMillis: dice.oneOf([
         [0, 0],
         [1, 1],
         [0, 10]
@@ -38,8 +36,8 @@ export const draw = (seed: string): Plan => {
       ...plan.config,
       preVote: dice.happens(0.7),
       checkQuorum: dice.happens(0.7),
-      snapshotEveryEntries: oneOf(dice, [10, 40, 1_000_000]),
-      snapshotTrailingEntries: oneOf(dice, [0, 3]),
+      snapshotEveryEntries: dice.oneOf([10, 40, 1_000_000]),
+      snapshotTrailingEntries: dice.oneOf([0, 3]),
       heartbeatIntervalMillis: 40,
       electionTimeoutMillis: 200
     },
@@ -55,12 +53,12 @@ const wrongClock = (dice: Dice, node: NodeId): ScheduledFault => ({
 })
 
 const clockJump = (dice: Dice, node: NodeId): Fault => {
-  const mostMillis = oneOf(dice, [100, 1_000, 100_000])
+  const mostMillis = dice.oneOf([100, 1_000, 100_000])
   return { _tag: "ClockJump", node, byMillis: dice.within([-mostMillis, mostMillis]) }
 }
 
 const drawFaults = (dice: Dice, nodes: ReadonlyArray<NodeId>): ReadonlyArray<ScheduledFault> => {
-  const everyMillis = oneOf(dice, [100, 300, 1_000])
+  const everyMillis = dice.oneOf([100, 300, 1_000])
   const faults: Array<ScheduledFault> = []
   for (let at = 300; at < faultsEndMillis; at += dice.within([1, 2 * everyMillis])) {
     const forMillis = Math.min(dice.within([1, 800]), faultsEndMillis - at)
@@ -70,11 +68,11 @@ const drawFaults = (dice: Dice, nodes: ReadonlyArray<NodeId>): ReadonlyArray<Sch
 }
 
 const drawFault = (dice: Dice, nodes: ReadonlyArray<NodeId>): Fault => {
-  const node = dice.happens(0.6) ? "leader" : oneOf(dice, nodes)
-  return oneOf<Fault>(dice, [
-    clockJump(dice, oneOf(dice, nodes)),
-    clockJump(dice, oneOf(dice, nodes)),
-    clockJump(dice, oneOf(dice, nodes)),
+  const node = dice.happens(0.6) ? "leader" : dice.oneOf(nodes)
+  return dice.oneOf<Fault>([
+    clockJump(dice, dice.oneOf(nodes)),
+    clockJump(dice, dice.oneOf(nodes)),
+    clockJump(dice, dice.oneOf(nodes)),
     { _tag: "Transfer", to: null },
     { _tag: "Restart", node },
     { _tag: "Crash", node, keepsUnsynced: dice.happens(0.5) },

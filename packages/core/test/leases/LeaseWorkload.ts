@@ -2,7 +2,6 @@
  * Clients that acquire, renew, release and abandon leases, and the promises of `hasLeaseEnded`, checked by the times at
  * which the clients sent their commands and received the answers. These are true times: only the nodes' clocks are wrong.
  */
-import { oneOf } from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Completed, Request, Turn, Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import { calmFromMillis } from "./LeasePlan.ts"
 import type { Command, State } from "./Leases.ts"
@@ -29,7 +28,7 @@ const next = ({ client, count, dice, last }: Turn<Command, State>): Request<Comm
   }
   const command = {
     _tag: "Acquire",
-    resource: oneOf(dice, resources),
+    resource: dice.oneOf(resources),
     holder: `${client}.${count}`,
     ttlMillis
   } as const

@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
+import * as Faults from "@effect-raft/testing/Faults"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
@@ -74,7 +74,7 @@ describe("the service of a state machine", () => {
     "applies each command exactly once in spite of lost messages and restarts (%s)",
     (seed) =>
       Effect.gen(function* () {
-        const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: LinkFaults.unreliable })
+        const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: Faults.unreliable })
         yield* cluster.client.Deposit({ to: "ann", amount: 100 })
         for (let i = 0; i < 20; i++) {
           yield* cluster.client.Transfer({ from: "ann", to: "bob", amount: 1 })
@@ -89,9 +89,9 @@ describe("the service of a state machine", () => {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
       yield* cluster.client.Deposit({ to: "ann", amount: 1 })
       for (const nodeId of cluster.nodeIds) {
-        cluster.network.isolate(nodeId)
+        yield* cluster.isolate(nodeId)
         yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-        cluster.network.heal()
+        yield* cluster.heal
       }
       assert.deepStrictEqual(yield* cluster.client.state(), { ann: 4 })
     })

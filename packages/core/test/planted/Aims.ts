@@ -5,7 +5,6 @@
 import type { MembershipChange } from "../../src/internal/model/Membership.ts"
 import { NodeId } from "../../src/internal/model/NodeId.ts"
 import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
-import { oneOf } from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"
 
 export type Aim = (drawn: Plan) => Plan
@@ -48,8 +47,8 @@ export const usurped: Aim = (plan) => {
   ]
   return {
     ...plan,
-    size: oneOf(dice, [3, 3, 5]),
-    faults: faultsOf(plan, dice, { everyMillis: 300, longestMillis: 1_500 }, () => oneOf(dice, kinds))
+    size: dice.oneOf([3, 3, 5]),
+    faults: faultsOf(plan, dice, { everyMillis: 300, longestMillis: 1_500 }, () => dice.oneOf(kinds))
   }
 }
 
@@ -59,7 +58,7 @@ export const unnoticed: Aim = (plan) => {
   const node: Victim = "leader"
   return {
     ...plan,
-    size: oneOf(dice, [3, 5]),
+    size: dice.oneOf([3, 5]),
     // A lease requires CheckQuorum.
     config: { ...plan.config, checkQuorum: false, leaseReads: false },
     network: { ...plan.network, delayMillis: [0, 10], loss: 0 },
@@ -99,15 +98,15 @@ export const visited: Aim = (plan) => {
  */
 export const reconfigured: Aim = (plan) => {
   const dice = diceOf(plan, "reconfigured")
-  const size = oneOf(dice, [2, 3, 3, 4])
+  const size = dice.oneOf([2, 3, 3, 4])
   const spares = 3
   const nodes = Array.from({ length: size + spares }, (_, position) => NodeId.make(`n${position + 1}`))
   const orders = faultsOf(plan, dice, { everyMillis: 20, longestMillis: 1 }, () => drawOrder(dice, nodes))
   const breaks = faultsOf(plan, dice, { everyMillis: 250, longestMillis: 500 }, () =>
-    oneOf<Fault>(dice, [
+    dice.oneOf<Fault>([
       { _tag: "Isolate", node: "leader" },
       { _tag: "Crash", node: "leader", keepsUnsynced: true },
-      { _tag: "Isolate", node: oneOf(dice, nodes) }
+      { _tag: "Isolate", node: dice.oneOf(nodes) }
     ])
   )
   return {
@@ -152,8 +151,8 @@ export const mistold: Aim = (plan) => {
 }
 
 const drawOrder = (dice: Dice, nodes: ReadonlyArray<NodeId>): Fault => {
-  const nodeId = oneOf(dice, nodes)
-  return oneOf<Fault>(dice, [
+  const nodeId = dice.oneOf(nodes)
+  return dice.oneOf<Fault>([
     { _tag: "Transfer", to: nodeId },
     changing({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }),
     changing({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }),
@@ -267,7 +266,7 @@ export const laggards: Aim = (plan) => {
   const dice = diceOf(plan, "laggards")
   const node = () => NodeId.make(`n${dice.within([1, 3])}`)
   const draw = (): Fault =>
-    oneOf<Fault>(dice, [
+    dice.oneOf<Fault>([
       { _tag: "Isolate", node: node() },
       { _tag: "OneWay", from: node(), to: node() },
       { _tag: "OneWay", from: node(), to: node() },
@@ -286,7 +285,7 @@ export const reusing: Aim = (plan) => {
   const dice = diceOf(plan, "reusing")
   const draw = (): Fault => {
     const node = NodeId.make(`n${dice.within([1, 3])}`)
-    return oneOf<Fault>(dice, [
+    return dice.oneOf<Fault>([
       { _tag: "FailingWrite", node, keepsUnsynced: false },
       { _tag: "Crash", node, keepsUnsynced: false }
     ])
@@ -307,7 +306,7 @@ export const powerCuts: Aim = (plan) => {
   const dice = diceOf(plan, "powerCuts")
   const draw = (): Fault => {
     const node = NodeId.make(`n${dice.within([1, plan.size])}`)
-    return oneOf<Fault>(dice, [
+    return dice.oneOf<Fault>([
       { _tag: "FailingWrite", node, keepsUnsynced: false },
       { _tag: "Crash", node, keepsUnsynced: false },
       { _tag: "Crash", node: "leader", keepsUnsynced: false },

@@ -2,7 +2,7 @@
  * Looks for what is planted with the simulator, seed after seed. To be imported as a copy with a bug in it:
  * see `PlantedModules`.
  */
-import * as SimulatedFiles from "@effect-raft/storage-file/internal/testing/SimulatedFiles"
+import * as SimulatedFiles from "@effect-raft/storage-file/SimulatedFiles"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type * as Plan from "@effect-raft/testing/internal/simulation/Plan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"

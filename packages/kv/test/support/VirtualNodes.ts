@@ -2,7 +2,7 @@
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -15,7 +15,7 @@ import { KvMachine } from "../../src/KvMachine.ts"
 /** Starts three nodes whose history takes at most `historyBytes`. */
 export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: number) {
   const machine = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const cluster = yield* RaftTest.make(machine, { size: 3, seed })
+  const cluster = yield* TestCluster.make(machine, { size: 3, seed })
   const clients = yield* MemoryClientTransport.make
   const scope = yield* Effect.scope
   const listeners = new Map<NodeId, Scope.Closeable>()

@@ -4,15 +4,15 @@
  */
 import * as Effect from "effect/Effect"
 import { fromReason, type RaftError } from "@effect-raft/core/RaftError"
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { Machine } from "@effect-raft/core/internal/model/Machine"
-import type { SessionLimits } from "@effect-raft/core/internal/model/SessionId"
-import { Term } from "@effect-raft/core/internal/model/Term"
-import * as Replica from "@effect-raft/core/internal/node/Replica"
-import * as SessionOperations from "@effect-raft/core/internal/sessions/SessionOperations"
-import type { SessionAnswer } from "@effect-raft/core/internal/sessions/SessionRecord"
-import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
+import { type LogEntry, type LogIndex, Term } from "@effect-raft/core/LogEntry"
+import {
+  type Machine,
+  Replica,
+  type SessionAnswer,
+  type SessionLimits,
+  SessionOperations,
+  SessionRecord
+} from "@effect-raft/core/unstable"
 
 export interface LocalSessions<Command, Reply, View> {
   readonly operations: SessionOperations.SessionOperations<Command, Reply>

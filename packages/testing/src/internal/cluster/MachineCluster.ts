@@ -5,19 +5,16 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
-import type * as Raft from "@effect-raft/core/internal/Raft"
+import { type History, NodeState, type Raft, type Reply, type Tagged } from "@effect-raft/core/unstable"
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import type { Class } from "@effect-raft/core/StateMachine"
-import type { History } from "@effect-raft/core/internal/machine/History"
-import type { Reply, Tagged } from "@effect-raft/core/internal/machine/Implementation"
-import * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { NodeId } from "@effect-raft/core/Identity"
 import * as TestCluster from "./TestCluster.ts"
 
 type Low = TestCluster.Cluster<Tagged, Reply, History<unknown>>
 
 /** A cluster whose nodes run the state machine with these methods. */
-export interface MachineCluster<State, Methods> extends Omit<Low, "propose" | "raft" | "read"> {
+export interface MachineCluster<State, Command, Methods> extends Omit<Low, "propose" | "raft" | "read"> {
   /**
    * The service of the state machine, as `yield* Bank` gives it in a program, through a running node that knows the
    * leader. Its commands are retried and applied exactly once.
@@ -26,7 +23,7 @@ export interface MachineCluster<State, Methods> extends Omit<Low, "propose" | "r
   /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
   readonly at: (nodeId: NodeId) => Methods
   /** The service `Bank.Node` of one node. Its calls do not advance the time. */
-  readonly node: (nodeId: NodeId) => RaftNode<State, Tagged>
+  readonly node: (nodeId: NodeId) => RaftNode<State, Command>
   /** The state that one node has now. */
   readonly stateOf: (nodeId: NodeId) => State
 }
@@ -35,8 +32,9 @@ export interface MachineCluster<State, Methods> extends Omit<Low, "propose" | "r
 export const make = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
   options: TestCluster.Options,
-  programOf: (nodeId: NodeId) => Class<Self, Name, State, Command, Methods> = () => machine
-): Effect.Effect<MachineCluster<State, Methods>, Raft.RaftStartError, Scope.Scope> =>
+  programOf: (nodeId: NodeId) => Pick<Class<unknown, Name, unknown, unknown, unknown>, "internals"> = () =>
+    machine
+): Effect.Effect<MachineCluster<State, Command, Methods>, Raft.RaftStartError, Scope.Scope> =>
   Effect.gen(function* () {
     const { internals } = machine
     const cluster = yield* TestCluster.make(
@@ -68,7 +66,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       ...cluster,
       client: driven(cluster, client),
       at: (nodeId) => each.get(nodeId)!,
-      node: (nodeId) => internals.nodeOf(cluster.raft(nodeId)) as RaftNode<State, Tagged>,
+      node: (nodeId) => internals.nodeOf(cluster.raft(nodeId)) as unknown as RaftNode<State, Command>,
       stateOf: (nodeId) =>
         Effect.runSync(
           cluster.raft(nodeId).read((history) => history.state as State, { consistency: "stale" })

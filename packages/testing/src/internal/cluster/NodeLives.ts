@@ -10,11 +10,10 @@ import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
-import * as Raft from "@effect-raft/core/internal/Raft"
-import type { MachineClass } from "@effect-raft/core/internal/Raft"
-import type { RaftStorage } from "@effect-raft/core/internal/ports/RaftStorage"
-import type { RaftTransport } from "@effect-raft/core/internal/ports/RaftTransport"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { type MachineClass, Raft } from "@effect-raft/core/unstable"
+import type { RaftStorage } from "@effect-raft/core/RaftStorage"
+import type { RaftTransport } from "@effect-raft/core/RaftTransport"
+import type { NodeId } from "@effect-raft/core/Identity"
 
 export interface Options<Self, Command, Reply, View> {
   readonly machine: MachineClass<Self, Command, Reply, View>

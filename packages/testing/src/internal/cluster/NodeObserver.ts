@@ -1,14 +1,12 @@
 /** Records each node's state after its last turn and the entries that it has applied. */
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import { LogIndex, type NodeState, type RaftTracer } from "@effect-raft/core/unstable"
+import type { LogEntry } from "@effect-raft/core/LogEntry"
+import type { NodeId } from "@effect-raft/core/Identity"
 
 /** What was recorded in one run of a node. */
 interface NodeRecord {
   /** After its last turn. */
-  state: NodeState
+  state: NodeState.NodeState
   readonly applied: Array<LogEntry>
   appliedIndex: LogIndex.LogIndex
 }
@@ -47,7 +45,7 @@ export class NodeObserver {
     return entry
   }
 
-  stateOf(nodeId: NodeId): NodeState | undefined {
+  stateOf(nodeId: NodeId): NodeState.NodeState | undefined {
     return this.records.get(nodeId)?.state
   }
 

@@ -16,22 +16,26 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import type * as Raft from "@effect-raft/core/internal/Raft"
-import type { MachineClass } from "@effect-raft/core/internal/Raft"
+import {
+  leaderOf,
+  type MachineClass,
+  type NodeState,
+  type Raft,
+  RaftRules,
+  RaftTrace,
+  type RaftTracer,
+  type Rules,
+  StoreId,
+  Transition
+} from "@effect-raft/core/unstable"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import { RaftStorage, type StoreOwner } from "@effect-raft/core/internal/ports/RaftStorage"
-import { RaftTransport } from "@effect-raft/core/internal/ports/RaftTransport"
-import { leaderOf, type NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as Transition from "@effect-raft/core/internal/consensus/Transition"
-import { ClusterId, StoreId } from "@effect-raft/core/internal/model/ClusterIdentity"
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import type * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
-import { RaftRules, type Rules } from "@effect-raft/core/internal/node/Node"
-import * as RaftTrace from "@effect-raft/core/internal/trace/RaftTrace"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
-import type { TraceEvent } from "@effect-raft/core/internal/trace/TraceEvent"
+import { RaftStorage, type StoreOwner } from "@effect-raft/core/RaftStorage"
+import { RaftTransport } from "@effect-raft/core/RaftTransport"
+import { ClusterId, ClusterName, defaultGroup, NodeId } from "@effect-raft/core/Identity"
+import type { LogEntry } from "@effect-raft/core/LogEntry"
+import type * as LogIndex from "@effect-raft/core/LogEntry"
+import * as Membership from "@effect-raft/core/Membership"
+import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import * as Divergence from "../invariants/Divergence.ts"
@@ -43,7 +47,12 @@ import * as NodeLives from "./NodeLives.ts"
 import { NodeObserver } from "./NodeObserver.ts"
 import { TraceLog } from "./TraceLog.ts"
 
-/** An awaited condition did not hold in time. */
+/**
+ * An awaited condition did not hold in time.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
   what: Schema.String,
   withinMillis: Schema.Finite
@@ -117,7 +126,7 @@ export interface Cluster<Command, Reply, View> {
   /** The handle of a node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
   readonly raft: (nodeId: NodeId) => Raft.Raft<Command, Reply, View>
   /** The state of a node after its last turn. */
-  readonly state: (nodeId: NodeId) => NodeState
+  readonly state: (nodeId: NodeId) => NodeState.NodeState
 
   /** Advances the virtual time. */
   readonly advance: (duration: Duration.Input) => Effect.Effect<void>

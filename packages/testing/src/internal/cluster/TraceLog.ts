@@ -5,10 +5,9 @@
  * A trace depends only on the seed, so two runs of a seed can be compared byte by byte. `TraceEvent` has the same
  * events as JSON.
  */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
-import { detailsOf, type TracedEntries, type TraceEvent } from "@effect-raft/core/internal/trace/TraceEvent"
-import * as TraceRecorder from "@effect-raft/core/internal/trace/TraceRecorder"
+import type { NodeId } from "@effect-raft/core/Identity"
+import { detailsOf, type RaftTracer, type TracedEntries, TraceRecorder } from "@effect-raft/core/unstable"
+import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import type { Fate } from "../disk/FaultyDisk.ts"
 
 /** Collects events. Lines are formatted only on request. */

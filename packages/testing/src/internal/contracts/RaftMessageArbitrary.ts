@@ -6,10 +6,8 @@
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
 import * as Base64 from "effect/encoding/Base64"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as RaftMessage from "@effect-raft/core/internal/model/RaftMessage"
-import { Term } from "@effect-raft/core/internal/model/Term"
+import { LogEntry, LogIndex, RaftMessage } from "@effect-raft/core/unstable"
+import { Term } from "@effect-raft/core/LogEntry"
 
 const Plain = Schema.Union([
   RaftMessage.PreVote,

@@ -3,7 +3,7 @@
  * power failures.
  */
 import * as Effect from "effect/Effect"
-import type { LogStore, StoreOwner } from "@effect-raft/core/internal/ports/RaftStorage"
+import type { LogStore, StoreOwner } from "@effect-raft/core/RaftStorage"
 import {
   type ContractCase,
   expectDefect,

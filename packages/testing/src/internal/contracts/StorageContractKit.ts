@@ -13,15 +13,19 @@ import {
   type StorageError,
   type StoreOwner,
   type WriteBatch
-} from "@effect-raft/core/internal/ports/RaftStorage"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import { ClusterName, defaultGroup, type GroupId, NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+} from "@effect-raft/core/RaftStorage"
+import { LogIndex } from "@effect-raft/core/unstable"
+import * as Membership from "@effect-raft/core/Membership"
+import { ClusterName, defaultGroup, type GroupId, NodeId } from "@effect-raft/core/Identity"
+import type { SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
 import * as StorageModel from "./StorageModel.ts"
 
-/** The store does not meet a requirement. */
+/**
+ * The store does not meet a requirement.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ContractViolation extends Schema.TaggedError<ContractViolation>()("ContractViolation", {
   detail: Schema.String
 }) {
@@ -30,7 +34,12 @@ export class ContractViolation extends Schema.TaggedError<ContractViolation>()("
   }
 }
 
-/** One requirement. `run` fails or dies if it is not met. */
+/**
+ * One requirement. `run` fails or dies if it is not met.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface ContractCase<R = never> {
   readonly name: string
   readonly run: Effect.Effect<void, ContractViolation | StorageError, RaftStorage | R>

@@ -3,11 +3,9 @@
  * store with it, so it shares no code with the stores.
  */
 import * as Bytes from "effect/Bytes"
-import type { HardState, RecoveredState, WriteBatch } from "@effect-raft/core/internal/ports/RaftStorage"
-import type { EntryId } from "@effect-raft/core/internal/model/LogEntry"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as Term from "@effect-raft/core/internal/model/Term"
+import type { HardState, RecoveredState, WriteBatch } from "@effect-raft/core/RaftStorage"
+import type { EntryId } from "@effect-raft/core/LogEntry"
+import { LogEntry, LogIndex, Term } from "@effect-raft/core/unstable"
 
 /** The content of a store in a form that can be compared. */
 export interface StorageModel {

@@ -2,12 +2,10 @@
  * Write sequences for the storage contract. Each has a name, which states the requirement, and a list of batches. A
  * store passes if it returns what `StorageModel` computes from the batches.
  */
-import type { HardState, WriteBatch } from "@effect-raft/core/internal/ports/RaftStorage"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import type { EntryBlock } from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+import type { HardState, WriteBatch } from "@effect-raft/core/RaftStorage"
+import { LogEntry } from "@effect-raft/core/unstable"
+import type { EntryBlock, LogIndex, Term } from "@effect-raft/core/LogEntry"
+import { NodeId } from "@effect-raft/core/Identity"
 
 /** A requirement for stores, and the batches that test it. */
 export interface StorageScript {

@@ -12,16 +12,21 @@ import type {
   EndpointOptions,
   RaftTransport,
   TransportError
-} from "@effect-raft/core/internal/ports/RaftTransport"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { PeerAddress } from "@effect-raft/core/internal/model/Membership"
-import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { AppendEntries, RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import { Term } from "@effect-raft/core/internal/model/Term"
+} from "@effect-raft/core/RaftTransport"
+import * as LogEntry from "@effect-raft/core/LogEntry"
+import { type AppendEntries, LogIndex } from "@effect-raft/core/unstable"
+import type { PeerAddress } from "@effect-raft/core/Membership"
+import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/Identity"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
+import { Term } from "@effect-raft/core/LogEntry"
 import { fingerprint } from "./RaftMessageArbitrary.ts"
 
-/** The transport does not meet a requirement. */
+/**
+ * The transport does not meet a requirement.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ContractViolation extends Schema.TaggedError<ContractViolation>()("ContractViolation", {
   detail: Schema.String
 }) {
@@ -30,7 +35,12 @@ export class ContractViolation extends Schema.TaggedError<ContractViolation>()("
   }
 }
 
-/** A place for one open node, and the address by which its peers reach it. */
+/**
+ * A place for one open node, and the address by which its peers reach it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Site {
   readonly transport: RaftTransport["Service"]
   readonly address: PeerAddress

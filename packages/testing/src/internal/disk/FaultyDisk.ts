@@ -3,19 +3,29 @@
  *
  * One object holds the disks of all nodes and outlives the nodes. `MemoryDisk` is the simple implementation, with
  * batches in memory. Another store can implement this interface to be tested under the same faults:
- * `@effect-raft/storage-file/testing/SimulatedFiles` does it for the write-ahead log. An implementation may wait only
+ * `@effect-raft/storage-file/SimulatedFiles` does it for the write-ahead log. An implementation may wait only
  * for fibers and the `Clock`.
  */
+import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
-import type { RaftStorage, RecoveredState, StoreOwner } from "@effect-raft/core/internal/ports/RaftStorage"
+import type { RaftStorage, RecoveredState, StoreOwner } from "@effect-raft/core/RaftStorage"
 
 /**
  * What happens to unacknowledged writes in a crash. A batch or the commit of a snapshot is either lost or kept as a
  * whole, and so is the part of a snapshot that was not committed. A store in files may also keep some of the bytes
  * after a power failure, and must handle them.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export type Fate = "Lost" | "Kept"
 
+/**
+ * The simulated disks of all nodes of a cluster. Implement it to test your own storage under faults. It may wait only for fibers and the `Clock`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface FaultyDisk {
   readonly storage: RaftStorage["Service"]
   /**
@@ -26,7 +36,7 @@ export interface FaultyDisk {
   /** Replaces the disk by an empty one, which includes a crash. */
   readonly wipe: (owner: StoreOwner) => Effect.Effect<void>
   /** The duration of each write and each commit of a snapshot from now on. Default: 0. */
-  readonly setWriteLatencyMillis: (owner: StoreOwner, millis: number) => Effect.Effect<void>
+  readonly setWriteLatency: (owner: StoreOwner, latency: Duration.Input) => Effect.Effect<void>
   /** Writes and commits of snapshots do not return until `release` or a crash. */
   readonly hang: (owner: StoreOwner) => Effect.Effect<void>
   readonly release: (owner: StoreOwner) => Effect.Effect<void>
@@ -45,7 +55,12 @@ export interface FaultyDisk {
   readonly acknowledgedWrites: (owner: StoreOwner) => Effect.Effect<number>
 }
 
-/** Events of the disks in a simulation; `Coverage` counts them. */
+/**
+ * Events of the disks in a simulation; its summary counts them.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type DiskEvent =
   /** A power failure left a part of the unsynced data. */
   | "tornWrites"
@@ -62,7 +77,12 @@ export type DiskEvent =
   /** A start removed an incomplete write. */
   | "tailsCut"
 
-/** Makes the disks of one simulated run. Their behaviour depends only on the seed. */
+/**
+ * Makes the disks of one simulated run. Their behaviour depends only on the seed.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Make = (options: {
   readonly seed: string
   readonly onEvent: (event: DiskEvent) => void

@@ -6,13 +6,14 @@
  * numbers: the test decides what happens to a write in progress at a crash.
  */
 import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
-import * as RaftStorage from "@effect-raft/core/internal/ports/RaftStorage"
-import type { RecoveredState, StoreOwner, WriteBatch } from "@effect-raft/core/internal/ports/RaftStorage"
-import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
-import type { StoredIdentity } from "@effect-raft/core/internal/model/ClusterIdentity"
+import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import type { RecoveredState, StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
+import { MemoryStorage } from "@effect-raft/core/unstable"
+import type { StoredIdentity } from "@effect-raft/core/Identity"
 import type { Fate, FaultyDisk } from "./FaultyDisk.ts"
 
 export class MemoryDisk extends Context.Service<MemoryDisk, FaultyDisk>()(
@@ -59,7 +60,12 @@ const newDisk = (location: string): Disk => ({
   acknowledged: 0
 })
 
-/** Makes the disks. Each node's disk is empty at first. */
+/**
+ * Creates disks that keep their batches in memory: the default in clusters and simulations.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const make = (): MemoryDisk["Service"] => {
   const disks = new Map<string, Disk>()
   /** Faster look-up for callers that reuse the same object. */
@@ -92,9 +98,9 @@ export const make = (): MemoryDisk["Service"] => {
         disk.shelf = MemoryStorage.emptyStore()
         disk.identity = undefined
       }),
-    setWriteLatencyMillis: (owner, millis) =>
+    setWriteLatency: (owner, latency) =>
       change(owner, (disk) => {
-        disk.latencyMillis = millis
+        disk.latencyMillis = Duration.toMillis(latency)
       }),
     hang: (owner) =>
       change(owner, (disk) => {

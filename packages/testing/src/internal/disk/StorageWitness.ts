@@ -8,18 +8,17 @@
  */
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
-import * as RaftStorage from "@effect-raft/core/internal/ports/RaftStorage"
+import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type {
   LogStore,
   RecoveredState,
   SnapshotStore,
-  StoreOwner,
   StoredState,
+  StoreOwner,
   WriteBatch
-} from "@effect-raft/core/internal/ports/RaftStorage"
-import type { StoredIdentity } from "@effect-raft/core/internal/model/ClusterIdentity"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+} from "@effect-raft/core/RaftStorage"
+import type { NodeId, StoredIdentity } from "@effect-raft/core/Identity"
+import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import * as StorageModel from "../contracts/StorageModel.ts"
 
 /** A store lost acknowledged data, or contains data that it should not have. */
@@ -30,6 +29,12 @@ export class StorageBroken extends Error {
   }
 }
 
+/**
+ * A storage that is checked at each opening, and what it has acknowledged. It helps to implement a `FaultyDisk`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface StorageWitness {
   /** The wrapped storage. */
   readonly storage: RaftStorage.RaftStorage["Service"]
@@ -72,7 +77,12 @@ const newRecord = (nodeId: NodeId): StoreRecord => ({
   writes: 0
 })
 
-/** Wraps `storage`. */
+/**
+ * Wraps a storage, and dies if a store that is opened again does not contain exactly what it has acknowledged.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const make = (storage: RaftStorage.RaftStorage["Service"]): StorageWitness => {
   const records = new Map<string, StoreRecord>()
 

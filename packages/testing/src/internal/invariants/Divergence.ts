@@ -3,13 +3,15 @@
  * states on all nodes. A machine that depends on a clock, on random numbers or on other data that is not replicated is
  * detected at the first index where the replies or state digests of two nodes differ.
  */
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { CommandFailed, type Machine } from "@effect-raft/core/internal/model/Machine"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import { encodeReply } from "@effect-raft/core/internal/node/Replica"
-import type { SessionAnswer } from "@effect-raft/core/internal/sessions/SessionRecord"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
+import {
+  CommandFailed,
+  encodeReply,
+  type Machine,
+  type RaftTracer,
+  type SessionAnswer
+} from "@effect-raft/core/unstable"
+import type { NodeId } from "@effect-raft/core/Identity"
 
 /** Two nodes applied the same command to the same state, with different results. */
 export class Diverged extends Error {

@@ -1,12 +1,10 @@
 /**
  * Election Safety: "at most one leader can be elected in a given term" (paper, figure 3 and section 5.2).
  */
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+import { LogIndex, type NodeState, RaftLog } from "@effect-raft/core/unstable"
+import * as LogEntry from "@effect-raft/core/LogEntry"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { Term } from "@effect-raft/core/LogEntry"
 import { type Invariant, sameEntry, Violation } from "./Invariant.ts"
 
 export const electionSafety = (): Invariant => {
@@ -108,7 +106,7 @@ export const logMatching = (): Invariant => {
     return known
   }
 
-  const checkBlock = (nodeId: NodeId, state: NodeState, block: LogEntry.EntryBlock) => {
+  const checkBlock = (nodeId: NodeId, state: NodeState.NodeState, block: LogEntry.EntryBlock) => {
     const first = find(block.firstIndex, block.firstTerm)
     const termBefore = RaftLog.termAt(state.log, LogIndex.plus(block.firstIndex, -1))
     // Nodes in one process share blocks in memory, so a known block needs no further check.

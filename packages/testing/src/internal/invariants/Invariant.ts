@@ -5,11 +5,9 @@
  * soon as the property does not hold.
  */
 import * as Bytes from "effect/Bytes"
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { Step, Turn } from "@effect-raft/core/internal/trace/RaftTrace"
+import type { NodeState, Step, Turn } from "@effect-raft/core/unstable"
+import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
+import type { NodeId } from "@effect-raft/core/Identity"
 
 /** A property of Raft did not hold. */
 export class Violation extends Error {
@@ -27,7 +25,7 @@ export class Violation extends Error {
 /** Checks one property of one cluster from the cluster's start. */
 export interface Invariant {
   readonly property: string
-  readonly onStart?: (nodeId: NodeId, state: NodeState) => void
+  readonly onStart?: (nodeId: NodeId, state: NodeState.NodeState) => void
   readonly onTurn?: (nodeId: NodeId, turn: Turn) => void
   /** One event of a turn. */
   readonly onStep?: (nodeId: NodeId, step: Step) => void

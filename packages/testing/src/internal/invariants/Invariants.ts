@@ -3,8 +3,8 @@
  *
  * A violation is recorded and thrown in the node that caused it, which then stops.
  */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { RaftTracer } from "@effect-raft/core/unstable"
 import * as Figure3 from "./Figure3.ts"
 import type { Invariant, Violation } from "./Invariant.ts"
 import * as LeadershipBounds from "./LeadershipBounds.ts"

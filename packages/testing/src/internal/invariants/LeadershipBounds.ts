@@ -2,7 +2,7 @@
  * Lease Safety: a lease read sees everything that any leader has committed before (thesis, section 6.4.1). So the lease
  * must end before another leader can be elected.
  */
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
+import { LogIndex } from "@effect-raft/core/unstable"
 import { type Invariant, Violation } from "./Invariant.ts"
 
 export const leaseSafety = (): Invariant => {

@@ -5,13 +5,12 @@
  * configurations have overlapping majorities, and a joint configuration is followed by its own new voters. A leader
  * appends a configuration only after an entry of its own term is committed. No removed node is elected.
  */
-import * as Configurations from "@effect-raft/core/internal/consensus/Configurations"
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import type * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type { Configuration, Member } from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { type Configuration, Configurations, type NodeState } from "@effect-raft/core/unstable"
+import type { LogEntry } from "@effect-raft/core/LogEntry"
+import type * as LogIndex from "@effect-raft/core/LogEntry"
+import * as Membership from "@effect-raft/core/Membership"
+import type { Member } from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
 import { type Invariant, Violation } from "./Invariant.ts"
 
 export const membershipSafety = (): Invariant => {
@@ -23,7 +22,7 @@ export const membershipSafety = (): Invariant => {
     return known !== undefined && Membership.isSame(known, membership)
   }
 
-  const recordCommitted = ({ commitIndex, configurations: { first, later } }: NodeState): void => {
+  const recordCommitted = ({ commitIndex, configurations: { first, later } }: NodeState.NodeState): void => {
     for (const { index, membership } of [first, ...later]) {
       // A node that has not joined yet does not know the earlier configurations.
       if (membership.voters.length > 0 && index <= commitIndex && !committed.has(index))
@@ -32,7 +31,10 @@ export const membershipSafety = (): Invariant => {
   }
 
   /** The members come from the store, not from the options at a node's start. */
-  const checkStart = (nodeId: NodeId, { configurations: { first }, hasCluster }: NodeState): void => {
+  const checkStart = (
+    nodeId: NodeId,
+    { configurations: { first }, hasCluster }: NodeState.NodeState
+  ): void => {
     const known = committed.get(first.index)
     if (!hasCluster || known === undefined || first.membership.voters.length === 0) return
     if (!Membership.isSame(known, first.membership))
@@ -43,7 +45,7 @@ export const membershipSafety = (): Invariant => {
       )
   }
 
-  const checkLog = (nodeId: NodeId, { configurations: { first, later } }: NodeState): void => {
+  const checkLog = (nodeId: NodeId, { configurations: { first, later } }: NodeState.NodeState): void => {
     const open = later.filter((configuration) => !isCommitted(configuration))
     if (open.length > 1) {
       const indexes = open.map(({ index }) => index).join(" and ")
@@ -82,7 +84,7 @@ export const membershipSafety = (): Invariant => {
 }
 
 /** Whether a leader changes the membership before an entry of its own term is committed (thesis, section 4.1). */
-const isTooEarly = (before: NodeState, after: NodeState): boolean =>
+const isTooEarly = (before: NodeState.NodeState, after: NodeState.NodeState): boolean =>
   before.role._tag === "Leader" &&
   after.role._tag === "Leader" &&
   before.currentTerm === after.currentTerm &&
@@ -94,7 +96,7 @@ const isTooEarly = (before: NodeState, after: NodeState): boolean =>
  * Whether the node is a member, or a former voter whose removal is not committed as far as it knows (thesis, section
  * 4.2.2).
  */
-const isEligible = ({ self, membership, configurations, commitIndex }: NodeState): boolean =>
+const isEligible = ({ self, membership, configurations, commitIndex }: NodeState.NodeState): boolean =>
   Membership.isMember(membership, self) ||
   (Configurations.latest(configurations).index > commitIndex &&
     Membership.isVoter(Configurations.previous(configurations).membership, self))
@@ -145,7 +147,7 @@ export const snapshotMembership = (): Invariant => {
     return latest === undefined ? undefined : known.get(latest)
   }
 
-  const check = (nodeId: NodeId, { snapshot }: NodeState): void => {
+  const check = (nodeId: NodeId, { snapshot }: NodeState.NodeState): void => {
     if (snapshot === undefined) return
     const expected = at(snapshot.lastIndex)
     if (expected !== undefined && !Membership.isSame(expected, snapshot.membership)) {

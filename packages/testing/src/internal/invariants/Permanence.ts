@@ -7,11 +7,9 @@
  * follows an old leader whose messages were delayed. Because of Log Matching it is enough to check the last committed
  * entry of a log.
  */
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+import { LogIndex, type NodeState, RaftLog } from "@effect-raft/core/unstable"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { Term } from "@effect-raft/core/LogEntry"
 import { type Invariant, Violation } from "./Invariant.ts"
 
 export const permanence = (): Invariant => {
@@ -20,7 +18,7 @@ export const permanence = (): Invariant => {
   const committed: Array<{ readonly term: Term; readonly leaderTerm: Term } | undefined> = []
   let last = LogIndex.zero
 
-  const recordCommitted = ({ commitIndex, currentTerm, log }: NodeState) => {
+  const recordCommitted = ({ commitIndex, currentTerm, log }: NodeState.NodeState) => {
     const first = LogIndex.plus(LogIndex.max(last, log.base.index), 1)
     for (let index = first; index <= commitIndex; index = LogIndex.plus(index, 1)) {
       committed[index] = { term: RaftLog.termAt(log, index)!, leaderTerm: currentTerm }
@@ -35,7 +33,7 @@ export const permanence = (): Invariant => {
     return at
   }
 
-  const expectCommitted = (nodeId: NodeId, { commitIndex, log }: NodeState) => {
+  const expectCommitted = (nodeId: NodeId, { commitIndex, log }: NodeState.NodeState) => {
     if (commitIndex < log.base.index) {
       const detail = `its log starts after index ${log.base.index}, but its commit index is ${commitIndex}`
       throw new Violation(property, nodeId, detail)
@@ -72,9 +70,9 @@ export const permanence = (): Invariant => {
 export const monotonicity = (): Invariant => {
   const property = "Monotonicity"
   // The last term and vote of each node that other nodes may have received.
-  const sent = new Map<NodeId, Pick<NodeState, "currentTerm" | "votedFor">>()
+  const sent = new Map<NodeId, Pick<NodeState.NodeState, "currentTerm" | "votedFor">>()
 
-  const checkVote = (nodeId: NodeId, state: NodeState) => {
+  const checkVote = (nodeId: NodeId, state: NodeState.NodeState) => {
     const last = sent.get(nodeId)
     if (last === undefined) return
     if (state.currentTerm < last.currentTerm) {

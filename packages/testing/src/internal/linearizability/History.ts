@@ -20,7 +20,12 @@ export type Outcome<Output> =
   /** It may have taken effect, or may still do so at any later time. */
   | { readonly _tag: "Unknown" }
 
-/** One operation of one client. */
+/**
+ * One operation of one client.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Operation<Input, Output> {
   readonly client: number
   readonly input: Input
@@ -38,6 +43,12 @@ export interface Asked<Input, Output, A, E> {
   readonly didNotHappen: (error: E) => boolean
 }
 
+/**
+ * Records the operations of clients, with their times and outcomes.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Recorder<Input, Output> {
   /**
    * Runs and records one operation. The outcome is `Ok` if the effect succeeds, `Fail` if it fails with an error for
@@ -67,7 +78,12 @@ const stillRunning = -1
 
 const unknown: Outcome<never> = { _tag: "Unknown" }
 
-/** Makes a recorder that uses the current `Clock` and stores all operations. */
+/**
+ * Makes a recorder that uses the current `Clock` and stores all operations.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
 export const make = <Input, Output>(): Effect.Effect<Recorder<Input, Output>> =>
   Clock.clockWith((clock) =>
     Effect.sync(() => {

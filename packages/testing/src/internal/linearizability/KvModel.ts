@@ -15,6 +15,12 @@ import * as Ndjson from "effect/encoding/Ndjson"
 import type { Operation, Outcome } from "./History.ts"
 import { type Model, type Need, type Part, Unknown } from "./Model.ts"
 
+/**
+ * An operation on one key.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type KvInput =
   | { readonly op: "get"; readonly key: string }
   | { readonly op: "put"; readonly key: string; readonly value: string }
@@ -27,9 +33,18 @@ export type KvInput =
 /**
  * `get`: the value, or `null` if there is none. `cas`: whether the value was replaced. `delete`: whether the key
  * existed, or `null` if unknown. `put` and `append`: ignored.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export type KvOutput = string | boolean | null
 
+/**
+ * A recorded operation on one key.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type KvOperation = Operation<KvInput, KvOutput>
 
 /** An existing value that no operation of the history can distinguish from others of its kind. */
@@ -38,7 +53,12 @@ const Unseen: unique symbol = Symbol("Unseen")
 /** The value of one key; `null` if there is none. */
 export type KvState = string | null | typeof Unseen
 
-/** One model for every key; `check` splits the history by key. */
+/**
+ * One model for every key; `check` splits the history by key.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const KvModel: Model<KvState, KvInput, KvOutput> = {
   initial: null,
   step: (state, input, output) => step(state, input, output, (text) => text),
@@ -274,7 +294,12 @@ const toLine = ({ client, input, outcome, callNanos, returnNanos }: KvOperation)
   status: statusOf[outcome._tag]
 })
 
-/** Converts a line to an operation and back. */
+/**
+ * Converts a line to an operation and back.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const FromLine = Line.pipe(
   Schema.decodeTo(
     Schema.declare((u): u is KvOperation => typeof u === "object" && u !== null && "outcome" in u),
@@ -282,7 +307,12 @@ export const FromLine = Line.pipe(
   )
 )
 
-/** A line of a history that cannot be decoded. */
+/**
+ * A line of a history that cannot be decoded.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class MalformedLine extends Schema.TaggedError<MalformedLine>()("MalformedLine", {
   /** Counted from 1. */
   line: Schema.Natural,
@@ -293,7 +323,12 @@ export class MalformedLine extends Schema.TaggedError<MalformedLine>()("Malforme
   }
 }
 
-/** Converts a history to text, with a line feed after each line. Fails with the first line that cannot be encoded. */
+/**
+ * Converts a history to text, with a line feed after each line. Fails with the first line that cannot be encoded.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
 export const encode = (operations: ReadonlyArray<KvOperation>): Effect.Effect<string, Schema.SchemaError> =>
   Stream.fromIterable(operations).pipe(
     Stream.mapEffect((operation) => Schema.encodeEffect(FromLine)(operation)),
@@ -302,7 +337,12 @@ export const encode = (operations: ReadonlyArray<KvOperation>): Effect.Effect<st
     Effect.catchTag("NdjsonError", Effect.die)
   )
 
-/** Parses a history. Empty lines are refused, except after the last line feed. */
+/**
+ * Parses a history. Empty lines are refused, except after the last line feed.
+ *
+ * @category encoding
+ * @since 0.1.0
+ */
 export const decode = (text: string): Effect.Effect<ReadonlyArray<KvOperation>, MalformedLine> =>
   Effect.suspend(() => {
     let line = 0

@@ -2,11 +2,6 @@
  * Checks whether a history is linearizable: whether each operation could have taken effect at one moment between its
  * call and its return (Herlihy and Wing, 1990).
  *
- * ```ts
- * const verdict = Linearizability.check(KvModel, operations)
- * assert.strictEqual(verdict._tag, "Linearizable", Linearizability.render(KvModel, verdict))
- * ```
- *
  * The problem is NP-complete, so the number of steps is limited, and the verdict is `TooHard` at the limit.
  * `linearizability/Search` describes the search; `KvModel` and `RegisterModel` describe the objects.
  */
@@ -22,6 +17,12 @@ export { Unknown } from "./Model.ts"
 export type { Model, Need, Part } from "./Model.ts"
 export type { DeadEnd } from "./Search.ts"
 
+/**
+ * The result of a check. `TooHard` is not a pass: the search reached its limit of steps.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Verdict<State, Input, Output> =
   | { readonly _tag: "Linearizable"; readonly steps: number }
   | {
@@ -58,6 +59,17 @@ const defaultMaxSteps = 5_000_000
  * Checks all parts of a history. Operations with the outcome `Fail` are ignored; `Unknown` ones can take effect at any
  * time after their call, or never. `NotLinearizable` takes precedence over `TooHard`. Throws a `RangeError` if an
  * operation returns before its call.
+ *
+ * @example
+ * ```ts
+ * import { Linearizability } from "@effect-raft/testing"
+ *
+ * const explain = (history: ReadonlyArray<Linearizability.KvOperation>): string =>
+ *   Linearizability.render(Linearizability.KvModel, Linearizability.check(Linearizability.KvModel, history))
+ * ```
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const check = <State, Input, Output>(
   model: Model<State, Input, Output>,
@@ -86,7 +98,12 @@ export const check = <State, Input, Output>(
     : { _tag: "TooHard", partition: tooHard, steps }
 }
 
-/** Describes a verdict, for the message of a failing test. */
+/**
+ * Describes a verdict, for the message of a failing test.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const render = <State, Input, Output>(
   model: Model<State, Input, Output>,
   verdict: Verdict<State, Input, Output>

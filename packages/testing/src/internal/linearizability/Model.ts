@@ -1,7 +1,12 @@
 /** Describes an object to the checker: its sequential behaviour, and optional hints that make the search faster. */
 import type { Operation } from "./History.ts"
 
-/** The output of an operation with an unknown outcome. */
+/**
+ * The output of an operation with an unknown outcome.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const Unknown: unique symbol = Symbol("Unknown")
 export type Unknown = typeof Unknown
 
@@ -20,6 +25,12 @@ export interface Part<Input, Output> {
   readonly operations: ReadonlyArray<Operation<Input, Output>>
 }
 
+/**
+ * The sequential behaviour of an object. Only `initial`, `step` and `key` are required; the rest makes the search faster.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Model<State, Input, Output> {
   readonly initial: State
 

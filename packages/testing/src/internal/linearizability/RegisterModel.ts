@@ -7,6 +7,12 @@ import { type Model, Unknown } from "./Model.ts"
 /** `null` is the value before the first write. */
 export type RegisterValue = string | number | boolean | null
 
+/**
+ * An operation on a register.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type RegisterInput =
   | { readonly op: "read" }
   | { readonly op: "write"; readonly value: RegisterValue }
@@ -15,6 +21,12 @@ export type RegisterInput =
 /** `read`: the value. `cas`: whether the value was replaced. `write`: ignored. */
 export type RegisterOutput = RegisterValue
 
+/**
+ * A single register with read, write and compare-and-set, as in Maelstrom's lin-kv workload.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const RegisterModel: Model<RegisterValue, RegisterInput, RegisterOutput> = {
   initial: null,
   step: (state, input, output) => {

@@ -5,12 +5,14 @@
  * a run can be repeated from its seed.
  */
 import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
-import type { MemoryPeers } from "@effect-raft/core/internal/memory/MemoryTransport"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
+import type { MemoryPeers } from "@effect-raft/core/unstable"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
+import * as Presets from "./Presets.ts"
 import { raftMessageSize, type TrafficCount } from "./TrafficCount.ts"
 
 /** How a link treats messages. Probabilities are between 0 and 1. */
@@ -37,32 +39,25 @@ export interface LinkSettings {
   readonly bytesPerSecond?: number
 }
 
-/** No delay, no loss. */
-export const reliable: LinkSettings = {
-  requestDelayMillis: [0, 0],
-  replyDelayMillis: [0, 0],
-  requestLoss: 0,
-  replyLoss: 0,
-  duplication: 0,
-  heldRequests: 0,
-  heldReplies: 0,
-  heldMillis: [200, 2200],
-  inOrder: false
-}
+/** Converts the public settings, and fills in their defaults. */
+export const resolve = (settings: Presets.LinkSettings): LinkSettings => ({
+  requestDelayMillis: toMillis(settings.requestDelay ?? [0, 0]),
+  replyDelayMillis: toMillis(settings.replyDelay ?? [0, 0]),
+  requestLoss: settings.requestLoss ?? 0,
+  replyLoss: settings.replyLoss ?? 0,
+  duplication: settings.duplication ?? 0,
+  heldRequests: settings.heldRequests ?? 0,
+  heldReplies: settings.heldReplies ?? 0,
+  heldMillis: toMillis(settings.holdTime ?? [200, 2200]),
+  inOrder: settings.inOrder ?? false
+})
 
-/**
- * The unreliable network of the MIT 6.5840 labs: requests are delayed by up to 26 ms, and a tenth of all messages is
- * lost.
- */
-export const unreliable: LinkSettings = {
-  ...reliable,
-  requestDelayMillis: [0, 26],
-  requestLoss: 0.1,
-  replyLoss: 0.1
-}
+const toMillis = ([min, max]: readonly [Duration.Input, Duration.Input]) =>
+  [Math.ceil(Duration.toMillis(min)), Math.ceil(Duration.toMillis(max))] as const
 
-/** The long reordering of the labs, in addition to their unreliable network. */
-export const longReordering: LinkSettings = { ...unreliable, heldReplies: 2 / 3 }
+export const reliable = resolve(Presets.reliable)
+export const unreliable = resolve(Presets.unreliable)
+export const longReordering = resolve(Presets.longReordering)
 
 /** A 32-bit hash of a text (FNV-1a). */
 export const hashText = (text: string): number => {
@@ -71,7 +66,12 @@ export const hashText = (text: string): number => {
   return hash >>> 0
 }
 
-/** A small random number generator (mulberry32), reset for each message. */
+/**
+ * A small random number generator (mulberry32). The same seed gives the same numbers on every machine.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export class Dice {
   private state = 0
 
@@ -89,6 +89,7 @@ export class Dice {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 0x1_0000_0000
   }
 
+  /** True with this probability, from 0 to 1. */
   happens(probability: number): boolean {
     return probability > 0 && this.next() < probability
   }
@@ -97,6 +98,23 @@ export class Dice {
   within([least, most]: readonly [number, number]): number {
     return least >= most ? least : least + Math.floor(this.next() * (most - least + 1))
   }
+
+  /** One item of a list that is not empty. */
+  oneOf<A>(list: ReadonlyArray<A>): A {
+    return list[this.within([0, list.length - 1])]!
+  }
+}
+
+/**
+ * Creates the dice for a seed.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const makeDice = (seed: string): Dice => {
+  const dice = new Dice()
+  dice.reset(hashText(seed), 0)
+  return dice
 }
 
 /** The result of {@link drawDelay} for a lost message. */

@@ -1,7 +1,7 @@
 /** Counts messages and bytes by sender and kind, because tests limit both. */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { ForwardOutcome, RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import * as Snapshot from "@effect-raft/core/internal/model/Snapshot"
+import type { NodeId } from "@effect-raft/core/Identity"
+import { type ForwardOutcome, Snapshot } from "@effect-raft/core/unstable"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 
 /** A number of messages and their encoded size. */
 export interface Traffic {

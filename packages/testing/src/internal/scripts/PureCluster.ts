@@ -3,18 +3,19 @@
  * itself: the test selects which message arrives next, which timer fires, which disk finishes a write and which node
  * loses its power. So a script can describe a case step by step, and a seed can try unusual orders.
  */
-import type { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
+import {
+  Election,
+  type Event,
+  Membership,
+  type NodeState,
+  Replication,
+  type ResolvedConfig,
+  Snapshotting
+} from "@effect-raft/core/unstable"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
-import * as Election from "@effect-raft/core/internal/consensus/Election"
-import type { Event } from "@effect-raft/core/internal/consensus/Event"
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as Replication from "@effect-raft/core/internal/consensus/Replication"
-import * as Snapshotting from "@effect-raft/core/internal/consensus/Snapshotting"
-import type { Membership } from "@effect-raft/core/internal/model/Membership"
-import * as Members from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
+import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import { SimulatedNode, type Turn } from "./SimulatedNode.ts"
 
 export interface Envelope {
@@ -33,7 +34,7 @@ export interface Observer {
 }
 
 export interface Options {
-  readonly membership: Membership
+  readonly membership: Membership.Membership
   /** Nodes that belong to no cluster yet, and wait to be added. */
   readonly spares?: ReadonlyArray<NodeId>
   readonly config: ResolvedConfig
@@ -55,14 +56,14 @@ export class PureCluster {
 
   constructor(options: Options) {
     this.observers = options.observers
-    const members = Members.allMembers(options.membership).map(({ id }) => id)
+    const members = Membership.allMembers(options.membership).map(({ id }) => id)
     const spares = options.spares ?? []
     this.nodes = [...members, ...spares].map(
       (id) =>
         new SimulatedNode({
           id,
           config: options.config,
-          membership: members.includes(id) ? options.membership : Members.none,
+          membership: members.includes(id) ? options.membership : Membership.none,
           stored: options.stored?.[id] ?? RaftStorage.emptyState(),
           snapshot: options.snapshots?.[id],
           readings: () => ({
@@ -154,7 +155,7 @@ export class PureCluster {
 }
 
 /** Identifies the Scope of a role, with which the fibers of the role end. */
-export const roleName = (state: NodeState): string => `${state.role._tag} ${state.currentTerm}`
+export const roleName = (state: NodeState.NodeState): string => `${state.role._tag} ${state.currentTerm}`
 
 /** The node that leads the highest term, if any does. */
 export const leaderOf = (cluster: PureCluster): SimulatedNode | undefined =>

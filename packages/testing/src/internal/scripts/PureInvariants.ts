@@ -2,13 +2,17 @@
  * The properties that must hold after every step (paper, figure 3), and the requirements for disks. The checks do not
  * use the rules that they check: they record leaders, votes, writes and commits themselves, and compare.
  */
-import type { Action, Persist } from "@effect-raft/core/internal/consensus/Action"
-import type { NodeState, RoleState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import type { Member, Membership } from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import {
+  type Action,
+  LogEntry,
+  type NodeState,
+  type Persist,
+  type RoleState
+} from "@effect-raft/core/unstable"
+import type { Member, Membership } from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
+import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import * as LeadershipBounds from "../invariants/LeadershipBounds.ts"
 import * as MembershipSafety from "../invariants/MembershipSafety.ts"
 import type { Envelope, Observer, PureCluster } from "./PureCluster.ts"
@@ -94,7 +98,7 @@ export class PureInvariants implements Observer {
   /** Log Matching: an entry has one content and one predecessor, in every log. */
   private onPersist(
     { id: node, snapshots, storedTerms }: SimulatedNode,
-    after: NodeState,
+    after: NodeState.NodeState,
     write: Persist
   ): void {
     const log = this.logs.get(node) ?? [...storedTerms]
@@ -140,7 +144,7 @@ export class PureInvariants implements Observer {
     }
   }
 
-  private checkTermAndVote(before: NodeState, after: NodeState): void {
+  private checkTermAndVote(before: NodeState.NodeState, after: NodeState.NodeState): void {
     if (after.currentTerm < before.currentTerm) broken("Terms only grow", `${after.self} goes back`)
     if (
       after.currentTerm === before.currentTerm &&
@@ -160,7 +164,7 @@ export class PureInvariants implements Observer {
   }
 
   /** Election Safety and Leader Completeness. */
-  private checkLeader(state: NodeState): void {
+  private checkLeader(state: NodeState.NodeState): void {
     if (state.role._tag !== "Leader") return
     const term = state.currentTerm
     const known = this.leaders.get(term)
@@ -179,7 +183,7 @@ export class PureInvariants implements Observer {
   }
 
   /** State Machine Safety; and an entry is durable on a majority before it is committed. */
-  private checkCommit(before: NodeState, after: NodeState): void {
+  private checkCommit(before: NodeState.NodeState, after: NodeState.NodeState): void {
     if (after.log.lastIndex < after.commitIndex)
       broken("State Machine Safety", `${after.self} removes what is committed`)
     if (after.commitIndex === before.commitIndex) return
@@ -199,7 +203,7 @@ export class PureInvariants implements Observer {
     }
   }
 
-  private commit(state: NodeState, term: number): void {
+  private commit(state: NodeState.NodeState, term: number): void {
     const position = this.committed.length
     const holders = this.cluster().nodes.filter((node) => node.durableTermAt(position + 1) === term)
     for (const set of votersOf(state.membership)) {
@@ -231,7 +235,7 @@ export class PureInvariants implements Observer {
   }
 
   /** No read is forgotten: what was neither confirmed nor refused still waits in the role. */
-  private checkWaiting({ self, role }: NodeState): void {
+  private checkWaiting({ self, role }: NodeState.NodeState): void {
     const waiting = readsOf(role)
     if (waiting.length !== this.readsAt(self).size) {
       broken(

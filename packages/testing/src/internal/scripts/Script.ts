@@ -12,10 +12,9 @@
  * `packages/core/test/scripts` has the scripts of the tests; its README lists the commands.
  */
 import type { StoredState } from "@effect-raft/core/RaftStorage"
-import { otherVoters, replicationTargets } from "@effect-raft/core/internal/consensus/NodeState"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+import { otherVoters, replicationTargets } from "@effect-raft/core/unstable"
+import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
+import type { NodeId } from "@effect-raft/core/Identity"
 import * as Build from "./Build.ts"
 import { type Envelope, type Observer, PureCluster, roleName } from "./PureCluster.ts"
 import { PureInvariants } from "./PureInvariants.ts"

@@ -4,28 +4,28 @@
  * It does what the actor does with fibers: it writes in the order of the tickets, sends some messages only after a
  * write is durable, and loses everything else in a crash.
  */
-import type { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
+import {
+  type Action,
+  Configurations,
+  type Event,
+  FirstElection,
+  type KeepSnapshotPiece,
+  LogEntry,
+  LogIndex,
+  NodeState,
+  type Persist,
+  RaftLog,
+  Replication,
+  type ResolvedConfig,
+  type SendWhenDurable,
+  Snapshotting,
+  Transition
+} from "@effect-raft/core/unstable"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
-import type {
-  Action,
-  KeepSnapshotPiece,
-  Persist,
-  SendWhenDurable
-} from "@effect-raft/core/internal/consensus/Action"
-import * as Configurations from "@effect-raft/core/internal/consensus/Configurations"
-import type { Event } from "@effect-raft/core/internal/consensus/Event"
-import * as FirstElection from "@effect-raft/core/internal/consensus/FirstElection"
-import * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import * as Replication from "@effect-raft/core/internal/consensus/Replication"
-import * as Snapshotting from "@effect-raft/core/internal/consensus/Snapshotting"
-import * as Transition from "@effect-raft/core/internal/consensus/Transition"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { Membership } from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import type { Membership } from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
+import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import { SimulatedSnapshots } from "./SimulatedSnapshots.ts"
 
 /** Sends a message to another node. */

@@ -5,11 +5,9 @@
  * A snapshot is the list of the terms of all entries that it covers, as JSON. So a test can compare the snapshot from
  * which a machine is restored with the committed entries.
  */
-import type { SnapshotReceived, SnapshotTaken } from "@effect-raft/core/internal/consensus/Event"
-import type { EntryId } from "@effect-raft/core/internal/model/LogEntry"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { InstallSnapshot } from "@effect-raft/core/internal/model/RaftMessage"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import type { InstallSnapshot, SnapshotReceived, SnapshotTaken } from "@effect-raft/core/unstable"
+import type { EntryId, SnapshotMeta } from "@effect-raft/core/LogEntry"
+import type { NodeId } from "@effect-raft/core/Identity"
 
 export interface WholeSnapshot {
   readonly meta: SnapshotMeta

@@ -2,17 +2,20 @@
  * The trace of a script, with one line for each important event, in the words of the paper. `3@2` is the entry at index
  * 3 of term 2. These are sentences for people, and not the events of `docs/trace.md`.
  */
-import type { Action, Persist } from "@effect-raft/core/internal/consensus/Action"
-import type { SnapshotReceived, SnapshotTaken } from "@effect-raft/core/internal/consensus/Event"
-import type { NodeState, RoleState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import type { EntryBlock } from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type { MembershipRejection } from "@effect-raft/core/internal/model/Membership"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
+import {
+  type Action,
+  LogEntry,
+  type NodeState,
+  type Persist,
+  RaftLog,
+  type RoleState,
+  type SnapshotReceived,
+  type SnapshotTaken
+} from "@effect-raft/core/unstable"
+import type { EntryBlock, LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
+import * as Membership from "@effect-raft/core/Membership"
+import type { MembershipRejection } from "@effect-raft/core/Membership"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { Envelope, Observer } from "./PureCluster.ts"
 import type { SimulatedNode, Turn } from "./SimulatedNode.ts"
 
@@ -104,7 +107,7 @@ const roleNames: Record<RoleState["_tag"], string> = {
   Leader: "the leader"
 }
 
-const describeRole = ({ role, currentTerm }: NodeState): string => {
+const describeRole = ({ role, currentTerm }: NodeState.NodeState): string => {
   const leader =
     role._tag !== "Follower" ? "" : role.leader === null ? " without a leader" : ` of ${role.leader}`
   return `${roleNames[role._tag]}${leader} in term ${currentTerm}`
@@ -126,7 +129,7 @@ const describeEntries = (blocks: ReadonlyArray<EntryBlock>): string =>
     .map((entry) => `${entry.index}@${entry.term}`)
     .join(" ")
 
-const place = (state: NodeState, at: number): string =>
+const place = (state: NodeState.NodeState, at: number): string =>
   `${at}@${RaftLog.termAt(state.log, at as LogIndex) ?? "?"}`
 
 const describeMessage = (message: RaftMessage): string => {

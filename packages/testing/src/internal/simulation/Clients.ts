@@ -8,15 +8,13 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"
-import type { Consistency, Raft } from "@effect-raft/core/internal/Raft"
+import { type Consistency, LogIndex, type Raft } from "@effect-raft/core/unstable"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
 import type { Cluster } from "../cluster/TestCluster.ts"
 import type { Recorder } from "../linearizability/History.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
-import { Dice, hashText } from "../network/LinkFaults.ts"
+import { makeDice } from "../network/LinkFaults.ts"
 import type * as Coverage from "./Coverage.ts"
-import { oneOf } from "./DrawPlan.ts"
 import type { Plan } from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
 import type { Answer, Request, Turn, Workload } from "./Workload.ts"
@@ -47,12 +45,11 @@ const runClient = <Command, Reply, View>(
     const setTimer = yield* LinkFaults.make
     const clock = yield* Clock.Clock
     const start = Effect.runForkWith(yield* Effect.annotateLogs(Effect.context(), { fiber: "request" }))
-    const dice = new Dice()
-    dice.reset(hashText(`${plan.seed}/client/${client}`), 0)
+    const dice = makeDice(`${plan.seed}/client/${client}`)
     const pauseMillis = (1_000 * plan.clients) / plan.operationsPerSecond
-    let node = oneOf(dice, cluster.nodeIds)
+    let node = dice.oneOf(cluster.nodeIds)
     const session = SessionClients.makeClient(() => {
-      if (dice.happens(0.4)) node = oneOf(dice, cluster.nodeIds)
+      if (dice.happens(0.4)) node = dice.oneOf(cluster.nodeIds)
       return cluster.raft(node).sessions
     }, options.counters)
     const send = (request: Request<Command, View>): Effect.Effect<Answer, RaftError> =>
@@ -79,7 +76,7 @@ const runClient = <Command, Reply, View>(
         if (hasEnded) return
         if (clock.currentTimeMillisUnsafe() >= plan.durationMillis) return finish(Exit.void)
         // A client usually stays at its node.
-        if (dice.happens(0.2)) node = oneOf(dice, cluster.nodeIds)
+        if (dice.happens(0.2)) node = dice.oneOf(cluster.nodeIds)
         const input = workload.next({ dice, client, count: count++, last })
         const end = recorder.begin({
           client,
@@ -117,7 +114,7 @@ const runClient = <Command, Reply, View>(
   }).pipe(Effect.scoped, Random.withSeed(`${options.plan.seed}/client/${client}`))
 
 const sendTo = <Command, Reply, View>(
-  raft: Raft<Command, Reply, View>,
+  raft: Raft.Raft<Command, Reply, View>,
   request: Request<Command, View>,
   consistency: Consistency
 ): Effect.Effect<Answer, RaftError> =>

@@ -1,9 +1,6 @@
 /** Counts the critical situations of a run. A run without any of them proves nothing. */
-import type { Action } from "@effect-raft/core/internal/consensus/Action"
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import { type Action, type NodeState, RaftLog, type RaftTracer } from "@effect-raft/core/unstable"
+import type { NodeId } from "@effect-raft/core/Identity"
 import type { DiskEvent } from "../disk/FaultyDisk.ts"
 
 /** Number of occurrences of each situation. */
@@ -117,7 +114,7 @@ export const tracerOf =
     }
   })
 
-const count = (counters: Counters, action: Action, { log }: NodeState): void => {
+const count = (counters: Counters, action: Action, { log }: NodeState.NodeState): void => {
   switch (action._tag) {
     case "Persist":
       if (action.truncateFrom !== undefined && RaftLog.termAt(log, action.truncateFrom) !== undefined)

@@ -3,16 +3,13 @@
  * their disks, and of its own term, because "only log entries from the leader's current term are committed by counting
  * replicas" (section 5.4.2).
  */
-import type { HardState } from "@effect-raft/core/internal/ports/RaftStorage"
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as RaftLog from "@effect-raft/core/internal/consensus/RaftLog"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import type { Term } from "@effect-raft/core/internal/model/Term"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import type { HardState } from "@effect-raft/core/RaftStorage"
+import { type NodeState, RaftLog, type RaftTracer } from "@effect-raft/core/unstable"
+import * as LogEntry from "@effect-raft/core/LogEntry"
+import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
+import * as Membership from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { Cluster } from "../cluster/TestCluster.ts"
 import type { LostData } from "./LostData.ts"
 
@@ -92,7 +89,7 @@ export const of = (
 export const durabilityTracer =
   (disks: Disks, onMissing: (what: string) => void) =>
   (nodeId: NodeId): RaftTracer => {
-    let state: NodeState | undefined
+    let state: NodeState.NodeState | undefined
     return {
       onStart: (initial) => {
         state = initial
@@ -109,7 +106,7 @@ export const durabilityTracer =
 
 interface SentMessage {
   readonly self: NodeId
-  readonly state: NodeState
+  readonly state: NodeState.NodeState
   readonly to: NodeId
   readonly message: RaftMessage
 }
@@ -155,7 +152,7 @@ const missingVote = (
 export const votesTracer =
   (disks: Disks, onUnelected: (what: string) => void) =>
   (nodeId: NodeId): RaftTracer => {
-    const expectElected = ({ currentTerm, membership }: NodeState): void => {
+    const expectElected = ({ currentTerm, membership }: NodeState.NodeState): void => {
       for (const voters of Membership.votingSets(membership)) {
         const votes = voters.filter((voter) => mayHaveVoted(disks, voter, { currentTerm, candidate: nodeId }))
         if (votes.length * 2 <= voters.length) {

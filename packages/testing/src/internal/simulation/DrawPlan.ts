@@ -1,20 +1,20 @@
 /** Derives the plan of a run from its seed. */
-import type { MembershipChange } from "@effect-raft/core/internal/model/Membership"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import { Dice, hashText } from "../network/LinkFaults.ts"
+import type { MembershipChange } from "@effect-raft/core/Membership"
+import { NodeId } from "@effect-raft/core/Identity"
+import { type Dice, makeDice } from "../network/LinkFaults.ts"
 import type { Fault, Plan, ScheduledFault, Victim } from "./Plan.ts"
 import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
 
 /** Values that the caller fixes. The others are derived from the seed. */
 export interface Bounds {
-  readonly durationMillis?: number
-  readonly size?: number
-  readonly clients?: number
-  readonly operationsPerSecond?: number
+  readonly durationMillis?: number | undefined
+  readonly size?: number | undefined
+  readonly clients?: number | undefined
+  readonly operationsPerSecond?: number | undefined
   /** Interval of heartbeats. The election timeout becomes at least five times as long. */
-  readonly heartbeatIntervalMillis?: number
+  readonly heartbeatIntervalMillis?: number | undefined
   /** "swarm", the default, selects random faults; "none" selects a cluster without faults. */
-  readonly faults?: "swarm" | "none"
+  readonly faults?: "swarm" | "none" | undefined
 }
 
 /** The plan for a seed. The same seed and bounds give the same plan. */
@@ -33,9 +33,8 @@ const timing = (heartbeatIntervalMillis: number) => ({
 })
 
 const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
-  const dice = new Dice()
-  dice.reset(hashText(`${seed}/plan`), 0)
-  const size = bounds.size ?? oneOf(dice, [1, 2, 3, 3, 3, 4, 5, 5, 7])
+  const dice = makeDice(`${seed}/plan`)
+  const size = bounds.size ?? dice.oneOf([1, 2, 3, 3, 3, 4, 5, 5, 7])
   const nodes = Array.from({ length: size }, (_, i) => NodeId.make(`n${i + 1}`))
   const durationMillis = bounds.durationMillis ?? dice.within([5_000, 20_000])
   const isRough = dice.happens(0.6)
@@ -44,13 +43,13 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     size,
     durationMillis,
     clients: bounds.clients ?? dice.within([1, 6]),
-    operationsPerSecond: bounds.operationsPerSecond ?? oneOf(dice, [5, 20, 50, 100]),
-    requestTimeoutMillis: oneOf(dice, [100, 1_000, 60_000]),
+    operationsPerSecond: bounds.operationsPerSecond ?? dice.oneOf([5, 20, 50, 100]),
+    requestTimeoutMillis: dice.oneOf([100, 1_000, 60_000]),
     sessions: drawSessions(seed),
     interleave: dice.happens(0.5),
     preemptAfterSteps: drawPreemption(seed),
     network: {
-      delayMillis: oneOf(dice, [
+      delayMillis: dice.oneOf([
         [0, 0],
         [1, 1],
         [0, 10],
@@ -58,14 +57,14 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
         [0, 60],
         [0, 300]
       ] as const),
-      loss: isRough ? oneOf(dice, [0, 0.01, 0.1, 0.2]) : 0,
-      duplication: isRough ? oneOf(dice, [0, 0.05, 0.3]) : 0,
-      heldRequests: isRough ? oneOf(dice, [0, 0, 0.05, 0.2]) : 0,
-      heldReplies: isRough ? oneOf(dice, [0, 0, 0.1, 0.5]) : 0,
+      loss: isRough ? dice.oneOf([0, 0.01, 0.1, 0.2]) : 0,
+      duplication: isRough ? dice.oneOf([0, 0.05, 0.3]) : 0,
+      heldRequests: isRough ? dice.oneOf([0, 0, 0.05, 0.2]) : 0,
+      heldReplies: isRough ? dice.oneOf([0, 0, 0.1, 0.5]) : 0,
       inOrder: dice.happens(0.3)
     },
     config: drawConfig(dice),
-    driftPerMille: nodes.map(() => oneOf(dice, [0, 0, 0, -20, 20, 100])),
+    driftPerMille: nodes.map(() => dice.oneOf([0, 0, 0, -20, 20, 100])),
     diskMillis: drawDisks(dice, nodes),
     notifyLost: dice.happens(0.5),
     faults: drawFaults(dice, nodes, durationMillis)
@@ -77,37 +76,35 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
 const drawConfig = (dice: Dice): Plan["config"] => ({
   preVote: dice.happens(0.6),
   checkQuorum: dice.happens(0.6),
-  maxAppendBytes: oneOf(dice, [1, 200, 500_000]),
-  maxInflightEntries: oneOf(dice, [1, 10, 10_000]),
-  snapshotEveryEntries: oneOf(dice, [4, 20, 100, 1_000_000]),
-  snapshotTrailingEntries: oneOf(dice, [0, 0, 3, 20]),
-  snapshotPieceBytes: oneOf(dice, [100, 1_000, 65_536])
+  maxAppendBytes: dice.oneOf([1, 200, 500_000]),
+  maxInflightEntries: dice.oneOf([1, 10, 10_000]),
+  snapshotEveryEntries: dice.oneOf([4, 20, 100, 1_000_000]),
+  snapshotTrailingEntries: dice.oneOf([0, 0, 3, 20]),
+  snapshotPieceBytes: dice.oneOf([100, 1_000, 65_536])
 })
 
 /** In half of the runs fibers are preempted after a few steps, so that a switch can happen between any two effects. */
 const drawPreemption = (seed: string): number => {
-  const dice = new Dice()
-  dice.reset(hashText(`${seed}/preemption`), 0)
+  const dice = makeDice(`${seed}/preemption`)
   return dice.happens(0.5) ? defaultPreemptAfterSteps : dice.within([4, 100])
 }
 
 /** Half of the runs use sessions. Short timeouts make sessions expire, and low limits make the cluster refuse some. */
 const drawSessions = (seed: string): Plan["sessions"] => {
-  const dice = new Dice()
-  dice.reset(hashText(`${seed}/sessions`), 0)
+  const dice = makeDice(`${seed}/sessions`)
   if (dice.happens(0.5)) return null
   return {
-    sessionTimeoutMillis: oneOf(dice, [200, 1_000, 5_000, 60_000]),
-    maxSessions: oneOf(dice, [3, 10, 1_000]),
-    maxSessionReplies: oneOf(dice, [1, 2, 100]),
-    maxSessionReplyBytes: oneOf(dice, [1, 100, 10_000])
+    sessionTimeoutMillis: dice.oneOf([200, 1_000, 5_000, 60_000]),
+    maxSessions: dice.oneOf([3, 10, 1_000]),
+    maxSessionReplies: dice.oneOf([1, 2, 100]),
+    maxSessionReplyBytes: dice.oneOf([1, 100, 10_000])
   }
 }
 
 /** In half of the runs the disks are slow, so that a crash can lose writes in progress. */
 const drawDisks = (dice: Dice, nodes: ReadonlyArray<NodeId>): ReadonlyArray<number> => {
   const areSlow = dice.happens(0.5)
-  return nodes.map(() => (areSlow ? oneOf(dice, [0, 2, 10, 50, 150]) : 0))
+  return nodes.map(() => (areSlow ? dice.oneOf([0, 2, 10, 50, 150]) : 0))
 }
 
 /** The kinds of faults of a run, their frequency and duration, and the affected nodes. */
@@ -124,26 +121,26 @@ const drawFaultMix = (dice: Dice, nodes: ReadonlyArray<NodeId>): FaultMix =>
 
 /** Repeatedly isolates, pauses or crashes the leader, which returns when another has replaced it. */
 const drawLeaderFaults = (dice: Dice, nodes: ReadonlyArray<NodeId>): FaultMix => ({
-  kinds: [isolate, crash, oneOf(dice, [isolate, crash, pause])],
-  everyMillis: oneOf(dice, [300, 600, 1_200]),
-  lengths: [[1, oneOf(dice, [1_000, 2_000])]],
+  kinds: [isolate, crash, dice.oneOf([isolate, crash, pause])],
+  everyMillis: dice.oneOf([300, 600, 1_200]),
+  lengths: [[1, dice.oneOf([1_000, 2_000])]],
   victim: drawVictims(dice, nodes, 0.75)
 })
 
 const drawSwarm = (dice: Dice, nodes: ReadonlyArray<NodeId>): FaultMix => {
-  const variety = oneOf(dice, [0.1, 0.35])
+  const variety = dice.oneOf([0.1, 0.35])
   return {
     kinds: faultKinds.filter(() => dice.happens(variety)),
-    everyMillis: oneOf(dice, [200, 500, 1_000, 2_000]),
-    lengths: oneOf(dice, [[short], [middle], [long], [short, middle, long]]),
-    victim: drawVictims(dice, nodes, oneOf(dice, [0, 0.5, 0.9]))
+    everyMillis: dice.oneOf([200, 500, 1_000, 2_000]),
+    lengths: dice.oneOf([[short], [middle], [long], [short, middle, long]]),
+    victim: drawVictims(dice, nodes, dice.oneOf([0, 0.5, 0.9]))
   }
 }
 
 const drawVictims =
   (dice: Dice, nodes: ReadonlyArray<NodeId>, leaderShare: number): FaultMix["victim"] =>
   () =>
-    dice.happens(leaderShare) ? "leader" : oneOf(dice, nodes)
+    dice.happens(leaderShare) ? "leader" : dice.oneOf(nodes)
 
 const short = [1, 50] as const
 const middle = [50, 800] as const
@@ -161,8 +158,8 @@ const drawFaults = (
   for (let at = dice.within([0, 1_500]); at < durationMillis; at += dice.within([1, 2 * everyMillis])) {
     faults.push({
       atMillis: at,
-      forMillis: dice.within(oneOf(dice, lengths)),
-      fault: oneOf(dice, kinds)(dice, nodes, victim)
+      forMillis: dice.within(dice.oneOf(lengths)),
+      fault: dice.oneOf(kinds)(dice, nodes, victim)
     })
   }
   return faults
@@ -182,12 +179,12 @@ const crash: FaultKind = (dice, _nodes, victim) => ({
 
 const faultKinds: ReadonlyArray<FaultKind> = [
   (dice, nodes) => ({ _tag: "Partition", groups: drawGroups(dice, nodes) }),
-  (dice, nodes, victim) => ({ _tag: "OneWay", from: victim(), to: oneOf(dice, nodes) }),
+  (dice, nodes, victim) => ({ _tag: "OneWay", from: victim(), to: dice.oneOf(nodes) }),
   isolate,
   (dice, nodes) => ({
     _tag: "Flap",
-    one: oneOf(dice, nodes),
-    other: oneOf(dice, nodes),
+    one: dice.oneOf(nodes),
+    other: dice.oneOf(nodes),
     periodMillis: dice.within([5, 400])
   }),
   crash,
@@ -207,7 +204,7 @@ const faultKinds: ReadonlyArray<FaultKind> = [
   }),
   (dice, nodes) => ({
     _tag: "ClockJump",
-    node: oneOf(dice, nodes),
+    node: dice.oneOf(nodes),
     byMillis: dice.within([-100_000, 100_000])
   }),
   () => ({ _tag: "Storm" })
@@ -219,9 +216,6 @@ const drawGroups = (dice: Dice, nodes: ReadonlyArray<NodeId>): ReadonlyArray<Rea
   for (const node of nodes) groups[dice.within([0, count - 1])]!.push(node)
   return groups.filter((group) => group.length > 0)
 }
-
-/** One of a list that is not empty. */
-export const oneOf = <A>(dice: Dice, list: ReadonlyArray<A>): A => list[dice.within([0, list.length - 1])]!
 
 /**
  * A plan without faults: links take a millisecond, disks are fast, clocks agree. Only the clients' requests depend on
@@ -267,8 +261,7 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
  * lease. They are drawn separately, so that the rest of the plan does not change.
  */
 const withOperators = (plan: Plan): Plan => {
-  const dice = new Dice()
-  dice.reset(hashText(`${plan.seed}/operators`), 0)
+  const dice = makeDice(`${plan.seed}/operators`)
   const leases =
     plan.config.checkQuorum && dice.happens(0.5) ? { leaseReads: true, maxClockDriftPercent: drift } : {}
   const isBusy = dice.happens(0.4)
@@ -326,8 +319,7 @@ const pick = <A>(dice: Dice, list: ReadonlyArray<A>): A => list[dice.within([0, 
  * or to one node.
  */
 const withOutsiders = (plan: Plan): Plan => {
-  const dice = new Dice()
-  dice.reset(hashText(`${plan.seed}/outsiders`), 0)
+  const dice = makeDice(`${plan.seed}/outsiders`)
   if (!dice.happens(0.2)) return plan
   const messages: Array<ScheduledFault> = []
   for (let at = dice.within([0, 2_000]); at < plan.durationMillis; at += dice.within([100, 4_000])) {
@@ -370,8 +362,7 @@ const drawRestarts = (
   what: string,
   drawFault: (dice: Dice) => Fault
 ): ReadonlyArray<ScheduledFault> => {
-  const dice = new Dice()
-  dice.reset(hashText(`${plan.seed}/${what}`), 0)
+  const dice = makeDice(`${plan.seed}/${what}`)
   const faults: Array<ScheduledFault> = []
   if (!dice.happens(0.2)) return faults
   for (let at = dice.within([500, 3_000]); at < plan.durationMillis; at += dice.within([500, 5_000])) {

@@ -3,14 +3,16 @@
  * removal or demotion is committed, and it must not create a second cluster with other such nodes
  * (docs/decisions/0058-cluster-identity.md).
  */
-import * as Configurations from "@effect-raft/core/internal/consensus/Configurations"
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as Quorum from "@effect-raft/core/internal/consensus/Quorum"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
-import type { RecoveredState } from "@effect-raft/core/internal/ports/RaftStorage"
+import {
+  Configurations,
+  LogIndex,
+  Membership,
+  type NodeState,
+  Quorum,
+  type RaftTracer
+} from "@effect-raft/core/unstable"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { RecoveredState } from "@effect-raft/core/RaftStorage"
 import type * as Coverage from "./Coverage.ts"
 
 /** The part of a disk's content that can be read without a copy. */
@@ -48,7 +50,7 @@ export class LostData {
    * Whether a majority of the voters have their data, in the last committed configuration and in all that this node
    * knows.
    */
-  leavesQuorum(nodeId: NodeId, { commitIndex, configurations }: NodeState): boolean {
+  leavesQuorum(nodeId: NodeId, { commitIndex, configurations }: NodeState.NodeState): boolean {
     const known = this.lost.has(nodeId)
       ? []
       : Configurations.lastCommittedAndLater(configurations, commitIndex)

@@ -5,16 +5,16 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
-import type { Raft, RaftStartError } from "@effect-raft/core/internal/Raft"
+import type { Raft, RaftStartError } from "@effect-raft/core/unstable"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { NodeId } from "@effect-raft/core/Identity"
 import type { Cluster } from "../cluster/TestCluster.ts"
 import { Dice } from "../network/LinkFaults.ts"
 import type { LostData } from "./LostData.ts"
 import * as Outsider from "./Outsider.ts"
 import type { Fault, ScheduledFault, Victim } from "./Plan.ts"
 
-type Operated = Pick<Raft<unknown, unknown, unknown>, "changeMembership" | "transferLeadership">
+type Operated = Pick<Raft.Raft<unknown, unknown, unknown>, "changeMembership" | "transferLeadership">
 
 /** What the faults can affect. */
 export interface Target {
@@ -181,8 +181,8 @@ const inject = (
       )
     case "SlowDisk":
       return during(
-        disk.setWriteLatencyMillis(ownerOf(node), fault.latencyMillis),
-        disk.setWriteLatencyMillis(ownerOf(node), diskMillisOf(node))
+        disk.setWriteLatency(ownerOf(node), fault.latencyMillis),
+        disk.setWriteLatency(ownerOf(node), diskMillisOf(node))
       )
     case "HangingDisk":
       return during(disk.hang(ownerOf(node)), disk.release(ownerOf(node)))

@@ -8,10 +8,9 @@
  */
 import * as Bytes from "effect/Bytes"
 import type { RaftErrorReason } from "@effect-raft/core/RaftError"
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import type { LogEntry } from "@effect-raft/core/LogEntry"
+import { LogIndex, type RaftTracer } from "@effect-raft/core/unstable"
+import type { NodeId } from "@effect-raft/core/Identity"
 import type { Outcome } from "../linearizability/History.ts"
 import type { Answer, Completed } from "./Workload.ts"
 

@@ -5,15 +5,16 @@
  * An outsider does not send a newer configuration that contains both itself and the receiver: a node must accept that,
  * because others may have joined while it was unreachable (see `consensus/MessageCheck`).
  */
-import * as Configurations from "@effect-raft/core/internal/consensus/Configurations"
-import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
-import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type { Configuration } from "@effect-raft/core/internal/model/Membership"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
-import type { Term } from "@effect-raft/core/internal/model/Term"
+import {
+  type Configuration,
+  Configurations,
+  LogEntry,
+  Membership,
+  type NodeState
+} from "@effect-raft/core/unstable"
+import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
+import { NodeId } from "@effect-raft/core/Identity"
+import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 
 /** The id of a process that is not a member. */
 export const outsider = NodeId.make("outsider")
@@ -22,7 +23,7 @@ export const outsider = NodeId.make("outsider")
 export type Draw = (bound: number) => number
 
 /** A random message for a node in this state. */
-export const message = (draw: Draw, state: NodeState): RaftMessage => {
+export const message = (draw: Draw, state: NodeState.NodeState): RaftMessage => {
   const { commitIndex, currentTerm, log } = state
   const pick = <A>(list: ReadonlyArray<A>): A => list[draw(list.length)]!
   const most = Number.MAX_SAFE_INTEGER

@@ -6,8 +6,8 @@
  * combinations of a few.
  */
 import * as Schema from "effect/Schema"
-import { MembershipChange } from "@effect-raft/core/internal/model/Membership"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { MembershipChange } from "@effect-raft/core/Membership"
+import { NodeId } from "@effect-raft/core/Identity"
 
 const Nodes = Schema.Array(NodeId)
 

@@ -7,15 +7,18 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
-import * as Session from "@effect-raft/core/internal/Session"
-import type { LogEntry } from "@effect-raft/core/internal/model/LogEntry"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import type { SessionId, SessionLimits } from "@effect-raft/core/internal/model/SessionId"
-import type { Applied, SessionOperations } from "@effect-raft/core/internal/sessions/SessionOperations"
-import type { SessionAnswer } from "@effect-raft/core/internal/sessions/SessionRecord"
-import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
-import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
+import {
+  type Applied,
+  type RaftTracer,
+  Session,
+  type SessionAnswer,
+  type SessionId,
+  type SessionLimits,
+  type SessionOperations,
+  SessionRecord
+} from "@effect-raft/core/unstable"
+import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
+import type { NodeId } from "@effect-raft/core/Identity"
 import type * as Coverage from "./Coverage.ts"
 
 /** The expected result of an entry. The model does not know the state machine's reply. */
@@ -139,7 +142,7 @@ export interface SessionClient<Command, Reply> {
 
 /** `operations` selects a node for each attempt. */
 export const makeClient = <Command, Reply>(
-  operations: () => SessionOperations<Command, Reply>,
+  operations: () => SessionOperations.SessionOperations<Command, Reply>,
   counters: Coverage.Counters
 ): SessionClient<Command, Reply> => {
   const anyNode = atAnyNode(operations, counters)
@@ -178,10 +181,12 @@ export const makeClient = <Command, Reply>(
 
 /** Each attempt uses the node that `operations` selects. A stopped node counts as one that is not the leader. */
 const atAnyNode = <Command, Reply>(
-  operations: () => SessionOperations<Command, Reply>,
+  operations: () => SessionOperations.SessionOperations<Command, Reply>,
   counters: Coverage.Counters
-): SessionOperations<Command, Reply> => {
-  const at = <A>(call: (node: SessionOperations<Command, Reply>) => Effect.Effect<A, RaftError>) =>
+): SessionOperations.SessionOperations<Command, Reply> => {
+  const at = <A>(
+    call: (node: SessionOperations.SessionOperations<Command, Reply>) => Effect.Effect<A, RaftError>
+  ) =>
     Effect.suspend(() => call(operations())).pipe(
       Effect.mapError((error) => {
         switch (error.reason._tag) {

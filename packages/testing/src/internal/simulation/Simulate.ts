@@ -5,7 +5,7 @@
  * seed gives the same failure on every machine.
  */
 import * as Effect from "effect/Effect"
-import type { MachineClass } from "@effect-raft/core/internal/Raft"
+import type { MachineClass } from "@effect-raft/core/unstable"
 import * as Coverage from "./Coverage.ts"
 import * as DrawPlan from "./DrawPlan.ts"
 import type * as Plan from "./Plan.ts"
@@ -22,7 +22,12 @@ export interface Options<Command, View> extends DrawPlan.Bounds, Simulation.RunO
   readonly onRun?: (progress: Summary, run: Simulation.Report<Command, View>) => boolean | undefined
 }
 
-/** Totals of all runs. */
+/**
+ * Totals of all runs. `counters` says how often each dangerous situation was reached, such as `truncations`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Summary {
   readonly runs: number
   /** The seed of the last run. */
@@ -67,12 +72,12 @@ export const simulate = <Self, Command, Reply, View>(
 ): Effect.Effect<Summary> =>
   Effect.gen(function* () {
     const first = options.seed ?? 1
-    let summary = nothingYet(first)
+    let summary = emptySummary(first)
     for (let seed = first; seed < first + (options.runs ?? 100); seed++) {
       const report = runSeed(machine, workload, seed, options)
       if (report.failure !== undefined)
         return yield* Effect.die(explain(machine, workload, options, seed, report))
-      summary = withRun(summary, { ...report, seed, operations: report.history.length })
+      summary = addToSummary(summary, { ...report, seed, operations: report.history.length })
       if (options.onRun?.(summary, report) === false) break
       // A run is one synchronous call; other fibers can run between two runs.
       yield* Effect.yieldNow
@@ -89,8 +94,13 @@ export const runSeed = <Self, Command, Reply, View>(
 ): Simulation.Report<Command, View> =>
   Simulation.run(machine, workload, DrawPlan.draw(String(seed), options), options)
 
-/** A summary of no runs. */
-export const nothingYet = (seed: number): Summary => ({
+/**
+ * A summary of no runs.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const emptySummary = (seed: number): Summary => ({
   runs: 0,
   seed,
   events: 0,
@@ -99,8 +109,13 @@ export const nothingYet = (seed: number): Summary => ({
   counters: Coverage.zero()
 })
 
-/** Adds the figures of one run to a summary. Missing counters count as 0. */
-export const withRun = (
+/**
+ * Adds the figures of one run to a summary. Missing counters count as 0.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const addToSummary = (
   summary: Summary,
   run: Omit<Summary, "runs" | "counters"> & { readonly counters: Partial<Coverage.Counters> }
 ): Summary => ({

@@ -14,11 +14,10 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
 import type * as Scope from "effect/Scope"
-import type { MachineClass } from "@effect-raft/core/internal/Raft"
-import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import * as RaftTrace from "@effect-raft/core/internal/trace/RaftTrace"
-import type { TraceEvent } from "@effect-raft/core/internal/trace/TraceEvent"
+import { type MachineClass, RaftTrace } from "@effect-raft/core/unstable"
+import * as Membership from "@effect-raft/core/Membership"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import * as TestCluster from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
@@ -76,9 +75,9 @@ export type Alongside<Command, Reply, View> = (
 export interface RunOptions {
   /** Replaces Raft's rules, to test the simulation itself. */
   readonly rules?: TestCluster.Options["rules"]
-  readonly trace?: boolean
+  readonly trace?: boolean | undefined
   /** Makes the disks of a run. Default: `MemoryDisk`. */
-  readonly disks?: FaultyDisk.Make
+  readonly disks?: FaultyDisk.Make | undefined
 }
 
 /** How long the cluster may take to recover after the faults, in virtual time. */
@@ -238,7 +237,7 @@ const simulate = <Self, Command, Reply, View>(
 
     const work = Effect.gen(function* () {
       for (const nodeId of cluster.nodeIds) {
-        yield* cluster.disk.setWriteLatencyMillis(cluster.ownerOf(nodeId), target.diskMillisOf(nodeId))
+        yield* cluster.disk.setWriteLatency(cluster.ownerOf(nodeId), target.diskMillisOf(nodeId))
       }
       const working = yield* Effect.forkChild(clients)
       const checkOthers = yield* alongside?.(cluster) ?? Effect.succeed(Effect.succeed(undefined))

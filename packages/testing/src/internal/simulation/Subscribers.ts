@@ -1,11 +1,9 @@
 /** Runs a workload's subscribers, and gives them the items that they should have received. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import type { Machine } from "@effect-raft/core/internal/model/Machine"
-import * as Replica from "@effect-raft/core/internal/node/Replica"
+import { LogIndex, type Machine, Replica } from "@effect-raft/core/unstable"
 import type { Cluster } from "../cluster/TestCluster.ts"
-import { Dice, hashText } from "../network/LinkFaults.ts"
+import { makeDice } from "../network/LinkFaults.ts"
 import type { Plan } from "./Plan.ts"
 import type { Workload } from "./Workload.ts"
 
@@ -17,8 +15,7 @@ export const start = <Command, Reply, View>(
   { appliedAt, nodeIds, raft }: Pick<Cluster<Command, Reply, View>, "appliedAt" | "nodeIds" | "raft">
 ): Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope> => {
   if (subscribers === undefined) return Effect.succeed(Effect.succeed(undefined))
-  const dice = new Dice()
-  dice.reset(hashText(`${seed}/subscribers`), 0)
+  const dice = makeDice(`${seed}/subscribers`)
 
   const expected = (request: Uint8Array): ReadonlyArray<Uint8Array> => {
     const replica = Replica.make(machine)

@@ -3,8 +3,8 @@ import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { LogIndex } from "@effect-raft/core/LogEntry"
+import type { NodeId } from "@effect-raft/core/Identity"
 import type { Operation } from "../linearizability/History.ts"
 import type { Dice } from "../network/LinkFaults.ts"
 
@@ -58,9 +58,11 @@ export type CheckSubscribers = (
 
 export interface Workload<Command, View> {
   /** Starts programs that subscribe to the state machine. They must not change it. */
-  readonly subscribers?: (nodes: SubscribedNodes) => Effect.Effect<CheckSubscribers, never, Scope.Scope>
+  readonly subscribers?:
+    | ((nodes: SubscribedNodes) => Effect.Effect<CheckSubscribers, never, Scope.Scope>)
+    | undefined
   /** Returns the next request. The checks detect more errors if the commands differ. */
   readonly next: (turn: Turn<Command, View>) => Request<Command, View>
   /** Checks the whole history. Returns a description of an error, or `undefined`. */
-  readonly check?: (history: ReadonlyArray<Completed<Command, View>>) => string | undefined
+  readonly check?: ((history: ReadonlyArray<Completed<Command, View>>) => string | undefined) | undefined
 }

@@ -56,12 +56,12 @@ it.effect("an isolated leader commits no deposit", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Bank, { size: 5, seed: "2" })
     const isolated = yield* cluster.awaitLeader()
-    cluster.network.isolate(isolated)
+    yield* cluster.isolate(isolated)
 
     const error = yield* Effect.flip(cluster.at(isolated).Deposit({ to: "ann", amount: 10 }))
     assert.strictEqual(error.outcome, "unknown")
 
-    cluster.network.rejoin(isolated)
+    yield* cluster.heal
     yield* cluster.awaitLeader()
     assert.deepStrictEqual(yield* cluster.at(isolated).state(), {})
   })
@@ -73,12 +73,12 @@ it.effect("an acknowledged deposit is on two of three disks", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "3" })
     const slow = cluster.nodeIds[0]!
-    yield* cluster.disk.hang(cluster.ownerOf(slow))
+    yield* cluster.disk(slow).hang
     yield* cluster.client.Deposit({ to: "ann", amount: 10 })
 
     // The power fails on all nodes, before the slow disk has written anything.
     yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.kill(nodeId))
-    yield* cluster.disk.release(cluster.ownerOf(slow))
+    yield* cluster.disk(slow).repair
     yield* Effect.forEach(cluster.nodeIds, cluster.start)
 
     assert.deepStrictEqual(yield* cluster.at(slow).state(), { ann: 10 })
@@ -87,13 +87,13 @@ it.effect("an acknowledged deposit is on two of three disks", () =>
 // guide: end
 
 // guide: seeds
-import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
+import * as Faults from "@effect-raft/testing/Faults"
 
 const seeds = Array.from({ length: 20 }, (_, i) => `transfers ${i}`)
 
 it.effect.each(seeds)("each transfer takes place once (%s)", (seed) =>
   Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: LinkFaults.unreliable })
+    const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: Faults.unreliable })
     yield* cluster.client.Deposit({ to: "ann", amount: 100 })
 
     for (let i = 0; i < 20; i++) {
@@ -122,7 +122,7 @@ it.effect("a leader stays if there are no faults", () =>
 import { readFileSync } from "node:fs"
 
 it("the code blocks of the guide are those of this file", () => {
-  const root = new URL("../../../../", import.meta.url)
+  const root = new URL("../../../", import.meta.url)
   const file = readFileSync(new URL(import.meta.url), "utf8")
   const guide = readFileSync(new URL("docs/guides/testing.md", root), "utf8")
   const regions = Array.from(

@@ -2,41 +2,46 @@
  * The write-ahead log for the simulator: the real `FileStorage` of each node on files in memory, with power failures, torn writes, and
  * flushes that are slow, hang or fail.
  *
- * ```ts
- * RaftTest.simulate(Counter, workload, { runs: 200, disks: SimulatedFiles.make })
- * ```
- *
  * Segments and chunks are small, so that a short run uses many of them. A crash with the fate "Lost" is a power failure, after which a
  * random part of the unsynced bytes and names is left. With the fate "Kept" only the process ends, and a later power failure can still
- * lose unsynced data. `StorageWitness` compares the contents at each start with what was acknowledged.
+ * lose unsynced data. At each start the contents are compared with what was acknowledged.
+ *
+ * This module needs `@effect-raft/testing`, which is an optional peer dependency.
+ *
+ * @since 0.1.0
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import type * as FaultyDisk from "@effect-raft/testing/internal/disk/FaultyDisk"
-import * as StorageWitness from "@effect-raft/testing/internal/disk/StorageWitness"
-import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import * as Faults from "@effect-raft/testing/Faults"
+import { type Dice, makeDice } from "@effect-raft/testing/Faults"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import * as FileStore from "../FileStore.ts"
-import type { LogDirectory, LogFile, LogFileSystem } from "../fs/LogFileSystem.ts"
-import * as MemoryLogFileSystem from "./MemoryLogFileSystem.ts"
-import type { RestartOptions } from "./MemoryLogFileSystem.ts"
-import * as SegmentHeader from "../log/SegmentHeader.ts"
+import * as FileStore from "./internal/FileStore.ts"
+import type { LogDirectory, LogFile, LogFileSystem } from "./internal/fs/LogFileSystem.ts"
+import * as MemoryLogFileSystem from "./internal/testing/MemoryLogFileSystem.ts"
+import type { RestartOptions } from "./internal/testing/MemoryLogFileSystem.ts"
+import * as SegmentHeader from "./internal/log/SegmentHeader.ts"
 
 /** The machine of a node. */
 interface Machine {
   readonly dice: Dice
-  readonly onEvent: (event: FaultyDisk.DiskEvent) => void
+  readonly onEvent: (event: Faults.DiskEvent) => void
   disk: MemoryLogFileSystem.MemoryLogFileSystem
   gate: Latch.Latch
   isHanging: boolean
   /** The usual duration of a flush. */
   readonly flushMillis: number
-  /** The present duration of a flush, if it is longer. */
+  /** The current duration of a flush, if it is longer. */
   latencyMillis: number
 }
 
-/** The disks of a run. */
-export const make: FaultyDisk.Make = ({ onEvent, seed }) => {
+/**
+ * Makes the disks of a run. Pass it to `RaftTest.simulate` as the option `disks`.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const make: Faults.MakeDisk = ({ onEvent, seed }) => {
   const machines = new Map<string, Machine>()
   const options = drawOptions(seed)
 
@@ -51,7 +56,7 @@ export const make: FaultyDisk.Make = ({ onEvent, seed }) => {
 
   const change = (owner: StoreOwner, f: (machine: Machine) => void) => Effect.sync(() => f(machineOf(owner)))
 
-  const witness = StorageWitness.make({
+  const witness = Faults.makeWitness({
     open: (owner) =>
       Effect.suspend(() => {
         const machine = machineOf(owner)
@@ -72,9 +77,9 @@ export const make: FaultyDisk.Make = ({ onEvent, seed }) => {
         machine.disk = MemoryLogFileSystem.make()
         witness.forget(owner)
       }),
-    setWriteLatencyMillis: (owner, millis) =>
+    setWriteLatency: (owner, latency) =>
       change(owner, (machine) => {
-        machine.latencyMillis = millis
+        machine.latencyMillis = Duration.toMillis(latency)
       }),
     hang: (owner) =>
       change(owner, (machine) => {
@@ -102,8 +107,7 @@ export const make: FaultyDisk.Make = ({ onEvent, seed }) => {
 }
 
 const newMachine = (seed: string, onEvent: Machine["onEvent"]): Machine => {
-  const dice = new Dice()
-  dice.reset(hashText(seed), 0)
+  const dice = makeDice(seed)
   return {
     dice,
     onEvent,
@@ -111,24 +115,21 @@ const newMachine = (seed: string, onEvent: Machine["onEvent"]): Machine => {
     gate: Latch.makeUnsafe(true),
     isHanging: false,
     // Only a flush that takes time can be interrupted by a power failure.
-    flushMillis: oneOf(dice, [0, 1, 5]),
+    flushMillis: dice.oneOf([0, 1, 5]),
     latencyMillis: 0
   }
 }
 
 const drawOptions = (seed: string): FileStore.Options => {
-  const dice = new Dice()
-  dice.reset(hashText(`${seed}/files`), 0)
+  const dice = makeDice(`${seed}/files`)
   return {
     directory: "/store",
-    segmentBytes: oneOf(dice, [4_096, 4_096, 8_192, 65_536]),
-    snapshotChunkBytes: oneOf(dice, [64, 1_000, 65_536])
+    segmentBytes: dice.oneOf([4_096, 4_096, 8_192, 65_536]),
+    snapshotChunkBytes: dice.oneOf([64, 1_000, 65_536])
   }
 }
 
-const oneOf = <A>(dice: Dice, list: ReadonlyArray<A>): A => list[dice.within([0, list.length - 1])]!
-
-const crash = (machine: Machine, fate: FaultyDisk.Fate): void => {
+const crash = (machine: Machine, fate: Faults.Fate): void => {
   if (fate === "Kept") machine.disk.kill()
   else losePower(machine)
   // Pending flushes continue and then fail.
@@ -148,9 +149,9 @@ const losePower = ({ dice, disk, onEvent }: Machine): void => {
 /** The unsynced bytes that are left: none, the first ones, or a random set of sectors. */
 const drawLeftBytes = (dice: Dice, unsyncedBytes: number): RestartOptions["bytes"] => {
   const salt = dice.next()
-  const firstBytes = dice.within([0, oneOf(dice, [100, 700, unsyncedBytes])])
+  const firstBytes = dice.within([0, dice.oneOf([100, 700, unsyncedBytes])])
   const torn = { firstBytes: Math.min(firstBytes, unsyncedBytes) }
-  return oneOf(dice, [
+  return dice.oneOf([
     { firstBytes: 0 },
     torn,
     torn,
@@ -160,10 +161,10 @@ const drawLeftBytes = (dice: Dice, unsyncedBytes: number): RestartOptions["bytes
 
 const drawLeftNames = (dice: Dice): RestartOptions["names"] => {
   const salt = dice.next()
-  return oneOf(dice, ["Lost", "Kept", (name: string) => isSpared(salt, name)])
+  return dice.oneOf(["Lost", "Kept", (name: string) => isSpared(salt, name)])
 }
 
-const isSpared = (salt: number, what: string): boolean => hashText(`${salt}/${what}`) % 2 === 0
+const isSpared = (salt: number, what: string): boolean => makeDice(`${salt}/${what}`).happens(0.5)
 
 const release = (machine: Machine): void => {
   machine.isHanging = false
@@ -177,10 +178,10 @@ const operationsAhead = [0, 6] as const
  * Makes one of the next operations fail with an error of the disk, or with a power failure, after which nothing works until the node is
  * restarted.
  */
-const failSoon = ({ dice, disk, onEvent }: Machine, fate: FaultyDisk.Fate): void => {
+const failSoon = ({ dice, disk, onEvent }: Machine, fate: Faults.Fate): void => {
   const operations = dice.within(operationsAhead)
   if (fate === "Lost") return disk.powerOffAfter(operations)
-  disk.failAfter(operations, oneOf(dice, ["EIO", "ENOSPC"]), (operation) =>
+  disk.failAfter(operations, dice.oneOf(["EIO", "ENOSPC"]), (operation) =>
     onEvent(operation === "flush" ? "failedFlushes" : "failedWrites")
   )
 }

@@ -1,7 +1,7 @@
 /** A state machine with subscriptions: it keeps all commands, and each is an item for its subscribers. */
 import * as Schema from "effect/Schema"
-import * as Machine from "@effect-raft/core/internal/MachineClass"
-import { type Instance, restoration, type Subscription } from "@effect-raft/core/internal/model/Machine"
+import * as Machine from "../../src/internal/MachineClass.ts"
+import { type Instance, restoration, type Subscription } from "../../src/internal/model/Machine.ts"
 
 const utf8 = new TextEncoder()
 const fromUtf8 = new TextDecoder()

@@ -1,0 +1,58 @@
+/**
+ * The internals that `@effect-raft/testing` needs: it checks invariants on the state of a node, replaces its rules, and
+ * runs it on a simulated network.
+ *
+ * **Not for applications or adapters.** Anything here may change in any release, also a patch release. The kit depends on
+ * exactly one version of this package for that reason.
+ *
+ * @since 0.1.0
+ */
+export { toConfig } from "./internal/MachineLayers.ts"
+export * as Raft from "./internal/Raft.ts"
+export type { Consistency, MachineClass, RaftStartError } from "./internal/Raft.ts"
+export * as Session from "./internal/Session.ts"
+export type { Action, KeepSnapshotPiece, Persist, SendWhenDurable } from "./internal/consensus/Action.ts"
+export * as Configurations from "./internal/consensus/Configurations.ts"
+export * as Election from "./internal/consensus/Election.ts"
+export type { Event, SnapshotReceived, SnapshotTaken } from "./internal/consensus/Event.ts"
+export * as FirstElection from "./internal/consensus/FirstElection.ts"
+export * as NodeState from "./internal/consensus/NodeState.ts"
+export { leaderOf, otherVoters, replicationTargets, type RoleState } from "./internal/consensus/NodeState.ts"
+export * as Quorum from "./internal/consensus/Quorum.ts"
+export * as RaftLog from "./internal/consensus/RaftLog.ts"
+export * as Replication from "./internal/consensus/Replication.ts"
+export * as Snapshotting from "./internal/consensus/Snapshotting.ts"
+export * as Transition from "./internal/consensus/Transition.ts"
+export type { History } from "./internal/machine/History.ts"
+export type { Reply, Tagged } from "./internal/machine/Implementation.ts"
+export * as MemoryStorage from "./internal/memory/MemoryStorage.ts"
+export * as MemoryTransport from "./internal/memory/MemoryTransport.ts"
+export type { MemoryPeer, MemoryPeers } from "./internal/memory/MemoryTransport.ts"
+export { StoreId } from "./internal/model/ClusterIdentity.ts"
+export * as LogEntry from "./internal/model/LogEntry.ts"
+export * as LogIndex from "./internal/model/LogIndex.ts"
+export { CommandFailed, type Instance, type Machine, restoreFrom } from "./internal/model/Machine.ts"
+export * as Membership from "./internal/model/Membership.ts"
+export type { Configuration } from "./internal/model/Membership.ts"
+export * as RaftMessage from "./internal/model/RaftMessage.ts"
+export {
+  type AppendEntries,
+  type ForwardOutcome,
+  type InstallSnapshot,
+  isReply
+} from "./internal/model/RaftMessage.ts"
+export { ResolvedConfig } from "./internal/model/ResolvedConfig.ts"
+export type { SessionId, SessionLimits } from "./internal/model/SessionId.ts"
+export * as Snapshot from "./internal/model/Snapshot.ts"
+export * as Term from "./internal/model/Term.ts"
+export { RaftRules, type Rules } from "./internal/node/Node.ts"
+export * as Replica from "./internal/node/Replica.ts"
+export { encodeReply } from "./internal/node/Replica.ts"
+export * as SessionOperations from "./internal/sessions/SessionOperations.ts"
+export type { Applied } from "./internal/sessions/SessionOperations.ts"
+export * as SessionRecord from "./internal/sessions/SessionRecord.ts"
+export type { SessionAnswer } from "./internal/sessions/SessionRecord.ts"
+export * as RaftTrace from "./internal/trace/RaftTrace.ts"
+export type { RaftTracer, Step, Turn } from "./internal/trace/RaftTrace.ts"
+export { detailsOf, type TracedEntries } from "./internal/trace/TraceEvent.ts"
+export * as TraceRecorder from "./internal/trace/TraceRecorder.ts"

@@ -1,0 +1,10 @@
+/**
+ * The faults of a test: what links do to messages, what disks do in a crash, and the dice that decide.
+ *
+ * @since 0.1.0
+ */
+export type { DiskEvent, Fate, FaultyDisk, Make as MakeDisk } from "./internal/disk/FaultyDisk.ts"
+export { make as makeMemoryDisk } from "./internal/disk/MemoryDisk.ts"
+export { make as makeWitness, type StorageWitness } from "./internal/disk/StorageWitness.ts"
+export { type Dice, makeDice } from "./internal/network/LinkFaults.ts"
+export { type LinkSettings, longReordering, reliable, unreliable } from "./internal/network/Presets.ts"

@@ -1,0 +1,21 @@
+/**
+ * Records what clients saw, and checks that it is linearizable: that each operation could have taken effect at one
+ * moment between its call and its return (Herlihy and Wing, 1990). It knows nothing of the cluster, so it also works
+ * for real processes. See docs/history.md.
+ *
+ * @since 0.1.0
+ */
+export { make as makeRecorder, type Operation, type Recorder } from "./internal/linearizability/History.ts"
+export {
+  decode as decodeKvHistory,
+  encode as encodeKvHistory,
+  FromLine as KvOperationFromJson,
+  type KvInput,
+  KvModel,
+  type KvOperation,
+  type KvOutput,
+  MalformedLine
+} from "./internal/linearizability/KvModel.ts"
+export { check, render, type Verdict } from "./internal/linearizability/Linearizability.ts"
+export { type Model, Unknown } from "./internal/linearizability/Model.ts"
+export { type RegisterInput, RegisterModel } from "./internal/linearizability/RegisterModel.ts"

@@ -1,0 +1,50 @@
+/** The settings of a link in the notation of the public API. */
+import type * as Duration from "effect/Duration"
+
+/**
+ * How a link treats messages. Probabilities are from 0 to 1. By default nothing is delayed, lost or duplicated.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface LinkSettings {
+  /** Each request is delayed by a random time in this range. */
+  readonly requestDelay?: readonly [min: Duration.Input, max: Duration.Input] | undefined
+  readonly replyDelay?: readonly [min: Duration.Input, max: Duration.Input] | undefined
+  /** The probability that a request is lost. */
+  readonly requestLoss?: number | undefined
+  readonly replyLoss?: number | undefined
+  /** The probability that a message arrives twice, each time with its own delay. */
+  readonly duplication?: number | undefined
+  /** The probability that a request is held back for a further `holdTime`, so that later ones overtake it. */
+  readonly heldRequests?: number | undefined
+  readonly heldReplies?: number | undefined
+  /** Default: 200 to 2,200 ms. */
+  readonly holdTime?: readonly [min: Duration.Input, max: Duration.Input] | undefined
+  /** Whether messages arrive in order, as over TCP: a delay then also delays the later messages. Default: false. */
+  readonly inOrder?: boolean | undefined
+}
+
+/**
+ * No delay, no loss.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const reliable: LinkSettings = {}
+
+/**
+ * The unreliable network of the MIT 6.5840 labs: requests are delayed by up to 26 ms, and a tenth of all messages is lost.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const unreliable: LinkSettings = { requestDelay: [0, "26 millis"], requestLoss: 0.1, replyLoss: 0.1 }
+
+/**
+ * The long reordering of the labs: their unreliable network, which also holds back two thirds of the replies.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const longReordering: LinkSettings = { ...unreliable, heldReplies: 2 / 3 }
