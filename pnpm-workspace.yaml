@@ -27,12 +27,14 @@ catalog:
   "@types/node-forge": 1.3.14
   axe-core: 4.14.1
   effect: 4.2.1
+  knip: 6.56.0
   node-forge: 1.4.5
   oxfmt: 0.83.0
   oxlint: 1.98.0
   oxlint-tsgolint: 7.1.2000
   playwright-core: 1.66.1
   preact: 11.3.0
+  publint: 0.3.25
   rolldown: 1.5.1
   typescript: 7.0.2
   uplot: 1.6.32

@@ -75,7 +75,7 @@ describe("a cluster with certificates", () => {
         expect(log).toMatch(/Refused a client at 127\.0\.0\.1: its certificate \(CN=stranger/)
 
         const trusting = flagsOf(new Authority("a third authority").issue(directory, { name: "lost" }))
-        const lost = ["get", "k", "--endpoint", node.url, "--timeout", "5000", ...trusting]
+        const lost = ["get", "k", "--endpoint", node.url, "--timeout", "2000", ...trusting]
         const distrusted = yield* InProcess.run(lost)
         expect(distrusted.code).toBe(3)
         expect(complaints(distrusted)).toMatch(/https:.*: self-signed certificate in certificate chain$/)

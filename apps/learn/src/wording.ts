@@ -15,7 +15,7 @@ const appended = ({ entries }: Flight): string => {
     : "My term begins."
 }
 
-export const inWords = (flight: Flight): string => {
+const inWords = (flight: Flight): string => {
   const { message } = flight
   switch (message._tag) {
     case "AppendEntries":

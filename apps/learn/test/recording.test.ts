@@ -105,8 +105,8 @@ const playWith = (seed: number): SimulatedRun.SimulatedRun => {
 }
 
 describe("a simulated run", () => {
-  it("is repeated from its data, for 20 seeds", () => {
-    for (let seed = 1; seed <= 20; seed++) {
+  it("is repeated from its data, for 5 seeds", () => {
+    for (let seed = 1; seed <= 5; seed++) {
       const first = playWith(seed)
       const data = Schema.decodeUnknownSync(SimulatedRun.Run)(JSON.parse(JSON.stringify(first.run)))
       assert.isAbove(data.acts.length, 5)

@@ -8,8 +8,8 @@ const seeds = Number(process.env["SEEDS"] ?? 100)
 const atOnce = 10
 
 describe("a singleton runs on one runner at a time, and a question has one answer", () => {
-  for (let first = 6; first <= 5 + seeds; first += atOnce) {
-    const last = Math.min(first + atOnce - 1, 5 + seeds)
+  for (let first = 4; first <= 3 + seeds; first += atOnce) {
+    const last = Math.min(first + atOnce - 1, 3 + seeds)
     it(`with seeds ${first} to ${last}`, () => void ClusterRuns.run({ first, last }))
   }
 })

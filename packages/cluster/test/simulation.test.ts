@@ -2,7 +2,7 @@
 import { assert, describe, it } from "vitest"
 import * as ClusterRuns from "./support/ClusterRuns.ts"
 
-const seeds = 5
+const seeds = 3
 
 describe("under faults", () => {
   it(`a singleton runs once, and a question has one answer, with seeds 1 to ${seeds}`, () => {

@@ -8,8 +8,8 @@ const seeds = Number(process.env["SEEDS"] ?? 2_000)
 const atOnce = 250
 
 describe("leases of a state machine last 9/10 of their duration and end when they are not renewed", () => {
-  for (let first = 201; first <= 200 + seeds; first += atOnce) {
-    const last = Math.min(first + atOnce - 1, 200 + seeds)
+  for (let first = 21; first <= 20 + seeds; first += atOnce) {
+    const last = Math.min(first + atOnce - 1, 20 + seeds)
     it(`with seeds ${first} to ${last}`, () => void LeaseRuns.run({ first, last }))
   }
 })

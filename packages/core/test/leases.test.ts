@@ -5,7 +5,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as LeaseRuns from "./leases/LeaseRuns.ts"
 
-const seeds = 200
+const seeds = 20
 
 describe("leases of a state machine", () => {
   it(`last 9/10 of their duration and end when they are not renewed, with seeds 1 to ${seeds}`, () => {

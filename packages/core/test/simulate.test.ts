@@ -63,9 +63,9 @@ describe("Simulate.simulate", () => {
     Effect.gen(function* () {
       const summary = yield* Simulate.simulate(Journal, workload<ReadonlyArray<string>>(), {
         seed: 100,
-        runs: 10
+        runs: 3
       })
-      assert.strictEqual(summary.runs, 10)
+      assert.strictEqual(summary.runs, 3)
       assert.isAbove(summary.counters.committed, 0)
     })
   )

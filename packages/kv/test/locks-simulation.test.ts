@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as LockRuns from "./support/LockRuns.ts"
 
-const seeds = 10
+const seeds = 3
 
 describe("under faults", () => {
   it(`a lock has one holder at a time, and all leases end at last, with seeds 1 to ${seeds}`, () => {

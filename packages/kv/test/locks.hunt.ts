@@ -8,8 +8,8 @@ const seeds = Number(process.env["SEEDS"] ?? 500)
 const atOnce = 50
 
 describe("a lock has one holder at a time, and all leases end at last", () => {
-  for (let first = 11; first <= 10 + seeds; first += atOnce) {
-    const last = Math.min(first + atOnce - 1, 10 + seeds)
+  for (let first = 4; first <= 3 + seeds; first += atOnce) {
+    const last = Math.min(first + atOnce - 1, 3 + seeds)
     it(`with seeds ${first} to ${last}`, () => void LockRuns.run({ first, last }))
   }
 })

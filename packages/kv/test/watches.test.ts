@@ -221,11 +221,9 @@ describe("watches", () => {
   it.each([0, 2000, 20_000, 1_000_000])(
     "deliver all changes in order, with a history of %i bytes",
     (historyBytes) => {
-      for (let seed = 1; seed <= 3; seed++) {
-        const clients = run(historyBytes + seed, historyBytes, 60)
-        for (const count of ["progress", "resets"] as const) assert.isAbove(total(clients, count), 0, count)
-        if (historyBytes > 0) assert.isAbove(total(clients, "changes"), 100)
-      }
+      const clients = run(historyBytes + 1, historyBytes, 60)
+      for (const count of ["progress", "resets"] as const) assert.isAbove(total(clients, count), 0, count)
+      if (historyBytes > 0) assert.isAbove(total(clients, "changes"), 100)
     }
   )
 

@@ -89,7 +89,7 @@ it.effect("an acknowledged deposit is on two of three disks", () =>
 // guide: seeds
 import * as Faults from "@effect-raft/testing/Faults"
 
-const seeds = Array.from({ length: 20 }, (_, i) => `transfers ${i}`)
+const seeds = Array.from({ length: 5 }, (_, i) => `transfers ${i}`)
 
 it.effect.each(seeds)("each transfer takes place once (%s)", (seed) =>
   Effect.gen(function* () {

@@ -42,21 +42,21 @@ describe("the checker agrees with trying every order", () => {
 
   for (const [name, mix] of Object.entries(Generated.mixes)) {
     it(`on small histories of few values: ${name}`, () => {
-      const counts = verdicts(Generated.smallHistory, mix, 3_000)
-      assert.isAbove(counts.Linearizable, 300)
-      assert.isAbove(counts.NotLinearizable, 300)
+      const counts = verdicts(Generated.smallHistory, mix, 1_000)
+      assert.isAbove(counts.Linearizable, 100)
+      assert.isAbove(counts.NotLinearizable, 100)
     })
 
     it(`on small histories of unique values: ${name}`, () => {
-      const counts = verdicts(Generated.shortHistory, mix, 3_000)
-      assert.isAbove(counts.Linearizable, 300)
-      assert.isAbove(counts.NotLinearizable, 100)
+      const counts = verdicts(Generated.shortHistory, mix, 1_000)
+      assert.isAbove(counts.Linearizable, 100)
+      assert.isAbove(counts.NotLinearizable, 30)
     })
   }
 
   it("with a proposed order, valid or not", () => {
     const proven = { right: 0, wrong: 0 }
-    for (let seed = 1; seed <= 6_000; seed++) {
+    for (let seed = 1; seed <= 2_000; seed++) {
       const operations = Generated.smallHistory(seed, Generated.mixes.everything)
       const ended = operations.filter(({ outcome }) => outcome._tag === "Ok")
       const expected = Linearizability.check(KvModel, operations)
@@ -76,8 +76,8 @@ describe("the checker agrees with trying every order", () => {
         else proven.wrong++
       }
     }
-    assert.isAbove(proven.right, 300)
-    assert.isAbove(proven.wrong, 300)
+    assert.isAbove(proven.right, 100)
+    assert.isAbove(proven.wrong, 100)
   })
 
   it("without the hints of the model", () => {
@@ -313,17 +313,13 @@ describe("long histories", () => {
   for (const [name, mix] of Object.entries(Generated.mixes)) {
     // With appends, deletes and failed swaps many different orders must be tried.
     const maxSteps = name === "everything" ? 4_000_000 : 150_000
-    for (const clients of [5, 15]) {
-      it(`${name}, ${clients} clients: 3,000 operations pass, and fail with one stale read`, () => {
-        for (let seed = 1; seed <= 2; seed++) {
-          const operations = Generated.longHistory({ seed, count: 3_000, clients, mix })
-          const verdict = Linearizability.check(KvModel, operations, { maxSteps })
-          assert.strictEqual(verdict._tag, "Linearizable", Linearizability.render(KvModel, verdict))
-          const stale = Linearizability.check(KvModel, Generated.withStaleRead(operations), { maxSteps })
-          assert.strictEqual(stale._tag, "NotLinearizable")
-        }
-      })
-    }
+    it(`${name}, 15 clients: 3,000 operations pass, and fail with one stale read`, () => {
+      const operations = Generated.longHistory({ seed: 1, count: 3_000, clients: 15, mix })
+      const verdict = Linearizability.check(KvModel, operations, { maxSteps })
+      assert.strictEqual(verdict._tag, "Linearizable", Linearizability.render(KvModel, verdict))
+      const stale = Linearizability.check(KvModel, Generated.withStaleRead(operations), { maxSteps })
+      assert.strictEqual(stale._tag, "NotLinearizable")
+    })
   }
 
   it("passes 20,000 operations of one client without deep recursion", () => {

@@ -181,7 +181,7 @@ interface Unfinished {
 const nothing: Unfinished = { text: "", isTooLong: false }
 
 /** Splits at line feeds. A last line without one counts too; `maxLength` is in UTF-16 code units. */
-export const split =
+const split =
   (maxLength: number) =>
   <E, R>(text: Stream.Stream<string, E, R>): Stream.Stream<Line, E, R> =>
     Stream.mapAccum(
@@ -227,7 +227,7 @@ export interface Outgoing {
 }
 
 /** Writes messages to standard output. When the Scope closes, it writes the remaining ones. */
-export const make = Effect.gen(function* () {
+const make = Effect.gen(function* () {
   const stdio = yield* Stdio.Stdio
   const lines = yield* Queue.unbounded<string, Cause.Done>() // bounded by the length counted here
   let waiting = 0

@@ -54,12 +54,12 @@ export const Init = Schema.Struct({
 })
 export type Init = typeof Init.Type
 
-export const Read = Schema.Struct({ type: Schema.Literal("read"), key: JsonText })
+const Read = Schema.Struct({ type: Schema.Literal("read"), key: JsonText })
 
-export const Write = Schema.Struct({ type: Schema.Literal("write"), key: JsonText, value: JsonText })
+const Write = Schema.Struct({ type: Schema.Literal("write"), key: JsonText, value: JsonText })
 
 /** Writes `to` if the value is `from`, or if the key does not exist and `create_if_not_exists` is set. */
-export const Cas = Schema.Struct({
+const Cas = Schema.Struct({
   type: Schema.Literal("cas"),
   key: JsonText,
   from: JsonText,
@@ -90,7 +90,7 @@ export const messageId = (body: Body): number | undefined =>
 // may have, or may still do so.
 
 /** Indefinite: no answer in time. */
-export const timeout = 0
+const timeout = 0
 /** Definite: a type of message that this node does not know. */
 export const notSupported = 10
 /** Definite: no leader, too many requests, not initialised, or stopping. */
@@ -98,7 +98,7 @@ export const temporarilyUnavailable = 11
 /** Definite: the request is invalid. */
 export const malformedRequest = 12
 /** Indefinite: the node failed during the request. */
-export const crash = 13
+const crash = 13
 /** Definite: the node cannot do it for another reason. */
 export const abort = 14
 /** Definite: the key does not exist. */

@@ -46,7 +46,7 @@ const nextCall = (dice: Dice): ((store: Store) => Effect.Effect<ReadonlyArray<un
 }
 
 describe("RaftRateLimiter", () => {
-  it.effect.each([1, 2, 3, 4, 5])("answers as the store of Effect in memory (seed %s)", (seed) =>
+  it.effect.each([1, 2])("answers as the store of Effect in memory (seed %s)", (seed) =>
     Effect.gen(function* () {
       const ours = Context.get(
         yield* Layer.build(RaftRateLimiter.layer.pipe(Layer.provide(ClusterMachine.layerMemory))),

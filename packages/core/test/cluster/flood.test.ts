@@ -23,7 +23,12 @@ const full = recordTurns()
 
 clusterTest(
   "an event behind a full mailbox is handled first, in the next turn",
-  { size: 3, observe: full.observe, trace: false },
+  {
+    size: 3,
+    observe: full.observe,
+    trace: false,
+    config: { maxQueuedRequests: 2048, maxClientRequests: 1024 }
+  },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()

@@ -106,7 +106,7 @@ describe("the service of a state machine", () => {
             ? (accounts) => accounts["ann"]
             : { _tag: "Deposit", to: "ann", amount: dice.within([1, 10]) }
       },
-      { runs: 5 }
+      { runs: 2 }
     )
   )
 

@@ -8,8 +8,8 @@ const seeds = Number(process.env["SEEDS"] ?? 500)
 const atOnce = 100
 
 describe("a task of the leader and the followers of its changes keep their promises under faults", () => {
-  for (let first = 61; first <= 60 + seeds; first += atOnce) {
-    const last = Math.min(first + atOnce - 1, 60 + seeds)
+  for (let first = 7; first <= 6 + seeds; first += atOnce) {
+    const last = Math.min(first + atOnce - 1, 6 + seeds)
     it(`with seeds ${first} to ${last}`, () => void TurnRuns.run({ first, last }))
   }
 })

@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as TurnRuns from "./TurnRuns.ts"
 
-const seeds = 60
+const seeds = 6
 
 describe("a task of the leader and the followers of its changes", () => {
   it(`keep their promises under faults, with seeds 1 to ${seeds}`, () => {

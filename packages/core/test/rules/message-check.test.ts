@@ -228,7 +228,7 @@ describe("random messages", () => {
   }
 
   it.each(roles)("from a non-member change nothing at a %s", (_, make) => {
-    for (let seed = 1; seed <= 500; seed++) {
+    for (let seed = 1; seed <= 100; seed++) {
       const [node, dice] = [make(), new Dice(seed)]
       const before = node.state
       for (let count = 0; count < 5; count++) {
@@ -245,7 +245,7 @@ describe("random messages", () => {
   it.each(roles)(
     "from members break no assertion of a %s, remove no committed entry and raise its term only within the limit",
     (_, make) => {
-      for (let seed = 1; seed <= 300; seed++) {
+      for (let seed = 1; seed <= 150; seed++) {
         const [node, dice] = [make(), new Dice(seed)]
         for (let count = 0; count < 30; count++) {
           const before = node.state

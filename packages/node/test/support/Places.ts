@@ -5,11 +5,13 @@ import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 
-const freePort = Effect.callback<number>((resume) => {
-  const server = createServer().listen(0, "127.0.0.1", () => {
-    const { port } = server.address() as { readonly port: number }
-    server.close(() => resume(Effect.succeed(port)))
-  })
+/** Below the range of outgoing connections, which may take a port between this test and its use. */
+let nextPort = 10_100 + Math.floor(Math.random() * 20_000)
+
+const freePort: Effect.Effect<number> = Effect.callback((resume) => {
+  const port = nextPort++
+  const server = createServer().once("error", () => resume(freePort))
+  server.listen(port, "127.0.0.1", () => server.close(() => resume(Effect.succeed(port))))
 })
 
 export const addresses = Effect.map(Effect.all([freePort, freePort, freePort]), ([a, b, c]) => ({

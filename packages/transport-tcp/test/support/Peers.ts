@@ -71,7 +71,7 @@ export interface RawPeer {
   readonly closed: Effect.Effect<Buffer>
 }
 
-export const watch = (socket: Net.Socket): RawPeer => {
+const watch = (socket: Net.Socket): RawPeer => {
   const chunks: Array<Buffer> = []
   socket.on("data", (chunk: Buffer) => chunks.push(chunk))
   socket.on("error", () => socket.destroy())

@@ -11,7 +11,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import type { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 
-export const Storage = Schema.Union([
+const Storage = Schema.Union([
   /** Each runner is a node too. */
   Schema.TaggedStruct("Raft", {
     nodeId: Schema.String,

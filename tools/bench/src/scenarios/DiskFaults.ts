@@ -131,11 +131,11 @@ export const fullDisk: Scenario = {
     const writes = yield* CheckedWrites.start([n1, n2])
     yield* writes.more(20)
 
-    // Another program takes the space that the next segment needs.
-    yield* Effect.orDie(fs.writeFile(NodePath.join(disk, "other"), new Uint8Array(8 * 1024 * 1024)))
-    const filling = yield* Effect.forkScoped(
-      Effect.forever(CheckedWrites.put(n1, "fill", "x".repeat(256 * 1024)))
-    )
+    // New keys, so that the state grows: a log alone is compacted and never fills the disk.
+    const value = "x".repeat(256 * 1024)
+    let keys = 0
+    const fill = Effect.suspend(() => CheckedWrites.put(n1, `fill-${keys++}`, value))
+    const filling = yield* Effect.forkScoped(Effect.repeat(fill, { times: 8 * diskMebibytes }))
     yield* expectFailure(n3, isFull)
     yield* Fiber.interrupt(filling)
     yield* writes.more(50)
@@ -145,7 +145,7 @@ export const fullDisk: Scenario = {
     yield* Effect.exit(n3.start)
     yield* expectFailure(n3, isFull)
 
-    yield* asRoot("mount", "-o", `remount,size=${8 * diskMebibytes}M`, disk)
+    yield* asRoot("mount", "-o", `remount,size=${16 * diskMebibytes}M`, disk)
     yield* n3.start
     yield* writes.more(20)
     yield* writes.stop

@@ -35,7 +35,7 @@ export const Circuit = Schema.TaggedStruct("Circuit", {
 })
 export type Circuit = typeof Circuit.Type
 
-export const TripPolicy = Schema.TaggedUnion({
+const TripPolicy = Schema.TaggedUnion({
   Consecutive: { failures: Schema.Finite },
   Rate: {
     threshold: Schema.Finite,
@@ -43,7 +43,7 @@ export const TripPolicy = Schema.TaggedUnion({
     size: Schema.Finite.check(Schema.isBetween({ minimum: 1, maximum: 10_000 }))
   }
 })
-export type TripPolicy = typeof TripPolicy.Type
+type TripPolicy = typeof TripPolicy.Type
 
 export const Admission = Schema.TaggedUnion({
   Admitted: {

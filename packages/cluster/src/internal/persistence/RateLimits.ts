@@ -7,15 +7,15 @@ import * as Schema from "effect/Schema"
 import * as AdaptiveRate from "./AdaptiveRate.ts"
 import { ExpiringRecords } from "./ExpiringRecords.ts"
 
-export const RateWindow = Schema.TaggedStruct("RateWindow", {
+const RateWindow = Schema.TaggedStruct("RateWindow", {
   key: Schema.String,
   count: Schema.Finite,
   /** The end of the window. */
   expiresMillis: Schema.Finite
 })
-export type RateWindow = typeof RateWindow.Type
+type RateWindow = typeof RateWindow.Type
 
-export const TokenBucket = Schema.TaggedStruct("TokenBucket", {
+const TokenBucket = Schema.TaggedStruct("TokenBucket", {
   key: Schema.String,
   /** Negative if tokens were taken in advance. */
   tokens: Schema.Finite,
@@ -24,7 +24,7 @@ export const TokenBucket = Schema.TaggedStruct("TokenBucket", {
   /** When the bucket is full again. */
   expiresMillis: Schema.Finite
 })
-export type TokenBucket = typeof TokenBucket.Type
+type TokenBucket = typeof TokenBucket.Type
 
 export const RateLimit = Schema.Union([RateWindow, TokenBucket, AdaptiveRate.AdaptiveRate])
 export type RateLimit = typeof RateLimit.Type

@@ -54,7 +54,7 @@ export const toSignal = (envelope: SignalEnvelope): NewSignal => ({
   replyId: envelope._tag === "AckChunk" ? envelope.replyId : null
 })
 
-export const fromMessage = (message: Message): Envelope.Encoded => {
+const fromMessage = (message: Message): Envelope.Encoded => {
   const { entityId, entityType, shard } = message
   const address = { shardId: ShardId.fromStringEncoded(shard), entityType, entityId }
   if (message._tag === "Request") return fromRequest(message)

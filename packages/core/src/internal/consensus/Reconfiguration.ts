@@ -246,7 +246,7 @@ const isMembership = (next: Next): next is Membership.Membership =>
   next._tag === "Simple" || next._tag === "Joint"
 
 /** The membership after a joint one: only the new voters (paper, section 6: C-new). */
-export const leaveJoint = ({ voters, learners }: Membership.Membership): Simple => ({
+const leaveJoint = ({ voters, learners }: Membership.Membership): Simple => ({
   _tag: "Simple",
   voters,
   learners

@@ -2,7 +2,6 @@
  * The metadata of a snapshot (paper, section 7), which contains the state after an index and replaces the log up to
  * there.
  */
-import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
@@ -53,11 +52,9 @@ export interface MachineSnapshot {
 
 const codec = Schema.fromJsonString(Schema.toCodecJson(SnapshotMeta))
 const encodeJson = Schema.encodeSync(codec)
-const decodeJson = Schema.decodeSync(codec)
 
 /** The encoded metadata, because every piece that is sent to a follower contains it. */
 const payloads = new WeakMap<SnapshotMeta, Uint8Array>()
-let lastRead: { readonly payload: Uint8Array; readonly meta: SnapshotMeta } | undefined
 
 /** Encodes metadata as JSON in UTF-8, for messages and files. */
 export const toPayload = (meta: SnapshotMeta): Uint8Array => {
@@ -66,12 +63,4 @@ export const toPayload = (meta: SnapshotMeta): Uint8Array => {
   const payload = new TextEncoder().encode(encodeJson(meta))
   payloads.set(meta, payload)
   return payload
-}
-
-/** Decodes {@link toPayload}; throws a `SchemaError` if the bytes are invalid. */
-export const fromPayload = (payload: Uint8Array): SnapshotMeta => {
-  if (lastRead !== undefined && Bytes.Equivalence(lastRead.payload, payload)) return lastRead.meta
-  const meta = decodeJson(new TextDecoder().decode(payload))
-  lastRead = { payload: payload.slice(), meta }
-  return meta
 }

@@ -10,7 +10,7 @@ export const toPayload = (version: number): Uint8Array => {
 }
 
 /** An `Upgrade` entry without a valid version. */
-export class MalformedUpgrade extends Schema.TaggedError<MalformedUpgrade>()("MalformedUpgrade", {
+class MalformedUpgrade extends Schema.TaggedError<MalformedUpgrade>()("MalformedUpgrade", {
   bytes: Schema.Natural
 }) {
   override get message() {

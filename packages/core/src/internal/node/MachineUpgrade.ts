@@ -81,7 +81,7 @@ const describeFailure = (from: number, to: number, cause: unknown): string =>
   `the state: ${messageOf(cause)}. Nothing was changed. Deploy a binary with a correct upgrade, or the previous one`
 
 /** The transport attribute that contains the highest version that a node supports. */
-export const attribute = "machineVersion"
+const attribute = "machineVersion"
 
 /** The attributes by which a node announces the highest version that it supports. */
 export const attributesOf = ({

@@ -148,8 +148,8 @@ export const decode = (payload: Uint8Array): SessionRecord => {
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
 /** The limit that was reached, by its name in `RaftConfig`. */
-export const SessionBound = Schema.Literals(["maxSessions", "maxSessionReplies", "maxSessionReplyBytes"])
-export type SessionBound = typeof SessionBound.Type
+const SessionBound = Schema.Literals(["maxSessions", "maxSessionReplies", "maxSessionReplyBytes"])
+type SessionBound = typeof SessionBound.Type
 
 /** The answer of the session table to a `Session` entry. It is the same on every node. */
 export const SessionAnswer = Schema.TaggedUnion({

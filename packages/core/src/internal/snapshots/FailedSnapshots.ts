@@ -9,9 +9,9 @@ import * as RaftMetrics from "../../RaftMetrics.ts"
 import type { SnapshotPurpose } from "../ports/RaftStorage.ts"
 
 /** The pause after the first failure. Each further one doubles it. */
-export const firstPauseMillis = 10_000
+const firstPauseMillis = 10_000
 
-export const maxPauseMillis = 300_000
+const maxPauseMillis = 300_000
 
 export interface FailedSnapshots {
   /** Counts and logs a failure. Ends when the next attempt may begin. */

@@ -173,7 +173,7 @@ function* encoded(pieces: Iterable<Uint8Array>): Generator<Uint8Array> {
 }
 
 /** How long no entry must have been applied before an idle snapshot. */
-export const idleMillis = 1000
+const idleMillis = 1000
 
 export interface Options {
   readonly applier: {

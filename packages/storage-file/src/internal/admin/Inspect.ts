@@ -182,7 +182,7 @@ const orProblem = <A>(look: Effect.Effect<A, StorageError>) =>
         : Effect.succeed({ found: undefined, problem: error.reason })
   })
 
-export const segment = (directory: ReadableDirectory, number: number) => {
+const segment = (directory: ReadableDirectory, number: number) => {
   const name = SegmentHeader.nameOf(number)
   return useFile(directory, name, (file) =>
     Effect.gen(function* () {
@@ -230,7 +230,7 @@ const entriesOf = (bytes: Uint8Array, { records }: SegmentReader.SegmentScan) =>
 }
 
 /** The entries of these blocks as ranges of one term each, in the order of their writes. */
-export const rangesOf = (blocks: ReadonlyArray<LogEntry.EntryBlock>): ReadonlyArray<EntryRange> => {
+const rangesOf = (blocks: ReadonlyArray<LogEntry.EntryBlock>): ReadonlyArray<EntryRange> => {
   const ranges: Array<EntryRange> = []
   for (const block of blocks) {
     for (let index = block.firstIndex; index <= LogEntry.lastIndex(block); index = addToIndex(index, 1)) {
@@ -246,7 +246,7 @@ export const rangesOf = (blocks: ReadonlyArray<LogEntry.EntryBlock>): ReadonlyAr
   return ranges
 }
 
-export const snapshot = (directory: ReadableDirectory, name: string) => {
+const snapshot = (directory: ReadableDirectory, name: string) => {
   const location = join(directory.path, name)
   return useFile(directory, name, (file) =>
     Effect.gen(function* () {
@@ -265,7 +265,7 @@ export const snapshot = (directory: ReadableDirectory, name: string) => {
   )
 }
 
-export const part = (directory: ReadableDirectory, name: string) =>
+const part = (directory: ReadableDirectory, name: string) =>
   useFile(directory, name, (file) =>
     Effect.gen(function* () {
       const { found: header } = yield* orProblem(SnapshotFile.readHeader(file, join(directory.path, name)))
@@ -284,15 +284,15 @@ export const part = (directory: ReadableDirectory, name: string) =>
 // The schema of the report. Programs read it as JSON, so its form should not change.
 
 /** Consecutive entries of one term. */
-export const EntryRange = Schema.Struct({
+const EntryRange = Schema.Struct({
   term: Term,
   firstIndex: LogIndex,
   lastIndex: LogIndex
 })
-export type EntryRange = typeof EntryRange.Type
+type EntryRange = typeof EntryRange.Type
 
 /** What a segment of the log contains. */
-export const SegmentReport = Schema.Struct({
+const SegmentReport = Schema.Struct({
   name: Schema.String,
   fileBytes: Schema.Natural,
   /** Up to the end of the last complete record; only the header in an empty segment. */
@@ -305,10 +305,10 @@ export const SegmentReport = Schema.Struct({
   /** An error in this file. */
   problem: Schema.NullOr(Schema.String)
 })
-export type SegmentReport = typeof SegmentReport.Type
+type SegmentReport = typeof SegmentReport.Type
 
 /** What the file of a snapshot contains. */
-export const SnapshotReport = Schema.Struct({
+const SnapshotReport = Schema.Struct({
   name: Schema.String,
   fileBytes: Schema.Natural,
   /** `null` if the header cannot be read. */
@@ -318,20 +318,20 @@ export const SnapshotReport = Schema.Struct({
   /** An error in this file; `null` if all checksums match. */
   problem: Schema.NullOr(Schema.String)
 })
-export type SnapshotReport = typeof SnapshotReport.Type
+type SnapshotReport = typeof SnapshotReport.Type
 
 /** An unfinished snapshot. It will be continued or removed. */
-export const PartReport = Schema.Struct({
+const PartReport = Schema.Struct({
   name: Schema.String,
   fileBytes: Schema.Natural,
   meta: Schema.NullOr(SnapshotMeta),
   /** Bytes of the complete chunks. */
   wholeBytes: Schema.Natural
 })
-export type PartReport = typeof PartReport.Type
+type PartReport = typeof PartReport.Type
 
 /** What a node does when it starts on the directory. */
-export const Verdict = Schema.TaggedUnion({
+const Verdict = Schema.TaggedUnion({
   /** It creates a new store. */
   Empty: {},
   /** It starts. */
@@ -348,7 +348,7 @@ export const Verdict = Schema.TaggedUnion({
   /** It does not start, because a file has another format version. */
   UnsupportedFormat: { file: Schema.String, found: Schema.Natural, supported: Schema.Natural }
 })
-export type Verdict = typeof Verdict.Type
+type Verdict = typeof Verdict.Type
 
 /**
  * What the directory of a node contains.

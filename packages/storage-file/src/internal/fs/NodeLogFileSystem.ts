@@ -332,10 +332,10 @@ export const pauseMillis = 100
 export const maxRetries = 600
 
 /** A file could not be opened. */
-export class OpenFailed extends Data.TaggedError("OpenFailed")<{ readonly cause: unknown }> {}
+class OpenFailed extends Data.TaggedError("OpenFailed")<{ readonly cause: unknown }> {}
 
 /** Opens the file at `path`, and retries while there are too many open files. Only the pauses can be interrupted. */
-export const retry = <A>(path: string, open: () => A): Effect.Effect<A, OpenFailed> => {
+const retry = <A>(path: string, open: () => A): Effect.Effect<A, OpenFailed> => {
   const attempt = (retries: number): Effect.Effect<A, OpenFailed> =>
     Effect.catchIf(
       Effect.try({ try: open, catch: (cause) => new OpenFailed({ cause }) }),

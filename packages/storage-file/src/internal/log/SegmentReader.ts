@@ -78,7 +78,7 @@ export const readRecords = Effect.fnUntraced(function* (
 })
 
 /** Finds the complete records. */
-export const scan = (records: Uint8Array, segment: SegmentHeader.SegmentHeader): SegmentScan => {
+const scan = (records: Uint8Array, segment: SegmentHeader.SegmentHeader): SegmentScan => {
   const view = new DataView(records.buffer, records.byteOffset, records.byteLength)
   const segmentMarks = Record.marksOf(segment)
   const found: Array<FoundRecord> = []

@@ -219,7 +219,7 @@ const reportExpiry = Effect.fnUntraced(function* (files: TlsFiles, { authorities
 })
 
 /** Reads the files once and checks that they fit together. */
-export const load: (files: TlsFiles) => Effect.Effect<Loaded, CredentialsInvalid> = Effect.fnUntraced(
+const load: (files: TlsFiles) => Effect.Effect<Loaded, CredentialsInvalid> = Effect.fnUntraced(
   function* (files) {
     const { authorityFile, certificateFile, keyFile } = files
     const pem = yield* Effect.all(
@@ -371,7 +371,7 @@ const serverAuth = "1.3.6.1.5.5.7.3.1"
 const clientAuth = "1.3.6.1.5.5.7.3.2"
 
 /** The names in a certificate, for a log: `CN=n1, DNS:n1, IP Address:127.0.0.1`. */
-export const namesOf = ({ subject, subjectAltName }: X509Certificate): string =>
+const namesOf = ({ subject, subjectAltName }: X509Certificate): string =>
   [subject, subjectAltName]
     .filter((names) => names !== undefined && names !== "")
     .join(", ")
