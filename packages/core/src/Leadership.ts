@@ -1,12 +1,11 @@
 /**
  * Tasks that run on one node of a cluster at a time.
  */
-import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { RaftError } from "./RaftError.ts"
-import type { Of, RaftStatus } from "./RaftNode.ts"
+import type { Of } from "./RaftNode.ts"
 import type { Class } from "./StateMachine.ts"
 
 /**
@@ -59,22 +58,4 @@ const untilReplaced = <A, E, R>(task: Effect.Effect<A, E, R>, token: number): Ef
     (error) =>
       error instanceof RaftError && error.reason._tag === "StaleToken" && error.reason.token === token,
     () => Effect.never
-  )
-
-/** Clients wait during an election, and the first line of a log takes longer than a write. */
-const logDelay = "1 second"
-
-/** Logs each term in which the node becomes the leader, with the time, a second later. `changes` are its `statusChanges`. */
-export const log = <E>(changes: Stream.Stream<RaftStatus, E>): Effect.Effect<void, E> =>
-  changes.pipe(
-    Stream.filter(({ role }) => role === "Leader"),
-    Stream.mapEffect((status) => Effect.map(DateTime.now, (since) => ({ ...status, since }))),
-    Stream.changesWith((one, other) => one.term === other.term),
-    Stream.runForEach(({ nodeId, since, term }) =>
-      Effect.logInfo(`${nodeId} leads in term ${term} since ${DateTime.formatIso(since)}`).pipe(
-        Effect.delay(logDelay),
-        Effect.forkChild
-      )
-    ),
-    Effect.annotateLogs({ fiber: "leadership" })
   )

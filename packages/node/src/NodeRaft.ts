@@ -1,12 +1,148 @@
 /**
- * Runs replicated state machines on Node: their logs in files, their peers and remote clients over TCP.
+ * Runs replicated state machines on Node.js: their logs in files, their peers and remote clients over TCP, and the admin
+ * API over HTTP.
  *
+ * @since 0.1.0
+ */
+import {
+  type ClientOptions as MachineClientOptions,
+  InvalidOptions,
+  type RaftConfig
+} from "@effect-raft/core/RaftConfig"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type { RaftStorage } from "@effect-raft/core/RaftStorage"
+import { RaftTransport, type TransportError } from "@effect-raft/core/RaftTransport"
+import type { Class } from "@effect-raft/core/StateMachine"
+import * as FileStorage from "@effect-raft/storage-file/FileStorage"
+import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
+import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type * as NodeHttp from "./NodeHttp.ts"
+import * as ClientMemory from "./internal/ClientMemory.ts"
+import * as Launch from "./internal/Launch.ts"
+import { IsStarting } from "./internal/Starting.ts"
+import * as HttpSettings from "./internal/http/Settings.ts"
+
+/**
+ * The files and ports of a node.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ServiceOptions extends NodeHttp.Security {
+  /** The directory of the node's log and snapshots. Created if it does not exist. */
+  readonly directory: string
+  /** The address at which the node listens for its peers, such as "127.0.0.1:7001". */
+  readonly listen: string
+  /**
+   * The address at which it listens for remote clients, or an object with that address, the advertised one, and limits.
+   * Each limit for the memory of all clients is at most a sixteenth of the process's memory by default. Default: none.
+   */
+  readonly clients?: string | Omit<TcpClientServer.Options, keyof NodeHttp.Security> | undefined
+  /** Wraps the transport between the nodes, for example to count or to drop messages. */
+  readonly mapTransport?: ((transport: RaftTransport["Service"]) => RaftTransport["Service"]) | undefined
+}
+
+/**
+ * A node: its place in the cluster, its files and its ports.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
+  extends RaftNode.Options, Omit<ServiceOptions, "listen"> {
+  /** Default: the address of this node in `members`, or `address`. */
+  readonly listen?: string | undefined
+  /**
+   * The address at which the node serves the admin API (`Admin.api`: status, probes, metrics, membership, leadership
+   * transfer, backup), or an object with more options. With `tls` it uses HTTPS. Default: none.
+   */
+  readonly http?: Http | undefined
+}
+
+const mebibyte = 1024 * 1024
+
+/**
+ * Runs a node of the cluster. With `http`, it also provides the server to layers that add routes, such as
+ * `Dashboard.layer` and `NodeHttp.layerApi`.
+ *
+ * @example
  * ```ts
- * const node = NodeRaft.layer(Counter, { nodeId: "n1", members, directory: "data/n1", clients: "127.0.0.1:7201" })
+ * import { Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ * import { NodeRaft } from "@effect-raft/node"
+ * import { NodeRuntime } from "@effect/platform-node"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
+ * const node = NodeRaft.layer(Counter, { nodeId: "n1", members, directory: "data/n1", http: "127.0.0.1:7101" })
  * NodeRuntime.runMain(NodeRaft.launch(Counter, node))
  * ```
  *
- * Several state machines share one port and one directory. Each has its own group:
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = <
+  Self,
+  Name extends string,
+  State,
+  Command,
+  Methods,
+  Http extends string | NodeHttp.Options = never
+>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  { clients, directory, http, insecure, listen, mapTransport, tls, ...options }: Options<Http>
+): Layer.Layer<
+  Self | RaftNode.Of<Self> | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
+  RaftNode.StartError
+> => {
+  const address = listen ?? options.address ?? options.members?.[options.nodeId]
+  if (address === undefined) {
+    const detail = `${options.nodeId} has no address: add it to the members, or set listen`
+    return Layer.effectContext(Effect.fail(new InvalidOptions({ option: "nodeId", detail })))
+  }
+  const config: RaftConfig =
+    options.config?.maxUncommittedBytes === undefined
+      ? { ...options.config, maxUncommittedBytes: ClientMemory.atMost(64 * mebibyte) }
+      : options.config
+  const nodeWith = (
+    attributes: RaftNode.Options["attributes"]
+  ): Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError> =>
+    Layer.provide(
+      machine.layer({ ...options, config, attributes }),
+      layerServices({ clients, directory, insecure, listen: address, mapTransport, tls })
+    )
+  // Without `http`, the type `Http` is `never`.
+  if (http === undefined) return nodeWith(options.attributes) as never
+  const given: string | NodeHttp.Options = http
+  return Layer.unwrap(
+    Effect.gen(function* () {
+      const settings = yield* HttpSettings.resolve({ ...withListen(given), insecure, tls })
+      const serve = yield* Effect.promise(() => import("./internal/http/Serve.ts"))
+      // The server starts when the node has read its log, so a port that the system picks is not known in time.
+      const { port } = settings.listen
+      const node = nodeWith({ ...options.attributes, ...(port !== 0 && { http: settings.urlAt(port) }) })
+      const server = Layer.unwrap(Effect.map(machine.Node, (running) => serve.layer(settings, running)))
+      return Layer.provideMerge(server, node)
+    })
+  ) as never
+}
+
+const withListen = <A extends { readonly listen: string }>(option: string | A) =>
+  typeof option === "string" ? { listen: option } : option
+
+/**
+ * The files and ports of a node, for several state machines in one process. They share one port and one directory, and
+ * each has its own group:
  *
  * ```ts
  * const nodes = Layer.merge(
@@ -14,90 +150,49 @@
  *   Jobs.layer({ nodeId: "n1", members, groupId: "jobs" })
  * ).pipe(Layer.provide(NodeRaft.layerServices({ listen: "127.0.0.1:7001", directory: "data/n1" })))
  * ```
+ *
+ * `NodeHttp.layer` serves the admin API of one group.
+ *
+ * @category layers
+ * @since 0.1.0
  */
-import * as Leadership from "@effect-raft/core/Leadership"
-import { type ClientOptions as MachineClientOptions, InvalidOptions } from "@effect-raft/core/RaftConfig"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
-import type { RaftError } from "@effect-raft/core/RaftError"
-import type { RaftStorage } from "@effect-raft/core/RaftStorage"
-import type { RaftTransport, TransportError } from "@effect-raft/core/RaftTransport"
-import type { Class } from "@effect-raft/core/StateMachine"
-import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
-import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
-import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import type { CredentialsInvalid, TlsFiles } from "@effect-raft/transport-tcp/Tls"
-import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
-
-/** The files and ports of a node. */
-export interface ServiceOptions {
-  /** The directory of the node's log and snapshots. Created if it does not exist. */
-  readonly directory: string
-  /** The address at which the node listens for its peers, such as "127.0.0.1:7001". */
-  readonly listen: string
-  /** The address at which it listens for remote clients. Default: none. */
-  readonly clients?: string | undefined
-  /** Larger answers to remote clients fail with `AnswerTooLarge`. Default: 16 MiB. */
-  readonly maxAnswerBytes?: number | undefined
-  /** The certificate of this node. Peers and clients must present one too. Default: connections are not encrypted. */
-  readonly tls?: TlsFiles | undefined
-  /** Whether connections without `tls` may leave this machine. Default: false. */
-  readonly insecure?: boolean | undefined
-}
-
-/** A node: its place in the cluster, its files and its ports. */
-export interface Options extends RaftNode.Options, Omit<ServiceOptions, "listen"> {
-  /** Default: the address of this node in `members`, or `address`. */
-  readonly listen?: string | undefined
-}
-
-/** Runs a node of the cluster. */
-export const layer = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>,
-  { clients, directory, insecure, listen, maxAnswerBytes, tls, ...options }: Options
-): Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError> => {
-  const address = listen ?? options.address ?? options.members?.[options.nodeId]
-  if (address === undefined) {
-    const detail = `${options.nodeId} has no address: add it to the members, or set listen`
-    return Layer.effectContext(Effect.fail(new InvalidOptions({ option: "nodeId", detail })))
-  }
-  const services = { clients, directory, insecure, listen: address, maxAnswerBytes, tls }
-  return Layer.provide(machine.layer(options), layerServices(services))
-}
-
-/** The files and ports of a node, for one or several state machines. */
 export const layerServices = ({
   clients,
   directory,
-  insecure = false,
+  insecure,
   listen,
-  maxAnswerBytes,
+  mapTransport = (transport) => transport,
   tls
 }: ServiceOptions): Layer.Layer<RaftStorage | RaftTransport, TransportError> => {
-  const security = { insecure, ...(tls !== undefined && { tls }) }
-  const peers = Layer.merge(TcpTransport.layer({ listen, ...security }), FileStorage.layer({ directory }))
-  return clients === undefined
-    ? peers
-    : Layer.merge(
-        peers,
-        TcpClientServer.layer({
-          listen: clients,
-          ...security,
-          ...(maxAnswerBytes !== undefined && { maxAnswerBytes })
-        })
-      )
+  const peers = Layer.effect(
+    RaftTransport,
+    Effect.map(TcpTransport.make({ listen, insecure, tls }), ({ transport }) => mapTransport(transport))
+  )
+  const node = Layer.merge(peers, FileStorage.layer({ directory }))
+  if (clients === undefined) return node
+  const limits = {
+    maxTotalUnsentBytes: ClientMemory.atMost(256 * mebibyte),
+    maxUnfinishedBytes: ClientMemory.atMost(64 * mebibyte)
+  }
+  // A spread of two size types is too complex for the compiler.
+  const server = TcpClientServer.layer(Object.assign(limits, withListen(clients), { insecure, tls }))
+  return Layer.provideMerge(server, node)
 }
 
-/** The nodes that a client uses, and how it connects to them. */
-export interface ClientOptions extends MachineClientOptions {
-  /** The certificate of this client, if the nodes have certificates. Default: connections are not encrypted. */
-  readonly tls?: TlsFiles | undefined
-  /** Whether connections without `tls` may leave this machine. Default: false. */
-  readonly insecure?: boolean | undefined
-}
+/**
+ * The nodes that a client uses, and how it connects to them.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {}
 
-/** Connects to a cluster from a process that is not a node. */
+/**
+ * Connects to a cluster from a process that is not a node. `endpoints` are the nodes' addresses for `clients`.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layerClient = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
   { insecure = false, tls, ...options }: ClientOptions
@@ -108,16 +203,32 @@ export const layerClient = <Self, Name extends string, State, Command, Methods>(
   )
 
 /**
- * Runs `app`, which contains a node, like `Layer.launch`, and logs when the node becomes the leader. Also fails when the node has stopped because of a failure, for
- * example of its disk, so that the process ends and can be restarted.
+ * Runs `app`, which contains a node, like `Layer.launch`, and logs when the node becomes the leader.
+ *
+ * When it is interrupted, a leader first transfers its leadership, while its clients are still connected; under
+ * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
+ * for example of its disk, so that the process exits and can be restarted.
+ *
+ * @category running
+ * @since 0.1.0
  */
 export const launch = <Self, Name extends string, State, Command, Methods, A, E, R>(
   machine: Class<Self, Name, State, Command, Methods>,
   app: Layer.Layer<A | RaftNode.Of<Self>, E, R>
 ): Effect.Effect<never, E | RaftError, R> =>
-  Effect.provide(
-    Effect.flatMap(machine.Node, ({ failure, statusChanges }) =>
-      Effect.andThen(Effect.forkChild(Effect.ignore(Leadership.log(statusChanges))), failure)
-    ),
-    app
-  )
+  Effect.suspend(() => {
+    let isStarting = true
+    return Effect.gen(function* () {
+      isStarting = false
+      const node = yield* machine.Node
+      // `node.failure` reports a failure.
+      yield* Effect.forkChild(Effect.ignore(Launch.logLeadership(node.statusChanges)))
+      return yield* Effect.onInterrupt(node.failure, () =>
+        Launch.handOver(node.transferLeadership(), node.config.electionTimeout)
+      )
+    }).pipe(
+      Effect.provide(app),
+      Effect.provideService(IsStarting, () => isStarting),
+      Effect.onExit((exit) => Launch.exitWithZeroIfStopped(exit))
+    )
+  })

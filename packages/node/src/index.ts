@@ -1,2 +1,5 @@
-/** Replicated state machines on Node. */
+/** Replicated state machines on Node.js. */
+export * as Admin from "./Admin.ts"
+export * as Endpoint from "./Endpoint.ts"
+export * as NodeHttp from "./NodeHttp.ts"
 export * as NodeRaft from "./NodeRaft.ts"

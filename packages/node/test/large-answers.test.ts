@@ -38,7 +38,12 @@ const start = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
   const { n1, n2: clients } = yield* addresses
   yield* Layer.build(
-    NodeRaft.layer(Texts, { nodeId: "n1", members: { n1 }, directory, clients, maxAnswerBytes })
+    NodeRaft.layer(Texts, {
+      nodeId: "n1",
+      members: { n1 },
+      directory,
+      clients: { listen: clients, maxAnswerBytes }
+    })
   )
   const client = NodeRaft.layerClient(Texts, { endpoints: [clients] })
   return Context.get(yield* Layer.build(client), Texts)

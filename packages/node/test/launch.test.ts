@@ -1,19 +1,12 @@
 /** `NodeRaft.launch` ends the program when its node has failed, so that the process can be started again. */
-import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Schema from "effect/Schema"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
-
-class Total extends StateMachine.Service<Total>()("test/Total", {
-  state: Schema.Int,
-  initial: 0,
-  commands: { Add: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + by }) } }
-}) {}
+import { Total } from "./support/Total.ts"
 
 it.live("a program ends with the reason when its node can no longer write", () =>
   Effect.gen(function* () {

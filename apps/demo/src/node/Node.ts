@@ -1,7 +1,6 @@
 /**
  * A node of the key-value store: Raft with files and TCP, and the servers for HTTP and native clients.
  */
-import * as Leadership from "@effect-raft/core/Leadership"
 import * as Raft from "@effect-raft/core/internal/Raft"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import { RaftError } from "@effect-raft/core/RaftError"
@@ -10,6 +9,7 @@ import { Kv } from "@effect-raft/kv/Kv"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
+import { logLeadership } from "@effect-raft/node/internal/Launch"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
@@ -81,7 +81,7 @@ const runNode = (options: NodeOptions, onStopping: Effect.Effect<void>) =>
     )
     yield* warnOfBlockedPort(options)
     // `raft.failure` reports a failure.
-    yield* Effect.forkChild(Effect.ignore(Leadership.log(raft.changes)))
+    yield* Effect.forkChild(Effect.ignore(logLeadership(raft.changes)))
     return yield* Effect.onInterrupt(raft.failure, () => handOver(raft, options.electionTimeoutMillis))
   }).pipe(Effect.ensuring(onStopping), Effect.provide(layerOf(options)), Effect.mapError(failureOf))
 

@@ -5,24 +5,14 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as HttpServer from "effect/http/HttpServer"
-import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import * as Ports from "../src/cluster/Ports.ts"
-import * as HttpServing from "../src/node/HttpServer.ts"
-import { scenario } from "./Command.ts"
-import * as InProcess from "./InProcess.ts"
-import * as Serving from "./Serving.ts"
+import { Server } from "../../src/NodeHttp.ts"
+import * as Serving from "../support/Serving.ts"
 
-/** The port of a server that answers "welcome". */
-const start = Effect.fnUntraced(function* (options: Omit<HttpServing.Options, "listen">) {
-  const services = yield* Layer.build(HttpServing.layer({ listen: Ports.at(0), ...options }))
-  const server = Context.get(services, HttpServer.HttpServer)
-  yield* server.serve(Effect.succeed(HttpServerResponse.text("welcome")))
-  assert(server.address._tag !== "UnixPathAddress")
-  return server.address.port
-})
+/** The port of a node's server. */
+const start = (options: Parameters<typeof Serving.layer>[0]) =>
+  Effect.map(Layer.build(Serving.layer(options)), (context) => Context.get(context, Server).port)
 
-const ask = (port: number, agent: NodeHttp.Agent | false = false, path = "/") =>
+const ask = (port: number, agent: NodeHttp.Agent | false = false, path = "/status") =>
   Effect.callback<{
     readonly status: number | undefined
     readonly headers: NodeHttp.IncomingHttpHeaders
@@ -61,11 +51,9 @@ describe("a connection between two requests", () => {
     })
   )
 
-  scenario("stays open for the time of --keep-alive-timeout", () =>
+  it.live("stays open for keepAliveTimeout", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
-      yield* InProcess.serve(place!, ["--keep-alive-timeout", "620000"])
-      const { headers } = yield* ask(place!.httpPort, yield* keepAlive, "/livez")
+      const { headers } = yield* ask(yield* start({ keepAliveTimeout: "620 seconds" }), yield* keepAlive)
       assert.strictEqual(headers["keep-alive"], "timeout=620")
     })
   )

@@ -1,12 +1,12 @@
 /** The log line of a new leader: one for each term, with the time of the election. */
+import type { RaftStatus } from "@effect-raft/core/RaftNode"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
-import * as Leadership from "../../src/Leadership.ts"
-import type { RaftStatus } from "../../src/internal/Raft.ts"
+import { logLeadership } from "../src/internal/Launch.ts"
 
 const status = (role: RaftStatus["role"], term: number) => ({ nodeId: "n1", role, term }) as RaftStatus
 
@@ -22,7 +22,7 @@ it.effect("a leader logs its term and the time of its election once per term", (
       status("Leader", 4)
     ])
     const paced = Stream.mapEffect(changes, (one) => Effect.delay(Effect.succeed(one), "10 seconds"))
-    const running = Leadership.log(Stream.concat(paced, Stream.never))
+    const running = logLeadership(Stream.concat(paced, Stream.never))
     const saying = yield* Effect.forkChild(Effect.provide(running, Logger.layer([logger])), {
       startImmediately: true
     })

@@ -1,6 +1,6 @@
 /** The limits for the memory of clients on machines and in containers of different sizes. */
 import { assert, it } from "@effect/vitest"
-import * as ClientMemory from "../src/node/ClientMemory.ts"
+import * as ClientMemory from "../src/internal/ClientMemory.ts"
 
 const mebibyte = 1024 * 1024
 

@@ -3,25 +3,22 @@
  * has.
  */
 import * as NodeFs from "node:fs"
-import * as NodeHttp from "node:http"
+import * as Http from "node:http"
 import * as NodeHttps from "node:https"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
 import { connect as connectTls, TLSSocket } from "node:tls"
 import { Authority, type Files, type Wanted } from "@effect-raft/test-certificates/Authority"
 import { assert, describe, it } from "@effect/vitest"
-import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as HttpClient from "effect/http/HttpClient"
-import * as HttpServer from "effect/http/HttpServer"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as TestClock from "effect/testing/TestClock"
-import * as ClientEndpoint from "../src/client/ClientEndpoint.ts"
-import * as Ports from "../src/cluster/Ports.ts"
-import * as HttpServing from "../src/node/HttpServer.ts"
+import * as NodeHttp from "../../src/NodeHttp.ts"
+import * as Listener from "../support/Listener.ts"
 
 const authority = new Authority()
 const hourMillis = 3_600_000
@@ -38,10 +35,7 @@ const start = Effect.gen(function* () {
   ])
   const issue = (wanted: Wanted, signer = authority) => signer.issue(directory, wanted)
   const files = issue({ name: "n1" })
-  const services = yield* Layer.build(
-    HttpServing.layer({ listen: Ports.at(0), tls: files }).pipe(Layer.provideMerge(log))
-  )
-  const server = Context.get(services, HttpServer.HttpServer)
+  const server = yield* Effect.provide(Listener.make({ tls: files }), log)
   let served = 0
   yield* server
     .serve(
@@ -51,10 +45,9 @@ const start = Effect.gen(function* () {
       })
     )
     .pipe(Effect.provide(log))
-  assert(server.address._tag !== "UnixPathAddress")
   const logged = (pattern: RegExp) =>
     Effect.repeat(Queue.take(lines), { until: (line) => pattern.test(line) })
-  return { issue, logged, port: server.address.port, served: () => served }
+  return { issue, logged, port: server.port, served: () => served }
 })
 
 interface Answer {
@@ -129,7 +122,7 @@ describe("an HTTPS server", () => {
   it.live("closes a connection in plain text, and logs why", () =>
     Effect.gen(function* () {
       const { logged, port, served } = yield* start
-      assert.isUndefined((yield* ask(port, undefined, { request: NodeHttp.get })).status)
+      assert.isUndefined((yield* ask(port, undefined, { request: Http.get })).status)
       yield* logged(/^Warn: No TLS connection with a client at .*: it uses http: on a port for https:/)
       assert.strictEqual(served(), 0)
     })
@@ -201,7 +194,7 @@ describe("an HTTPS server", () => {
     Effect.gen(function* () {
       const { issue, port } = yield* start
       const expired = issue({ name: "client", fromMillis: -2 * hourMillis, toMillis: -hourMillis })
-      const client = yield* Layer.build(ClientEndpoint.layerHttpWith(expired))
+      const client = yield* Layer.build(NodeHttp.layerClient(expired))
       const status = HttpClient.get(`https://127.0.0.1:${port}`).pipe(
         Effect.flatMap((response) => Effect.as(response.text, response.status)),
         Effect.provideContext(client)

@@ -3,20 +3,16 @@
  * waiting for answers.
  */
 import * as NodeNet from "node:net"
-import { ReserveValueBytes } from "@effect-raft/kv/internal/KvLocal"
 import { assert, describe, it } from "@effect/vitest"
-import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
-import * as HttpServer from "effect/http/HttpServer"
 import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import * as Ports from "../src/cluster/Ports.ts"
-import * as HttpServing from "../src/node/HttpServer.ts"
+import { ReserveBytes } from "../../src/NodeHttp.ts"
+import * as Listener from "../support/Listener.ts"
 
 const mib = 1024 * 1024
 /** More than the system's socket buffers hold for a client that does not read. */
@@ -25,16 +21,15 @@ const large = new Uint8Array(16 * mib)
 const small = new Uint8Array(10_000)
 
 /** A server with a large and a small answer, and one that never ends. It also accepts uploads. */
-const start = Effect.fnUntraced(function* (options: Omit<HttpServing.Options, "listen">) {
-  const services = yield* Layer.build(HttpServing.layer({ listen: Ports.at(0), ...options }))
-  const server = Context.get(services, HttpServer.HttpServer)
+const start = Effect.fnUntraced(function* (options: Listener.Options) {
+  const server = yield* Listener.make(options)
   const asked = { count: 0, copies: 0 }
   /** Opens when the endless answer has its second item. */
   const isChanged = Latch.makeUnsafe()
   const items = Stream.concat(Stream.succeed(large), Stream.fromEffect(Effect.as(isChanged.await, small)))
   /** Reads a large value as the key-value store does. */
   const copyValue = Effect.gen(function* () {
-    const reserve = yield* ReserveValueBytes
+    const reserve = yield* ReserveBytes
     if (!(yield* reserve(large.byteLength))) return HttpServerResponse.empty({ status: 500 })
     asked.copies += 1
     return HttpServerResponse.uint8Array(large)
@@ -49,8 +44,7 @@ const start = Effect.fnUntraced(function* (options: Omit<HttpServing.Options, "l
       return Effect.as(request.text, HttpServerResponse.text("small"))
     })
   )
-  assert(server.address._tag !== "UnixPathAddress")
-  return { port: server.address.port, asked, isChanged }
+  return { port: server.port, asked, isChanged }
 })
 
 /** Sends these bytes and reads nothing. */

@@ -1,0 +1,283 @@
+/**
+ * The admin API that every node with the option `http` serves, and its client: status, membership, leadership transfer
+ * and backup, for any state machine. The `effect-raft` command is built on it.
+ *
+ * @since 0.1.0
+ */
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import type { MembershipChange } from "@effect-raft/core/Membership"
+import * as Data from "effect/Data"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Result from "effect/Result"
+import * as Schedule from "effect/Schedule"
+import * as Stream from "effect/Stream"
+import type { HttpClient } from "effect/http/HttpClient"
+import * as Endpoint from "./Endpoint.ts"
+import { api, type Member, type Status } from "./internal/admin/Api.ts"
+
+export { api, Member, Status } from "./internal/admin/Api.ts"
+export { membersOf } from "./internal/admin/Members.ts"
+
+/**
+ * An operation has failed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class AdminError extends Data.TaggedError("AdminError")<{
+  readonly message: string
+  /**
+   * `Invalid`: the request, the certificate or the endpoints are wrong. `Refused`: the cluster does not allow it in its
+   * current state. `Unavailable`: no leader could be reached in time; a retry is safe. These three have changed nothing.
+   * `OutcomeUnknown`: it may have taken effect; the status shows it.
+   */
+  readonly kind: "Invalid" | "Refused" | "Unavailable" | "OutcomeUnknown"
+  /** Why the leader has refused: the tag of a `MembershipRejection`, or `TransferFailed`. */
+  readonly reason?: string | undefined
+}> {}
+
+/**
+ * The nodes to ask.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** The URL of any node, or of several of one cluster, such as "http://127.0.0.1:7101". */
+  readonly endpoints: ReadonlyArray<string>
+  /** The id of the cluster, as in its status. Nodes of other clusters are not used. Default: that of the endpoints. */
+  readonly clusterId?: string | undefined
+  /** How long an operation is retried while there is no leader. Default: 10 seconds. */
+  readonly timeout?: Duration.Input | undefined
+}
+
+/**
+ * The operations on a cluster. Each finds the leader through the endpoints, and is retried only if it has not taken effect.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Admin {
+  /** The status of the leader, with the members. */
+  readonly status: Effect.Effect<Status, AdminError>
+  /**
+   * Changes the membership, and returns the members when the change is committed. `retryOn` names rejections that are
+   * expected to pass, such as `LearnerLags`.
+   */
+  readonly changeMembership: (
+    change: MembershipChange,
+    options?: { readonly retryOn?: ReadonlyArray<string> }
+  ) => Effect.Effect<ReadonlyArray<Member>, AdminError>
+  /** Transfers leadership to `to`, or to the voter with the longest log, and returns the new leader. */
+  readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, AdminError>
+  /** The bytes of a backup (see `Backup`), from the first endpoint that can make one. */
+  readonly backup: Stream.Stream<Uint8Array, AdminError>
+}
+
+/**
+ * The status of the node at a URL, whether it leads or not. `timeout` is 1 second by default.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const statusOf = (
+  url: string,
+  timeout: Duration.Input = statusTimeout
+): Effect.Effect<Status, Endpoint.EndpointsInvalid | Endpoint.RequestFailed, HttpClient> =>
+  Effect.flatMap(Endpoint.make(api, url), (node) => ask(node, timeout))
+
+/**
+ * The id of the cluster that these nodes belong to, if any of them has one. Fails if they belong to several, or to another
+ * than `expected`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const clusterOf = (
+  nodes: ReadonlyArray<{ readonly url: string; readonly clusterId: string | null }>,
+  expected?: string
+): Effect.Effect<string | undefined, AdminError> => {
+  const members = nodes.filter(({ clusterId }) => clusterId !== null)
+  const wanted = expected ?? members[0]?.clusterId ?? undefined
+  if (members.every(({ clusterId }) => clusterId === wanted)) return Effect.succeed(wanted)
+  const found = members.map(({ clusterId, url }) => `${url} belongs to ${clusterId}`).join(", ")
+  const problem =
+    expected === undefined ? "belong to different clusters" : `do not all belong to cluster ${expected}`
+  return Effect.fail(
+    new AdminError({ kind: "Invalid", message: `The nodes ${problem}: ${found}. Check the endpoints` })
+  )
+}
+
+/**
+ * A client of the admin API. For nodes with TLS, provide `NodeHttp.layerClient`.
+ *
+ * @example
+ * ```ts
+ * import { Effect } from "effect"
+ * import { FetchHttpClient } from "effect/http"
+ * import { Admin } from "@effect-raft/node"
+ *
+ * const drainN1 = Effect.gen(function* () {
+ *   const admin = yield* Admin.make({ endpoints: ["http://127.0.0.1:7101"] })
+ *   const { leader } = yield* admin.status
+ *   if (leader === "n1") yield* admin.transferLeadership()
+ * }).pipe(Effect.provide(FetchHttpClient.layer))
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const make: (options: Options) => Effect.Effect<Admin, Endpoint.EndpointsInvalid, HttpClient> =
+  Effect.fnUntraced(function* ({ clusterId: expected, endpoints, timeout = "10 seconds" }) {
+    if (endpoints.length === 0) return yield* new Endpoint.EndpointsInvalid({ detail: "there is none" })
+    const context = yield* Effect.context<HttpClient>()
+    const given = yield* Effect.forEach(endpoints, (text) =>
+      Effect.map(Endpoint.make(api, text), (node) => ({ text, node }))
+    )
+
+    /** With a `clusterId`, nodes of other clusters refuse its requests. */
+    const nodeAt = (url: string, clusterId: string | undefined) =>
+      Endpoint.make(api, url, { clusterId }).pipe(
+        Effect.mapError(({ message }) => new AdminError({ kind: "Invalid", message })),
+        Effect.provideContext(context)
+      )
+
+    const survey = Effect.gen(function* () {
+      const results = yield* Effect.forEach(
+        given,
+        ({ node, text }) =>
+          Effect.result(Effect.map(ask(node), (status) => ({ ...status, text, url: node.url }))),
+        { concurrency: 16 }
+      )
+      const answers = results.filter(Result.isSuccess).map(({ success }) => success)
+      const problems = results.filter(Result.isFailure).map(({ failure }) => failure.message)
+      return { answers, problems, clusterId: yield* clusterOf(answers, expected) }
+    })
+
+    // A given endpoint is preferred to the URL that other nodes know, because that may be reachable only for them.
+    const leader = Effect.gen(function* () {
+      const { answers, clusterId, problems } = yield* survey
+      let advertised: string | undefined
+      for (const { leader, members, nodeId, text, url } of answers) {
+        if (leader === nodeId) return yield* nodeAt(text, clusterId)
+        const http = members.find(({ id }) => id === leader)?.http
+        if (typeof http === "string") advertised ??= http
+        else
+          problems.push(
+            `${url} ${leader === null ? "knows no leader" : `does not know the URL of ${leader}`}`
+          )
+      }
+      if (advertised !== undefined) return yield* nodeAt(advertised, clusterId)
+      return yield* new AdminError({
+        kind: "Unavailable",
+        message: `No leader found: ${problems.join("; ")}`
+      })
+    })
+
+    const retry = <A>(attempt: Effect.Effect<A, AdminError>, retryOn: ReadonlyArray<string> = []) =>
+      Effect.flatMap(Monotonic.within(Duration.toMillis(timeout)), (isWithin) =>
+        Effect.retry(attempt, {
+          while: ({ kind, reason = "" }) =>
+            (kind === "Unavailable" || retryOn.includes(reason)) && isWithin(),
+          schedule: Schedule.spaced("200 millis")
+        })
+      )
+
+    const atLeader = <A>(call: (operator: Operator) => Effect.Effect<A, OperatorFailure>) =>
+      Effect.flatMap(leader, ({ request }) =>
+        Effect.mapError(
+          request(({ operator }) => call(operator), operationTimeout),
+          ofOperation
+        )
+      )
+
+    const backup = Effect.flatMap(survey, ({ clusterId }) =>
+      Effect.firstSuccessOf(endpoints.map((url) => Effect.flatMap(nodeAt(url, clusterId), beginBackup)))
+    )
+
+    return {
+      status: retry(Effect.flatMap(leader, (node) => Effect.mapError(ask(node), ofRead))),
+      changeMembership: (payload, options) =>
+        retry(
+          atLeader((operator) =>
+            Effect.map(operator.changeMembership({ payload }), ({ members }) => members)
+          ),
+          options?.retryOn
+        ),
+      transferLeadership: (payload = {}) =>
+        retry(
+          atLeader((operator) => Effect.map(operator.transferLeadership({ payload }), ({ leader }) => leader))
+        ),
+      backup: Stream.unwrap(retry(backup))
+    }
+  })
+
+type Node = Endpoint.Endpoint<typeof api>
+type Operator = Endpoint.Client<typeof api>["operator"]
+type OperatorFailure = Effect.Error<ReturnType<Operator["changeMembership"]>>
+
+const statusTimeout = "1 second"
+
+/** The timeout of one request. Nodes answer sooner. */
+const operationTimeout = "30 seconds"
+
+const ask = ({ request }: Node, timeout: Duration.Input = statusTimeout) =>
+  request<Status, never>(({ node }) => node.status({}), timeout, { preflight: false })
+
+/** Rejections that end by themselves soon. */
+const passing: ReadonlySet<string> = new Set(["NothingCommittedYet", "ChangeInFlight", "TransferInProgress"])
+
+const ofRead = ({ kind, message }: Pick<Endpoint.RequestFailed, "kind" | "message">): AdminError =>
+  new AdminError({ kind: kind === "Refused" ? "Refused" : "Unavailable", message })
+
+const ofOperation = (
+  error: Exclude<OperatorFailure, Endpoint.Undeclared> | Endpoint.RequestFailed
+): AdminError => {
+  const { message } = error
+  if (!("error" in error))
+    return error.kind === "NoAnswer" ? new AdminError({ kind: "OutcomeUnknown", message }) : ofRead(error)
+  switch (error.error) {
+    case "OutcomeUnknown":
+      return new AdminError({ kind: "OutcomeUnknown", message })
+    case "OperationRefused":
+      return new AdminError({
+        kind: passing.has(error.reason) ? "Unavailable" : "Refused",
+        message,
+        reason: error.reason
+      })
+    case "NotLeader":
+    case "Unavailable":
+      return new AdminError({ kind: "Unavailable", message })
+    case "BadRequest":
+    case "Forbidden":
+      return new AdminError({ kind: "Invalid", message })
+  }
+}
+
+/** The timeouts for the first piece of a backup, and between two pieces. */
+const firstPieceTimeout = "5 seconds"
+const nextPieceSeconds = 60
+
+const beginBackup = ({ request, url }: Node) => {
+  const interrupted = (detail: string) =>
+    new AdminError({ kind: "Refused", message: `The backup from ${url} was interrupted: ${detail}` })
+  return Effect.mapBoth(
+    request(({ node }) => node.backup({}), firstPieceTimeout),
+    {
+      onFailure: (error) =>
+        ofRead({
+          kind: "error" in error ? "NotSent" : error.kind,
+          message: `No node can make a backup: ${"error" in error ? `${url}: ${error.message}` : error.message}`
+        }),
+      onSuccess: (bytes) =>
+        bytes.pipe(
+          Stream.mapError(({ message }) => interrupted(message)),
+          Stream.timeoutOrElse({
+            duration: Duration.seconds(nextPieceSeconds),
+            orElse: () => Stream.fail(interrupted(`no data for ${nextPieceSeconds} s`))
+          })
+        )
+    }
+  )
+}

@@ -1,0 +1,130 @@
+/**
+ * The HTTP server of a node, and how an application adds routes to it.
+ *
+ * `NodeRaft.layer(Counter, { http })` starts the server with the routes of `Admin.api`. Routes that are added get the same
+ * protection: TLS with certificate roles, a check of the `Host` header, no changes from pages of other sites, the header
+ * `raft-cluster-id`, and bounds for connections, bodies (64 KiB) and memory.
+ *
+ * @since 0.1.0
+ */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type { TransportError } from "@effect-raft/core/RaftTransport"
+import type { CredentialsInvalid, TlsFiles } from "@effect-raft/transport-tcp/Tls"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type * as HttpApi from "effect/http-api/HttpApi"
+import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
+import type { HttpClient } from "effect/http/HttpClient"
+import type { RefuseBadRequests } from "./internal/http/ApiError.ts"
+import { type Node, Server } from "./internal/http/Service.ts"
+import type { Options, Security } from "./internal/http/Settings.ts"
+
+export {
+  apiError,
+  BadRequest,
+  failureOf,
+  Forbidden,
+  OutcomeUnknown,
+  RefuseBadRequests,
+  Unavailable
+} from "./internal/http/ApiError.ts"
+export { CrossSite, RestOfPath, Role, type Rules } from "./internal/http/Rules.ts"
+export { Node, ReserveBytes, Server } from "./internal/http/Service.ts"
+export type { Options, Security } from "./internal/http/Settings.ts"
+
+/**
+ * What a node with the option `http` provides to the layers that add routes.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export type NodeHttp = Server | Node | RefuseBadRequests
+
+/**
+ * Serves an `HttpApi` on the node's server, and adds it to `/docs`. The annotations {@link Role} and {@link CrossSite}
+ * say who may call an endpoint; without them, anything but a read needs the role `operator`.
+ *
+ * @example
+ * ```ts
+ * import { Effect, Layer, Schema } from "effect"
+ * import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiGroup } from "effect/http-api"
+ * import { StateMachine } from "@effect-raft/core"
+ * import { NodeHttp, NodeRaft } from "@effect-raft/node"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const increment = HttpApiEndpoint.post("increment", "/increment", {
+ *   error: [NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
+ * }).annotate(NodeHttp.Role, "writer")
+ * const api = HttpApi.make("counter").add(HttpApiGroup.make("counter").add(increment))
+ *
+ * const handlers = HttpApiBuilder.group(api, "counter", (handlers) =>
+ *   Effect.map(Counter, (counter) =>
+ *     handlers.handle("increment", () => Effect.mapError(counter.Increment(), NodeHttp.failureOf))
+ *   )
+ * )
+ *
+ * const members = { n1: "127.0.0.1:7001" }
+ * const node = NodeRaft.layer(Counter, { nodeId: "n1", members, directory: "data", http: "127.0.0.1:7101" })
+ * const app = NodeHttp.layerApi(api).pipe(Layer.provide(handlers), Layer.provideMerge(node))
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerApi = <Id extends string, Groups extends HttpApiGroup.Constraint>(
+  api: HttpApi.HttpApi<Id, Groups>
+): Layer.Layer<never, never, Server | HttpApiGroup.ToService<Id, Groups>> =>
+  Layer.effectDiscard(Server.use((server) => server.addApi(api)))
+
+/** Node's modules are loaded on demand, so that a client that only imports an API does not need them. */
+const load = (options: Options & Security) =>
+  Effect.all({
+    settings: Effect.flatMap(
+      Effect.promise(() => import("./internal/http/Settings.ts")),
+      ({ resolve }) => resolve(options)
+    ),
+    serve: Effect.promise(() => import("./internal/http/Serve.ts"))
+  })
+
+/**
+ * The server with the admin API, for a node that `NodeRaft.layer` did not start: one of several groups in a process, or a
+ * node with other adapters. Pass `Counter.Node`, and start the node with `attributes: { http: url }`, so that its peers
+ * know the URL.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = <R>(
+  node: Effect.Effect<RaftNode.Any, never, R>,
+  options: Options & Security
+): Layer.Layer<NodeHttp, InvalidOptions | TransportError, R> =>
+  Layer.unwrap(
+    Effect.zipWith(load(options), node, ({ serve, settings }, node) => serve.layer(settings, node))
+  )
+
+/**
+ * The same server without a node and without routes, for a gateway in front of a cluster.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerServer = (
+  options: Options & Security
+): Layer.Layer<Server, InvalidOptions | TransportError> =>
+  Layer.unwrap(Effect.map(load(options), ({ serve, settings }) => serve.layerServer(settings)))
+
+/**
+ * An `HttpClient` for nodes with TLS. It presents the certificate in these files, and picks up a renewed one. Without TLS,
+ * any `HttpClient` works.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerClient = (tls: TlsFiles): Layer.Layer<HttpClient, CredentialsInvalid> =>
+  Layer.unwrap(Effect.promise(async () => (await import("./internal/http/HttpClient.ts")).layer(tls)))

@@ -1,0 +1,51 @@
+/**
+ * What `NodeRaft.launch` does while the node runs, and when it stops.
+ */
+import type { RaftStatus } from "@effect-raft/core/RaftNode"
+import * as Cause from "effect/Cause"
+import * as DateTime from "effect/DateTime"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Stream from "effect/Stream"
+
+/** Clients wait during an election, and the first line of a log takes longer than a write. */
+const logDelay = "1 second"
+
+/** Logs each term in which the node becomes the leader, with the time, a second later. */
+export const logLeadership = <E>(changes: Stream.Stream<RaftStatus, E>): Effect.Effect<void, E> =>
+  changes.pipe(
+    Stream.filter(({ role }) => role === "Leader"),
+    Stream.mapEffect((status) => Effect.map(DateTime.now, (since) => ({ ...status, since }))),
+    Stream.changesWith((one, other) => one.term === other.term),
+    Stream.runForEach(({ nodeId, since, term }) =>
+      Effect.logInfo(`${nodeId} leads in term ${term} since ${DateTime.formatIso(since)}`).pipe(
+        Effect.delay(logDelay),
+        Effect.forkChild
+      )
+    ),
+    Effect.annotateLogs({ fiber: "leadership" })
+  )
+
+/**
+ * Transfers leadership while clients are still connected, so that they continue with the next leader. A follower fails at
+ * once. If the whole cluster is stopped there is no successor, so the wait is limited to an election timeout.
+ */
+export const handOver = <A, E>(
+  transfer: Effect.Effect<A, E>,
+  electionTimeout: Duration.Input
+): Effect.Effect<void> => Effect.ignore(Effect.timeoutOption(transfer, electionTimeout))
+
+/**
+ * `runMain` answers a signal by interrupting the main fiber, and then exits with 130, which a supervisor takes for a
+ * crash. The interrupted effect cannot change that code; only a listener of the process can.
+ */
+export const exitWithZeroIfStopped = (exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> =>
+  Effect.sync(() => {
+    if (Exit.isFailure(exit) && Cause.hasInterruptsOnly(exit.cause))
+      process.off("exit", toZero).on("exit", toZero)
+  })
+
+const toZero = (code: number): void => {
+  if (code === 130) process.exitCode = 0
+}

@@ -1,0 +1,158 @@
+/**
+ * The declaration of the admin API. The routes, their rules, the OpenAPI document and the client are made from it.
+ */
+import { MembershipChange } from "@effect-raft/core/Membership"
+import * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Schema from "effect/Schema"
+import * as HttpApi from "effect/http-api/HttpApi"
+import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
+import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
+import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
+import * as OpenApi from "effect/http-api/OpenApi"
+import * as ApiError from "../http/ApiError.ts"
+import { CrossSite, Role } from "../http/Rules.ts"
+
+/**
+ * One member of the cluster.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const Member = Schema.Struct({
+  id: Schema.String,
+  /** Its address for other nodes. */
+  address: Schema.String,
+  /**
+   * A voter counts for the majority, a learner does not. While one set of voters replaces another, "joining" are voters only in the new
+   * set, and "leaving" only in the old one.
+   */
+  membership: Schema.Literals(["voter", "learner", "joining", "leaving"]),
+  /** The URL of its HTTP API, if known. */
+  http: Schema.NullOr(Schema.String),
+  /** Its address for native clients, if known. */
+  clients: Schema.NullOr(Schema.String),
+  /** Why it and this node refuse each other, if they do. */
+  refusal: Schema.NullOr(Schema.String)
+})
+export type Member = typeof Member.Type
+
+/**
+ * The status of a node.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export const Status = Schema.Struct({
+  clusterName: Schema.String,
+  /** The cluster's random id; `null` while the node belongs to no cluster. */
+  clusterId: Schema.NullOr(Schema.String),
+  nodeId: Schema.String,
+  role: RaftNode.Role,
+  term: Schema.Natural,
+  leader: Schema.NullOr(Schema.String),
+  commitIndex: Schema.Natural,
+  appliedIndex: Schema.Natural,
+  lastIndex: Schema.Natural,
+  health: RaftNode.Health,
+  /** The name of the state machine. */
+  machine: Schema.String,
+  /** The version of the state machine that the cluster runs. It rises when all nodes have a newer release. */
+  machineVersion: Schema.Natural,
+  members: Schema.Array(Member)
+}).annotate({ identifier: "Status" })
+export type Status = typeof Status.Type
+
+/** 200: the node knows a leader, is up to date, and its disk works. */
+export const Healthy = Schema.Struct({ status: Schema.tag("ok"), leader: Schema.String })
+
+/** 503: the check has failed. */
+export const Unhealthy = Schema.Struct({
+  status: Schema.tag("unavailable"),
+  leader: Schema.NullOr(Schema.String),
+  reason: Schema.String
+}).pipe(HttpApiSchema.status(503))
+
+/** The answers to probes, which need no certificate. So they say nothing about the cluster. */
+export const ProbeOk = Schema.Struct({ status: Schema.tag("ok") })
+export const ProbeFailed = Schema.Struct({ status: Schema.tag("unavailable") }).pipe(
+  HttpApiSchema.status(503)
+)
+
+/** The bytes of a backup (see `Backup` in the core). */
+export const backupContentType = "application/vnd.effect-raft.backup"
+
+const status = HttpApiEndpoint.get("status", "/status", { success: Status }).annotate(
+  OpenApi.Summary,
+  "The status of this node"
+)
+
+const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, error: Unhealthy }).annotate(
+  OpenApi.Summary,
+  "Whether this node knows a leader and is up to date, and its disk works. For load balancers"
+)
+
+const livez = HttpApiEndpoint.get("livez", "/livez", { success: ProbeOk, error: ProbeFailed })
+  .annotate(OpenApi.Summary, "Whether this node runs. If not, restart it")
+  .annotate(Role, "anyone")
+
+const readyz = HttpApiEndpoint.get("readyz", "/readyz", { success: ProbeOk, error: ProbeFailed })
+  .annotate(OpenApi.Summary, "Whether this node is healthy and has applied everything that is committed")
+  .annotate(Role, "anyone")
+
+const metrics = HttpApiEndpoint.get("metrics", "/metrics", {
+  success: Schema.String.pipe(
+    HttpApiSchema.asText({ contentType: "text/plain; version=0.0.4; charset=utf-8" })
+  )
+}).annotate(OpenApi.Summary, "Metrics for Prometheus")
+
+const backup = HttpApiEndpoint.get("backup", "/backup", {
+  success: HttpApiSchema.StreamUint8Array({ contentType: backupContentType }),
+  error: ApiError.Unavailable
+})
+  .annotate(
+    OpenApi.Summary,
+    "A backup of the whole state, for `effect-raft restore`. A node makes one at a time"
+  )
+  // A page of another site cannot read a backup, but could keep others from making one.
+  .annotate(CrossSite, false)
+
+const operationErrors = [
+  ApiError.Forbidden,
+  ApiError.NotLeader,
+  ApiError.OperationRefused,
+  ApiError.Unavailable,
+  ApiError.OutcomeUnknown
+] as const
+
+/** The members of the cluster. */
+const Members = Schema.Struct({ members: Schema.Array(Member) })
+
+const changeMembership = HttpApiEndpoint.post("changeMembership", "/membership", {
+  payload: MembershipChange,
+  success: Members,
+  error: operationErrors
+}).annotate(OpenApi.Summary, "Change the members of the cluster. Returns when the change is committed")
+
+const transferLeadership = HttpApiEndpoint.post("transferLeadership", "/leadership", {
+  payload: Schema.Struct({
+    to: Schema.optionalKey(
+      Schema.String.annotate({ description: "The new leader; by default the voter with the longest log" })
+    )
+  }),
+  success: Schema.Struct({ leader: Schema.String }),
+  error: operationErrors
+}).annotate(OpenApi.Summary, "Transfer the leadership. Returns the new leader")
+
+/**
+ * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`; `POST /membership` and `/leadership`. The last
+ * two need the role `operator`, and only the leader accepts them.
+ *
+ * @category api
+ * @since 0.1.0
+ */
+export const api = HttpApi.make("effect-raft-admin").add(
+  HttpApiGroup.make("node").add(status, health, livez, readyz, metrics, backup),
+  HttpApiGroup.make("operator")
+    .add(changeMembership, transferLeadership)
+    .middleware(ApiError.RefuseBadRequests)
+)

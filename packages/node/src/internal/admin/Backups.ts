@@ -1,0 +1,112 @@
+/**
+ * Backups of a running node, one at a time.
+ *
+ * During a backup, the state machine keeps the previous state too. So a backup ends if its client reads nothing for
+ * {@link patienceMillis}, and its stream then fails.
+ */
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type { NonEmptyReadonlyArray } from "effect/Array"
+import * as Data from "effect/Data"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import type * as Pull from "effect/Pull"
+import * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as ApiError from "../http/ApiError.ts"
+import { backupContentType } from "./Api.ts"
+
+export interface Backups {
+  /**
+   * A response with a backup of the current state. It ends with the request's Scope, also if the body is never read.
+   */
+  readonly take: Effect.Effect<
+    HttpServerResponse.HttpServerResponse,
+    typeof ApiError.Unavailable.Type,
+    Scope.Scope
+  >
+}
+
+/** How long a client may read nothing. */
+export const patienceMillis = 60_000
+
+/** The client has read nothing for too long. */
+class ReaderTooSlow extends Data.TaggedError("ReaderTooSlow")<{}> {}
+
+/** A backup that is being read. */
+interface Reading {
+  /** `undefined` after the end. */
+  pieces: Pull.Pull<NonEmptyReadonlyArray<Uint8Array>> | undefined
+  /** Holds the stream of the pieces. */
+  readonly scope: Scope.Closeable
+  /** When the client last read a piece. */
+  takenMillis: number
+}
+
+export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
+  let reading: Reading | undefined
+
+  const claim = Effect.suspend(() => {
+    if (reading !== undefined) return busy
+    reading = { pieces: undefined, scope: Scope.makeUnsafe(), takenMillis: 0 }
+    return Effect.succeed(reading)
+  })
+
+  const end = (ended: Reading) =>
+    Effect.suspend(() => {
+      ended.pieces = undefined
+      if (reading === ended) reading = undefined
+      return Scope.close(ended.scope, Exit.void)
+    })
+
+  const watch = (watched: Reading): Effect.Effect<void> =>
+    Effect.gen(function* () {
+      const stillMillis = (yield* Monotonic.currentMillis) - watched.takenMillis
+      if (stillMillis >= patienceMillis) return yield* end(watched)
+      yield* Effect.sleep(patienceMillis - stillMillis)
+      return yield* watch(watched)
+    })
+
+  const take = Effect.gen(function* () {
+    const begun = yield* Effect.acquireRelease(claim, end)
+    const { clusterName, snapshot } = yield* node.backup.pipe(
+      Effect.mapError(ApiError.unavailable),
+      // Only `begun` refers to the bytes, so that its end releases the state.
+      Effect.flatMap(({ bytes, header }) =>
+        Effect.map(Scope.provide(Stream.toPull(bytes), begun.scope), (pieces) => {
+          begun.pieces = pieces
+          return header
+        })
+      )
+    )
+    begun.takenMillis = yield* Monotonic.currentMillis
+    yield* watch(begun).pipe(Effect.annotateLogs({ fiber: "backup-watch" }), Effect.forkScoped)
+    return HttpServerResponse.stream(contentsOf(begun), {
+      contentType: backupContentType,
+      headers: { "content-disposition": `attachment; filename="${clusterName}-${snapshot.lastIndex}.backup"` }
+    })
+  })
+
+  return { take }
+}
+
+const contentsOf = (reading: Reading): Stream.Stream<Uint8Array, ReaderTooSlow> =>
+  Stream.fromPull(
+    Effect.succeed(
+      Effect.flatMap(
+        Monotonic.currentMillis,
+        (nowMillis): Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, ReaderTooSlow> => {
+          reading.takenMillis = nowMillis
+          return reading.pieces ?? Effect.fail(new ReaderTooSlow())
+        }
+      )
+    )
+  )
+
+const busy = Effect.fail<typeof ApiError.Unavailable.Type>({
+  error: "Unavailable",
+  message: "this node is making another backup; wait until it has ended, or use another node",
+  outcome: "none",
+  reason: "Overloaded"
+})

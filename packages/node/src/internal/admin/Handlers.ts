@@ -1,0 +1,132 @@
+/**
+ * The handlers for the node's status, metrics and backups, and for operators.
+ */
+import type { RaftError } from "@effect-raft/core/RaftError"
+import * as Membership from "@effect-raft/core/Membership"
+import * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
+import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
+import * as ApiError from "../http/ApiError.ts"
+import * as Api from "./Api.ts"
+import * as Backups from "./Backups.ts"
+import { membersOf, urlOf } from "./Members.ts"
+
+export interface Options {
+  readonly node: RaftNode.Any
+  /** This node's URL. */
+  readonly url: () => string
+  /** Samples the application's gauges. */
+  readonly scrape: Effect.Effect<void>
+}
+
+export const layer = (options: Options) => Layer.merge(layerNode(options), layerOperator(options))
+
+const layerNode = ({ node, scrape, url }: Options) =>
+  HttpApiBuilder.group(
+    Api.api,
+    "node",
+    Effect.fnUntraced(function* (handlers) {
+      let failure: RaftError | undefined
+      yield* node.failure.pipe(
+        Effect.catch((error) => Effect.sync(() => void (failure = error))),
+        Effect.annotateLogs({ fiber: "health" }),
+        Effect.forkScoped
+      )
+      const backups = Backups.make(node)
+      const running = Effect.suspend(() => (failure === undefined ? Effect.void : Effect.fail(failure)))
+      // A linearizable read waits until this node has applied everything that is committed now. Without a leader it fails.
+      const caughtUp = node.read(() => undefined)
+      const healthy = Effect.filterOrFail(node.status, ({ health }) => health.state === "Healthy")
+
+      return handlers.handleAll({
+        backup: () => backups.take,
+        // The schema drops the other fields of the node's status.
+        status: () =>
+          Effect.map(node.status, (status) => ({
+            ...status,
+            machine: node.machineName,
+            members: membersOf(node, url(), status)
+          })),
+        health: () =>
+          Effect.flatMap(node.status, (status) =>
+            failure === undefined ? serving(status) : unhealthy(status.leader, failure.message)
+          ),
+        livez: () => probe(running),
+        readyz: () => probe(Effect.all([running, caughtUp, healthy])),
+        metrics: () => Effect.andThen(scrape, PrometheusMetrics.format())
+      })
+    })
+  )
+
+const probe = Effect.mapBoth({
+  onSuccess: (): typeof Api.ProbeOk.Type => ({ status: "ok" }),
+  onFailure: (): typeof Api.ProbeFailed.Type => ({ status: "unavailable" })
+})
+
+const unhealthy = (leader: string | null, reason: string): Effect.Effect<never, typeof Api.Unhealthy.Type> =>
+  Effect.fail({ status: "unavailable", leader, reason })
+
+const serving = ({
+  health,
+  leader,
+  membership,
+  missingFounders,
+  nodeId,
+  refusals
+}: RaftNode.RaftStatus): Effect.Effect<typeof Api.Healthy.Type, typeof Api.Unhealthy.Type> =>
+  missingFounders.length > 0
+    ? unhealthy(
+        leader,
+        `the cluster is created when all founding members have answered; missing: ${missingFounders.join(", ")}` +
+          reasonsOf(refusals)
+      )
+    : leader === null && health.state !== "DiskStalled"
+      ? unhealthy(
+          null,
+          "the node knows no leader" +
+            (Membership.isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
+            reasonsOf(refusals)
+        )
+      : leader === null || health.state !== "Healthy"
+        ? unhealthy(leader, RaftNode.describeHealth(health))
+        : Effect.succeed({ status: "ok", leader })
+
+const reasonsOf = (refusals: RaftNode.RaftStatus["refusals"]): string =>
+  refusals.map(({ reason }) => `; ${reason}`).join("")
+
+/** Requests are not forwarded; other nodes answer with the leader's URL. */
+const layerOperator = ({ node, url }: Options) => {
+  const failureOf = (error: RaftError) => {
+    const { message, outcome, reason } = error
+    // First, so that no reason can be mapped to "no effect" by mistake.
+    if (outcome === "unknown") return ApiError.failureOf(error)
+    switch (reason._tag) {
+      case "NotLeader": {
+        const { leader } = reason
+        const at = leader === null ? null : urlOf(node, url(), leader)
+        return ApiError.NotLeader.make({ message, leader, url: at })
+      }
+      case "MembershipRejected":
+        return ApiError.OperationRefused.make({ message, reason: reason.rejection._tag })
+      case "TransferFailed":
+        return ApiError.OperationRefused.make({ message, reason: reason._tag })
+      default:
+        return ApiError.unavailable(error)
+    }
+  }
+  return HttpApiBuilder.group(Api.api, "operator", (handlers) =>
+    handlers.handleAll({
+      changeMembership: ({ payload }) =>
+        Effect.zipWith(node.changeMembership(payload), node.status, (membership, { refusals }) => ({
+          members: membersOf(node, url(), { membership, refusals })
+        })).pipe(Effect.mapError(failureOf)),
+      transferLeadership: ({ payload }) =>
+        Effect.mapBoth(node.transferLeadership(payload), {
+          onSuccess: (leader) => ({ leader }),
+          onFailure: failureOf
+        })
+    })
+  )
+}

@@ -1,0 +1,42 @@
+/**
+ * The members of a cluster as the admin API shows them.
+ */
+import * as Membership from "@effect-raft/core/Membership"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type { Member } from "./Api.ts"
+
+/**
+ * The members according to the status of a node, whose own URL is `url`. It knows the URLs of the others from their
+ * attribute `http`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const membersOf = (
+  node: RaftNode.Any,
+  url: string,
+  { membership, refusals }: Pick<RaftNode.RaftStatus, "membership" | "refusals">
+): ReadonlyArray<Member> => {
+  const sets = Membership.votingSets(membership)
+  return Membership.allMembers(membership).map(({ address, id }) => {
+    const votes = sets.map((set) => set.includes(id))
+    return {
+      id,
+      address,
+      membership: votes.every(Boolean)
+        ? "voter"
+        : votes.includes(true)
+          ? votes[0] === true
+            ? "joining"
+            : "leaving"
+          : "learner",
+      http: urlOf(node, url, id),
+      clients: node.clientAddressOf(id) ?? null,
+      refusal: refusals.find(({ nodeId }) => nodeId === id)?.reason ?? null
+    }
+  })
+}
+
+/** The URL of a node's HTTP API; `null` if unknown. */
+export const urlOf = (node: RaftNode.Any, ownUrl: string, id: string): string | null =>
+  id === node.nodeId ? ownUrl : (node.attributesOf(id)["http"] ?? null)

@@ -1,0 +1,159 @@
+/**
+ * The errors of the HTTP API: JSON with a name in `error` and a sentence in `message`. `outcome` says whether a failed write may have taken
+ * effect: `none` or `unknown`.
+ */
+import { CertificateRole } from "@effect-raft/core/CertificateRole"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as HttpApiMiddleware from "effect/http-api/HttpApiMiddleware"
+import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
+
+/**
+ * The schema of an error response with this status: `{ error: name, message, ...fields }`.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const apiError = <const Name extends string, Fields extends Schema.Struct.Fields>(
+  status: number,
+  name: Name,
+  description: string,
+  fields: Fields
+) =>
+  Schema.Struct({ error: Schema.tag(name), message: Schema.String, ...fields })
+    .annotate({ identifier: name, description })
+    .pipe(HttpApiSchema.status(status))
+
+/**
+ * 400: a part of the request is invalid.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const BadRequest = apiError(400, "BadRequest", "The request is invalid; nothing was done.", {
+  in: Schema.Literals(["path", "query", "headers", "body"])
+})
+
+/**
+ * 403: the certificate of the client does not allow the request.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const Forbidden = apiError(
+  403,
+  "Forbidden",
+  "The client's certificate does not allow this; nothing was changed.",
+  {
+    outcome: Schema.tag("none"),
+    /** The role of the certificate; `null` if it has none. */
+    role: Schema.NullOr(CertificateRole),
+    /** The role that the request needs. */
+    needed: CertificateRole
+  }
+)
+
+const UnavailableBody = apiError(
+  503,
+  "Unavailable",
+  "The request had no effect. Retry it, here or on another node.",
+  {
+    outcome: Schema.tag("none"),
+    /** The tag of a `RaftError`'s reason. */
+    reason: Schema.String
+  }
+)
+
+/** The pause before a client retries after a 503. */
+const retryAfterSeconds = "1"
+
+/**
+ * 503: the request had no effect. It has the header `Retry-After`.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const Unavailable = UnavailableBody.pipe(
+  HttpApiSchema.encodeToWithHeaders(
+    { body: UnavailableBody, headers: { "retry-after": Schema.optionalKey(Schema.String) } },
+    {
+      decode: ({ body }) => body,
+      encode: (body) => ({ body, headers: { "retry-after": retryAfterSeconds } })
+    }
+  )
+)
+
+/**
+ * 504: the write may have taken effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const OutcomeUnknown = apiError(
+  504,
+  "OutcomeUnknown",
+  "The write may have taken effect, or may still do so. A read shows it.",
+  {
+    outcome: Schema.tag("unknown"),
+    index: Schema.optionalKey(Schema.Natural),
+    term: Schema.optionalKey(Schema.Natural)
+  }
+)
+
+/**
+ * The middleware that answers with `BadRequest` if a request does not match the schemas of its endpoint.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class RefuseBadRequests extends HttpApiMiddleware.Service<RefuseBadRequests>()(
+  "@effect-raft/node/NodeHttp/RefuseBadRequests",
+  { error: BadRequest }
+) {}
+
+const parts = { Params: "path", Query: "query", Headers: "headers", Payload: "body" } as const
+
+export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(RefuseBadRequests, (error) =>
+  // A response that does not fit its own schema is a defect of the server, not of the client.
+  error.kind === "Body" || error.kind === "ResponseHeaders"
+    ? Effect.fail(error)
+    : Effect.fail<typeof BadRequest.Type>({
+        error: "BadRequest",
+        message: error.cause.message.replaceAll(/\s*\n\s*/g, " "),
+        in: parts[error.kind]
+      })
+)
+
+/**
+ * The response to a failed command: 504 if it may have taken effect, otherwise 503.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const failureOf = (error: RaftError): typeof Unavailable.Type | typeof OutcomeUnknown.Type =>
+  error.outcome === "unknown"
+    ? { error: "OutcomeUnknown", message: error.message, outcome: "unknown" }
+    : unavailable(error)
+
+/** The response to a failed read. */
+export const unavailable = ({ message, reason }: RaftError): typeof Unavailable.Type => ({
+  error: "Unavailable",
+  message,
+  outcome: "none",
+  reason: reason._tag
+})
+
+/** 421: only the leader can do this. `leader` and `url` are `null` if unknown. */
+export const NotLeader = apiError(421, "NotLeader", "Only the leader can do this; nothing was changed.", {
+  outcome: Schema.tag("none"),
+  leader: Schema.NullOr(Schema.String),
+  url: Schema.NullOr(Schema.String)
+})
+
+/** 409: the leader refuses the request. */
+export const OperationRefused = apiError(409, "OperationRefused", "Refused; nothing was changed.", {
+  outcome: Schema.tag("none"),
+  /** The tag of a `MembershipRejection`, or `TransferFailed`. */
+  reason: Schema.String
+})

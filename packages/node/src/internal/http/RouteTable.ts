@@ -1,0 +1,101 @@
+/**
+ * The routes of a server with their rules. The table matches paths with the router's own algorithm and settings, so
+ * another spelling of a path is no way around its rules.
+ */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as HttpApi from "effect/http-api/HttpApi"
+import * as FindMyWay from "effect/http/FindMyWay"
+import * as HttpRouter from "effect/http/HttpRouter"
+import * as Rules from "./Rules.ts"
+
+const config = {
+  // Node's limit for all headers, including the URL.
+  maxParamLength: 16 * 1024,
+  caseSensitive: true,
+  ignoreDuplicateSlashes: false,
+  ignoreTrailingSlash: false,
+  useSemicolonDelimiter: false
+} as const
+
+const methods = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"] as const
+
+export type RouteTable = Effect.Success<typeof make>
+
+export const make = Effect.gen(function* () {
+  const router = yield* Effect.provideService(HttpRouter.make, HttpRouter.RouterConfig, config)
+  const table = FindMyWay.make<Partial<Rules.Rules>>(config)
+  /** The paths before parameters with `RestOfPath`. */
+  const prefixes: Array<string> = []
+  const apis: Array<HttpApi.Top> = []
+
+  const add = (route: HttpRouter.Route<unknown>, rules: Partial<Rules.Rules> = {}): Effect.Effect<void> =>
+    Effect.suspend(() => {
+      table.on(route.method === "*" ? methods : route.method, route.path, rules)
+      // The requirement only tracks the route's errors, which the server turns into responses.
+      return router.addAll([route]) as Effect.Effect<void>
+    })
+
+  /** Records an API, and returns the router with which `HttpApiBuilder` adds its routes. */
+  const routerFor = (api: HttpApi.Top): HttpRouter.HttpRouter => {
+    const rules = new Map<string, Rules.Rules>()
+    HttpApi.reflect(api, {
+      onGroup: () => undefined,
+      onEndpoint: ({ endpoint, mergedAnnotations }) => {
+        rules.set(keyOf(endpoint), Rules.ofEndpoint(endpoint, mergedAnnotations))
+        if (Context.getOrUndefined(mergedAnnotations, Rules.RestOfPath) === true)
+          prefixes.push(endpoint.path.slice(0, endpoint.path.indexOf(":")))
+      }
+    })
+    apis.push(api)
+    return {
+      ...router,
+      addAll: (routes) =>
+        Effect.forEach(
+          routes as ReadonlyArray<unknown> as ReadonlyArray<HttpRouter.Route<unknown>>,
+          (route) => add(route, rules.get(keyOf(route))),
+          { discard: true }
+        )
+    }
+  }
+
+  /** The path that the router gets; `undefined` if it is not percent-encoded UTF-8. */
+  const canonical = (path: string): string | undefined => {
+    const prefix = prefixes.find((candidate) => path.startsWith(candidate))
+    const decoded = decode(path.slice(prefix?.length))
+    if (decoded === undefined) return undefined
+    return prefix === undefined ? path : prefix + encodeURIComponent(decoded)
+  }
+
+  /** The rules of the route for a canonical path; `undefined` if there is no route. */
+  const find = (method: string, path: string): Rules.Rules | undefined => {
+    const found = table.find(method, path) ?? (method === "HEAD" ? table.find("GET", path) : undefined)
+    return found && { ...Rules.defaultsOf(method), ...found.handler }
+  }
+
+  return {
+    add,
+    routerFor,
+    canonical,
+    find,
+    apis: apis as ReadonlyArray<HttpApi.Top>,
+    methodsAt: (path: string): ReadonlyArray<string> =>
+      methods.filter((method) => find(method, path) !== undefined),
+    handle: router.asHttpEffect()
+  }
+})
+
+/** The router doubles colons that do not begin a parameter. */
+const keyOf = ({ method, path }: { readonly method: string; readonly path: string }): string =>
+  `${method} ${path.replaceAll("::", ":")}`
+
+export const pathOf = (url: string): string => url.slice(0, url.search(/[?#]|$/))
+
+/** `undefined` if the text is not percent-encoded UTF-8. */
+export const decode = (raw: string): string | undefined => {
+  try {
+    return decodeURIComponent(raw)
+  } catch {
+    return undefined
+  }
+}

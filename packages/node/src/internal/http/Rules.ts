@@ -1,0 +1,71 @@
+/**
+ * Who may send a request to a route. The rules are annotations of an `HttpApi` endpoint, or options of a plain route.
+ */
+import type { CertificateRole } from "@effect-raft/core/CertificateRole"
+import * as Context from "effect/Context"
+import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
+
+/**
+ * The rules of a route. They are checked before its handler runs.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Rules {
+  /**
+   * The role that a client's certificate needs (docs/guides/tls.md). Without TLS, every client has every role. A route for
+   * `reader` must change nothing. A route for `anyone` is a probe: it needs no certificate and is exempt from the limit of
+   * connections. Default: `reader` for GET, HEAD and OPTIONS, otherwise `operator`.
+   */
+  readonly role: CertificateRole | "anyone"
+  /** Whether a page of another site may send the request. Default: true for GET, HEAD and OPTIONS, otherwise false. */
+  readonly crossSite: boolean
+  /** The content types that a body may have; empty for any. Default: for a POST endpoint, those of its payload. */
+  readonly contentTypes: ReadonlyArray<string>
+}
+
+/**
+ * The annotation for {@link Rules.role}, on an endpoint, a group or an API.
+ *
+ * @category annotations
+ * @since 0.1.0
+ */
+export class Role extends Context.Service<Role, Rules["role"]>()("@effect-raft/node/NodeHttp/Role") {}
+
+/**
+ * The annotation for {@link Rules.crossSite}, on an endpoint, a group or an API.
+ *
+ * @category annotations
+ * @since 0.1.0
+ */
+export class CrossSite extends Context.Service<CrossSite, boolean>()(
+  "@effect-raft/node/NodeHttp/CrossSite"
+) {}
+
+/**
+ * The annotation for a path with one parameter at its end, such as `/files/:name`: the parameter is the whole rest of the
+ * path, including slashes.
+ *
+ * @category annotations
+ * @since 0.1.0
+ */
+export class RestOfPath extends Context.Service<RestOfPath, true>()(
+  "@effect-raft/node/NodeHttp/RestOfPath"
+) {}
+
+const read: Rules = { role: "reader", crossSite: true, contentTypes: [] }
+const change: Rules = { role: "operator", crossSite: false, contentTypes: [] }
+
+/** The rules of a route without annotations, and of a request without a route. */
+export const defaultsOf = (method: string): Rules =>
+  method === "GET" || method === "HEAD" || method === "OPTIONS" ? read : change
+
+export const ofEndpoint = (
+  { method, payload }: HttpApiEndpoint.Top,
+  annotations: Context.Context<never>
+): Rules => ({
+  role: Context.getOrUndefined(annotations, Role) ?? defaultsOf(method).role,
+  crossSite: Context.getOrUndefined(annotations, CrossSite) ?? defaultsOf(method).crossSite,
+  // A form can POST without a CORS preflight, but cannot set these types. Other methods always have a preflight.
+  contentTypes: method === "POST" ? Array.from(payload.keys()) : []
+})

@@ -1,0 +1,74 @@
+/**
+ * The services through which layers add routes to the HTTP server of a node.
+ */
+import type { CertificateRole } from "@effect-raft/core/CertificateRole"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
+import type * as Metric from "effect/Metric"
+import type * as Scope from "effect/Scope"
+import type * as Stream from "effect/Stream"
+import type * as HttpApi from "effect/http-api/HttpApi"
+import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
+import type { HttpClient } from "effect/http/HttpClient"
+import type * as HttpRouter from "effect/http/HttpRouter"
+import type { HttpServerRequest } from "effect/http/HttpServerRequest"
+import type { HttpServerResponse } from "effect/http/HttpServerResponse"
+import type { Rules } from "./Rules.ts"
+
+/**
+ * A running HTTP server.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class Server extends Context.Service<
+  Server,
+  {
+    /** The URL at which clients and other nodes reach the server. */
+    readonly url: string
+    /** The port at which it listens. */
+    readonly port: number
+    /** Serves an `HttpApi`, and adds it to `/docs`. `NodeHttp.layerApi` is the same as a layer. */
+    readonly addApi: <Id extends string, Groups extends HttpApiGroup.Constraint>(
+      api: HttpApi.HttpApi<Id, Groups>
+    ) => Effect.Effect<void, never, HttpApiGroup.ToService<Id, Groups>>
+    /** Serves a route that is not part of an API, such as a page. */
+    readonly addRoute: (route: HttpRouter.Route<unknown>, rules?: Partial<Rules>) => Effect.Effect<void>
+    /** Whether the server has a route for such a request. */
+    readonly hasRoute: (method: string, path: string) => boolean
+    /** Completes when the server begins to stop. It then waits two seconds for open responses. */
+    readonly stopping: Effect.Effect<void>
+    /** An uncached response without an end of its own, such as server-sent events. It ends at `stopping`. */
+    readonly stream: (body: Stream.Stream<Uint8Array>, contentType: string) => HttpServerResponse
+    /** Runs `sample` before each answer of `/metrics`, until the scope closes. For gauges. */
+    readonly onScrape: (sample: Effect.Effect<void>) => Effect.Effect<void, never, Scope.Scope>
+    /** Samples the gauges, and returns all metrics of the process. */
+    readonly metrics: Effect.Effect<ReadonlyArray<Metric.Metric.Snapshot>>
+    /** The role of a request's client; `undefined` without TLS, `null` if its certificate has none or has expired. */
+    readonly roleOf: (request: HttpServerRequest) => CertificateRole | null | undefined
+    /** A client for requests to other nodes, with this server's certificate. */
+    readonly client: Layer.Layer<HttpClient>
+  }
+>()("@effect-raft/node/NodeHttp/Server") {}
+
+/**
+ * The node that the server belongs to, for routes that work with any state machine.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class Node extends Context.Service<Node, RaftNode.Any>()("@effect-raft/node/NodeHttp/Node") {}
+
+/**
+ * Reserves memory for a large response before the handler builds it, and returns false if the server has none left. The
+ * server then answers with 503, whatever the handler returns. Responses are counted without this too, but only once they exist.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export const ReserveBytes = Context.Reference<(bytes: number) => Effect.Effect<boolean>>(
+  "@effect-raft/node/NodeHttp/ReserveBytes",
+  { defaultValue: () => () => Effect.succeed(true) }
+)

@@ -1,0 +1,113 @@
+/**
+ * The options of an HTTP server, checked before anything is started.
+ */
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import * as Tls from "@effect-raft/transport-tcp/Tls"
+import * as ByteSize from "effect/ByteSize"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Inspectable from "effect/Inspectable"
+import * as Option from "effect/Option"
+import * as Result from "effect/Result"
+import * as Host from "effect/net/Host"
+import * as NetAddress from "effect/net/NetAddress"
+
+/**
+ * The address and the limits of an HTTP server.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** The address to listen at, such as "127.0.0.1:7101". */
+  readonly listen: string
+  /** The URL for clients and other nodes. Required if `listen` is every address. Default: that of `listen`. */
+  readonly url?: string | undefined
+  /** Host names that clients use, besides that of `url`, `localhost` and IP addresses. Requests for others get 403. */
+  readonly allowedHosts?: ReadonlyArray<string> | undefined
+  /** How long an idle connection stays open. Use more than the load balancer's timeout. Default: 75 seconds. */
+  readonly keepAliveTimeout?: Duration.Input | undefined
+  /** Further connections get 503. Default: a quarter of the files that the process may open, at most 10,000. */
+  readonly maxConnections?: number | undefined
+  /**
+   * The memory for request bodies in transfer and for unread responses, of all connections together. At the limit, large
+   * requests get 503. Default: 256 MiB, or a sixteenth of the memory if that is less.
+   */
+  readonly maxHeldBytes?: ByteSize.Input | undefined
+}
+
+/**
+ * How connections are protected.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Security {
+  /** The certificate of this process. The other end must present one too. Default: connections are not encrypted. */
+  readonly tls?: Tls.TlsFiles | undefined
+  /** Whether connections without `tls` may leave this machine. Default: false. */
+  readonly insecure?: boolean | undefined
+}
+
+const names: ReadonlyArray<keyof Options> = [
+  "listen",
+  "url",
+  "allowedHosts",
+  "keepAliveTimeout",
+  "maxConnections",
+  "maxHeldBytes"
+]
+
+export type Settings = Effect.Success<ReturnType<typeof resolve>>
+
+export const resolve = Effect.fnUntraced(function* (options: Options & Security) {
+  const { allowedHosts = [], insecure = false, maxConnections, tls, url } = options
+  const invalid = (option: keyof Options, expected: string) =>
+    new InvalidOptions({
+      option: `http.${option}`,
+      detail: `invalid value "${Inspectable.toStringUnknown(options[option])}": expected ${expected}`
+    })
+  const required = <A>(value: Option.Option<A>, option: keyof Options, expected: string) =>
+    Option.isSome(value) ? Effect.succeed(value.value) : Effect.fail(invalid(option, expected))
+
+  // A typo would silently leave the default.
+  const unknown = Object.keys(options).find((name) => ![...names, "tls", "insecure"].includes(name))
+  if (unknown !== undefined) {
+    const detail = `unknown option; expected one of: ${names.join(", ")}`
+    return yield* new InvalidOptions({ option: `http.${unknown}`, detail })
+  }
+  const address = Result.getSuccess(Host.hostPortFromString(options.listen))
+  const listen = yield* required(address, "listen", 'an address such as "127.0.0.1:7101"')
+  if (tls === undefined && !insecure && !Tls.isLoopback(listen.host))
+    return yield* invalid("listen", "a loopback address. Set tls, or insecure if the network can be trusted")
+  const isEveryAddress = NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host)
+  if (url === undefined ? isEveryAddress : !/^https?:$/.test(URL.parse(url)?.protocol ?? ""))
+    return yield* invalid("url", 'the URL at which clients reach this node, such as "https://db-1:7101"')
+  if (maxConnections !== undefined && !(Number.isInteger(maxConnections) && maxConnections > 0))
+    return yield* invalid("maxConnections", "a positive integer")
+  const keepAlive = Option.filter(
+    Duration.fromInput(options.keepAliveTimeout ?? "75 seconds"),
+    Duration.isFinite
+  )
+  return {
+    listen,
+    tls,
+    allowedHosts,
+    maxConnections,
+    /** The URL, given the actual port. */
+    urlAt: (port: number): string =>
+      url ??
+      `${tls === undefined ? "http" : "https"}://${Host.formatHostPort(Host.hostPortUnsafe(listen.host, port))}`,
+    keepAliveTimeoutMillis: Math.ceil(
+      Duration.toMillis(yield* required(keepAlive, "keepAliveTimeout", 'a duration such as "75 seconds"'))
+    ),
+    maxHeldBytes:
+      options.maxHeldBytes === undefined
+        ? undefined
+        : yield* required(
+            Option.flatMap(ByteSize.fromInput(options.maxHeldBytes), ByteSize.toNumber),
+            "maxHeldBytes",
+            'a size such as "256 MiB"'
+          )
+  }
+})

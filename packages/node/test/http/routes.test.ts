@@ -1,0 +1,183 @@
+/** Routes that an application adds to the server of its node, and the rules that their annotations give them. */
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { Authority } from "@effect-raft/test-certificates/Authority"
+import { assert, describe, it } from "@effect/vitest"
+import * as Context from "effect/Context"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Metric from "effect/Metric"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as HttpApi from "effect/http-api/HttpApi"
+import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
+import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
+import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
+import * as HttpClient from "effect/http/HttpClient"
+import * as HttpClientRequest from "effect/http/HttpClientRequest"
+import * as HttpRouter from "effect/http/HttpRouter"
+import { addresses, temporaryDirectory } from "../support/Places.ts"
+import * as Serving from "../support/Serving.ts"
+import { Total } from "../support/Total.ts"
+
+const api = HttpApi.make("total").add(
+  HttpApiGroup.make("total").add(
+    HttpApiEndpoint.post("add", "/add", {
+      payload: Schema.Struct({ by: Schema.Int }),
+      error: [NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
+    }).annotate(NodeHttp.Role, "writer"),
+    HttpApiEndpoint.post("unannotated", "/unannotated"),
+    HttpApiEndpoint.get("secret", "/secret")
+      .annotate(NodeHttp.Role, "operator")
+      .annotate(NodeHttp.CrossSite, false),
+    HttpApiEndpoint.get("echo", "/echo/:rest", {
+      params: { rest: Schema.String },
+      success: Schema.String
+    }).annotate(NodeHttp.RestOfPath, true)
+  )
+)
+
+const routes = Layer.provide(
+  NodeHttp.layerApi(api),
+  HttpApiBuilder.group(api, "total", (handlers) =>
+    Effect.map(Total, (total) =>
+      handlers.handleAll({
+        add: ({ payload }) => Effect.mapError(total.Add(payload), NodeHttp.failureOf),
+        unannotated: () => Effect.void,
+        secret: () => Effect.void,
+        echo: ({ params }) => Effect.succeed(params.rest)
+      })
+    )
+  )
+)
+
+const start = (options?: Parameters<typeof Serving.layer>[0]) =>
+  Effect.map(Layer.build(Layer.provideMerge(routes, Serving.layer(options))), (context) => ({
+    server: Context.get(context, NodeHttp.Server),
+    total: Context.get(context, Total)
+  }))
+
+const ask = (url: string, init?: RequestInit) =>
+  Effect.promise(async () => {
+    const response = await fetch(url, init)
+    return { status: response.status, headers: response.headers, text: await response.text() }
+  })
+
+const add = { method: "POST", body: '{"by":2}', headers: { "content-type": "application/json" } }
+
+describe("an endpoint of the application", () => {
+  it.live("is served with the cluster's header, and is in the OpenAPI document", () =>
+    Effect.gen(function* () {
+      const { server, total } = yield* start()
+      const { headers, status } = yield* ask(`${server.url}/add`, add)
+      assert.strictEqual(status, 204)
+      assert.match(headers.get("raft-cluster-id") ?? "", /^[0-9a-f]{32}$/)
+      assert.strictEqual(yield* total.state(), 2)
+      const { paths } = JSON.parse((yield* ask(`${server.url}/openapi.json`)).text) as { paths: object }
+      assert.includeMembers(Object.keys(paths), ["/add", "/status"])
+    })
+  )
+
+  it.live("gets its method, content type and cross-site rule from its definition", () =>
+    Effect.gen(function* () {
+      const { url } = (yield* start()).server
+      const foreign = { "sec-fetch-site": "cross-site" }
+      const answers = yield* Effect.all([
+        ask(`${url}/add`),
+        ask(`${url}/%61dd`, { ...add, headers: { "content-type": "text/plain" } }),
+        ask(`${url}/add`, { ...add, headers: { ...add.headers, ...foreign } }),
+        ask(`${url}/secret`, { headers: foreign }),
+        ask(`${url}/echo/a`, { headers: foreign })
+      ])
+      assert.deepStrictEqual(
+        answers.map(({ status }) => status),
+        [405, 415, 403, 403, 200]
+      )
+      assert.strictEqual(answers[0].headers.get("allow"), "POST")
+    })
+  )
+
+  it.live("can take the rest of the path as its parameter", () =>
+    Effect.gen(function* () {
+      const { url } = (yield* start()).server
+      assert.strictEqual((yield* ask(`${url}/echo/a//b%25%2Fc`)).text, '"a//b%/c"')
+      assert.strictEqual((yield* ask(`${url}/echo/%E9`)).status, 400)
+    })
+  )
+
+  it.live("needs the annotated role, and without an annotation a change needs an operator", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const authority = new Authority()
+      const { url } = (yield* start({ tls: authority.issue(directory, { name: "n1", role: "node" }) })).server
+      const statuses = (role: string) =>
+        Effect.forEach(
+          [
+            HttpClientRequest.get(`${url}/echo/a`),
+            HttpClientRequest.bodyText(HttpClientRequest.post(`${url}/add`), add.body, "application/json"),
+            HttpClientRequest.post(`${url}/unannotated`),
+            HttpClientRequest.get(`${url}/secret`)
+          ],
+          (request) => Effect.map(HttpClient.execute(request), ({ status }) => status)
+        ).pipe(Effect.provide(NodeHttp.layerClient(authority.issue(directory, { name: role, role }))))
+      assert.deepStrictEqual(yield* statuses("reader"), [200, 403, 403, 403])
+      assert.deepStrictEqual(yield* statuses("writer"), [200, 204, 403, 403])
+      assert.deepStrictEqual(yield* statuses("operator"), [200, 204, 204, 204])
+    })
+  )
+
+  it.live("answers 503 and not 404 while the application is still starting", () =>
+    Effect.gen(function* () {
+      const listening = yield* Deferred.make<string>()
+      const slow = Layer.effectDiscard(
+        NodeHttp.Server.use(({ url }) => Effect.andThen(Deferred.succeed(listening, url), Effect.never))
+      )
+      yield* Effect.forkScoped(NodeRaft.launch(Total, Layer.provideMerge(slow, Serving.layer())))
+      const url = yield* Deferred.await(listening)
+      assert.strictEqual((yield* ask(`${url}/add`, add)).status, 503)
+      assert.strictEqual((yield* ask(`${url}/livez`)).status, 200)
+    })
+  )
+})
+
+it.live("/metrics samples the application's gauges first", () =>
+  Effect.gen(function* () {
+    const { server } = yield* start()
+    yield* server.onScrape(Metric.update(Metric.gauge("test_sampled"), 7))
+    assert.match((yield* ask(`${server.url}/metrics`)).text, /^test_sampled 7$/m)
+  })
+)
+
+it.live("an endless response ends without an error when the server stops", () =>
+  Effect.gen(function* () {
+    const response = yield* Effect.scoped(
+      Effect.gen(function* () {
+        const { server } = yield* start()
+        const body = Stream.encodeText(Stream.concat(Stream.make("first"), Stream.never))
+        yield* server.addRoute(HttpRouter.route("GET", "/endless", server.stream(body, "text/plain")))
+        return yield* Effect.promise(() => fetch(`${server.url}/endless`))
+      })
+    )
+    assert.strictEqual(yield* Effect.promise(() => response.text()), "first")
+  })
+)
+
+it.live("invalid HTTP options are refused with their name", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const { n1, n2 } = yield* addresses
+    const refusal = (http: string | NodeHttp.Options, insecure = false) =>
+      Layer.build(NodeRaft.layer(Total, { nodeId: "n1", members: { n1 }, directory, http, insecure })).pipe(
+        Effect.scoped,
+        Effect.flip,
+        Effect.map(({ message }) => message)
+      )
+    assert.match(yield* refusal("7101"), /^http\.listen: invalid value "7101": expected an address/)
+    assert.match(yield* refusal("0.0.0.0:7101"), /^http\.listen: .*Set tls, or insecure/)
+    assert.match(yield* refusal("0.0.0.0:7101", true), /^http\.url: /)
+    assert.match(yield* refusal({ listen: n2, url: "db-1" }), /^http\.url: invalid value "db-1"/)
+    assert.match(yield* refusal({ listen: n2, maxHeldBytes: -1 }), /^http\.maxHeldBytes: /)
+    assert.match(yield* refusal(n1), /^Cannot listen for clients at .*: the port is in use/)
+  })
+)

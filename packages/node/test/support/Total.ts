@@ -1,0 +1,8 @@
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as Schema from "effect/Schema"
+
+export class Total extends StateMachine.Service<Total>()("test/Total", {
+  state: Schema.Int,
+  initial: 0,
+  commands: { Add: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + by }) } }
+}) {}
