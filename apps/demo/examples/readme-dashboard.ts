@@ -1,7 +1,6 @@
 import { Effect, Layer } from "effect"
 import { FetchHttpClient } from "effect/http"
 import { NodeHttpServer, NodeRuntime } from "@effect/platform-node"
-import * as Raft from "@effect-raft/core/internal/Raft"
 import { Dashboard } from "@effect-raft/dashboard"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
@@ -20,7 +19,7 @@ const server = KvServer.serve((options) =>
 )
 const node = server.pipe(
   Layer.provide(Kv.layer),
-  Layer.provide(Raft.layer(KvMachine, { nodeId, members: { [nodeId]: listen }, attributes: { http: url } })),
+  Layer.provide(KvMachine.layer({ nodeId, members: { [nodeId]: listen }, attributes: { http: url } })),
   Layer.provide(NodeRaft.layerServices({ listen, directory: "data/dashboard" })),
   Layer.provide(NodeHttpServer.layer(() => createServer(), { host: "127.0.0.1", port }))
 )

@@ -1,7 +1,6 @@
 import { Effect, Layer } from "effect"
 import { FetchHttpClient } from "effect/http"
 import { NodeHttpServer } from "@effect/platform-node"
-import * as Raft from "@effect-raft/core/internal/Raft"
 import { Kv, putText } from "@effect-raft/kv/Kv"
 import * as KvClient from "@effect-raft/kv/KvClient"
 import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
@@ -13,14 +12,14 @@ export const node = (nodeId: string, members: Readonly<Record<string, string>>, 
   const url = `http://127.0.0.1:${port}`
   return KvServer.layer({ url }).pipe(
     Layer.provideMerge(Kv.layer),
-    Layer.provide(Raft.layer(KvMachine, { nodeId, members, attributes: { http: url } })),
+    Layer.provide(KvMachine.layer({ nodeId, members, attributes: { http: url } })),
     Layer.provide(NodeHttpServer.layer(() => createServer(), { host: "127.0.0.1", port }))
   )
 }
 
 // Elsewhere: the same service over the network.
 export const remote = (...endpoints: ReadonlyArray<string>) =>
-  KvClient.layer({ endpoints }).pipe(Layer.provide(FetchHttpClient.layer))
+  Kv.layer.pipe(Layer.provide(KvClient.layer({ endpoints })), Layer.provide(FetchHttpClient.layer))
 
 // Runs with either.
 export const program = Effect.gen(function* () {

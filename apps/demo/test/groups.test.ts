@@ -4,10 +4,8 @@
  */
 import * as NodePath from "node:path"
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import * as Raft from "@effect-raft/core/internal/Raft"
-import type { Options } from "@effect-raft/core/internal/Raft"
+import type { Options } from "@effect-raft/core/RaftNode"
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
@@ -33,7 +31,7 @@ interface Place {
   readonly directory: string
 }
 
-const kvOf = ({ members, nodeId }: Place) => Raft.layer(KvMachine, { nodeId, members })
+const kvOf = ({ members, nodeId }: Place) => KvMachine.layer({ nodeId, members })
 const counterOf = ({ members, nodeId }: Place) => Counter.layer({ nodeId, members, groupId: "counter" })
 
 /** What the groups of a node share. */
@@ -59,7 +57,7 @@ const start = Effect.fnUntraced(function* (place: Place) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const services = yield* Layer.buildWithScope(node(place), scope)
   return {
-    kv: Context.get(services, KvMachine.Raft),
+    kv: Context.get(services, KvMachine.Node),
     counter: Context.get(services, Counter),
     stop: Scope.close(scope, Exit.void)
   }
@@ -72,7 +70,7 @@ it.live("two groups of one program serve their clients, also after one node was 
     const endpoints = all.map(({ clients }) => clients)
     const clients = yield* Layer.build(
       Layer.merge(
-        KvClient.layerNative({ endpoints }),
+        Layer.provide(Layer.fresh(Kv.layer), KvMachine.layerClient({ endpoints })),
         Counter.layerClient({ endpoints, groupId: "counter" })
       ).pipe(Layer.provide(TcpClientTransport.layer()))
     )
@@ -83,8 +81,7 @@ it.live("two groups of one program serve their clients, also after one node was 
     expect(yield* counter.Increment({ by: 2 })).toBe(2)
 
     yield* first!.stop
-    // The connection to n1 may close only now, and then the outcome of the first attempt is unknown.
-    yield* Effect.retry(kv.put("without n1", value), { times: 1 })
+    yield* kv.put("without n1", value)
     expect(yield* counter.Increment({ by: 3 })).toBe(5)
 
     const again = yield* start(all[0]!)
@@ -112,12 +109,12 @@ it.live("a group that is closed and opened again on running nodes continues, and
           return { counter: Context.get(services, Counter), close: Scope.close(scope, Exit.void) }
         })
         const services = yield* Effect.provide(Layer.build(kvOf(place)), shared)
-        return { open, kv: Context.get(services, KvMachine.Raft) }
+        return { open, store: Context.get(services, KvMachine), kv: Context.get(services, KvMachine.Node) }
       }),
       { concurrency: "unbounded" }
     )
     const kv = nodes[0]!.kv
-    yield* kv.propose({ _tag: "Put", key: "k", value: Uint8Array.of(1) })
+    yield* nodes[0]!.store.Put({ key: "k", value: Uint8Array.of(1) })
     let opened = yield* Effect.forEach(nodes, ({ open }) => open(), { concurrency: "unbounded" })
     for (let round = 1; round <= 6; round++) {
       const at = round % nodes.length
@@ -141,9 +138,9 @@ it.live("a new node joins both groups of a node that is their only voter", () =>
     const open = Effect.fnUntraced(function* (place: Place, initial: Pick<Options, "join" | "members">) {
       const shared = yield* Layer.build(sharedOf(place))
       return yield* Effect.forEach(["default", "second"], (groupId) =>
-        Layer.build(Raft.layer(KvMachine, { nodeId: place.nodeId, groupId, ...initial })).pipe(
+        Layer.build(KvMachine.layer({ nodeId: place.nodeId, groupId, ...initial })).pipe(
           Effect.provide(shared),
-          Effect.map((services) => Context.get(services, KvMachine.Raft))
+          Effect.map((services) => Context.get(services, KvMachine.Node))
         )
       )
     })

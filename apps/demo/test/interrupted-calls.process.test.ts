@@ -6,7 +6,6 @@
 import * as Raft from "@effect-raft/core/internal/Raft"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
@@ -19,6 +18,7 @@ import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import * as Ports from "../src/cluster/Ports.ts"
 
+const { machine } = KvMachine.internals
 const ids = ["n1", "n2", "n3"] as const
 const rounds = 100
 const callsOfRound = 100
@@ -41,7 +41,7 @@ const startAll = Effect.gen(function* () {
     ids,
     (nodeId, i) =>
       Layer.build(
-        Raft.layer(KvMachine, { nodeId, members }).pipe(
+        Raft.layer(machine, { nodeId, members }).pipe(
           Layer.provide(TcpClientServer.layer({ listen: clients[i]! })),
           Layer.provide(MemoryStorage.layer),
           Layer.provide(TcpTransport.layer({ listen: addresses[i]! }))
@@ -50,18 +50,21 @@ const startAll = Effect.gen(function* () {
     { concurrency: "unbounded" }
   )
   const client = yield* Layer.build(
-    KvClient.layerNative({ endpoints: clients }).pipe(Layer.provide(TcpClientTransport.layer()))
+    Layer.provide(
+      Layer.fresh(Kv.layer),
+      KvMachine.layerClient({ endpoints: clients, exactlyOnce: false })
+    ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
   const lonely = yield* Layer.build(
-    Raft.layer(KvMachine, { nodeId: ids[0], members: membersAt(6) }).pipe(
+    Raft.layer(machine, { nodeId: ids[0], members: membersAt(6) }).pipe(
       Layer.provide(MemoryStorage.layer),
       Layer.provide(TcpTransport.layer({ listen: addresses[6]! }))
     )
   )
   return {
-    rafts: nodes.map((node) => Context.get(node, KvMachine.Raft)),
+    rafts: nodes.map((node) => Context.get(node, machine.Raft)),
     kv: Context.get(client, Kv),
-    lonely: Context.get(lonely, KvMachine.Raft)
+    lonely: Context.get(lonely, machine.Raft)
   }
 })
 
@@ -70,9 +73,10 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
     const { kv, lonely, rafts } = yield* startAll
     const value = Uint8Array.of(1)
     yield* kv.put("first", value)
-    const callsOf = (raft: (typeof KvMachine.Raft)["Service"]) => [
-      raft.propose({ _tag: "Put", key: "k", value }),
-      raft.read((view) => view.get("k"))
+    const put = { _tag: "Put", key: "k", value }
+    const callsOf = (raft: (typeof machine.Raft)["Service"]) => [
+      raft.propose(put),
+      raft.read(() => undefined)
     ]
     const served: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
       kv.put("k", value),

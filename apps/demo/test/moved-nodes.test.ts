@@ -2,7 +2,6 @@
  * Nodes that restart at other addresses than those in their log, over real sockets, because the simulated network has
  * no addresses.
  */
-import * as Raft from "@effect-raft/core/internal/Raft"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
@@ -29,18 +28,18 @@ const machines = Effect.gen(function* () {
     const members = Object.fromEntries(ids.map((id, i) => [id, addressOf(ports[i]!)]))
     const scope = yield* Scope.fork(yield* Effect.scope)
     scopes.set(nodeId, scope)
-    const node = Raft.layer(KvMachine, { nodeId, members }).pipe(
+    const node = KvMachine.layer({ nodeId, members }).pipe(
       Layer.provide(Layer.succeed(RaftStorage, disk.storage)),
       Layer.provide(TcpTransport.layer({ listen: members[nodeId]! }))
     )
-    return Context.get(yield* Layer.buildWithScope(node, scope), KvMachine.Raft)
+    const services = yield* Layer.buildWithScope(node, scope)
+    return { ...Context.get(services, KvMachine.Node), ...Context.get(services, KvMachine) }
   })
   const stop = (nodeId: NodeId) => Scope.close(scopes.get(nodeId)!, Exit.void)
   return { start, stop }
 })
 
-const put = (raft: (typeof KvMachine.Raft)["Service"], key: string) =>
-  raft.propose({ _tag: "Put", key, value: Uint8Array.of(1) })
+const put = (raft: KvMachine["Service"], key: string) => raft.Put({ key, value: Uint8Array.of(1) })
 
 it.live("a cluster keeps working after one member, and then all members, restart at other addresses", () =>
   Effect.gen(function* () {

@@ -1,7 +1,7 @@
 /** A client of the native protocol while the leader is killed. */
 import { expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -26,7 +26,9 @@ scenario("with sessions every write is acknowledged and kept although the leader
     const nodes = yield* Effect.forEach(yield* Serving.places(3), serve, { concurrency: 3 })
     const endpoints = nodes.map(({ address }) => address)
     const client = yield* Layer.build(
-      KvClient.layerNative({ endpoints, exactlyOnce: true }).pipe(Layer.provide(TcpClientTransport.layer()))
+      Layer.provide(Layer.fresh(Kv.layer), KvMachine.layerClient({ endpoints, exactlyOnce: true })).pipe(
+        Layer.provide(TcpClientTransport.layer())
+      )
     )
     const kv = Context.get(client, Kv)
     yield* kv.put("first", bytes)

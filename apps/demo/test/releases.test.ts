@@ -10,7 +10,6 @@ import { UnsupportedFormat } from "@effect-raft/core/RaftStorage"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
 import { Term } from "@effect-raft/core/internal/model/Term"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Preamble from "@effect-raft/transport-tcp/internal/frames/Preamble"
 import { assert, describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -62,12 +61,9 @@ for (const version of versions) {
         yield* Effect.gen(function* () {
           expect(yield* Store.answersTo(Object.keys(http))).toMatchObject(http)
           const { applied, session } = read("session.json") as Store.Once
-          const raft = yield* KvMachine.Raft
-          const repeated = yield* raft.sessions.propose({
-            session: { index: LogIndex.make(session.index), term: Term.make(session.term) },
-            sequence: 0,
-            acknowledgedBelow: 0,
-            command: Store.repeatable
+          const repeated = yield* Store.sendOnce({
+            index: LogIndex.make(session.index),
+            term: Term.make(session.term)
           })
           expect(repeated).toEqual(applied)
         }).pipe(Effect.provide(Store.layer(directory)))

@@ -74,7 +74,7 @@ const sendNative = (port: number, tls: Files, requests: ReturnType<typeof Reques
       clusterName: ClusterName.make("effect-raft"),
       clusterId: null,
       groupId: defaultGroup,
-      machineName: KvMachine.machine.name,
+      machineName: KvMachine.key,
       handler: {
         onAnswers: (batch) => {
           for (const answer of batch) if (answer._tag !== "End") answers.set(answer.id, answer)

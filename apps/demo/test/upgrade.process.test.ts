@@ -14,6 +14,7 @@ import { scenario, temporaryDirectory, until } from "./Command.ts"
 import * as EarlierRelease from "./EarlierRelease.ts"
 import * as Http from "./Http.ts"
 import * as Serving from "./Serving.ts"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 
 /** Writes new keys one after the other. A write whose outcome is unknown is sent again, which changes nothing. */
 const writeForever = Effect.fnUntraced(function* (kv: Kv["Service"], name: string, into: Acknowledged) {
@@ -28,7 +29,9 @@ const storeOf = <E>(client: Layer.Layer<Kv, E>) =>
   Effect.map(Layer.build(client), (context) => Context.get(context, Kv))
 
 const overHttp = (endpoints: ReadonlyArray<string>) =>
-  storeOf(Layer.provide(KvClient.layer({ endpoints }), FetchHttpClient.layer))
+  storeOf(
+    Layer.provide(Layer.provide(Layer.fresh(Kv.layer), KvClient.layer({ endpoints })), FetchHttpClient.layer)
+  )
 
 /** The acknowledged keys that a node does not have, with their value and their revision or a later one. */
 const lostAt = Effect.fnUntraced(function* (url: string, written: Acknowledged) {
@@ -59,10 +62,13 @@ describe("a rolling upgrade", () => {
       const nodes = yield* Effect.forEach(places, (place) => serve(place, earlier), { concurrency: 3 })
 
       const urls = places.map(({ url }) => url)
-      const native = KvClient.layerNative({
-        endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
-        exactlyOnce: true
-      })
+      const native = Layer.provide(
+        Layer.fresh(Kv.layer),
+        KvMachine.layerClient({
+          endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
+          exactlyOnce: true
+        })
+      )
       const clients = [
         ["native", yield* storeOf(Layer.provide(native, TcpClientTransport.layer()))],
         ["http", yield* overHttp(urls)]

@@ -9,6 +9,8 @@
 import * as Schema from "effect/Schema"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 
+export { ByteSlab } from "./internal/model/ByteSlab.ts"
+
 /**
  * Both functions throw for an invalid input. The caller owns the encoded bytes, and equal values must have equal bytes on
  * every node. A decoded value may contain views of the bytes: a state machine must copy what it keeps of a command, or the

@@ -151,10 +151,7 @@ export const Service =
        * another node, so handlers must not depend on it.
        */
       readonly state: S
-      /**
-       * For a Structure a function. It gets the context of the node's layer, whose References may set what differs
-       * between nodes, such as the size of a cache.
-       */
+      /** For a Structure a function, because every node needs its own. */
       readonly initial: D.InitialOf<S>
       /** Replicated through the log. `apply` returns the next `state` with the `success`, or an `error`. */
       readonly commands: D.Payloads<CP> &

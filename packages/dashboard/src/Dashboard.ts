@@ -23,6 +23,11 @@ import type { HttpClient } from "effect/http/HttpClient"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Notes from "./internal/Notes.ts"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type { FileSystem } from "effect/FileSystem"
+import type { Path } from "effect/Path"
+import type { HttpPlatform } from "effect/http/HttpPlatform"
+import type { ChildProcessSpawner } from "effect/process/ChildProcessSpawner"
 
 /** The node that serves the page. */
 export interface Options {
@@ -44,11 +49,13 @@ const unchecked = HttpServerResponse.jsonUnsafe(
   { status: 500 }
 )
 
+type Needs = RaftNode.Of<KvMachine> | ChildProcessSpawner | FileSystem | HttpPlatform | Path
+
 /** Adds the page to the routes of this node. */
 export const layer = (options: Options) =>
   HttpRouter.use(
     Effect.fnUntraced(function* (router) {
-      const raft = yield* KvMachine.Raft
+      const raft = yield* KvMachine.Node
       const scope = yield* Effect.scope
       const notes = yield* Notes.make
       // `raft.failure` reports a failure.
@@ -61,7 +68,7 @@ export const layer = (options: Options) =>
         const { layer } = yield* Effect.promise(() => import("./internal/NodeRoutes.ts"))
         const client = yield* options.client
         return yield* HttpRouter.toHttpEffect(layer({ ...options, client, notes }))
-      }).pipe(Scope.provide(scope), Effect.provideContext(yield* Effect.context()))
+      }).pipe(Scope.provide(scope), Effect.provideContext(yield* Effect.context<Needs>()))
       // After a failure, the next request tries again: the process may only have had too many open files.
       const routes = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
       const answer = Effect.flatMap(Routes.IsChecked, (isChecked) =>

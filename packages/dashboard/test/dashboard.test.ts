@@ -1,5 +1,5 @@
 /** The routes of a node's dashboard on a server without those of the key-value store. */
-import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as Routes from "@effect-raft/kv/internal/http/Routes"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
@@ -18,8 +18,8 @@ it.effect(
   "without the routes that check requests, the dashboard obeys no request and says what is missing",
   () =>
     Effect.gen(function* () {
-      const cluster = yield* TestCluster.make(KvMachine, { size: 1, seed: "1" })
-      const raft = cluster.raft(yield* cluster.awaitLeader())
+      const cluster = yield* RaftTest.make(KvMachine, { size: 1, seed: "1" })
+      const raft = cluster.node(yield* cluster.awaitLeader())
       const dashboard = Dashboard.layer({
         url: null,
         client: Effect.die(new Error("No other node is asked")),
@@ -27,7 +27,7 @@ it.effect(
       })
       const handle = yield* HttpRouter.toHttpEffect(
         Layer.provide(dashboard, [
-          Layer.succeed(KvMachine.Raft, raft),
+          Layer.succeed(KvMachine.Node, raft),
           NodeHttpServer.layerHttpServices,
           NodeServices.layer
         ])
@@ -50,8 +50,8 @@ it.effect(
 
 it.effect("if the first request cannot load the dashboard, the next one tries again", () =>
   Effect.gen(function* () {
-    const cluster = yield* TestCluster.make(KvMachine, { size: 1, seed: "1" })
-    const raft = cluster.raft(yield* cluster.awaitLeader())
+    const cluster = yield* RaftTest.make(KvMachine, { size: 1, seed: "1" })
+    const raft = cluster.node(yield* cluster.awaitLeader())
     let attempts = 0
     const client = Effect.suspend(() =>
       (attempts += 1) === 1
@@ -60,7 +60,7 @@ it.effect("if the first request cannot load the dashboard, the next one tries ag
     )
     const handle = yield* HttpRouter.toHttpEffect(
       Layer.provide(Dashboard.layer({ url: null, client, stopping: Effect.never }), [
-        Layer.succeed(KvMachine.Raft, raft),
+        Layer.succeed(KvMachine.Node, raft),
         NodeHttpServer.layerHttpServices,
         NodeServices.layer
       ])

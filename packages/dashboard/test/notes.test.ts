@@ -1,5 +1,5 @@
 /** What a node notes while no page is open, and what is left of it later. */
-import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -94,22 +94,22 @@ describe("notes", () => {
 describe("a node without a page", () => {
   it.effect("notes the next leader after its leader has died, how long there was none, and new members", () =>
     Effect.gen(function* () {
-      const cluster = yield* TestCluster.make(KvMachine, { size: 3, seed: "1" })
+      const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "1" })
       const first = yield* cluster.awaitLeader()
       const notes = yield* Notes.make
       const [watcher] = cluster.nodeIds.filter((id) => id !== first)
-      yield* Effect.forkScoped(Notes.follow(cluster.raft(watcher!), notes))
+      yield* Effect.forkScoped(Notes.follow(cluster.node(watcher!), notes))
       yield* TestClock.adjust(1_000)
       assert.deepStrictEqual(notes.after(0), [], "the present leader was elected before")
 
       yield* cluster.kill(first)
       const next = yield* cluster.awaitLeader()
-      const { term } = yield* cluster.raft(next).status
+      const { term } = yield* cluster.node(next).status
       const [elected] = notes.newest()
       assert.deepInclude(elected, { _tag: "Elected", node: next, term })
       assert.isAbove(elected?._tag === "Elected" ? elected.withoutLeaderMillis : 0, 0)
 
-      yield* cluster.raft(next).changeMembership({ _tag: "Remove", nodeId: first })
+      yield* cluster.node(next).changeMembership({ _tag: "Remove", nodeId: first })
       yield* TestClock.adjust(1_000)
       const voters = cluster.nodeIds.filter((id) => id !== first)
       assert.deepInclude(notes.newest()[1], { _tag: "Members", voters, learners: [] })

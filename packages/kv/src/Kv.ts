@@ -1,10 +1,13 @@
 /**
  * The key-value service, a linearizable store.
  *
- * `Kv.layer` uses a node in this process, `KvClient.layer` a cluster over the network. Neither retries a write with an unknown
- * outcome, because that could overwrite a later write of another client. To write again, read first, or use a condition.
+ * `Kv.layer` is built on the methods of `KvMachine`, so it is the same on a node, in a remote client and in memory.
+ *
+ * @since 0.1.0
  */
-import type { Consistency } from "@effect-raft/core/internal/Raft"
+import * as Leadership from "@effect-raft/core/Leadership"
+import type { Consistency } from "@effect-raft/core/StateMachine"
+import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -12,31 +15,25 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
-import type { Access, ToResult } from "./internal/Access.ts"
-import * as KvError from "./KvError.ts"
-import * as Lease from "./Lease.ts"
-import * as LeaseExpiry from "./internal/LeaseExpiry.ts"
-import {
-  type Condition,
-  defaultMaxCommandBytes,
-  type KvWrite,
-  maxOverheadBytes,
-  QuotaBytes
-} from "./internal/machine/KvCommand.ts"
+import type * as KvError from "./KvError.ts"
 import { KvMachine } from "./KvMachine.ts"
-import * as KvLocal from "./internal/KvLocal.ts"
-import * as KvMemory from "./internal/KvMemory.ts"
-import * as Quota from "./internal/Quota.ts"
-import type { RangeAnswer, RangeQuery } from "./internal/machine/KvQuery.ts"
-import { isNoLimit } from "./internal/machine/RangeRequest.ts"
-import * as TxnCommand from "./internal/machine/TxnCommand.ts"
-import { type Entry, isRevision, isStateRevision, type Revision } from "./internal/store/Entry.ts"
-import * as KeyRange from "./internal/store/KeyRange.ts"
-import * as KvKey from "./internal/store/KvKey.ts"
-import * as Txn from "./Txn.ts"
+import type * as Lease from "./Lease.ts"
+import type * as Txn from "./Txn.ts"
 import type { Changes, Reset } from "./internal/Changes.ts"
-import * as WatchStreams from "./internal/WatchStreams.ts"
+import * as KvService from "./internal/KvService.ts"
+import * as LeaseExpiry from "./internal/LeaseExpiry.ts"
+import * as Quota from "./internal/Quota.ts"
 import type { WatchOptions } from "./internal/WatchStreams.ts"
+import { maxOverheadBytes } from "./internal/machine/KeyCodecs.ts"
+import type { Entry, Revision } from "./internal/store/Entry.ts"
+import type * as KeyRange from "./internal/store/KeyRange.ts"
+import { QuotaBytes } from "./internal/store/KvStore.ts"
+
+export type { Change, Changes, Reset } from "./internal/Changes.ts"
+export type { WatchOptions } from "./internal/WatchStreams.ts"
+export type { Entry, Revision } from "./internal/store/Entry.ts"
+export type { Bounds, KeyRange } from "./internal/store/KeyRange.ts"
+export { problemWith as problemWithKey } from "./internal/store/KvKey.ts"
 
 /** The options of a put, with at most one condition. */
 export type PutOptions = {
@@ -47,18 +44,46 @@ export type PutOptions = {
   | { readonly ifAbsent: true; readonly ifMatch?: never }
 )
 
-/** The result of a compare-and-set. If it did not write, `revision` is that of the present value, or `null`. */
+/** The result of a compare-and-set. If it did not write, `revision` is that of the current value, or `null`. */
 export type CompareAndSetResult =
   | { readonly swapped: true; readonly revision: Revision }
   | { readonly swapped: false; readonly revision: Revision | null }
 
-/** The largest value for this `RaftConfig.maxCommandBytes`. */
-export const maxValueBytesFor = (maxCommandBytes: number): number =>
-  Math.max(0, maxCommandBytes - maxOverheadBytes)
+/** The largest value with the default `maxCommandBytes` of a node: 1 MiB, less the size of key and header. */
+export const defaultMaxValueBytes = 1024 * 1024 - maxOverheadBytes
 
-/** With the default of `RaftConfig.maxCommandBytes`: 1 MiB, less the size of key and header. */
-export const defaultMaxValueBytes = maxValueBytesFor(defaultMaxCommandBytes)
+/** The options of `Kv.layerWith`. */
+export interface Options {
+  /**
+   * For a remote client of nodes with another `maxCommandBytes` than the default: larger values fail without being sent.
+   * On a node the default follows from its own setting.
+   */
+  readonly maxValueBytes?: ByteSize.Input | undefined
+  /**
+   * On a node: the size of all records above which writes fail with `StoreFull`, from 1 byte to 2 GiB. The cluster has
+   * one quota, which this node sets while it is the leader. Default: it stays as it is, 2 GiB in a new cluster.
+   */
+  readonly quotaBytes?: ByteSize.Input | undefined
+}
 
+/**
+ * A linearizable key-value store.
+ *
+ * @example
+ * ```ts
+ * import { Effect } from "effect"
+ * import { Kv } from "@effect-raft/kv/Kv"
+ *
+ * const program = Effect.gen(function* () {
+ *   const kv = yield* Kv
+ *   const revision = yield* kv.put("greeting", new TextEncoder().encode("hello"))
+ *   return yield* kv.delete("greeting", { ifMatch: revision })
+ * }).pipe(Effect.provide(Kv.layerMemory))
+ * ```
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class Kv extends Context.Service<
   Kv,
   {
@@ -66,7 +91,7 @@ export class Kv extends Context.Service<
     readonly maxValueBytes: number
 
     /**
-     * Reads a key, linearizable by default. With the native protocol, "lease" means "linearizable". You may change the value. Small values of
+     * Reads a key, linearizable by default. For a remote client, "lease" means "linearizable". You may change the value. Small values of
      * a remote store share a buffer of a few kilobytes, so copy them if you keep only a few of many for a long time.
      */
     readonly get: (
@@ -115,9 +140,9 @@ export class Kv extends Context.Service<
       const Else extends ReadonlyArray<Txn.Operation> = readonly []
     >(
       txn: Txn.Txn<Then, Else>
-    ) => Effect.Effect<Txn.Outcome<Then, Else> & { readonly revision: number }, KvError.KvError>
+    ) => Effect.Effect<Txn.TxnResult<Then, Else> & { readonly revision: number }, KvError.KvError>
 
-    /** Writes a value if the present one has the `expected` revision, or does not exist if that is `null`. */
+    /** Writes a value if the current one has the `expected` revision, or does not exist if that is `null`. */
     readonly compareAndSet: (
       key: string,
       options: { readonly expected: Revision | null; readonly value: Uint8Array }
@@ -129,7 +154,7 @@ export class Kv extends Context.Service<
      * restart.
      *
      * A remote client continues at another node when its node stops. Fails with `Compacted` if the node does not have all changes after
-     * that revision: its history is only a few megabytes long. `follow` goes on in that case. Fails with `Unavailable` when there is no leader
+     * that revision: its history is only a few megabytes long. `follow` continues in that case. Fails with `Unavailable` when there is no leader
      * for some seconds.
      */
     readonly watch: (
@@ -163,186 +188,62 @@ export class Kv extends Context.Service<
     readonly leases: Lease.LeaseOperations
   }
 >()("effect-raft/kv/Kv") {
-  /** The store on the node of this process. While the node is the leader, it also ends leases that were not renewed. */
-  static readonly layer: Layer.Layer<Kv, never, KvMachine> = Layer.suspend(() => Kv.layerWith())
+  /**
+   * The store on top of `KvMachine`: a node, a remote client, or a test cluster. Provide it on every node, because there
+   * it also expires leases while the node is the leader.
+   */
+  static readonly layer: Layer.Layer<Kv, never, KvMachine> = Layer.suspend(() => Kv.layerWith({}))
 
-  /** As `layer`, with options. */
-  static readonly layerWith = (options?: {
-    /** For a node with another `RaftConfig.maxCommandBytes` than the default. */
-    readonly maxCommandBytes?: number
-    /**
-     * The size of all records above which writes fail with `StoreFull`: 1 byte to 2 GiB. The cluster has one quota, which this node sets
-     * while it is the leader. Default: the quota stays as it is, 2 GiB in a new cluster.
-     */
-    readonly quotaBytes?: number | undefined
-  }): Layer.Layer<Kv, never, KvMachine> =>
+  /** Like `layer`, with options. */
+  static readonly layerWith = ({ maxValueBytes, quotaBytes }: Options): Layer.Layer<Kv, never, KvMachine> =>
     Layer.effect(
       Kv,
       Effect.gen(function* () {
-        const raft = yield* KvMachine.Raft
-        yield* Effect.forkScoped(LeaseExpiry.run(raft))
-        yield* Effect.forkScoped(Quota.warn(raft))
-        const { maxCommandBytes, quotaBytes } = options ?? {}
-        if (quotaBytes !== undefined)
-          yield* Effect.forkScoped(Quota.enforce(raft, QuotaBytes.make(quotaBytes)))
-        const maxValueBytes =
-          maxCommandBytes === undefined ? defaultMaxValueBytes : maxValueBytesFor(maxCommandBytes)
-        return fromAccess(KvLocal.make(raft, maxValueBytes))
+        const machine = yield* KvMachine
+        const node = Option.getOrUndefined(yield* Effect.serviceOption(KvMachine.Node))
+        if (node !== undefined) yield* maintain(machine, node, quotaBytes)
+        const byDefault =
+          node === undefined
+            ? defaultMaxValueBytes
+            : Math.max(0, node.config.maxCommandBytes - maxOverheadBytes)
+        return KvService.make(machine, maxValueBytes === undefined ? byDefault : bytesOf(maxValueBytes))
       })
     )
 
   /**
-   * The store without a cluster and without a log, for tests of programs that use it. It is lost when the layer ends. Leases end by the time of
-   * the `Clock`.
+   * The store without a cluster and without a log, for tests of applications that use it. It is lost when the layer is
+   * released. Leases expire by the time of the `Clock`.
    */
   static readonly layerMemory: Layer.Layer<Kv> = Layer.effect(
     Kv,
     Effect.gen(function* () {
-      const node = yield* KvMemory.make
-      yield* Effect.forkScoped(LeaseExpiry.whileLeader(node))
-      return fromAccess(KvLocal.make(node, defaultMaxValueBytes))
+      const machine = yield* KvMachine
+      yield* Effect.forkScoped(LeaseExpiry.run(machine))
+      return KvService.make(machine, defaultMaxValueBytes)
     })
+  ).pipe(Layer.provide(Layer.fresh(KvMachine.layerMemory)))
+}
+
+const bytesOf = (size: ByteSize.Input): number => ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))
+
+/** Starts the fibers that a node of the store needs. */
+const maintain = Effect.fnUntraced(function* (
+  machine: KvMachine["Service"],
+  node: (typeof KvMachine.Node)["Service"],
+  quota: ByteSize.Input | undefined
+) {
+  const enforceQuota =
+    quota === undefined ? Effect.void : Quota.enforce(machine, node, QuotaBytes.make(bytesOf(quota)))
+  yield* Effect.forkScoped(Quota.warn(node))
+  yield* Leadership.run(KvMachine, () =>
+    Effect.all([LeaseExpiry.run(machine), enforceQuota], { concurrency: "unbounded" })
+  ).pipe(
+    Effect.provideService(KvMachine.Node, node),
+    // It fails only with the node, which logs why.
+    Effect.ignore,
+    Effect.forkScoped
   )
-}
-
-/** The most keys that a step of `deleteAll` removes, if no others are created meanwhile. */
-const keysOfStep = TxnCommand.maxRemovedKeys / 2
-
-/** A step of `deleteAll`, after earlier ones have removed keys. */
-const partly = <A>(
-  removed: number,
-  step: Effect.Effect<A, KvError.KvError>
-): Effect.Effect<A, KvError.KvError> =>
-  removed === 0
-    ? step
-    : Effect.mapError(step, ({ message }) =>
-        KvError.because(
-          new KvError.OutcomeUnknown({ detail: `${removed} keys were removed, and then: ${message}` })
-        )
-      )
-
-/** Makes the service from a way to read and a way to write. It checks all arguments. */
-export const fromAccess = (access: Access): Kv["Service"] => {
-  const { maxValueBytes, read, write } = access
-  const leases = Lease.operations(write)
-  const put: Kv["Service"]["put"] = (key, value, options) => {
-    const problem = KvKey.problemWith(key)
-    if (problem !== undefined) return invalidKey(problem)
-    if (value.byteLength > maxValueBytes) return tooLarge(value.byteLength, maxValueBytes)
-    const condition = conditionOf(options)
-    const lease = options?.lease
-    const wrong = [options?.ifMatch, lease].find(isNoRevision)
-    if (wrong !== undefined) return KvError.noRevision(wrong)
-    const command: KvWrite =
-      condition === undefined ? { _tag: "Put", key, value } : { _tag: "Put", key, value, condition }
-    return write(lease === undefined ? command : { ...command, lease }, written)
-  }
-
-  const range: Kv["Service"]["range"] = (range, options = {}) => {
-    const request = Txn.requestOf(range, options)
-    const problem = KeyRange.mistakeIn(range)
-    if (problem !== undefined) return invalidKey(problem)
-    const { consistency = "linearizable", limit, revision } = options
-    if (isNoLimit(limit)) return Effect.fail(KvError.because(new KvError.LimitInvalid({ limit })))
-    if (revision !== undefined && !isStateRevision(revision)) return KvError.noRevision(revision)
-    const query: RangeQuery = { _tag: "Range", ...request }
-    return Effect.flatMap(
-      access.range(revision === undefined ? query : { ...query, revision }, consistency),
-      entriesOrFailure
-    )
-  }
-
-  const txn: Kv["Service"]["txn"] = <
-    const Then extends ReadonlyArray<Txn.Operation>,
-    const Else extends ReadonlyArray<Txn.Operation>
-  >(
-    parts: Txn.Txn<Then, Else>
-  ) =>
-    Effect.suspend(() => {
-      const command = Txn.txn(parts)
-      const problem = TxnCommand.problemWith(command)
-      if (problem !== undefined) return Effect.fail(KvError.fromProblem(problem))
-      return Effect.map(write(command, applied), (done) => ({
-        ...Txn.outcomeOf<Then, Else>(done),
-        revision: done.revision
-      }))
-    })
-
-  return Kv.of({
-    maxValueBytes,
-    range,
-    txn,
-    deleteAll: Effect.fnUntraced(function* (keys) {
-      let rest = KeyRange.from(keys)
-      let removed = 0
-      while (true) {
-        const { next } = yield* partly(removed, range(rest, { limit: keysOfStep, keysOnly: true }))
-        const step = next === null ? rest : { from: rest.from, to: next.from }
-        const { results } = yield* partly(removed, txn({ then: [Txn.delete(step)] }))
-        removed += results[0]?.count ?? 0
-        if (next === null) return removed
-        rest = next
-      }
-    }),
-    get: (key, options) => {
-      const problem = KvKey.problemWith(key)
-      return problem === undefined ? read(key, options?.consistency ?? "linearizable") : invalidKey(problem)
-    },
-    put,
-    delete: (key, options) =>
-      Effect.suspend(() => {
-        const problem = KvKey.problemWith(key)
-        if (problem !== undefined) return invalidKey(problem)
-        const revision = options?.ifMatch
-        if (isNoRevision(revision)) return KvError.noRevision(revision)
-        return write(
-          revision === undefined
-            ? { _tag: "Delete", key }
-            : { _tag: "Delete", key, condition: { _tag: "IfMatch", revision } },
-          deleted
-        )
-      }),
-    compareAndSet: (key, { expected, value }) =>
-      put(key, value, expected === null ? { ifAbsent: true } : { ifMatch: expected }).pipe(
-        Effect.map((revision): CompareAndSetResult => ({ swapped: true, revision })),
-        Effect.catchReason("KvError", "ConditionFailed", ({ revision }) =>
-          Effect.succeed<CompareAndSetResult>({ swapped: false, revision })
-        )
-      ),
-    watch: (range, options) => WatchStreams.watch(access, range, options),
-    follow: (range, options) => WatchStreams.follow(access, range, options),
-    entries: (range) => WatchStreams.entries(access, range),
-    lease: (ttl) => Lease.hold(leases, ttl),
-    leases
-  })
-}
-
-const entriesOrFailure = (answer: RangeAnswer): Effect.Effect<Txn.RangeResult, KvError.KvError> =>
-  answer._tag === "Entries"
-    ? Effect.succeed(Txn.rangeResultOf(answer))
-    : Effect.fail(KvError.because(new KvError.Compacted({ oldest: answer.oldest, newest: answer.revision })))
-
-const conditionOf = (options: PutOptions | undefined): Condition | undefined => {
-  if (options?.ifAbsent === true) return { _tag: "IfAbsent" }
-  return options?.ifMatch === undefined ? undefined : { _tag: "IfMatch", revision: options.ifMatch }
-}
-
-const invalidKey = (detail: string) => Effect.fail(KvError.because(new KvError.KeyInvalid({ detail })))
-
-const isNoRevision = (revision: number | undefined): revision is number =>
-  revision !== undefined && !isRevision(revision)
-
-const tooLarge = (bytes: number, maxBytes: number) =>
-  Effect.fail(KvError.because(new KvError.ValueTooLarge({ bytes, maxBytes })))
-
-const written: ToResult<Revision> = (reply, command) =>
-  reply._tag === "Written" ? Effect.succeed(reply.revision) : KvError.fromReply(reply, command)
-
-const deleted: ToResult<boolean> = (reply, command) =>
-  reply._tag === "Deleted" ? Effect.succeed(reply.deleted) : KvError.fromReply(reply, command)
-
-const applied: ToResult<TxnCommand.TxnDone> = (reply, command) =>
-  reply._tag === "TxnDone" ? Effect.succeed(reply) : KvError.fromReply(reply, command)
+})
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const encoder = new TextEncoder()

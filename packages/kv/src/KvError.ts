@@ -2,21 +2,17 @@
  * The error of key-value operations: `KvError`, with a tagged `reason`, as `RaftError`. `outcome` says whether a failed write may have
  * taken effect.
  */
-import { Forbidden, type Outcome, type RaftError, RaftErrorReason } from "@effect-raft/core/RaftError"
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { Term } from "@effect-raft/core/internal/model/Term"
-import * as Effect from "effect/Effect"
+import { Forbidden, type Outcome, RaftErrorReason } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
-import { type KvCommand, type KvReply, maxOverheadBytes } from "./internal/machine/KvCommand.ts"
 import { maxAnswerBytes } from "./internal/machine/RangeRequest.ts"
-import { maxRemovedKeys, type TxnProblem } from "./internal/machine/TxnCommand.ts"
+import { maxRemovedKeys } from "./internal/machine/TxnCommand.ts"
 import { Revision } from "./internal/store/Entry.ts"
 import { maxLeaseKeys, maxLeases } from "./internal/store/Leases.ts"
 
 /** The condition of the write does not hold. Nothing was changed. */
 export class ConditionFailed extends Schema.TaggedError<ConditionFailed>()("ConditionFailed", {
   key: Schema.String,
-  /** The revision of the present value; `null` if there is none. */
+  /** The revision of the current value; `null` if there is none. */
   revision: Schema.NullOr(Revision)
 }) {
   override get message() {
@@ -38,7 +34,7 @@ export class RevisionInvalid extends Schema.TaggedError<RevisionInvalid>()("Revi
   revision: Schema.Number
 }) {
   override get message() {
-    return `${this.revision} is no revision and no id of a lease: expected a whole number from 1 on, or 0 to read or watch from before the first write. For a key that does not exist, use ifAbsent, or compare with 0 in a transaction`
+    return `Invalid revision or lease id ${this.revision}: expected a positive integer, or 0 to read or watch from before the first write. For a key that does not exist, use ifAbsent, or compare with 0 in a transaction`
   }
 }
 
@@ -47,7 +43,7 @@ export class LimitInvalid extends Schema.TaggedError<LimitInvalid>()("LimitInval
   limit: Schema.Number
 }) {
   override get message() {
-    return `${this.limit} is no limit: expected a whole number from 0 on. Leave it out for as many entries as an answer can have`
+    return `Invalid limit ${this.limit}: expected an integer from 0 on. Leave it out for as many entries as an answer can have`
   }
 }
 
@@ -66,7 +62,7 @@ export class ValueTooLarge extends Schema.TaggedError<ValueTooLarge>()("ValueToo
 export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
   /** The first revision that the history reaches; with `future`, the current one. */
   oldest: Schema.Natural,
-  /** The present revision, if the request was for a single one. */
+  /** The current revision, if the request was for a single one. */
   newest: Schema.optionalKey(Schema.Natural),
   /** The revision after which a watch was to begin, if the cluster has not reached it. */
   future: Schema.optionalKey(Schema.Natural)
@@ -170,12 +166,12 @@ export class RangeTooLarge extends Schema.TaggedError<RangeTooLarge>()("RangeToo
   }
 }
 
-/** The former entries that the transaction returns are too large. Nothing was changed. */
+/** The previous entries that the transaction returns are too large. Nothing was changed. */
 export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("ResultTooLarge", {
   bytes: Schema.Natural
 }) {
   override get message() {
-    return `The former entries take ${this.bytes} bytes; an answer has at most ${maxAnswerBytes}. Request fewer of them`
+    return `The previous entries take ${this.bytes} bytes; an answer has at most ${maxAnswerBytes}. Request fewer of them`
   }
 }
 
@@ -218,8 +214,8 @@ export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable"
 export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("OutcomeUnknown", {
   detail: Schema.String,
   /** The index of the command in the leader's log, if it is known. */
-  index: Schema.optionalKey(LogIndex),
-  term: Schema.optionalKey(Term)
+  index: Schema.optionalKey(Schema.Natural),
+  term: Schema.optionalKey(Schema.Natural)
 }) {
   override get message() {
     return `The outcome is unknown: ${this.detail}`
@@ -266,89 +262,6 @@ export class KvError extends Schema.TaggedError<KvError>()("KvError", { reason: 
   }
 }
 
-/** A `KvError` with this reason. */
-export const because = (reason: KvErrorReason): KvError => new KvError({ reason })
-
-/** Fails because a number that the caller has given is no revision. */
-export const noRevision = (revision: number): Effect.Effect<never, KvError> =>
-  Effect.fail(because(new RevisionInvalid({ revision })))
-
 /** Whether the same call can succeed later. `outcome` says whether a write may have taken effect already. */
 export const isTransient = ({ reason }: KvError): boolean =>
   reason._tag === "Unavailable" || reason._tag === "OutcomeUnknown" || reason._tag === "Compacted"
-
-/** The error of a failed read, or of a write without effect. */
-export const fromRead = ({ message, reason }: RaftError): KvError => {
-  if (reason._tag === "Forbidden") return because(reason)
-  if (reason._tag === "Unreachable" && reason.waitedMillis === 0)
-    return because(new Refused({ detail: reason.detail }))
-  return reason._tag === "InvalidQuery" || reason._tag === "InvalidCommand"
-    ? because(new Refused({ detail: message }))
-    : because(new Unavailable({ detail: message, raft: reason }))
-}
-
-/** The error of a failed write. */
-export const fromWrite = (error: RaftError, command: KvCommand): KvError => {
-  const { reason } = error
-  if (reason._tag === "OutcomeUnknown") {
-    const { detail, index, term } = reason
-    return because(
-      new OutcomeUnknown({
-        detail,
-        ...(index === undefined ? {} : { index }),
-        ...(term === undefined ? {} : { term })
-      })
-    )
-  }
-  if (reason._tag === "CommandTooLarge") {
-    const maxBytes = Math.max(0, reason.maxBytes - maxOverheadBytes)
-    return because(
-      new ValueTooLarge({ bytes: command._tag === "Put" ? command.value.byteLength : reason.bytes, maxBytes })
-    )
-  }
-  return error.outcome === "unknown"
-    ? because(new OutcomeUnknown({ detail: error.message }))
-    : fromRead(error)
-}
-
-/** The error of a command that the state machine refused. Any other reply is a defect. */
-export const fromReply = (reply: KvReply, command: KvCommand): Effect.Effect<never, KvError> => {
-  switch (reply._tag) {
-    case "ConditionFailed":
-      return Effect.fail(
-        because(new ConditionFailed({ key: "key" in command ? command.key : "", revision: reply.revision }))
-      )
-    case "LeaseNotFound":
-      return Effect.fail(because(new LeaseNotFound({ lease: reply.lease })))
-    case "LeaseFull":
-      return Effect.fail(because(new LeaseFull({ lease: reply.lease })))
-    case "TooManyLeases":
-      return Effect.fail(because(new TooManyLeases()))
-    case "NothingToKeep":
-      return Effect.fail(because(new KeyNotFound({ key: reply.key })))
-    case "RangeTooLarge":
-      return Effect.fail(because(new RangeTooLarge({ count: reply.count })))
-    case "ResultTooLarge":
-      return Effect.fail(because(new ResultTooLarge({ bytes: reply.bytes })))
-    case "StoreFull":
-      return Effect.fail(because(new StoreFull()))
-    default:
-      return Effect.die(new Error(`The machine answered ${reply._tag} to ${command._tag}`))
-  }
-}
-
-/** The error of a transaction that is refused before it is proposed. */
-export const fromProblem = (problem: TxnProblem): KvError => {
-  switch (problem._tag) {
-    case "KeyInvalid":
-      return because(new KeyInvalid({ detail: problem.message }))
-    case "RevisionInvalid":
-      return because(new RevisionInvalid({ revision: problem.revision }))
-    case "LimitInvalid":
-      return because(new LimitInvalid({ limit: problem.limit }))
-    case "DuplicateKey":
-      return because(new DuplicateKey({ key: problem.key }))
-    case "TooManyOperations":
-      return because(new TooManyOperations({ detail: problem.message }))
-  }
-}

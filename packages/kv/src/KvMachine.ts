@@ -1,180 +1,176 @@
 /**
- * The state machine of the key-value store. A revision is the log index of a write, so it identifies this write.
+ * The state machine of the key-value store, an ordinary `StateMachine`. Run it with `NodeRaft.layer(KvMachine, …)` and
+ * connect to it with `NodeRaft.layerClient(KvMachine, …)`; `Kv.layer` turns either into the service that applications use.
+ *
+ * A revision is the log index of a write, so it identifies this write.
+ *
+ * @since 0.1.0
  */
-import * as Machine from "@effect-raft/core/internal/MachineClass"
-import type { ApplyMeta, Instance } from "@effect-raft/core/internal/MachineClass"
-import type { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import type { Entry } from "./internal/store/Entry.ts"
-import { KvStore } from "./internal/store/KvStore.ts"
-import type { Leases } from "./internal/store/Leases.ts"
-import type { Records } from "./internal/store/Records.ts"
-import { Watches } from "./internal/watch/Watches.ts"
-import * as KvCommand from "./internal/machine/KvCommand.ts"
-import * as KvQuery from "./internal/machine/KvQuery.ts"
-import * as KvSnapshot from "./internal/machine/KvSnapshot.ts"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as ByteSize from "effect/ByteSize"
+import * as Schema from "effect/Schema"
+import * as KvError from "./KvError.ts"
+import * as KeyCodecs from "./internal/machine/KeyCodecs.ts"
+import * as KeyCommand from "./internal/machine/KeyCommand.ts"
+import { KvState, structure } from "./internal/machine/KvState.ts"
 import * as LeaseCommand from "./internal/machine/LeaseCommand.ts"
-import * as RangeRequest from "./internal/machine/RangeRequest.ts"
+import { RangeAnswer, RangeQuery } from "./internal/machine/RangeRequest.ts"
 import * as TxnApply from "./internal/machine/TxnApply.ts"
+import { TxnCommand, TxnDone } from "./internal/machine/TxnCommand.ts"
+import { Entry, Key, Revision } from "./internal/store/Entry.ts"
+import { QuotaBytes } from "./internal/store/KvStore.ts"
+import { WatchRequest } from "./internal/watch/WatchCodec.ts"
 
-/** The view for reads. Values of `get` may be kept, but not changed. */
-export interface KvView {
-  readonly get: (key: string) => Entry | undefined
-  /** The number of keys. */
-  readonly size: number
-  /** The revision of the last write or deletion; 0 if there was none. */
-  readonly revision: number
-  readonly leases: Pick<Leases, "all" | "get" | "remainingMillis" | "time">
-  /** The size of all records, its limit, and the numbers of leases and of this node's watches. */
-  readonly usage: () => Record<"bytes" | "quotaBytes" | "leases" | "watches", number>
-  /** Reads a range, at an older revision if `revision` is given. */
-  readonly range: (request: RangeRequest.RangeRequest, revision?: number) => KvQuery.RangeAnswer
-}
+export type { KvState }
 
-const holds = (condition: KvCommand.Condition, revision: number | undefined): boolean =>
-  condition._tag === "IfAbsent" ? revision === undefined : revision === condition.revision
+/** The handlers change the state in place, and return a refusal as an error. */
+const resultOf = <A>(state: KvState, value: A) =>
+  (value instanceof Error ? { error: value } : { state, success: value }) as StateMachine.ApplyResult<
+    KvState,
+    Exclude<A, Error>,
+    Extract<A, Error>
+  >
 
-const applyTo = (store: KvStore, command: KvCommand.KvCommand, meta: ApplyMeta): KvCommand.KvReply => {
-  switch (command._tag) {
-    case "Put":
-    case "Delete":
-      return write(store, command, meta.index)
-    case "Txn":
-      return TxnApply.apply(store, command, meta.index)
-    case "SetQuota":
-      store.quotaBytes = command.bytes
-      return { _tag: "QuotaSet" }
-    default:
-      return LeaseCommand.apply(store, command, meta)
-  }
-}
+const ofLease = { lease: Revision }
 
-const write = (store: KvStore, command: KvCommand.KvWrite, index: LogIndex): KvCommand.KvReply => {
-  // Only a conditional write needs the present revision.
-  if (command.condition !== undefined) {
-    const revision = store.present.revisionOf(command.key)
-    if (!holds(command.condition, revision)) return { _tag: "ConditionFailed", revision: revision ?? null }
-  }
-  if (command._tag === "Delete") return { _tag: "Deleted", deleted: store.delete(command.key, index) }
-  const { key, lease = null, value } = command
-  const problem = lease === null ? undefined : store.leases.problemWith([{ key, lease }])
-  if (problem !== undefined) return problem
-  if (!store.hasRoomFor([command])) return { _tag: "StoreFull" }
-  store.put(key, value, index, lease)
-  return { _tag: "Written", revision: index }
-}
-
-/** The pieces of a snapshot of the present state. They can be read only once, because their memory is reused after that. */
-const piecesOf = (store: KvStore, preamble: Uint8Array): Iterable<Uint8Array> => {
-  const taken = store.fork()
-  let isRead = false
-  return {
-    [Symbol.iterator]: () => {
-      if (isRead) throw new Error("A snapshot is read once; take another one")
-      isRead = true
-      return readAndEnd(store, taken, preamble)
-    }
-  }
-}
-
-function* readAndEnd(store: KvStore, fork: Records, preamble: Uint8Array): Generator<Uint8Array> {
-  try {
-    yield* KvSnapshot.encode(fork, preamble)
-  } finally {
-    store.endFork(fork)
-  }
-}
-
-const ask = (view: KvView, query: KvQuery.KvQuery): KvQuery.KvAnswer => {
-  switch (query._tag) {
-    case "Get":
-      return view.get(query.key) ?? null
-    case "GetRevision":
-      return { _tag: "StateRevision", revision: view.revision }
-    case "Range":
-      return view.range(query, query.revision)
-  }
-}
-
-/** The size of the history of a node: its recent changes, for watches and reads at an older revision. */
-const defaultHistoryBytes = 8 * 1024 * 1024
-const maxHistoryBytes = 1024 * 1024 * 1024
-
-const make = (historyBytes: number): Instance<KvCommand.KvCommand, KvCommand.KvReply, KvView> => {
-  let store = new KvStore()
-  const watches = new Watches(store, historyBytes)
-  const view: KvView = {
-    get: (key) => store.present.get(key),
-    get size() {
-      return store.present.size
-    },
-    get revision() {
-      return store.present.revision
-    },
-    get leases() {
-      return store.leases
-    },
-    usage: () => ({
-      bytes: store.present.index.byteLength,
-      quotaBytes: store.quotaBytes,
-      leases: store.leases.size,
-      watches: watches.size
-    }),
-    range: (request, revision = store.present.revision) => {
-      const records = watches.recordsAt(request.range, revision)
-      return records === undefined
-        ? { _tag: "NoHistory", oldest: watches.journal.oldestState, revision: store.present.revision }
-        : { _tag: "Entries", ...RangeRequest.read(records, request) }
-    }
-  }
-  return {
-    apply: (command, meta) => applyTo(store, command, meta),
-    view: () => view,
-    snapshot: () => {
-      const preamble = KvSnapshot.preambleOf(store)
-      return KvSnapshot.encodeSmall(store.present, preamble) ?? piecesOf(store, preamble)
-    },
-    digest: () => {
-      const forked = store
-      const taken = forked.fork()
-      return KvSnapshot.digest(taken.index, KvSnapshot.preambleOf(store), () => forked.endFork(taken))
-    },
-    restore: ({ index }) => {
-      const reading = new KvSnapshot.Reading()
-      return {
-        add: (piece) => reading.add(piece),
-        finish: () => {
-          store = reading.finish()
-          watches.restored(store, index)
+const define = <Self>(historyBytes: number) =>
+  StateMachine.Service<Self>()("effect-raft/kv/KvMachine", {
+    state: structure,
+    initial: () => new KvState(historyBytes),
+    commands: {
+      Put: {
+        payload: KeyCommand.Put.fields,
+        success: Revision,
+        error: Schema.Union([
+          KvError.ConditionFailed,
+          KvError.LeaseNotFound,
+          KvError.LeaseFull,
+          KvError.StoreFull
+        ]),
+        codecs: { payload: KeyCodecs.put, success: KeyCodecs.revision },
+        apply: (state, put, { index }) => resultOf(state, KeyCommand.put(state.store, put, index))
+      },
+      /** Returns whether the key existed. */
+      Delete: {
+        payload: KeyCommand.Delete.fields,
+        success: Schema.Boolean,
+        error: KvError.ConditionFailed,
+        apply: (state, remove, { index }) => resultOf(state, KeyCommand.remove(state.store, remove, index))
+      },
+      Txn: {
+        payload: TxnCommand.fields,
+        success: TxnDone,
+        error: TxnApply.TxnError,
+        // The fields alone lack the checks of the whole transaction.
+        codecs: { payload: BinaryCodec.fromSchema(TxnCommand) },
+        apply: (state, txn, { index }) => resultOf(state, TxnApply.apply(state.store, txn, index))
+      },
+      /** Deletes nothing, also if the store is larger. */
+      SetQuota: {
+        payload: { bytes: QuotaBytes },
+        apply: (state, { bytes }) => {
+          state.store.quotaBytes = bytes
+          return { state }
         }
+      },
+      /** The id of the lease is the revision of this command. */
+      LeaseGrant: {
+        payload: { ttlMillis: LeaseCommand.TtlMillis },
+        success: Revision,
+        error: KvError.TooManyLeases,
+        apply: (state, { ttlMillis }, meta) =>
+          resultOf(state, LeaseCommand.grant(state.store, ttlMillis, meta))
+      },
+      LeaseKeepAlive: {
+        payload: ofLease,
+        error: KvError.LeaseNotFound,
+        apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.renew(state.store, lease, meta))
+      },
+      LeaseRevoke: {
+        payload: ofLease,
+        error: KvError.LeaseNotFound,
+        apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.revoke(state.store, lease, meta))
+      },
+      /** Deletes expired leases with their keys. If these are too many, it has to be repeated. */
+      LeaseExpire: {
+        apply: (state, _, meta) => {
+          LeaseCommand.expire(state.store, meta)
+          return { state }
+        }
+      },
+      /** A command, because only the log has the time by which leases expire. */
+      LeaseGet: {
+        payload: ofLease,
+        success: LeaseCommand.LeaseStatus,
+        error: KvError.LeaseNotFound,
+        apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.get(state.store, lease, meta))
       }
     },
-    subscribe: watches.subscribe
+    queries: {
+      Get: {
+        payload: { key: Key },
+        success: Schema.NullOr(Entry),
+        codecs: { payload: KeyCodecs.get, success: KeyCodecs.entry },
+        read: (state, { key }) => state.get(key) ?? null
+      },
+      Range: { payload: RangeQuery.fields, success: RangeAnswer, read: (state, query) => state.range(query) },
+      /** The revision of the last write or deletion; 0 if there was none. */
+      Revision: { success: Schema.Natural, read: (state) => state.revision },
+      /** The ids of all leases, the oldest first. */
+      Leases: {
+        success: Schema.Array(Revision),
+        read: (state) => Array.from(state.store.leases.all(), ({ id }) => id)
+      },
+      /** The milliseconds from the last command for leases until the next lease expires; `Infinity` without leases. */
+      NextExpiry: { success: Schema.Number, read: (state) => state.store.leases.remainingMillis() }
+    },
+    streams: {
+      /** The items are encoded records, which all watches of a change share. */
+      Watch: {
+        payload: WatchRequest.fields,
+        success: Schema.Uint8Array,
+        codecs: { success: BinaryCodec.bytes },
+        open: (state, request, onReady) => state.watches.open(request, onReady)
+      }
+    }
+  })
+
+const mebibyte = 1024 * 1024
+
+/**
+ * The commands, queries and streams of the store. `Kv` checks arguments and decodes records on top of them.
+ *
+ * @example
+ * ```ts
+ * import { Layer } from "effect"
+ * import { Kv } from "@effect-raft/kv/Kv"
+ * import { KvMachine } from "@effect-raft/kv/KvMachine"
+ * import { NodeRaft } from "@effect-raft/node"
+ *
+ * const client = Kv.layer.pipe(Layer.provide(NodeRaft.layerClient(KvMachine, { endpoints: ["127.0.0.1:7201"] })))
+ * ```
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class KvMachine extends define<KvMachine>(8 * mebibyte) {
+  /**
+   * The same machine for a node that uses this much memory for recent changes, which serve watches and reads at an older
+   * revision. Default: 8 MiB. Throws a `RangeError` above 1 GiB.
+   */
+  static readonly withHistory = (size: ByteSize.Input): ReturnType<typeof define<KvMachine>> => {
+    const bytes = ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))
+    if (bytes > 1024 * mebibyte)
+      throw new RangeError(`Invalid size of the history: expected 0 to 1 GiB, got ${bytes} bytes`)
+    return define(bytes)
   }
 }
 
-/** The state machine; `KvMachine.Raft` is the service of its node. */
-export class KvMachine extends Machine.Service<KvMachine>()("effect-raft/kv/KvMachine", {
-  command: KvCommand.KvCommand,
-  reply: KvCommand.KvReply,
-  commandCodec: KvCommand.commandCodec,
-  replyCodec: KvCommand.replyCodec,
-  queries: {
-    query: KvQuery.KvQuery,
-    answer: KvQuery.KvAnswer,
-    queryCodec: KvQuery.queryCodec,
-    answerCodec: KvQuery.answerCodec,
-    ask
-  },
-  make: () => make(defaultHistoryBytes)
-}) {
-  /** The machine of a node whose history takes at most `bytes`. Throws a `RangeError` above 1 GiB. */
-  static readonly withHistory = (bytes: number): typeof KvMachine => {
-    if (!(Number.isInteger(bytes) && bytes >= 0 && bytes <= maxHistoryBytes))
-      throw new RangeError(
-        `Invalid size of the history: expected 0 to ${maxHistoryBytes} bytes, got ${bytes}`
-      )
-    return class extends KvMachine {
-      static override readonly machine = { ...KvMachine.machine, make: () => make(bytes) }
-    }
-  }
-}
+/**
+ * A command of the store as a value, as in `RaftNode.committed` and in simulations.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type KvCommand = (typeof KvMachine)["~Command"]

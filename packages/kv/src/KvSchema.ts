@@ -14,6 +14,7 @@ import { Kv, type PutOptions } from "./Kv.ts"
 import * as KvError from "./KvError.ts"
 import type { Entry as StoredEntry, Revision } from "./internal/store/Entry.ts"
 import type { Changes as StoredChanges, Reset as StoredReset } from "./internal/Changes.ts"
+import * as Errors from "./internal/Errors.ts"
 
 /** An entry with its decoded key, without the prefix, and value. */
 export interface Entry<Key, Value> extends Omit<StoredEntry, "key" | "value"> {
@@ -119,5 +120,5 @@ const encoder = new TextEncoder()
 
 const matching = <A>(key: string, result: Effect.Effect<A, Schema.SchemaError>) =>
   Effect.mapError(result, ({ message }) =>
-    KvError.because(new KvError.SchemaMismatch({ key, detail: message }))
+    Errors.because(new KvError.SchemaMismatch({ key, detail: message }))
   )

@@ -25,6 +25,7 @@ import * as Lease from "./Lease.ts"
 import type { Entry, Revision } from "./internal/store/Entry.ts"
 import * as KeyRange from "./internal/store/KeyRange.ts"
 import * as Txn from "./Txn.ts"
+import * as Errors from "./internal/Errors.ts"
 
 /** The options of a lock, and of an election. */
 export interface Options {
@@ -93,7 +94,7 @@ const giveUp = Effect.fnUntraced(function* (
   const holder = Option.match(found, { onNone: () => "", onSome: ({ value }) => decoder.decode(value) })
   const waitedMillis = Duration.toMillis(wait)
   if (waitedMillis > 0) yield* Effect.andThen(onWait?.(holder) ?? Effect.void, Effect.sleep(waitedMillis))
-  return yield* KvError.because(new KvError.LockBusy({ lock, holder, waitedMillis }))
+  return yield* Errors.because(new KvError.LockBusy({ lock, holder, waitedMillis }))
 })
 
 /** Waits until the key of this lease is the oldest one. Completes `holderKey` if it has to wait. */
@@ -150,7 +151,7 @@ const keysBelow = (kv: Kv["Service"], name: string) =>
   )
 
 const lost = (lease: Revision, detail: string) =>
-  Effect.fail(KvError.because(new KvError.LeaseLost({ lease, detail })))
+  Effect.fail(Errors.because(new KvError.LeaseLost({ lease, detail })))
 
 const keyLost = (lease: Revision, key: string) =>
   lost(lease, `${key} was deleted or written by another program`)

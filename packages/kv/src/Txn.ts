@@ -12,7 +12,7 @@
  * All comparisons, also those of nested transactions, are decided on the state before the transaction. Operations see the writes of those before
  * them. All writes have the same revision, so a transaction can write a key only once.
  */
-import * as RangeRequest from "./internal/machine/RangeRequest.ts"
+import { requestOf, txnResultOf } from "./internal/TxnResults.ts"
 import type * as TxnCommand from "./internal/machine/TxnCommand.ts"
 import type { Entry, Revision } from "./internal/store/Entry.ts"
 import * as KeyRange from "./internal/store/KeyRange.ts"
@@ -71,7 +71,7 @@ export type ResultOf<Op> = Op extends PutOperation
     : Op extends RangeOperation
       ? RangeResult
       : Op extends NestedTxn<infer Then, infer Else>
-        ? Outcome<Then, Else>
+        ? TxnResult<Then, Else>
         : never
 
 /** The result of each operation, in their order. */
@@ -80,7 +80,7 @@ export type Results<Operations extends ReadonlyArray<Operation>> = {
 }
 
 /** Whether the comparisons held, and the results of the operations that were applied. */
-export type Outcome<Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>> =
+export type TxnResult<Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>> =
   | { readonly succeeded: true; readonly results: Results<Then> }
   | { readonly succeeded: false; readonly results: Results<Else> }
 
@@ -113,7 +113,7 @@ export const isMissing = (range: KeyRange.KeyRange): Comparison => compare(range
 
 /**
  * Writes a key. `"keep"` as the value changes only the lease, and as the lease only the value. The key must then exist. With `previous`, the
- * result has the former entry.
+ * result has the previous entry.
  */
 export const put = (
   key: string,
@@ -127,7 +127,7 @@ export const put = (
   previous: options.previous ?? false
 })
 
-/** Removes the keys of a range. With `previous`, the result has the former entries. */
+/** Removes the keys of a range. With `previous`, the result has the previous entries. */
 const del = (range: KeyRange.KeyRange, options: { readonly previous?: boolean } = {}): DeleteOperation => ({
   _tag: "Delete",
   range: KeyRange.from(range),
@@ -160,44 +160,7 @@ export const txn = <
   else: txn.else ?? ([] as ReadonlyArray<Operation> as Else)
 })
 
-/** The request for a range. */
-export const requestOf = (
-  range: KeyRange.KeyRange,
-  { keysOnly, limit, reverse }: RangeOptions = {}
-): RangeRequest.RangeRequest => ({
-  range: KeyRange.from(range),
-  ...(limit === undefined ? {} : { limit }),
-  ...(reverse === undefined ? {} : { isReversed: reverse }),
-  ...(keysOnly === undefined ? {} : { keysOnly })
-})
-
-/** The result of a range. */
-export const rangeResultOf = ({ count, next, records, revision }: RangeRequest.RangeResult): RangeResult => ({
-  revision,
-  entries: RangeRequest.entriesOf(records),
-  count,
-  next
-})
-
-/** The outcome of the transaction to which the machine gave this answer. */
-export const outcomeOf = <
-  Then extends ReadonlyArray<Operation>,
-  Else extends ReadonlyArray<Operation>
->(answer: {
-  readonly succeeded: boolean
-  readonly results: ReadonlyArray<TxnCommand.Result>
-}): Outcome<Then, Else> =>
-  ({ succeeded: answer.succeeded, results: answer.results.map(resultOf) }) as unknown as Outcome<Then, Else>
-
-const resultOf = (result: TxnCommand.Result): unknown => {
-  switch (result._tag) {
-    case "Put":
-      return { previous: RangeRequest.entriesOf(result.previous)[0] ?? null }
-    case "Deleted":
-      return { count: result.count, previous: RangeRequest.entriesOf(result.previous) }
-    case "Range":
-      return rangeResultOf(result)
-    case "Txn":
-      return outcomeOf(result)
-  }
-}
+/** Decodes the reply of the command `KvMachine.Txn`, as `Kv.txn` does. */
+export const fromReply: <Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>>(
+  reply: TxnCommand.TxnDone
+) => TxnResult<Then, Else> = txnResultOf

@@ -30,7 +30,7 @@ interface Change {
   readonly key: string
   /** `undefined` for a deletion. */
   readonly entry: Entry | undefined
-  readonly former: Entry | undefined
+  readonly previous: Entry | undefined
 }
 
 const keys = ["a", "a/1", "a/2", "b", "ключ", "\u{1F511}"]
@@ -43,20 +43,20 @@ const storeWith = (maxBytes: number, dice: (sides: number) => number) => {
   let revision = 0
 
   const change = (key: string, value: Uint8Array | undefined) => {
-    const former = entries.get(key)
-    const before = former === undefined ? undefined : recordOf(former)
+    const previous = entries.get(key)
+    const before = previous === undefined ? undefined : recordOf(previous)
     if (value === undefined) {
       if (before === undefined) return
       entries.delete(key)
       journal.add(revision, undefined, before)
-      changes.push({ revision, key, entry: undefined, former })
+      changes.push({ revision, key, entry: undefined, previous })
       return
     }
-    const createRevision = former?.createRevision ?? revision
-    const entry = { key, value, revision, createRevision, version: (former?.version ?? 0) + 1, lease: null }
+    const createRevision = previous?.createRevision ?? revision
+    const entry = { key, value, revision, createRevision, version: (previous?.version ?? 0) + 1, lease: null }
     entries.set(key, entry)
     journal.add(revision, recordOf(entry), before)
-    changes.push({ revision, key, entry, former })
+    changes.push({ revision, key, entry, previous })
   }
 
   /** Changes one or several keys at one revision. */
@@ -75,13 +75,13 @@ const storeWith = (maxBytes: number, dice: (sides: number) => number) => {
 const changesIn = (journal: Journal, from: number, range = new ByteRange(KeyRange.from({}))) => {
   const found: Array<Change> = []
   for (let at = journal.find(range, from, journal.end); at < journal.end;) {
-    const { former, record } = journal.changeAt(at)
+    const { previous, record } = journal.changeAt(at)
     const entry = entryOf(record)
     found.push({
       revision: journal.revisionAt(at),
       key: entry.key,
       entry: entry.version === 0 ? undefined : entry,
-      former: former === undefined ? undefined : entryOf(former)
+      previous: previous === undefined ? undefined : entryOf(previous)
     })
     at = journal.find(range, at + 1, journal.end)
   }
@@ -125,10 +125,10 @@ describe("the journal", () => {
     for (let round = 0; round < 5000; round++) write(100)
     const kept = changes.filter(({ revision }) => revision > journal.oldest)
     const bytes = kept.reduce(
-      (total, { entry, former }) =>
+      (total, { entry, previous }) =>
         total +
         (entry === undefined ? 0 : recordOf(entry).byteLength) +
-        (former === undefined ? 0 : recordOf(former).byteLength),
+        (previous === undefined ? 0 : recordOf(previous).byteLength),
       0
     )
     assert.isBelow(bytes, 100_000)
@@ -137,11 +137,11 @@ describe("the journal", () => {
 
   it("leaves out the replaced records of a revision if they are large, and keeps the changes", () => {
     const journal = new Journal(100_000, 0)
-    const put = (key: string, revision: number, former: Entry | undefined): Entry => {
-      const version = former === undefined ? 1 : former.version + 1
-      const createRevision = former?.createRevision ?? revision
+    const put = (key: string, revision: number, previous: Entry | undefined): Entry => {
+      const version = previous === undefined ? 1 : previous.version + 1
+      const createRevision = previous?.createRevision ?? revision
       const entry = { key, value: new Uint8Array(20_000), revision, createRevision, version, lease: null }
-      journal.add(revision, recordOf(entry), former && recordOf(former))
+      journal.add(revision, recordOf(entry), previous && recordOf(previous))
       return entry
     }
     const written = ["a", "b", "c"].map((key, at) => put(key, at + 1, undefined))
@@ -149,7 +149,7 @@ describe("the journal", () => {
     assert.deepStrictEqual([journal.oldest < 4, journal.oldestState], [true, 4])
     const deleted = changesIn(journal, journal.after(3))
     assert.deepStrictEqual(
-      deleted.map(({ entry, former, key }) => [key, entry, former?.key]),
+      deleted.map(({ entry, previous, key }) => [key, entry, previous?.key]),
       [
         ["a", undefined, "a"],
         ["b", undefined, undefined],

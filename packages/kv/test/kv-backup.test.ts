@@ -19,6 +19,7 @@ import * as KvServer from "../src/internal/http/KvServer.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
 import * as HttpProbe from "./support/HttpProbe.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 const serving = (raft: FakeRaft.FakeRaft) =>
   KvServer.layer().pipe(
@@ -36,7 +37,7 @@ const ask = (path: string, method = "GET", headers = {}) =>
 const restored = (bytes: Stream.Stream<Uint8Array, unknown>) =>
   Effect.gen(function* () {
     const backup = yield* Backup.open(bytes)
-    const instance = KvMachine.machine.make()
+    const instance = Fixture.make()
     Machine.restoreFrom(instance, yield* Stream.runCollect(backup.contents))
     return { header: backup.header, view: instance.view() }
   }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
@@ -98,7 +99,7 @@ describe("backups of a node", () => {
     use: (backups: Backups.KvBackups, kv: Kv["Service"]) => Effect.Effect<A, E, Scope.Scope>
   ) =>
     Effect.gen(function* () {
-      return yield* use(Backups.make(yield* KvMachine.Raft), yield* Kv)
+      return yield* use(Backups.make(yield* KvMachine.Node), yield* Kv)
     }).pipe(Effect.scoped, Effect.provide(Layer.provideMerge(Kv.layer, FakeRaft.make().layer)))
 
   it.effect("are taken one at a time, and the next one after the current one has ended", () =>

@@ -9,13 +9,13 @@ import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as TestClock from "effect/testing/TestClock"
 import * as Election from "../src/Election.ts"
 import { Kv } from "../src/Kv.ts"
-import * as KvClient from "../src/KvClient.ts"
+import type * as KvClient from "../src/KvClient.ts"
 import * as Frames from "../src/internal/http/Frames.ts"
 import * as MachineApi from "../src/internal/http/MachineApi.ts"
-import { answerCodec } from "../src/internal/machine/KvQuery.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 import * as HttpProbe from "./support/HttpProbe.ts"
 import {
+  atRevision,
   json,
   refusedConnection,
   type Reply,
@@ -24,13 +24,14 @@ import {
   written
 } from "./support/ScriptedNodes.ts"
 import { serving } from "./support/Serving.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 const value = Uint8Array.of(1)
 const otherId = "d".repeat(32)
 
 describe("a node of another cluster", () => {
   const clientAt = (port: number, options?: Partial<KvClient.Options>) =>
-    KvClient.layer({ endpoints: [`http://127.0.0.1:${port}`], ...options }).pipe(
+    Fixture.overHttp({ endpoints: [`http://127.0.0.1:${port}`], ...options }).pipe(
       Layer.provide(FetchHttpClient.layer)
     )
 
@@ -88,8 +89,6 @@ describe("a node of another cluster", () => {
 
 const [one, two, three] = ["http://one:1", "http://two:2", "http://three:3"]
 const binary = { headers: { "content-type": MachineApi.contentType } }
-const atRevision = (revision: number): Reply =>
-  new Response(answerCodec.encode({ _tag: "StateRevision", revision }).slice(), binary)
 const wrongCluster = (): Reply => json(421, { message: "another cluster" })
 
 /** A watch that sends these items, and then nothing. */
@@ -108,7 +107,7 @@ const within = Effect.fnUntraced(function* <A, E>(
   use: (kv: Kv["Service"]) => Effect.Effect<A, E>
 ) {
   const nodes = scripted(script)
-  const client = KvClient.layer({ endpoints: [one, two, three] }).pipe(Layer.provide(nodes.layer))
+  const client = Fixture.overHttp({ endpoints: [one, two, three] }).pipe(Layer.provide(nodes.layer))
   const fiber = yield* Effect.forkChild(Effect.provide(Kv.use(use), client))
   for (let step = 0; step < seconds * 20 && fiber.pollUnsafe() === undefined; step++) {
     yield* TestClock.adjust(50)
@@ -199,7 +198,7 @@ describe("a call over HTTP", () => {
         const { asked } = yield* within(2, ["silence", written()], (kv) =>
           Effect.andThen(Effect.forkChild(kv.put("a", value)), Effect.delay(kv.put("a", value), 900))
         )
-        assert.deepStrictEqual(asked, [`PUT ${one}`, `PUT ${two}`])
+        assert.deepStrictEqual(asked, [`command ${one}`, `command ${two}`])
       })
   )
 })

@@ -5,9 +5,9 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
-import * as KvClient from "../src/KvClient.ts"
 import type { KvError } from "../src/KvError.ts"
 import { found, scripted, written } from "./support/ScriptedNodes.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 const one = "http://one:1"
 const two = "http://two:2"
@@ -29,13 +29,13 @@ const run = <A>(
       yield* TestClock.adjust(50)
     }
     return yield* Fiber.join(fiber)
-  }).pipe(Effect.provide(KvClient.layer({ endpoints }).pipe(Layer.provide(nodes.layer))))
+  }).pipe(Effect.provide(Fixture.overHttp({ endpoints }).pipe(Layer.provide(nodes.layer))))
 
 it.effect("while the first endpoint's machine is off, a write goes to the second one", () =>
   Effect.gen(function* () {
     const nodes = scripted([written()], new Map([[one, Infinity]]))
     assert.strictEqual(yield* run(nodes, 10_000, put), 7)
-    assert.deepStrictEqual(nodes.asked, [`PUT ${two}`])
+    assert.deepStrictEqual(nodes.asked, [`command ${two}`])
   })
 )
 
@@ -47,7 +47,7 @@ it.effect("a read leaves a machine that is off long before the timeout of an att
       3_000,
       Kv.use((kv) => kv.get("a"))
     )
-    assert.deepStrictEqual(nodes.asked, [`GET ${two}`])
+    assert.deepStrictEqual(nodes.asked, [`query ${two}`])
   })
 )
 
@@ -59,7 +59,7 @@ it.effect(
       const nodes = scripted([written(), written(), written()], latencies)
       const turnOff = Effect.sync(() => latencies.set(one, Infinity))
       yield* run(nodes, 10_000, Effect.all([put, put, turnOff, Effect.sleep("2 seconds"), put]))
-      assert.deepStrictEqual(nodes.asked, [`PUT ${one}`, `PUT ${one}`, `PUT ${two}`])
+      assert.deepStrictEqual(nodes.asked, [`command ${one}`, `command ${one}`, `command ${two}`])
       assert.deepStrictEqual(nodes.preflights, [one, two])
     })
 )

@@ -13,10 +13,10 @@ import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as HttpServer from "effect/http/HttpServer"
 import { getText, Kv, putText } from "../src/Kv.ts"
-import * as KvClient from "../src/KvClient.ts"
 import * as KvServer from "../src/internal/http/KvServer.ts"
 import { created } from "./records.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 describe.each([
   ["fetch", FetchHttpClient.layer],
@@ -37,7 +37,7 @@ describe.each([
         const { address } = yield* HttpServer.HttpServer
         const port = "port" in address ? address.port : assert.fail("no TCP address")
         const closed = yield* closedPort
-        return KvClient.layer({
+        return Fixture.overHttp({
           endpoints: [`http://127.0.0.1:${closed}`, `http://127.0.0.1:${port}`]
         })
       })
@@ -135,7 +135,7 @@ it.live("a port that fetch refuses fails with outcome none, and the error names 
   Effect.gen(function* () {
     const error = yield* Kv.use((kv) => kv.put("a", new Uint8Array())).pipe(
       Effect.provide(
-        KvClient.layer({ endpoints: ["http://127.0.0.1:6667"], timeoutMillis: 100 }).pipe(
+        Fixture.overHttp({ endpoints: ["http://127.0.0.1:6667"], timeout: 100 }).pipe(
           Layer.provide(FetchHttpClient.layer)
         )
       ),

@@ -12,24 +12,26 @@ import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
-import * as KvClient from "../src/KvClient.ts"
-import type * as KvError from "../src/KvError.ts"
+import * as KvError from "../src/KvError.ts"
 import * as Frames from "../src/internal/http/Frames.ts"
 import * as MachineApi from "../src/internal/http/MachineApi.ts"
 import * as WatchResponse from "../src/internal/http/WatchResponse.ts"
-import { answerCodec } from "../src/internal/machine/KvQuery.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 import {
+  atRevision,
+  binary,
   brokenConnection,
   found,
   json,
   refusedConnection,
   type Reply,
+  reply,
   scripted,
   unavailable,
   unknown,
   written
 } from "./support/ScriptedNodes.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 const one = "http://one:1"
 const two = "http://two:2"
@@ -49,7 +51,7 @@ const run = <A>(
     if (exit === undefined) return assert.fail("the call did not end within a minute")
     const result = yield* Effect.result(Effect.flatten(Fiber.join(fiber)))
     return { result, asked: nodes.asked, requests: nodes.requests }
-  }).pipe(Effect.provide(KvClient.layer({ endpoints }).pipe(Layer.provide(nodes.layer))))
+  }).pipe(Effect.provide(Fixture.overHttp({ endpoints }).pipe(Layer.provide(nodes.layer))))
 }
 
 type Call = (kv: Kv["Service"]) => Effect.Effect<unknown, KvError.KvError>
@@ -66,7 +68,7 @@ describe("answers", () => {
     "a put returns the revision, a get the value and revision, and a delete whether the key existed",
     () =>
       Effect.gen(function* () {
-        const results = yield* run([written(), found(), json(200, { deleted: true })], (kv) =>
+        const results = yield* run([written(), found(), reply("Delete", true)], (kv) =>
           Effect.all([put(kv), get(kv), remove(kv)])
         )
         assert.deepStrictEqual(results.result._tag === "Success" ? results.result.success : undefined, [
@@ -86,14 +88,14 @@ describe("answers", () => {
 
   it.effect("a get of an absent key returns None", () =>
     Effect.gen(function* () {
-      const { result } = yield* run([json(404, { error: "NotFound", message: "", key: "a" })], get)
+      const { result } = yield* run([binary(new Uint8Array())], get)
       assert.deepStrictEqual(result._tag === "Success" ? result.success : undefined, Option.none())
     })
   )
 
   it.effect("a failed condition is returned and not retried", () =>
     Effect.gen(function* () {
-      const failed = json(412, { error: "ConditionFailed", message: "", revision: 5 })
+      const failed = reply("Put", new KvError.ConditionFailed({ key: "a", revision: 5 }))
       const { asked, result } = yield* run([failed], (kv) =>
         kv.compareAndSet("a", { expected: 3, value: new Uint8Array() })
       )
@@ -107,7 +109,7 @@ describe("answers", () => {
 
   it.effect("a put into a full store fails with that reason", () =>
     Effect.gen(function* () {
-      const { result } = yield* run([json(413, { error: "StoreFull", message: "" })], put)
+      const { result } = yield* run([reply("Put", new KvError.StoreFull())], put)
       assert.strictEqual(reasonOf(result), "StoreFull")
     })
   )
@@ -130,7 +132,7 @@ describe("writes", () => {
     Effect.gen(function* () {
       const { asked, result } = yield* run([first, written()], put)
       assert.strictEqual(result._tag, "Success")
-      assert.deepStrictEqual(asked, [`PUT ${one}`, `PUT ${two}`])
+      assert.deepStrictEqual(asked, [`command ${one}`, `command ${two}`])
     })
   )
 
@@ -142,10 +144,10 @@ describe("writes", () => {
     ["a node answers 200 with an invalid body", () => new Response("nonsense", { status: 200 })]
   ] as ReadonlyArray<readonly [string, () => Reply]>)(
     "the outcome is unknown and nothing is sent again when %s",
-    ([, reply]) =>
+    ([, answer]) =>
       Effect.gen(function* () {
         for (const write of [put, remove]) {
-          const { asked, result } = yield* run([reply()], write)
+          const { asked, result } = yield* run([answer()], write)
           assert.strictEqual(reasonOf(result), "OutcomeUnknown")
           assert.strictEqual(asked.length, 1)
         }
@@ -172,7 +174,12 @@ describe("writes", () => {
       )
       assert.strictEqual(reasonOf(result), "Unavailable")
       assert.match(result._tag === "Failure" ? result.failure.message : "", /no leader/)
-      assert.deepStrictEqual(asked.slice(0, 4), [`PUT ${one}`, `PUT ${two}`, `PUT ${three}`, `PUT ${one}`])
+      assert.deepStrictEqual(asked.slice(0, 4), [
+        `command ${one}`,
+        `command ${two}`,
+        `command ${three}`,
+        `command ${one}`
+      ])
       // The pauses grow, so there are far fewer requests than answers in the script.
       assert.isBelow(asked.length, 40)
     })
@@ -209,7 +216,7 @@ describe("an endpoint", () => {
       const badGateway = new Response("<html></html>", { status: 502 })
       const { requests, result } = yield* run([badGateway], put, ["http://me:p%40ss@one:1/raft/"])
       const authorization = `Basic ${btoa("me:p@ss")}`
-      assert.deepStrictEqual(requests, [{ path: "/raft/kv/a", authorization }])
+      assert.deepStrictEqual(requests, [{ path: "/raft/machine/command", authorization }])
       assert.match(
         result._tag === "Failure" ? result.failure.message : "",
         /^The outcome is unknown: http:\/\/one:1\/raft: unexpected answer with status 502/
@@ -258,11 +265,11 @@ describe("reads", () => {
     ["silence", () => "silence"],
     ["a 503", unavailable],
     ["an answer of another program", () => new Response("<html></html>", { status: 502 })]
-  ] as ReadonlyArray<readonly [string, () => Reply]>)("are retried after %s", ([, reply]) =>
+  ] as ReadonlyArray<readonly [string, () => Reply]>)("are retried after %s", ([, answer]) =>
     Effect.gen(function* () {
-      const { asked, result } = yield* run([reply(), found()], get)
+      const { asked, result } = yield* run([answer(), found()], get)
       assert.strictEqual(result._tag, "Success")
-      assert.deepStrictEqual(asked, [`GET ${one}`, `GET ${two}`])
+      assert.deepStrictEqual(asked, [`query ${one}`, `query ${two}`])
     })
   )
 
@@ -324,20 +331,15 @@ describe("a watch without changes", () => {
           (body): Reply => new Response(body, { headers: { "content-type": MachineApi.contentType } })
         )
       const change = WatchCodec.encodeChanges(7, [], false)
-      const revision = answerCodec.encode({ _tag: "StateRevision", revision: 1 }).slice()
       const quiet = yield* Effect.all([0, 1, 2].map(() => bodyWith(Stream.never)))
-      const nodes = scripted([
-        new Response(revision, { headers: { "content-type": MachineApi.contentType } }),
-        ...quiet,
-        yield* bodyWith(Stream.make(Frames.item(change)))
-      ])
+      const nodes = scripted([atRevision(1), ...quiet, yield* bodyWith(Stream.make(Frames.item(change)))])
       const watch = Stream.runHead(
         Stream.unwrap(Kv.useSync((kv) => kv.watch({}, { after: 1, progress: true })))
       )
       const watching = yield* Effect.forkChild(
         Effect.provide(
           watch,
-          KvClient.layer({ endpoints: [one, two, three] }).pipe(Layer.provide(nodes.layer))
+          Fixture.overHttp({ endpoints: [one, two, three] }).pipe(Layer.provide(nodes.layer))
         )
       )
       while (watching.pollUnsafe() === undefined) {
@@ -356,7 +358,7 @@ describe("the node that the client uses", () => {
       const { asked } = yield* run([refusedConnection, written(), written()], (kv) =>
         Effect.andThen(put(kv), put(kv))
       )
-      assert.deepStrictEqual(asked, [`PUT ${one}`, `PUT ${two}`, `PUT ${two}`])
+      assert.deepStrictEqual(asked, [`command ${one}`, `command ${two}`, `command ${two}`])
     })
   )
 
@@ -368,7 +370,7 @@ describe("the node that the client uses", () => {
       const { asked } = yield* run(["silence", written()], (kv) =>
         Effect.andThen(Effect.timeoutOption(put(kv), millis), put(kv))
       )
-      assert.deepStrictEqual(asked, [`PUT ${one}`, `PUT ${next}`])
+      assert.deepStrictEqual(asked, [`command ${one}`, `command ${next}`])
     })
   )
 
@@ -379,7 +381,7 @@ describe("the node that the client uses", () => {
         const error = yield* Effect.flip(
           Effect.provide(
             Kv.use((kv) => kv.get("a")),
-            KvClient.layer({ endpoints }).pipe(Layer.provide(scripted([]).layer))
+            Fixture.overHttp({ endpoints }).pipe(Layer.provide(scripted([]).layer))
           )
         )
         assert.strictEqual(error._tag, "EndpointsInvalid")

@@ -3,7 +3,6 @@
  * a client that can use all of them.
  */
 import { createServer } from "node:http"
-import * as Raft from "@effect-raft/core/internal/Raft"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
@@ -19,17 +18,17 @@ import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as HttpServer from "effect/http/HttpServer"
 import { getText, Kv, putText } from "../src/Kv.ts"
-import * as KvClient from "../src/KvClient.ts"
 import * as KvServer from "../src/internal/http/KvServer.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as HttpProbe from "./support/HttpProbe.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }
 
 interface Node {
   readonly name: string
   readonly port: number
-  readonly raft: (typeof KvMachine.Raft)["Service"]
+  readonly raft: (typeof KvMachine.Node)["Service"]
   /** Stops the node and its HTTP API. */
   readonly stop: Effect.Effect<void>
 }
@@ -43,11 +42,12 @@ const nodeLayer = (name: string, transport: RaftTransport["Service"]) =>
       return KvServer.layer({ url }).pipe(
         Layer.provide(Kv.layer),
         Layer.provideMerge(
-          Raft.layer(KvMachine, {
+          KvMachine.layer({
+            exactlyOnce: false,
             nodeId: name,
             members,
             attributes: { http: url },
-            config: { electionTimeoutMillis: 400, heartbeatIntervalMillis: 50, requestTimeoutMillis: 1000 }
+            config: { electionTimeout: 400, heartbeatInterval: 50, requestTimeout: 1000 }
           })
         ),
         Layer.provide([Layer.succeed(RaftTransport, transport), MemoryStorage.layer])
@@ -61,7 +61,7 @@ const start = (name: string, transport: RaftTransport["Service"]) =>
     const context = yield* Layer.buildWithScope(Layer.fresh(nodeLayer(name, transport)), scope)
     const { address } = Context.get(context, HttpServer.HttpServer)
     const port = "port" in address ? address.port : assert.fail("no TCP address")
-    const raft = Context.get(context, KvMachine.Raft)
+    const raft = Context.get(context, KvMachine.Node)
     return { name, port, raft, stop: Scope.close(scope, Exit.void) } satisfies Node
   })
 
@@ -75,14 +75,15 @@ const startAll = Effect.gen(function* () {
 })
 
 const awaitLeader = (raft: Node["raft"]) =>
-  raft.leader.pipe(
+  raft.statusChanges.pipe(
+    Stream.map(({ leader }) => leader),
     Stream.filter((leader) => leader !== null),
     Stream.runHead,
     Effect.map(Option.getOrThrow)
   )
 
 const clientOf = (nodes: ReadonlyArray<Node>) =>
-  KvClient.layer({ endpoints: nodes.map(({ port }) => `http://127.0.0.1:${port}`) }).pipe(
+  Fixture.overHttp({ endpoints: nodes.map(({ port }) => `http://127.0.0.1:${port}`) }).pipe(
     Layer.provide(FetchHttpClient.layer)
   )
 

@@ -3,30 +3,28 @@ import * as Machine from "@effect-raft/core/internal/MachineClass"
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import * as KvCommand from "../src/internal/machine/KvCommand.ts"
-import { KvMachine } from "../src/KvMachine.ts"
+import * as KeyCodecs from "../src/internal/machine/KeyCodecs.ts"
 import * as KvKey from "../src/internal/store/KvKey.ts"
 import * as Commands from "./support/Commands.ts"
+import * as Fixture from "./support/Fixture.ts"
+import type { KvCommand } from "../src/KvMachine.ts"
 
-const { machine } = KvMachine
+const { command: codec } = Fixture.machine
+const encode = (command: KvCommand) => codec.encode(command)
 const bytes = (text: string) => new TextEncoder().encode(text)
 
 describe("the codecs", () => {
   it.prop("every command is the same after encoding and decoding", [Commands.command], ([command]) => {
-    assert.deepStrictEqual(KvCommand.commandCodec.decode(KvCommand.commandCodec.encode(command)), command)
-  })
-
-  it.prop("every reply is the same after encoding and decoding", [KvCommand.KvReply], ([reply]) => {
-    assert.deepStrictEqual(KvCommand.replyCodec.decode(KvCommand.replyCodec.encode(reply)), reply)
+    assert.deepStrictEqual(codec.decode(encode(command)), command)
   })
 
   it.prop(
     "random bytes give a command or a SchemaError",
     [Schema.Array(Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 255 })))],
     ([noise]) => {
-      for (const codec of [KvCommand.commandCodec, KvCommand.replyCodec]) {
+      for (const { decode } of [KeyCodecs.put, KeyCodecs.revision]) {
         try {
-          codec.decode(Uint8Array.from(noise))
+          decode(Uint8Array.from(noise))
         } catch (error) {
           assert.instanceOf(error, Schema.SchemaError)
         }
@@ -43,33 +41,34 @@ describe("the codecs", () => {
         { _tag: "Put", key: "a", value, lease: revision },
         { _tag: "Delete", key: "a", condition }
       ] as const)
-        assert.throws(() => KvCommand.commandCodec.encode(command), Schema.SchemaError)
+        assert.throws(() => encode(command), Schema.SchemaError)
     }
   })
 
-  it.prop("a command that is truncated in its key is refused", [Commands.write], ([command]) => {
-    const encoded = KvCommand.commandCodec.encode(command)
-    const keyEnd = 12 + bytes(command.key).byteLength
+  it.prop("a command that is truncated in its key is refused", [Commands.write], ([{ key }]) => {
+    const command = { key, value: new Uint8Array(1) }
+    const encoded = KeyCodecs.put.encode(command)
+    const keyEnd = 11 + bytes(command.key).byteLength
     for (let length = 0; length < keyEnd; length++) {
-      assert.throws(() => KvCommand.commandCodec.decode(encoded.subarray(0, length)), Schema.SchemaError)
+      assert.throws(() => KeyCodecs.put.decode(encoded.subarray(0, length)), Schema.SchemaError)
     }
   })
 
   it("a command takes no more than the stated overhead beyond its value", () => {
     const key = "k".repeat(KvKey.maxKeyBytes)
-    const encoded = KvCommand.commandCodec.encode({
+    const encoded = encode({
       _tag: "Put",
       key,
       value: new Uint8Array(100),
       condition: { _tag: "IfMatch", revision: Number.MAX_SAFE_INTEGER },
       lease: Number.MAX_SAFE_INTEGER
     })
-    assert.strictEqual(encoded.byteLength, 100 + KvCommand.maxOverheadBytes)
+    assert.strictEqual(encoded.byteLength, 100 + KeyCodecs.maxOverheadBytes)
   })
 
   it("a decoded value is a view, not a copy", () => {
-    const encoded = KvCommand.commandCodec.encode({ _tag: "Put", key: "a", value: bytes("view") })
-    const decoded = KvCommand.commandCodec.decode(encoded)
+    const encoded = encode({ _tag: "Put", key: "a", value: bytes("view") })
+    const decoded = codec.decode(encoded) as KvCommand
     assert.isTrue(decoded._tag === "Put" && decoded.value.buffer === encoded.buffer)
   })
 })
@@ -105,12 +104,12 @@ describe("keys", () => {
       if (size > 1024) continue
       keys++
       const command = { _tag: "Put", key, value: bytes("x") } as const
-      const instance = machine.make()
-      const decoded = KvCommand.commandCodec.decode(KvCommand.commandCodec.encode(command))
+      const instance = Fixture.make()
+      const decoded = codec.decode(encode(command)) as KvCommand
       instance.apply(decoded, StateMachineContract.metaAt(0))
       const pieces = Array.from(instance.snapshot())
       assert.isTrue(Buffer.concat(pieces).includes(key), "all of the key is kept")
-      const restored = machine.make()
+      const restored = Fixture.make()
       Machine.restoreFrom(restored, pieces)
       for (const { view } of [instance, restored]) assert.strictEqual(view().get(key)?.revision, 1)
     }
@@ -122,7 +121,7 @@ describe("keys", () => {
     (key) => {
       assert.isUndefined(KvKey.problemWith(key))
       const command = { _tag: "Delete", key } as const
-      assert.deepStrictEqual(KvCommand.commandCodec.decode(KvCommand.commandCodec.encode(command)), command)
+      assert.deepStrictEqual(codec.decode(encode(command)), command)
     }
   )
 
@@ -130,7 +129,7 @@ describe("keys", () => {
     "%j is invalid",
     (key) => {
       assert.isString(KvKey.problemWith(key))
-      assert.throws(() => KvCommand.commandCodec.encode({ _tag: "Delete", key }), Schema.SchemaError)
+      assert.throws(() => encode({ _tag: "Delete", key }), Schema.SchemaError)
     }
   )
 })

@@ -96,7 +96,7 @@ describe("values", () => {
       )
   )
 
-  it.live("a get whose If-None-Match is the present ETag answers 304", () =>
+  it.live("a get whose If-None-Match is the current ETag answers 304", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         yield* ask("PUT", "/kv/a", { body: "x" })
@@ -113,7 +113,7 @@ describe("conditions", () => {
   const outcomes = (path: string, headers?: Record<string, string>) =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
-        yield* ask("PUT", "/kv/present", { body: "first" })
+        yield* ask("PUT", "/kv/current", { body: "first" })
         const answer = yield* ask("PUT", path, {
           body: "second",
           ...(headers === undefined ? {} : { headers })
@@ -123,23 +123,23 @@ describe("conditions", () => {
     )
 
   it.live.each([
-    ["/kv/present?ifMatch=1", {}, 200],
-    ["/kv/present?ifMatch=7", {}, 412],
+    ["/kv/current?ifMatch=1", {}, 200],
+    ["/kv/current?ifMatch=7", {}, 412],
     ["/kv/absent?ifMatch=1", {}, 412],
     ["/kv/absent?ifAbsent=true", {}, 200],
-    ["/kv/present?ifAbsent=true", {}, 412],
-    ["/kv/present?ifAbsent=false", {}, 200],
-    ["/kv/present", { "if-match": '"1"' }, 200],
-    ["/kv/present", { "if-match": '"7"' }, 412],
+    ["/kv/current?ifAbsent=true", {}, 412],
+    ["/kv/current?ifAbsent=false", {}, 200],
+    ["/kv/current", { "if-match": '"1"' }, 200],
+    ["/kv/current", { "if-match": '"7"' }, 412],
     ["/kv/absent", { "if-none-match": "*" }, 200],
-    ["/kv/present", { "if-none-match": "*" }, 412]
+    ["/kv/current", { "if-none-match": "*" }, 412]
   ] as const)("PUT %s %j", ([path, headers, status]) =>
     Effect.gen(function* () {
       const outcome = yield* outcomes(path, headers)
       assert.strictEqual(outcome.status, status)
       if (status === 412) {
         assert.propertyVal(outcome.json as object, "error", "ConditionFailed")
-        assert.propertyVal(outcome.json as object, "revision", path.includes("present") ? 1 : null)
+        assert.propertyVal(outcome.json as object, "revision", path.includes("current") ? 1 : null)
       }
     })
   )
@@ -277,7 +277,7 @@ describe("keys", () => {
 })
 
 describe("too large", () => {
-  const limit = 1024 * 1024 - 1044
+  const limit = 1024 * 1024 - 1047
 
   it.live("the largest value is accepted", () =>
     serving(({ ask }) =>

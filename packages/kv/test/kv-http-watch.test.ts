@@ -74,7 +74,7 @@ describe("a watch over HTTP", () => {
     )
   )
 
-  it.live("begins with the id of the present revision, and continues after the last one received", () =>
+  it.live("begins with the id of the current revision, and continues after the last one received", () =>
     serving((node) =>
       Effect.gen(function* () {
         yield* put(node, "a")

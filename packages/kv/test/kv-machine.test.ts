@@ -4,30 +4,30 @@ import * as StateMachineContract from "@effect-raft/testing/internal/contracts/M
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
-import type * as KvCommand from "../src/internal/machine/KvCommand.ts"
-import { KvMachine, type KvView } from "../src/KvMachine.ts"
+import type { KvCommand, KvState } from "../src/KvMachine.ts"
 import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
 import { diceFrom } from "./dice.ts"
 import * as Commands from "./support/Commands.ts"
+import * as Fixture from "./support/Fixture.ts"
 
-const { machine } = KvMachine
+const { machine } = Fixture
 const bytes = (text: string) => new TextEncoder().encode(text)
-const plain = (stored: ReturnType<KvView["get"]>) =>
+const plain = (stored: ReturnType<KvState["get"]>) =>
   stored === undefined ? undefined : { value: stored.value, revision: stored.revision }
 
 /** A simple model of the machine, which returns the expected replies. */
 const model = () => {
   const map = new Map<string, { readonly value: Uint8Array; readonly revision: number }>()
-  const apply = (command: KvCommand.KvWrite, index: number): KvCommand.KvReply => {
-    const present = map.get(command.key)
+  const apply = (command: Commands.KvWrite, index: number): object => {
+    const current = map.get(command.key)
     const fails =
-      (command.condition?._tag === "IfAbsent" && present !== undefined) ||
-      (command.condition?._tag === "IfMatch" && present?.revision !== command.condition.revision)
-    if (fails) return { _tag: "ConditionFailed", revision: present?.revision ?? null }
-    if (command._tag === "Delete") return { _tag: "Deleted", deleted: map.delete(command.key) }
+      (command.condition?._tag === "IfAbsent" && current !== undefined) ||
+      (command.condition?._tag === "IfMatch" && current?.revision !== command.condition.revision)
+    if (fails) return { _tag: "ConditionFailed", key: command.key, revision: current?.revision ?? null }
+    if (command._tag === "Delete") return { _tag: "Done", value: map.delete(command.key) }
     map.set(command.key, { value: command.value, revision: index })
-    return { _tag: "Written", revision: index }
+    return { _tag: "Done", value: index }
   }
   return { map, apply }
 }
@@ -42,7 +42,7 @@ describe("the machine's contract", () => {
 
 describe("the machine", () => {
   it.prop("replies like a plain map", [Arbitrary.array(Commands.write, { maxLength: 40 })], ([commands]) => {
-    const instance = machine.make()
+    const instance = Fixture.make()
     const { apply, map } = model()
     commands.forEach((command, position) => {
       const meta = StateMachineContract.metaAt(position)
@@ -53,7 +53,7 @@ describe("the machine", () => {
   })
 
   it("a key's revision is the log index of its last write", () => {
-    const instance = machine.make()
+    const instance = Fixture.make()
     const put = (key: string, position: number) =>
       instance.apply({ _tag: "Put", key, value: bytes("v") }, StateMachineContract.metaAt(position))
     put("a", 4)
@@ -64,8 +64,8 @@ describe("the machine", () => {
   })
 
   it("an entry counts the writes since its key was created, also after a restore", () => {
-    const instance = machine.make()
-    const apply = (command: KvCommand.KvCommand, position: number) =>
+    const instance = Fixture.make()
+    const apply = (command: KvCommand, position: number) =>
       instance.apply(command, StateMachineContract.metaAt(position))
     const put = { _tag: "Put", key: "a", value: bytes("v") } as const
     const numbersOf = ({ view }: typeof instance) => {
@@ -76,7 +76,7 @@ describe("the machine", () => {
     apply(put, 4)
     apply(put, 6)
     assert.deepStrictEqual(numbersOf(instance), { createRevision: 2, revision: 7, version: 3 })
-    const restored = machine.make()
+    const restored = Fixture.make()
     Machine.restoreFrom(restored, instance.snapshot())
     assert.deepStrictEqual(numbersOf(restored), { createRevision: 2, revision: 7, version: 3 })
     apply({ _tag: "Delete", key: "a" }, 7)
@@ -85,10 +85,10 @@ describe("the machine", () => {
   })
 
   it("the state has the revision of the last change, also after a restore", () => {
-    const instance = machine.make()
-    const revisionAfter = (command: KvCommand.KvCommand, position: number) => {
+    const instance = Fixture.make()
+    const revisionAfter = (command: KvCommand, position: number) => {
       instance.apply(command, StateMachineContract.metaAt(position))
-      const restored = machine.make()
+      const restored = Fixture.make()
       Machine.restoreFrom(restored, instance.snapshot())
       assert.strictEqual(restored.view().revision, instance.view().revision)
       return instance.view().revision
@@ -102,44 +102,48 @@ describe("the machine", () => {
     assert.strictEqual(revisionAfter({ _tag: "Delete", key: "a" }, 5), 6)
   })
 
-  it("a failed condition changes nothing and returns the present revision", () => {
-    const instance = machine.make()
-    const apply = (command: KvCommand.KvCommand, position: number) =>
+  it("a failed condition changes nothing and returns the current revision", () => {
+    const instance = Fixture.make()
+    const apply = (command: KvCommand, position: number) =>
       instance.apply(command, StateMachineContract.metaAt(position))
     apply({ _tag: "Put", key: "a", value: bytes("first") }, 0)
     const late = { _tag: "Put", key: "a", value: bytes("late") } as const
     assert.deepStrictEqual(apply({ ...late, condition: { _tag: "IfAbsent" } }, 1), {
       _tag: "ConditionFailed",
+      key: "a",
       revision: 1
     })
     assert.deepStrictEqual(apply({ ...late, condition: { _tag: "IfMatch", revision: 9 } }, 2), {
       _tag: "ConditionFailed",
+      key: "a",
       revision: 1
     })
     assert.deepStrictEqual(apply({ ...late, key: "b", condition: { _tag: "IfMatch", revision: 1 } }, 3), {
       _tag: "ConditionFailed",
+      key: "b",
       revision: null
     })
     assert.deepStrictEqual(plain(instance.view().get("a")), { value: bytes("first"), revision: 1 })
   })
 
   it("keeps no reference to a Node Buffer from which a command was decoded", () => {
-    const instance = machine.make()
-    const payload = Buffer.from(machine.command.encode({ _tag: "Put", key: "a", value: bytes("kept") }))
-    instance.apply(machine.command.decode(payload), StateMachineContract.metaAt(0))
+    const instance = Fixture.make()
+    const put: KvCommand = { _tag: "Put", key: "a", value: bytes("kept") }
+    const payload = Buffer.from(machine.command.encode(put))
+    instance.apply(machine.command.decode(payload) as KvCommand, StateMachineContract.metaAt(0))
     payload.fill(0)
     assert.deepStrictEqual(instance.view().get("a")?.value, bytes("kept"))
   })
 
   it("the pieces of a snapshot are bounded, and a value larger than a piece survives", () => {
-    const instance = machine.make()
+    const instance = Fixture.make()
     const large = Uint8Array.from({ length: 2 * KvSnapshot.maxPieceBytes + 17 }, (_, at) => at % 251)
     instance.apply({ _tag: "Put", key: "large", value: large }, StateMachineContract.metaAt(0))
     instance.apply({ _tag: "Put", key: "small", value: bytes("x") }, StateMachineContract.metaAt(1))
     const pieces = Array.from(instance.snapshot())
     assert.isAbove(pieces.length, 2)
     for (const piece of pieces) assert.isAtMost(piece.byteLength, KvSnapshot.maxPieceBytes)
-    const restored = machine.make()
+    const restored = Fixture.make()
     Machine.restoreFrom(restored, pieces)
     assert.deepStrictEqual(plain(restored.view().get("large")), { value: large, revision: 1 })
     assert.deepStrictEqual(plain(restored.view().get("small")), { value: bytes("x"), revision: 2 })
@@ -150,12 +154,12 @@ describe("the machine", () => {
     (left) => {
       // The header and the key take 39 bytes.
       const value = new Uint8Array(KvSnapshot.maxPieceBytes - 39 - left).fill(left)
-      const instance = machine.make()
+      const instance = Fixture.make()
       for (const [position, key] of ["a", "b"].entries()) {
         instance.apply({ _tag: "Put", key, value }, StateMachineContract.metaAt(position))
         const pieces = Array.from(instance.snapshot())
         for (const piece of pieces) assert.isAtMost(piece.byteLength, KvSnapshot.maxPieceBytes)
-        const restored = machine.make()
+        const restored = Fixture.make()
         Machine.restoreFrom(restored, pieces)
         assert.strictEqual(restored.view().size, position + 1)
         assert.deepStrictEqual(plain(restored.view().get(key)), { value, revision: position + 1 })
@@ -168,7 +172,7 @@ describe("the machine", () => {
     { what: "a state with many keys", keys: 5000, valueBytes: 10 },
     { what: "a state with many bytes", keys: 100, valueBytes: 20_000 }
   ])("a snapshot of $what does not change, however late its pieces are read", ({ keys, valueBytes }) => {
-    const instance = machine.make()
+    const instance = Fixture.make()
     const write = (key: number, position: number) =>
       instance.apply(
         { _tag: "Put", key: `k${key}`, value: new Uint8Array(valueBytes).fill(position % 251) },
@@ -181,7 +185,7 @@ describe("the machine", () => {
     instance.apply({ _tag: "Delete", key: "k1" }, StateMachineContract.metaAt(2 * keys))
     const pieces = Array.from(taken)
     assert.isTrue(Buffer.concat(pieces).equals(Buffer.concat(before)))
-    const restored = machine.make()
+    const restored = Fixture.make()
     Machine.restoreFrom(restored, pieces)
     assert.strictEqual(restored.view().get("k0")?.revision, 1)
     assert.strictEqual(restored.view().size, keys)
@@ -191,12 +195,12 @@ describe("the machine", () => {
     const dice = diceFrom(7)
     const keys = 4000
     let position = 0
-    const write = (instance: ReturnType<typeof machine.make>, key: number) =>
+    const write = (instance: ReturnType<typeof Fixture.make>, key: number) =>
       instance.apply(
         { _tag: "Put", key: `k${key}`, value: new Uint8Array(1000).fill(position % 251) },
         StateMachineContract.metaAt(position++)
       )
-    const instance = machine.make()
+    const instance = Fixture.make()
     for (let key = 0; key < keys; key++) write(instance, key)
     const before = Buffer.concat(Array.from(instance.snapshot()))
     const taken: Array<Uint8Array> = []
@@ -211,14 +215,14 @@ describe("the machine", () => {
     const pieces = Array.from({ length: Math.ceil(before.byteLength / pageBytes) }, (_, at) =>
       Uint8Array.from(before.subarray(at * pageBytes, (at + 1) * pageBytes))
     )
-    const restored = machine.make()
+    const restored = Fixture.make()
     Machine.restoreFrom(restored, pieces)
     for (let writes = 0; writes < 10 * keys; writes++) write(restored, writes % keys)
     assert.isTrue(Buffer.concat(pieces).equals(before))
   })
 
   it("copies with the same contents have the same digest, whatever their history is", () => {
-    const digestOf = (copy: ReturnType<typeof machine.make>): number => {
+    const digestOf = (copy: ReturnType<typeof Fixture.make>): number => {
       const steps = copy.digest!()
       for (let step = 0; step < 10_000; step++) {
         const digest = steps()
@@ -226,13 +230,13 @@ describe("the machine", () => {
       }
       return assert.fail("it does not end")
     }
-    const original = machine.make()
+    const original = Fixture.make()
     const put = (copy: typeof original, key: number, index: number, value = `${index}`) =>
       copy.apply({ _tag: "Put", key: `key ${key}`, value: bytes(value) }, StateMachineContract.metaAt(index))
     for (let index = 1; index <= 9000; index++) put(original, (index * 7) % 5000, index)
     for (let key = 0; key < 4000; key++)
       original.apply({ _tag: "Delete", key: `key ${key}` }, StateMachineContract.metaAt(9001 + key))
-    const restored = machine.make()
+    const restored = Fixture.make()
     Machine.restoreFrom(restored, original.snapshot())
     for (const copy of [original, restored])
       for (let index = 20_000; index < 23_000; index++) put(copy, index % 4500, index)
@@ -249,7 +253,7 @@ describe("the machine", () => {
   })
 
   it("a second reading of a snapshot of many keys throws", () => {
-    const instance = machine.make()
+    const instance = Fixture.make()
     for (let key = 0; key < 3000; key++) {
       const command = { _tag: "Put", key: `k${key}`, value: new Uint8Array(8) } as const
       instance.apply(command, StateMachineContract.metaAt(key))
@@ -263,7 +267,7 @@ describe("the machine", () => {
     const encodeSmall = (keys: number, valueBytes: number) => {
       const store = new KvStore()
       for (let key = 0; key < keys; key++) store.put(`k${key}`, new Uint8Array(valueBytes), key + 1)
-      const pieces = KvSnapshot.encodeSmall(store.present, new Uint8Array())
+      const pieces = KvSnapshot.encodeSmall(store.current, new Uint8Array())
       if (pieces === undefined) return undefined
       const asked = Array.from(KvSnapshot.encode(store.fork(), new Uint8Array()))
       assert.isTrue(Buffer.concat(pieces).equals(Buffer.concat(asked)))
@@ -279,13 +283,13 @@ describe("the machine", () => {
     // The header and the quota take 32 bytes, a record 39, and a key 3.
     const [secondRecord, firstKey] = [32 + 39, 32 + 2 * 39]
     const whole = () => {
-      const original = machine.make()
+      const original = Fixture.make()
       for (const [at, key] of ["a", "b"].entries())
         original.apply({ _tag: "Put", key, value: bytes("") }, StateMachineContract.metaAt(at))
       return Buffer.concat(Array.from(original.snapshot()))
     }
     const assertRefused = (pieces: ReadonlyArray<Uint8Array>, reason: RegExp) =>
-      assert.throws(() => Machine.restoreFrom(machine.make(), pieces), Schema.SchemaError, reason)
+      assert.throws(() => Machine.restoreFrom(Fixture.make(), pieces), Schema.SchemaError, reason)
 
     it("is refused if a key has two records", () => {
       assertRefused([whole().copyWithin(secondRecord, 32, secondRecord)], /the key "[ab]" has two records/)
@@ -301,9 +305,9 @@ describe("the machine", () => {
       const [snapshot, reading] = [whole(), new KvSnapshot.Reading()]
       const empty = new Uint8Array()
       for (const piece of [snapshot.subarray(0, 32), empty, snapshot.subarray(32), empty]) reading.add(piece)
-      const { present } = reading.finish()
-      assert.strictEqual(present.size, 2)
-      for (const { bytes } of present.index.keptPages) assert.isAbove(bytes.byteLength, 0)
+      const { current } = reading.finish()
+      assert.strictEqual(current.size, 2)
+      for (const { bytes } of current.index.keptPages) assert.isAbove(bytes.byteLength, 0)
     })
 
     it("is refused if a third key follows", () => {
@@ -318,10 +322,10 @@ describe("the machine", () => {
   })
 
   it("a snapshot that is truncated or has additional bytes is refused, and the state does not change", () => {
-    const original = machine.make()
+    const original = Fixture.make()
     original.apply({ _tag: "Put", key: "a", value: bytes("value") }, StateMachineContract.metaAt(0))
     const whole = Array.from(original.snapshot())[0]!
-    const instance = machine.make()
+    const instance = Fixture.make()
     instance.apply({ _tag: "Put", key: "own", value: bytes("mine") }, StateMachineContract.metaAt(0))
     for (let length = 0; length < whole.byteLength; length++) {
       assert.throws(() => Machine.restoreFrom(instance, [whole.subarray(0, length)]), Schema.SchemaError)

@@ -1,22 +1,23 @@
 /** The codecs of queries and answers, and the slab from which their bytes are allocated. */
 import { ByteSlab } from "@effect-raft/core/internal/model/ByteSlab"
-import * as KvCommand from "../src/internal/machine/KvCommand.ts"
-import * as KvQuery from "../src/internal/machine/KvQuery.ts"
+import * as KeyCodecs from "../src/internal/machine/KeyCodecs.ts"
+import { Entry, Key } from "../src/internal/store/Entry.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { created } from "./records.ts"
+import type { Put } from "../src/internal/machine/KeyCommand.ts"
 
 describe("the codec of queries", () => {
-  it.prop("decodes encoded queries", [KvQuery.KvQuery], ([query]) => {
-    assert.deepStrictEqual(KvQuery.queryCodec.decode(KvQuery.queryCodec.encode(query)), query)
+  it.prop("decodes encoded queries", [Schema.Struct({ key: Key })], ([query]) => {
+    assert.deepStrictEqual(KeyCodecs.get.decode(KeyCodecs.get.encode(query)), query)
   })
 
-  it.prop("decodes encoded answers", [KvQuery.KvAnswer], ([answer]) => {
-    assert.deepStrictEqual(KvQuery.answerCodec.decode(KvQuery.answerCodec.encode(answer)), answer)
+  it.prop("decodes encoded answers", [Schema.NullOr(Entry)], ([answer]) => {
+    assert.deepStrictEqual(KeyCodecs.entry.decode(KeyCodecs.entry.encode(answer)), answer)
   })
 
   it.prop("refuses invalid bytes", [Schema.Uint8Array], ([bytes]) => {
-    for (const { decode, encode } of [KvQuery.queryCodec, KvQuery.answerCodec] as const) {
+    for (const { decode, encode } of [KeyCodecs.get, KeyCodecs.entry] as const) {
       let decoded: unknown
       try {
         decoded = decode(bytes)
@@ -33,9 +34,9 @@ describe("the codec of queries", () => {
     const lengths = [0, 3, 64, 256, 1024, 1025, 9000]
     const values = lengths.map((length, revision) => {
       const answer = created("key", new Uint8Array(length).fill(revision + 1), revision + 1)
-      const encoded = KvQuery.answerCodec.encode(answer)
+      const encoded = KeyCodecs.entry.encode(answer)
       frame.set(encoded)
-      const decoded = KvQuery.answerCodec.decode(frame.subarray(0, encoded.byteLength))
+      const decoded = KeyCodecs.entry.decode(frame.subarray(0, encoded.byteLength))
       return decoded !== null && "value" in decoded ? decoded.value : assert.fail("no entry")
     })
     frame.fill(0xff)
@@ -69,14 +70,12 @@ describe("the slab", () => {
   })
 
   it("does not change encoded commands when others are encoded", () => {
-    const put = (i: number): KvCommand.KvCommand => ({
-      _tag: "Put",
+    const put = (i: number): Put => ({
       key: `k${i}`,
       value: new Uint8Array((i * 977) % 9000).fill(i),
       ...(i % 2 === 0 ? {} : { condition: { _tag: "IfMatch", revision: i } })
     })
-    const encoded = Array.from({ length: 200 }, (_, i) => KvCommand.commandCodec.encode(put(i)))
-    for (const [i, bytes] of encoded.entries())
-      assert.deepStrictEqual(KvCommand.commandCodec.decode(bytes), put(i))
+    const encoded = Array.from({ length: 200 }, (_, i) => KeyCodecs.put.encode(put(i)))
+    for (const [i, bytes] of encoded.entries()) assert.deepStrictEqual(KeyCodecs.put.decode(bytes), put(i))
   })
 })

@@ -8,6 +8,7 @@ import * as Stream from "effect/Stream"
 import { Kv } from "../src/Kv.ts"
 import * as Lock from "../src/Lock.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
+import type { KvState } from "../src/KvMachine.ts"
 
 /** Clients ask the first node first, and another one is the leader. */
 const start = Effect.gen(function* () {
@@ -75,6 +76,6 @@ it.effect("a watch of quiet keys learns the node's last revision before it ends"
     yield* advance("1 second")
     yield* fallBehind
     yield* drive(Fiber.join(end))
-    assert.strictEqual(known, (yield* raft(sick).readStale((view) => view.revision)).value)
+    assert.strictEqual(known, (yield* raft(sick).readStale(({ state }) => (state as KvState).revision)).value)
   })
 )

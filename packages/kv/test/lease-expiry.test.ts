@@ -10,15 +10,23 @@ import * as Option from "effect/Option"
 import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
 import { KvMachine } from "../src/KvMachine.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 /** A cluster whose nodes provide `Kv`. */
 const start = Effect.gen(function* () {
-  const cluster = yield* TestCluster.make(KvMachine, { size: 3, seed: "leases" })
+  const cluster = Fixture.typed(
+    yield* TestCluster.make(KvMachine.internals.machine, { size: 3, seed: "leases" })
+  )
   for (const nodeId of cluster.nodeIds)
-    yield* Layer.build(Layer.provide(Kv.layer, Layer.succeed(KvMachine.Raft, cluster.raft(nodeId))))
+    yield* Layer.build(
+      Layer.provide(
+        Layer.fresh(Kv.layer),
+        Fixture.layerOn(() => cluster.raft(nodeId))
+      )
+    )
   const grant = (ttlMillis: number) =>
     Effect.map(cluster.propose({ _tag: "LeaseGrant", ttlMillis }), (reply) =>
-      reply._tag === "LeaseDone" ? reply.lease : assert.fail(reply._tag)
+      typeof reply.value === "number" ? reply.value : assert.fail(reply._tag)
     )
   const put = (key: string, lease: number) =>
     cluster.propose({ _tag: "Put", key, value: new Uint8Array(1), lease })

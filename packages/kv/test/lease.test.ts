@@ -8,6 +8,8 @@ import * as Scope from "effect/Scope"
 import * as KvError from "../src/KvError.ts"
 import * as Lease from "../src/Lease.ts"
 import * as KvNodes from "./support/KvNodes.ts"
+import { because } from "../src/internal/Errors.ts"
+import * as LeaseHolder from "../src/internal/LeaseHolder.ts"
 
 const value = new Uint8Array(1)
 
@@ -93,7 +95,7 @@ describe("a lease", () => {
       let isHanging = true
       const hang = Effect.onInterrupt(Effect.never, () => Effect.sync(() => (isHanging = false)))
       const renew = (id: number) => Effect.suspend(() => (isHanging ? hang : leases.renew(id)))
-      const loss = yield* watchLoss(yield* drive(Lease.hold({ ...leases, renew }, "5 seconds")))
+      const loss = yield* watchLoss(yield* drive(LeaseHolder.hold({ ...leases, renew }, "5 seconds")))
       yield* advance("20 seconds")
       assert.isUndefined(loss())
     })
@@ -105,9 +107,9 @@ describe("a lease", () => {
       const { leases } = kv()
       const holdAfter = (failures: number) => {
         let left = failures
-        const unknown = Effect.fail(KvError.because(new KvError.OutcomeUnknown({ detail: "no answer" })))
+        const unknown = Effect.fail(because(new KvError.OutcomeUnknown({ detail: "no answer" })))
         const grant = () => Effect.suspend(() => (left-- > 0 ? unknown : leases.grant("5 seconds")))
-        return drive(Lease.hold({ ...leases, grant }, "5 seconds"))
+        return drive(LeaseHolder.hold({ ...leases, grant }, "5 seconds"))
       }
       yield* holdAfter(2)
       assert.strictEqual((yield* Effect.flip(holdAfter(3))).message, "The outcome is unknown: no answer")

@@ -103,7 +103,7 @@ describe("leases", () => {
             .toSorted()
         ])
       )
-      assert.strictEqual(store.present.size, model.keys.size)
+      assert.strictEqual(store.current.size, model.keys.size)
     }
     assert.isAbove(ended, 500)
     assert.isAbove(restores, 100)

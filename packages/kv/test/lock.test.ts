@@ -13,6 +13,7 @@ import * as KvError from "../src/KvError.ts"
 import * as Lock from "../src/Lock.ts"
 import * as Txn from "../src/Txn.ts"
 import * as KvNodes from "./support/KvNodes.ts"
+import { because } from "../src/internal/Errors.ts"
 
 /** A cluster, and what happened to the holders of its locks. */
 const start = Effect.gen(function* () {
@@ -89,9 +90,7 @@ describe("a lock", () => {
   it.effect("is taken and passed on by clients that cannot open more streams", () =>
     Effect.gen(function* () {
       const { advance, events, kv, task } = yield* start
-      const refused = Stream.fail(
-        KvError.because(new KvError.Unavailable({ detail: "1024 streams are open" }))
-      )
+      const refused = Stream.fail(because(new KvError.Unavailable({ detail: "1024 streams are open" })))
       const full = { ...kv(), entries: () => refused, follow: () => refused, watch: () => refused }
       for (const name of ["one", "two"]) {
         const locked = Effect.provideService(Lock.withLock("deploy")(task(name, 5)), Kv, full)

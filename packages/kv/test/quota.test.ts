@@ -7,22 +7,23 @@ import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import { Kv } from "../src/Kv.ts"
 import { KvMachine } from "../src/KvMachine.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 const mebibyte = 1024 * 1024
 
 /** The leader runs with a quota of 1 MiB, one follower with 2 MiB, and the other one without. */
 const start = Effect.gen(function* () {
   const config = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
-  const cluster = yield* TestCluster.make(KvMachine, { size: 3, seed: "quota", config })
+  const cluster = Fixture.typed(
+    yield* TestCluster.make(KvMachine.internals.machine, { size: 3, seed: "quota", config })
+  )
   const small = yield* cluster.awaitLeader()
   const [large, unset] = cluster.nodeIds.filter((nodeId) => nodeId !== small) as [NodeId, NodeId]
   for (const [nodeId, options] of [
     [small, { quotaBytes: mebibyte }],
     [large, { quotaBytes: 2 * mebibyte }]
   ] as const)
-    yield* Layer.build(
-      Kv.layerWith(options).pipe(Layer.provide(Layer.succeed(KvMachine.Raft, cluster.raft(nodeId))))
-    )
+    yield* Layer.build(Kv.layerWith(options).pipe(Layer.provide(Fixture.layerOn(() => cluster.raft(nodeId)))))
   yield* cluster.advance("200 millis")
   const put = (key: string) =>
     Effect.map(cluster.propose({ _tag: "Put", key, value: new Uint8Array(100 * 1024) }), ({ _tag }) => _tag)
@@ -36,7 +37,7 @@ const start = Effect.gen(function* () {
 it.effect("all nodes refuse the same writes whatever their settings are, also after a snapshot", () =>
   Effect.gen(function* () {
     const { advance, drive, fill, large, nodeIds, put, raft, read, restart, small, unset } = yield* start
-    assert.deepStrictEqual((yield* fill).slice(9), ["Written", "StoreFull", "StoreFull"])
+    assert.deepStrictEqual((yield* fill).slice(9), ["Done", "StoreFull", "StoreFull"])
     yield* advance("1 second")
     yield* restart(unset)
     yield* advance("1 second")
@@ -50,7 +51,7 @@ it.effect("all nodes refuse the same writes whatever their settings are, also af
 
     yield* drive(raft(small).transferLeadership({ to: large }))
     yield* advance("200 millis")
-    assert.strictEqual(yield* put("more"), "Written")
+    assert.strictEqual(yield* put("more"), "Done")
   })
 )
 

@@ -38,9 +38,9 @@ describe("RecordHeap", () => {
     const sizes = [0, 1, 255, 4096, 8192, 70_000]
     const bytesOf = (i: number) => sizes[i % sizes.length]!
     for (let i = 0; i < 6000; i++) put(records, `k${i}`, i, bytesOf(i))
-    assert.strictEqual(records.present.size, 6000)
+    assert.strictEqual(records.current.size, 6000)
     for (let i = 0; i < 6000; i++) {
-      const { revision, value } = records.present.get(`k${i}`)!
+      const { revision, value } = records.current.get(`k${i}`)!
       assert.strictEqual(revision, i)
       assertValue(value, valueOf(bytesOf(i), i), `k${i}`)
     }
@@ -51,35 +51,35 @@ describe("RecordHeap", () => {
     const keys = ["a", "ключ", "\uFFFD", "a".repeat(1024), "a".repeat(100)]
     for (const [at, key] of keys.entries()) put(records, key, at + 1)
     assert.deepStrictEqual(
-      keys.map((key) => records.present.revisionOf(key)),
+      keys.map((key) => records.current.revisionOf(key)),
       [1, 2, 3, 4, 5]
     )
     for (const key of ["", "\uD800", "a".repeat(1025), "aa", "кл"]) {
-      assert.isUndefined(records.present.get(key), key)
+      assert.isUndefined(records.current.get(key), key)
       assert.isFalse(records.delete(key, 6), key)
     }
     assert.throws(() => put(records, "\uD800", 6), "invalid key")
-    assert.strictEqual(records.present.size, 5)
+    assert.strictEqual(records.current.size, 5)
   })
 
   it("does not move records while most of their page is in use", () => {
     const records = new KvStore()
     put(records, "k0", 0)
-    const first = bufferOf(records.present.index, "k0")
+    const first = bufferOf(records.current.index, "k0")
     for (let i = 1; i < 6000; i++) put(records, `k${i}`, i)
-    assert.strictEqual(bufferOf(records.present.index, "k0"), first)
-    assert.isAtMost(heldBytes(records.present.index), 6000 * recordBytes() * 1.02 + 10 * pageBytes)
+    assert.strictEqual(bufferOf(records.current.index, "k0"), first)
+    assert.isAtMost(heldBytes(records.current.index), 6000 * recordBytes() * 1.02 + 10 * pageBytes)
   })
 
   it("moves a record out of a page whose other records were overwritten", () => {
     const records = new KvStore()
     put(records, "old", 7)
-    const before = bufferOf(records.present.index, "old")
+    const before = bufferOf(records.current.index, "old")
     for (let i = 0; i < 430; i++) put(records, "hot", i)
-    assert.strictEqual(bufferOf(records.present.index, "old"), before)
+    assert.strictEqual(bufferOf(records.current.index, "old"), before)
     for (let i = 0; i < 200; i++) put(records, "hot", i)
-    assert.notStrictEqual(bufferOf(records.present.index, "old"), before)
-    assert.deepStrictEqual(records.present.get("old"), created("old", valueOf(valueBytes, 7), 7))
+    assert.notStrictEqual(bufferOf(records.current.index, "old"), before)
+    assert.deepStrictEqual(records.current.get("old"), created("old", valueOf(valueBytes, 7), 7))
   })
 
   it("reuses pages that are not referenced, and only those", () => {
@@ -88,8 +88,8 @@ describe("RecordHeap", () => {
       const found = new Set<ArrayBufferLike>()
       for (let i = 0; i < puts; i++) {
         put(records, "hot", i)
-        if (isShown) records.present.get("hot")
-        found.add(bufferOf(records.present.index, "hot"))
+        if (isShown) records.current.get("hot")
+        found.add(bufferOf(records.current.index, "hot"))
       }
       return found.size
     }
@@ -104,7 +104,7 @@ describe("RecordHeap", () => {
       let underWay: Records | undefined
       for (let i = 0; i < 20_000; i++) {
         put(records, `k${i % 1000}`, i)
-        found.add(bufferOf(records.present.index, `k${i % 1000}`))
+        found.add(bufferOf(records.current.index, `k${i % 1000}`))
         // As many writes while there is a fork as without one.
         if (i % 500 === 250 && underWay !== undefined) records.endFork(underWay)
         if (forks === "None" || i % 500 > 0) continue
@@ -127,7 +127,7 @@ describe("RecordHeap", () => {
     const live = new Map<string, number>()
     const check = () => {
       const liveBytes = Array.from(live.values()).reduce((total, bytes) => total + recordBytes(bytes), 0)
-      assert.isAtMost(heldBytes(records.present.index), 2 * liveBytes + 16 * pageBytes)
+      assert.isAtMost(heldBytes(records.current.index), 2 * liveBytes + 16 * pageBytes)
     }
     for (let revision = 1; revision <= 40_000; revision++) {
       const key = `key ${dice(3000)}`
@@ -141,7 +141,7 @@ describe("RecordHeap", () => {
       records.delete(`key ${i}`, 40_001)
       live.delete(`key ${i}`)
     }
-    assert.strictEqual(records.present.size, live.size)
+    assert.strictEqual(records.current.size, live.size)
     check()
   })
 
@@ -160,7 +160,7 @@ describe("RecordHeap", () => {
         put(records, key, revision, bytes)
         model.set(key, revision)
       }
-      const found = recordsOf(records.present.index).map(({ key, revision }) => [key, revision] as const)
+      const found = recordsOf(records.current.index).map(({ key, revision }) => [key, revision] as const)
       assert.deepStrictEqual(new Map(found), model)
     }
   })
@@ -187,7 +187,7 @@ describe("RecordHeap", () => {
       model.set(key, revision)
       if (dice(500) === 0) {
         const [some] = Array.from(model.keys()).slice(dice(model.size))
-        shown.push(records.present.get(some!)!)
+        shown.push(records.current.get(some!)!)
       }
       if (dice(900) === 0) {
         const [some] = Array.from(model.keys()).slice(dice(model.size))
@@ -225,7 +225,7 @@ describe("a restored state", () => {
     const written = new KvStore()
     for (let i = 0; i < 2000; i++) put(written, `k${i}`, i)
     const { buffers, records } = restored(written)
-    const found = recordsOf(records.present.index)
+    const found = recordsOf(records.current.index)
     assert.strictEqual(found.length, 2000)
     for (const { key, revision, value } of found) {
       assert.strictEqual(key, `k${revision}`)
@@ -240,14 +240,14 @@ describe("a restored state", () => {
     const written = new KvStore()
     for (let i = 0; i < 2000; i++) put(written, `k${i}`, i)
     const { records } = restored(written)
-    const kept = records.present.get("k7")!.value
+    const kept = records.current.get("k7")!.value
     for (let i = 0; i < 2000; i++) if (i % 10 !== 7) put(records, `k${i}`, 5000 + i, 10)
     for (let i = 0; i < 3000; i++) put(records, "hot", i)
     assert.isAtMost(
-      heldBytes(records.present.index),
+      heldBytes(records.current.index),
       2 * (200 * recordBytes() + 1800 * recordBytes(10)) + 16 * pageBytes
     )
     assert.deepStrictEqual(kept, valueOf(valueBytes, 7))
-    assert.deepStrictEqual(records.present.get("k17")?.value, valueOf(valueBytes, 17))
+    assert.deepStrictEqual(records.current.get("k17")?.value, valueOf(valueBytes, 17))
   })
 })

@@ -8,16 +8,16 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import { Kv } from "../src/Kv.ts"
-import type { KvCommand } from "../src/internal/machine/KvCommand.ts"
-import { KvMachine } from "../src/KvMachine.ts"
+import type { KvCommand } from "../src/KvMachine.ts"
 import * as Txn from "../src/Txn.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 const value = new Uint8Array(1)
 const all = { from: "", to: null }
 
-const start = (machine = KvMachine.machine) => {
-  const instance = machine.make()
+const start = (historyBytes?: number) => {
+  const instance = Fixture.make(historyBytes)
   return {
     ...instance,
     /** Applies a command, whose revision is `revision`. */
@@ -27,7 +27,7 @@ const start = (machine = KvMachine.machine) => {
       instance.apply({ _tag: "Put", key, value }, StateMachineContract.metaAt(revision - 1)),
     /** Begins a watch, and returns a function for its next item. */
     watch: (after: number, entries: WatchCodec.WatchRequest["entries"] = "None") => {
-      const request = WatchCodec.request.encode({ range: all, after, entries, previous: false })
+      const request = Fixture.watchRequest({ range: all, after, entries, previous: false })
       const subscription = instance.subscribe!(request, () => undefined)
       return () => {
         const item = subscription.next()
@@ -49,8 +49,8 @@ describe("a watch", () => {
     for (const isLater of [false, true]) {
       if (isLater) restored.put(1006)
       assert.strictEqual(restored.watch(8)()?._tag, "Compacted")
-      assert.strictEqual(restored.view().range({ range: all }, 8)._tag, "NoHistory")
-      assert.strictEqual(restored.view().range({ range: all }, 5)._tag, "Entries")
+      assert.strictEqual(restored.view().range({ range: all, revision: 8 })._tag, "NoHistory")
+      assert.strictEqual(restored.view().range({ range: all, revision: 5 })._tag, "Entries")
       if (!isLater) assert.deepInclude(follower(), { _tag: "Entries", revision: 5, isLast: true })
     }
     for (const next of [follower, upToDate]) assert.deepInclude(next(), { _tag: "Changes", revision: 1006 })
@@ -73,7 +73,7 @@ describe("a watch", () => {
 
   // etcd #18089 and #19179
   it("that begins where the history begins misses no change, also if it is a deletion", () => {
-    const node = start(KvMachine.withHistory(4000).machine)
+    const node = start(4000)
     const last = 200
     for (let revision = 1; revision <= last; revision++)
       if (revision % 2 === 1) node.put(revision)

@@ -1,35 +1,43 @@
 /** Limits that keep a single request cheap are checked by the node, whichever API the request has come through. */
-import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
+import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import * as KvCommand from "../src/internal/machine/KvCommand.ts"
 import { KvMachine } from "../src/KvMachine.ts"
-import * as KvQuery from "../src/internal/machine/KvQuery.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
 import * as KvKey from "../src/internal/store/KvKey.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 import { Watches } from "../src/internal/watch/Watches.ts"
+import * as Fixture from "./support/Fixture.ts"
+import { KvState, structure } from "../src/internal/machine/KvState.ts"
 
 const range = { from: "\uffff".repeat(683), to: null }
 const tooLong = /the bound of a range takes 2049 bytes/
 
 it("a bound that is too long is refused in a transaction, a query and a watch", () => {
   const txn = { _tag: "Txn", if: [], then: [{ _tag: "Delete", range, previous: false }], else: [] } as const
-  assert.throws(() => KvCommand.commandCodec.encode(txn), tooLong)
-  assert.throws(() => KvQuery.queryCodec.encode({ _tag: "Range", range }), tooLong)
+  const { command, queries } = Fixture.machine
+  assert.throws(() => command.encode(txn), tooLong)
+  const query = { _tag: "Range", range }
+  assert.throws(() => queries!.query.encode(query), tooLong)
   // As a client without these checks encodes it.
-  const unchecked = Schema.Struct({
-    ...WatchCodec.WatchRequest.fields,
-    range: Schema.Struct({ from: Schema.String, to: Schema.NullOr(Schema.String) })
-  })
-  const request = BinaryCodec.fromSchema(unchecked).encode({
-    range,
-    after: 0,
-    entries: "None",
-    previous: false
-  })
-  assert.throws(() => KvMachine.machine.make().subscribe!(request, () => {}), tooLong)
+  class Unchecked extends StateMachine.Service<Unchecked>()("Unchecked", {
+    state: structure,
+    initial: () => new KvState(0),
+    commands: {},
+    streams: {
+      Watch: {
+        payload: {
+          ...WatchCodec.WatchRequest.fields,
+          range: Schema.Struct({ from: Schema.String, to: Schema.NullOr(Schema.String) })
+        },
+        success: Schema.Uint8Array,
+        open: ({ watches }, request, onReady) => watches.open(request, onReady)
+      }
+    }
+  }) {}
+  const request = Fixture.watchRequest({ range, after: 0, entries: "None", previous: false }, Unchecked)
+  assert.throws(() => Fixture.make().subscribe!(request, () => {}), tooLong)
 })
 
 it("keys are compared in the order of their UTF-8 bytes", () => {
@@ -53,13 +61,13 @@ it("a command with many changes wakes a watch a bounded number of times, and eac
   ]
   let wakeUps = 0
   const subscriptions = ranges.map((watched) =>
-    watches.subscribe(
-      WatchCodec.request.encode({
+    watches.open(
+      {
         range: KeyRange.from(watched),
         after: 0,
         entries: "None",
         previous: false
-      }),
+      },
       () => void (wakeUps += 1)
     )
   )
@@ -77,5 +85,5 @@ it("a command with many changes wakes a watch a bounded number of times, and eac
 })
 
 it("a history that could not be allocated is refused before a node starts", () => {
-  assert.throws(() => KvMachine.withHistory(Number.MAX_SAFE_INTEGER), /expected 0 to 1073741824 bytes/)
+  assert.throws(() => KvMachine.withHistory(Number.MAX_SAFE_INTEGER), /expected 0 to 1 GiB/)
 })

@@ -4,10 +4,10 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import { Kv } from "../src/Kv.ts"
-import * as KvClient from "../src/KvClient.ts"
 import * as ServiceSuite from "./support/ServiceSuite.ts"
 import { serving } from "./support/Serving.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 ServiceSuite.add("in memory", (name, program) =>
   it.effect(name, () => Effect.provide(Kv.use(program), Kv.layerMemory))
@@ -36,7 +36,7 @@ ServiceSuite.add("over HTTP", (name, program) =>
     serving(({ port }) =>
       Effect.provide(
         Kv.use(program),
-        Layer.provide(KvClient.layer({ endpoints: [`http://127.0.0.1:${port}`] }), FetchHttpClient.layer)
+        Layer.provide(Fixture.overHttp({ endpoints: [`http://127.0.0.1:${port}`] }), FetchHttpClient.layer)
       )
     )
   )

@@ -6,15 +6,8 @@ describe("the machine", () => {
   it("answers puts, deletions, transactions and ranges as a list of entries does, also after a restore", () => {
     const counts = [1, 2, 3, 4].map((seed) => StoreRounds.run(seed, 400))
     const total = (what: string) => counts.reduce((sum, count) => sum + (count[what] ?? 0), 0)
-    for (const what of [
-      "Txn TxnDone true",
-      "Txn TxnDone false",
-      "Entries",
-      "NoHistory",
-      "restored",
-      "refused"
-    ])
+    for (const what of ["Txn Done true", "Txn Done false", "Entries", "NoHistory", "restored", "refused"])
       assert.isAbove(total(what), 10, what)
-    assert.isAbove(total("Txn NothingToKeep"), 5)
+    assert.isAbove(total("Txn KeyNotFound"), 5)
   })
 })

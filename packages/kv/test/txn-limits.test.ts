@@ -1,12 +1,12 @@
 /** The limits of transactions and ranges: what is above them is refused, and nothing is changed. */
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
-import type { KvReply } from "../src/internal/machine/KvCommand.ts"
-import { KvMachine } from "../src/KvMachine.ts"
+import type { KvCommand } from "../src/KvMachine.ts"
 import * as RangeRequest from "../src/internal/machine/RangeRequest.ts"
 import * as TxnApply from "../src/internal/machine/TxnApply.ts"
 import * as TxnCommand from "../src/internal/machine/TxnCommand.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 const all = { from: "", to: null }
 const put = (key: string, valueBytes = 1): TxnCommand.Operation => ({
@@ -27,10 +27,9 @@ const txn = (
 ): TxnCommand.TxnOperation => ({ _tag: "Txn", if: [], then, else: otherwise })
 
 const storeOf = (keys: number, valueBytes: number) => {
-  const instance = KvMachine.machine.make()
+  const instance = Fixture.make()
   let position = 0
-  const apply = (command: Parameters<typeof instance.apply>[0]): KvReply =>
-    instance.apply(command, StateMachineContract.metaAt(position++))
+  const apply = (command: KvCommand) => instance.apply(command, StateMachineContract.metaAt(position++))
   for (let key = 0; key < keys; key++)
     apply({ _tag: "Put", key: `k${100_000 + key}`, value: new Uint8Array(valueBytes) })
   return { apply, view: instance.view() }
@@ -62,7 +61,7 @@ describe("a transaction is refused before the log", () => {
     ["whose nested branches write the same key", txn([txn([put("a")], [put("a")])]), undefined]
   ] as const)("%s: %o %s", (_, operations, problem) => {
     assert.strictEqual(tagOf(operations), problem)
-    const encode = () => KvMachine.machine.command.encode(operations)
+    const encode = () => Fixture.machine.command.encode(operations)
     if (problem === undefined) encode()
     else assert.throws(encode)
   })
@@ -73,7 +72,7 @@ describe("a transaction changes nothing", () => {
     const { apply, view } = storeOf(4097, 1)
     assert.deepStrictEqual(apply(txn([put("a"), remove("k", "l")])), { _tag: "RangeTooLarge", count: 4097 })
     assert.strictEqual(view.size, 4097)
-    assert.strictEqual(apply(txn([remove("k100001", "l")]))._tag, "TxnDone")
+    assert.strictEqual(apply(txn([remove("k100001", "l")]))._tag, "Done")
     assert.strictEqual(view.size, 1)
   })
 
@@ -87,16 +86,16 @@ describe("a transaction changes nothing", () => {
     assert.deepStrictEqual(depending("", ">"), { _tag: "RangeTooLarge", count: 4097 })
     assert.strictEqual(view.size, 4097)
     // The first key decides it.
-    assert.deepInclude(depending("", "="), { _tag: "TxnDone", succeeded: false })
-    assert.deepInclude(depending("k100001", ">"), { _tag: "TxnDone", succeeded: true })
+    assert.deepInclude(depending("", "=").value, { succeeded: false })
+    assert.deepInclude(depending("k100001", ">").value, { succeeded: true })
   })
 
-  it("if its former entries take more than 4 MiB", () => {
+  it("if its previous entries take more than 4 MiB", () => {
     const { apply, view } = storeOf(5, 1024 * 1024)
     const operation = { _tag: "Delete", range: all, previous: true } as const
     assert.strictEqual(apply(txn([operation]))._tag, "ResultTooLarge")
     assert.strictEqual(view.size, 5)
-    assert.strictEqual(apply(txn([{ ...operation, previous: false }]))._tag, "TxnDone")
+    assert.strictEqual(apply(txn([{ ...operation, previous: false }]))._tag, "Done")
   })
 
   it("if its lease does not exist", () => {
@@ -108,19 +107,21 @@ describe("a transaction changes nothing", () => {
 
   it("if the records would grow beyond the quota, to the byte", () => {
     const store = new KvStore(20_000)
-    const tag = (...operations: ReadonlyArray<TxnCommand.Operation>) =>
-      TxnApply.apply(store, txn(operations), 7)._tag
-    for (let key = 0; key < 19; key++) assert.strictEqual(tag(put(`k${key}`, 1000)), "TxnDone")
-    const free = 20_000 - store.present.index.byteLength
+    const tag = (...operations: ReadonlyArray<TxnCommand.Operation>) => {
+      const reply = TxnApply.apply(store, txn(operations), 7)
+      return reply instanceof Error ? reply._tag : "Done"
+    }
+    for (let key = 0; key < 19; key++) assert.strictEqual(tag(put(`k${key}`, 1000)), "Done")
+    const free = 20_000 - store.current.index.byteLength
     assert.strictEqual(tag(put("é", free - 39)), "StoreFull")
-    assert.strictEqual(tag(put("é", free - 41)), "TxnDone")
+    assert.strictEqual(tag(put("é", free - 41)), "Done")
     assert.strictEqual(tag(put("k1", 1002)), "StoreFull")
-    assert.strictEqual(tag(put("k1", 1001)), "TxnDone")
-    assert.strictEqual(store.present.index.byteLength, 20_000)
+    assert.strictEqual(tag(put("k1", 1001)), "Done")
+    assert.strictEqual(store.current.index.byteLength, 20_000)
     store.quotaBytes = 19_000
-    assert.strictEqual(tag(put("k1", 1002), put("k2", 999)), "TxnDone")
-    assert.strictEqual(tag(remove("k3"), remove("k4")), "TxnDone")
-    assert.strictEqual(tag(put("new", 1000)), "TxnDone")
+    assert.strictEqual(tag(put("k1", 1002), put("k2", 999)), "Done")
+    assert.strictEqual(tag(remove("k3"), remove("k4")), "Done")
+    assert.strictEqual(tag(put("new", 1000)), "Done")
   })
 })
 
@@ -138,27 +139,26 @@ describe("an answer", () => {
   it("to a transaction has at most 10,000 entries, however many ranges it reads", () => {
     const { apply } = storeOf(3000, 1)
     const range = { _tag: "Range", range: all } as const
-    const reply = apply(txn([range, txn([range]), range, range, range]))
+    const reply = apply(txn([range, txn([range]), range, range, range])).value as TxnCommand.TxnDone
     const entriesOf = (result: TxnCommand.Result): ReadonlyArray<number> => {
       if (result._tag === "Txn") return result.results.flatMap(entriesOf)
       return result._tag === "Range" ? [RangeRequest.entriesOf(result.records).length] : []
     }
-    const entries = reply._tag === "TxnDone" ? reply.results.flatMap(entriesOf) : []
+    const entries = reply.results.flatMap(entriesOf)
     assert.deepStrictEqual(entries, [3000, 3000, 3000, 1000, 0])
   })
 
   it("takes at most 4 MiB, but can be one larger entry, and a transaction has this space once", () => {
     const { apply } = storeOf(10, 1024 * 1024)
     const range = { _tag: "Range", range: all } as const
-    const reply = apply(txn([range, range]))
+    const reply = apply(txn([range, range])).value as TxnCommand.TxnDone
     assert.deepStrictEqual(
-      reply._tag === "TxnDone" &&
-        reply.results.map((result) =>
-          result._tag === "Range" ? RangeRequest.entriesOf(result.records).length : 0
-        ),
+      reply.results.map((result) =>
+        result._tag === "Range" ? RangeRequest.entriesOf(result.records).length : 0
+      ),
       [3, 0]
     )
-    const [, second] = reply._tag === "TxnDone" ? reply.results : []
+    const [, second] = reply.results
     assert.deepInclude(second, { count: 10, next: all })
     const large = storeOf(1, 5 * 1024 * 1024).view.range({ range: all })
     assert.isTrue(large._tag === "Entries" && large.next === null && large.records.byteLength > 5_000_000)

@@ -4,16 +4,18 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { Kv } from "../src/Kv.ts"
-import { largeValueBytes, ReserveValueBytes } from "../src/internal/KvLocal.ts"
+import { get, largeValueBytes, ReserveValueBytes } from "../src/internal/KvLocal.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
+import { KvMachine } from "../src/KvMachine.ts"
 
 describe("a reader without memory", () => {
   it.effect("gets small values, and an error without effect for large ones", () =>
     Effect.gen(function* () {
       const kv = yield* Kv
+      const node = yield* KvMachine.Node
       const asked: Array<number> = []
       const reading = (isReserved: boolean, key: string) =>
-        Effect.provideService(kv.get(key), ReserveValueBytes, (bytes) =>
+        Effect.provideService(get(node, key, {}), ReserveValueBytes, (bytes) =>
           Effect.sync(() => {
             asked.push(bytes)
             return isReserved
@@ -26,6 +28,6 @@ describe("a reader without memory", () => {
       assert.match((yield* Effect.flip(reading(false, "large"))).message, /no memory for the value/)
       assert.isTrue(Option.isSome(yield* reading(true, "large")))
       assert.deepStrictEqual(asked, [largeValueBytes + 1, largeValueBytes + 1])
-    }).pipe(Effect.provide(Layer.provide(Kv.layer, FakeRaft.make().layer)))
+    }).pipe(Effect.provide(Layer.provideMerge(Kv.layer, FakeRaft.make().layer)))
   )
 })

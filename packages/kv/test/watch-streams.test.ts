@@ -8,13 +8,14 @@ import * as Fiber from "effect/Fiber"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as KvError from "../src/KvError.ts"
-import { KvMachine } from "../src/KvMachine.ts"
+import type { KvCommand } from "../src/KvMachine.ts"
 import type { Entry } from "../src/internal/store/Entry.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
 import type { Changes, Reset } from "../src/internal/Changes.ts"
 import { maxForks } from "../src/internal/watch/Listing.ts"
 import { HistoryModel } from "./support/HistoryModel.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
+import * as Fixture from "./support/Fixture.ts"
 
 type Nodes = Effect.Success<ReturnType<typeof VirtualNodes.make>>
 
@@ -27,7 +28,7 @@ const modelOf = ({ appliedAt }: Nodes): HistoryModel => {
     const entry = appliedAt(index as never)
     if (entry === undefined) return model
     if (entry.kind !== "Command") continue
-    const command = KvMachine.machine.command.decode(entry.payload)
+    const command = Fixture.machine.command.decode(entry.payload) as KvCommand
     if (command._tag !== "Put" && command._tag !== "Delete") assert.fail(command._tag)
     const value = command._tag === "Put" ? command.value.slice() : undefined
     model.write({ revision: index, values: new Map([[command.key, value]]) })
@@ -279,7 +280,7 @@ it.effect("a watch on a node without a leader fails, and can continue after its 
     const reply = yield* nodes.propose(put("a"), leader)
     nodes.network.heal()
     yield* start(Effect.retry(watch, Schedule.spaced(100)))
-    yield* nodes.until("the change arrives", () => reply._tag === "Written" && last === reply.revision)
+    yield* nodes.until("the change arrives", () => last === reply.value)
   })
 )
 

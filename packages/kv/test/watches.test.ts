@@ -40,10 +40,10 @@ class Node {
 
   restoreFrom(other: Node): void {
     const reading = new KvSnapshot.Reading()
-    for (const piece of KvSnapshot.encode(other.store.present, KvSnapshot.preambleOf(other.store)))
+    for (const piece of KvSnapshot.encode(other.store.current, KvSnapshot.preambleOf(other.store)))
       reading.add(piece)
     this.store = reading.finish()
-    this.watches.restored(this.store, this.store.present.revision)
+    this.watches.restored(this.store, this.store.current.revision)
     this.applied = other.applied
   }
 }
@@ -77,7 +77,7 @@ class Client {
     this.received = []
     const entries = this.request.entries === "First" && this.hasEntries ? "IfCompacted" : this.request.entries
     const request = { ...this.request, entries, after: this.after, range: this.range }
-    this.subscription = node.watches.subscribe(WatchCodec.request.encode(request), () => {
+    this.subscription = node.watches.open(request, () => {
       this.isReady = true
     })
   }
@@ -98,7 +98,7 @@ class Client {
     switch (item._tag) {
       case "Changes": {
         assert.isAbove(item.revision, this.after)
-        assert.isAtMost(item.revision, node!.store.present.revision)
+        assert.isAtMost(item.revision, node!.store.current.revision)
         const expected = model.between(range, this.after, item.revision)
         const withPrevious = this.request.previous
         assert.deepStrictEqual(
@@ -167,8 +167,8 @@ const run = (seed: number, historyBytes: number, maxValueBytes: number) => {
     if (dice(10) === 0) {
       const node = anyNode()
       const { journal, store } = node.watches
-      const past = dice(store.present.revision - journal.oldestState + 5)
-      checkPast(model, node, client.range, store.present.revision + 2 - past)
+      const past = dice(store.current.revision - journal.oldestState + 5)
+      checkPast(model, node, client.range, store.current.revision + 2 - past)
     }
     const [one, other] = [anyNode(), anyNode()]
     if (dice(100) === 0 && one.applied > other.applied) other.restoreFrom(one)
@@ -178,7 +178,7 @@ const run = (seed: number, historyBytes: number, maxValueBytes: number) => {
     while (client.read()) continue
     assert.deepStrictEqual(model.between(client.range, client.after, revision), [])
     client.read(true)
-    assert.strictEqual(client.after, nodes[0]!.store.present.revision)
+    assert.strictEqual(client.after, nodes[0]!.store.current.revision)
   }
   return clients
 }
@@ -203,7 +203,7 @@ const cluster = (historyBytes: number) => {
 const checkPast = (model: HistoryModel, { watches }: Node, range: KeyRange.Bounds, revision: number) => {
   const records = watches.recordsAt(range, revision)
   const { journal, store } = watches
-  const isThere = revision >= journal.oldestState && revision <= store.present.revision
+  const isThere = revision >= journal.oldestState && revision <= store.current.revision
   assert.strictEqual(records !== undefined, isThere)
   if (records === undefined) return
   const expected = model.entriesAt(range, revision)

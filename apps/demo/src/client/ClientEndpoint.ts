@@ -4,8 +4,6 @@
 import type * as NodeHttps from "node:https"
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/Identity"
-import type { Kv } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
 import type { Pin } from "@effect-raft/kv/internal/http/ClusterHeader"
 import * as Endpoint from "@effect-raft/kv/internal/http/Endpoint"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -83,18 +81,20 @@ export const layerNative = (options: {
   readonly clusterId?: string | undefined
   readonly timeoutMillis?: number | undefined
   readonly tls?: TlsFlags.Flags | undefined
-}): Layer.Layer<Kv, CommandFailed> => {
+}): Layer.Layer<KvMachine, CommandFailed> => {
   const parsed = options.endpoints.map(parse).filter((endpoint) => endpoint !== undefined)
   const clusters = new Set(parsed.map(({ cluster }) => cluster))
   const [clusterName] = clusters
   if (clusterName === undefined || clusters.size > 1) {
     return Layer.effectContext(Effect.fail(misuse("all endpoints must belong to the same cluster")))
   }
-  return KvClient.layerNative({
+  return KvMachine.layerClient({
     endpoints: parsed.map(({ address }) => address),
     clusterName,
     clusterId: options.clusterId,
-    ...(options.timeoutMillis === undefined ? {} : { timeoutMillis: options.timeoutMillis })
+    timeout: options.timeoutMillis,
+    // A command of the command line is a single call, for which a session would triple the log entries.
+    exactlyOnce: false
   }).pipe(
     Layer.provide(transportOf(options.tls)),
     Layer.catch((error) =>
@@ -127,7 +127,7 @@ export const clusterAt = Effect.fnUntraced(function* (
       clusterName: ClusterName.make(native.cluster),
       clusterId: null,
       groupId: defaultGroup,
-      machineName: KvMachine.machine.name,
+      machineName: KvMachine.key,
       handler: { onAnswers: constVoid, onLost: constVoid }
     })
   ).pipe(

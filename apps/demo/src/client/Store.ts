@@ -56,13 +56,15 @@ const layer = ({
   timeoutMillis,
   tls
 }: Nodes): Layer.Layer<Kv, Endpoint.EndpointsInvalid | ExitCode.CommandFailed> =>
-  endpoints.every(ClientEndpoint.is)
-    ? ClientEndpoint.layerNative({ endpoints, clusterId, timeoutMillis, tls })
-    : KvClient.layer({
-        endpoints,
-        clusterId,
-        ...(timeoutMillis === undefined ? {} : { timeoutMillis })
-      }).pipe(Layer.provide(ClientEndpoint.layerHttp(tls)))
+  Kv.layer.pipe(
+    Layer.provide(
+      endpoints.every(ClientEndpoint.is)
+        ? ClientEndpoint.layerNative({ endpoints, clusterId, timeoutMillis, tls })
+        : KvClient.layer({ endpoints, clusterId, timeout: timeoutMillis }).pipe(
+            Layer.provide(ClientEndpoint.layerHttp(tls))
+          )
+    )
+  )
 
 /** The configured cluster, or else that of all endpoints that answer. */
 const commonCluster = Effect.fnUntraced(function* (nodes: Nodes, graceMillis: number) {

@@ -76,7 +76,7 @@ export const restore = Command.make(
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
         `owner: node ${nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
         `revisions: continue after ${continuesAfter}`,
-        ...(header.machine === KvMachine.machine.name
+        ...(header.machine === KvMachine.key
           ? [
               "next: restore the same file with the same --continue-after for every other --member, and start all of them:",
               `  effect-raft serve --cluster-name ${owner.clusterName} --node-id ${nodeId} --directory ${directory} ` +

@@ -1,7 +1,7 @@
 /** `effect-raft sim`: runs the key-value store on simulated clusters with faults. */
 import * as NodeOs from "node:os"
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as Clock from "effect/Clock"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -115,7 +115,7 @@ export const sim = Command.make(
     if (failedSeed !== undefined) return yield* explain(failedSeed, settings, files)
     if (files.trace !== undefined || files.history !== undefined) {
       const options = { ...SimSettings.toOptions(settings), trace: true }
-      yield* SimOutput.write(files, Simulate.runSeed(machine, workload, summary.seed, options))
+      yield* SimOutput.write(files, RaftTest.simulateSeed(machine, workload, summary.seed, options))
     }
     yield* Console.log(SimOutput.summaryOf(summary, tookMillis))
   })
@@ -151,7 +151,7 @@ const explain = (
   settings: SimSettings.SimSettings,
   files: SimOutput.Files
 ): Effect.Effect<never, CommandFailed, FileSystem.FileSystem> =>
-  Simulate.simulate(machine, workload, { ...SimSettings.toOptions(settings), seed, runs: 1 }).pipe(
+  RaftTest.simulate(machine, workload, { ...SimSettings.toOptions(settings), seed, runs: 1 }).pipe(
     Effect.andThen(
       Effect.die(
         new Error(
@@ -160,7 +160,7 @@ const explain = (
       )
     ),
     Effect.catchDefect((defect) =>
-      defect instanceof Simulate.SimulationFailed
+      defect instanceof RaftTest.SimulationFailed
         ? Effect.andThen(
             SimOutput.write(files, defect.report as SimOutput.Run),
             Effect.fail(
@@ -179,7 +179,7 @@ const progressEveryMillis = 200
 
 const makeProgress = (runs: number, realMillis: () => number) => {
   let shownMillis = Number.NEGATIVE_INFINITY
-  return (progress: Simulate.Summary): void => {
+  return (progress: RaftTest.Summary): void => {
     const nowMillis = realMillis()
     if (!process.stderr.isTTY || nowMillis - shownMillis < progressEveryMillis) return
     shownMillis = nowMillis

@@ -1,8 +1,7 @@
 /**
  * A node of the key-value store: Raft with files and TCP, and the servers for HTTP and native clients.
  */
-import * as Raft from "@effect-raft/core/internal/Raft"
-import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
 import { RaftError } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/Identity"
 import { Kv } from "@effect-raft/kv/Kv"
@@ -71,7 +70,7 @@ export const run = (options: NodeOptions) => StopWatchdog.guard((onStopping) => 
 
 const runNode = (options: NodeOptions, onStopping: Effect.Effect<void>) =>
   Effect.gen(function* () {
-    const raft = yield* KvMachine.Raft
+    const raft = yield* KvMachine.Node
     yield* Console.log(
       [
         `${readyPrefix(options.nodeId)} ${options.httpUrl}`,
@@ -81,7 +80,7 @@ const runNode = (options: NodeOptions, onStopping: Effect.Effect<void>) =>
     )
     yield* warnOfBlockedPort(options)
     // `raft.failure` reports a failure.
-    yield* Effect.forkChild(Effect.ignore(logLeadership(raft.changes)))
+    yield* Effect.forkChild(Effect.ignore(logLeadership(raft.statusChanges)))
     return yield* Effect.onInterrupt(raft.failure, () => handOver(raft, options.electionTimeoutMillis))
   }).pipe(Effect.ensuring(onStopping), Effect.provide(layerOf(options)), Effect.mapError(failureOf))
 
@@ -128,29 +127,32 @@ const joining = ({ listen }: NodeOptions) =>
   Flags.isEveryAddress(listen) ? { join: true } : { join: true, address: Host.formatHostPort(listen) }
 
 const raftOf = (options: NodeOptions) =>
-  Raft.layer(KvMachine.withHistory(options.historyMebibytes * mebibyte), {
-    clusterName: options.clusterName,
-    nodeId: options.nodeId,
-    ...(options.join ? joining(options) : { members: options.members }),
-    config: ResolvedConfig.make({
-      electionTimeoutMillis: options.electionTimeoutMillis,
-      heartbeatIntervalMillis: options.heartbeatIntervalMillis,
-      maxUncommittedBytes: ClientMemory.atMost(64 * mebibyte)
-    }),
-    attributes: { http: options.httpUrl }
-  }).pipe(
-    Layer.provide(clientServerOf(options)),
-    Layer.provide(FileStorage.layer({ directory: options.directory })),
-    Layer.provide(options.gate?.transport ?? Layer.empty),
-    Layer.provide(
-      TcpTransport.layer({
-        listen: Host.formatHostPort(options.listen),
-        insecure: options.insecure,
-        ...(options.tls === undefined ? {} : { tls: options.tls })
-      })
-    ),
-    Layer.provide(Option.match(options.trace, { onNone: () => Layer.empty, onSome: traceOf }))
-  )
+  KvMachine.withHistory(options.historyMebibytes * mebibyte)
+    .layer({
+      exactlyOnce: false,
+      clusterName: options.clusterName,
+      nodeId: options.nodeId,
+      ...(options.join ? joining(options) : { members: options.members }),
+      config: {
+        electionTimeout: options.electionTimeoutMillis,
+        heartbeatInterval: options.heartbeatIntervalMillis,
+        maxUncommittedBytes: ClientMemory.atMost(64 * mebibyte)
+      },
+      attributes: { http: options.httpUrl }
+    })
+    .pipe(
+      Layer.provide(clientServerOf(options)),
+      Layer.provide(FileStorage.layer({ directory: options.directory })),
+      Layer.provide(options.gate?.transport ?? Layer.empty),
+      Layer.provide(
+        TcpTransport.layer({
+          listen: Host.formatHostPort(options.listen),
+          insecure: options.insecure,
+          ...(options.tls === undefined ? {} : { tls: options.tls })
+        })
+      ),
+      Layer.provide(Option.match(options.trace, { onNone: () => Layer.empty, onSome: traceOf }))
+    )
 
 /** A node without a trace does not load its schemas. */
 const traceOf = (path: string) =>
@@ -190,7 +192,7 @@ const clientOf = (tls: TlsFiles | undefined) =>
  * its request timeout.
  */
 export const handOver = (
-  raft: Pick<Raft.Raft<never, never, never>, "transferLeadership">,
+  raft: Pick<RaftNode.Any, "transferLeadership">,
   electionTimeoutMillis: number
 ): Effect.Effect<void> =>
   Effect.ignore(Effect.timeoutOption(raft.transferLeadership(), electionTimeoutMillis))

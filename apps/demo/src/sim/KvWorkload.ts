@@ -7,62 +7,65 @@
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import type { Dice } from "@effect-raft/testing/Faults"
-import type { Completed, Request, Turn, Workload } from "@effect-raft/testing/internal/simulation/Workload"
-import type { KvCommand, KvReply, KvWrite } from "@effect-raft/kv/internal/machine/KvCommand"
-import { KvMachine, type KvView } from "@effect-raft/kv/KvMachine"
 import * as PairRequests from "./PairRequests.ts"
 import type { Found } from "./PairRequests.ts"
 import * as Text from "./Text.ts"
 import * as WatchClients from "./WatchClients.ts"
+import { type KvCommand, KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
+import type * as RaftTest from "@effect-raft/testing/RaftTest"
+
+type Call = RaftTest.Call<KvState, KvCommand>
+type Request = Call["input"]
 
 const keys = ["a", "b", "c", PairRequests.key] as const
 
 const find =
   (key: string) =>
-  (view: KvView): Found | null => {
-    const stored = view.get(key)
+  (state: KvState): Found | null => {
+    const stored = state.get(key)
     return stored === undefined ? null : { text: Text.fromBytes(stored.value), revision: stored.revision }
   }
 
-const next = ({ dice, client, count, last }: Turn<KvCommand, KvView>): Request<KvCommand, KvView> => {
+const readOf = (label: string, read: (state: KvState) => Found | null): Request =>
+  Object.assign((state: KvState) => read(state), { label })
+
+const next = ({ dice, client, count, last }: RaftTest.Turn<KvState, KvCommand>): Request => {
   const key = keys[dice.within([0, keys.length - 1])]!
   const value = Text.toBytes(`${client}.${count}`)
   const seen = lastRead(last)
   // After a read, half of the clients continue with a compare-and-set of what they have read.
   if (seen !== undefined && dice.happens(0.5)) {
     const { found } = seen
-    if (seen.key === PairRequests.key) return { _tag: "Propose", command: PairRequests.put(value, found) }
+    if (seen.key === PairRequests.key) return PairRequests.put(value, found)
     const condition =
       found === null
         ? ({ _tag: "IfAbsent" } as const)
         : ({ _tag: "IfMatch", revision: found.revision } as const)
-    return { _tag: "Propose", command: { _tag: "Put", key: seen.key, value, condition } }
+    return { _tag: "Put", key: seen.key, value, condition }
   }
   if (key === PairRequests.key) return nextOfPair(dice, value)
-  if (dice.happens(0.4)) return { _tag: "Read", query: find(key), about: key }
-  if (dice.happens(0.15)) return { _tag: "Propose", command: { _tag: "Delete", key } }
-  return { _tag: "Propose", command: { _tag: "Put", key, value } }
+  if (dice.happens(0.4)) return readOf(key, find(key))
+  if (dice.happens(0.15)) return { _tag: "Delete", key }
+  return { _tag: "Put", key, value }
 }
 
-const nextOfPair = (dice: Dice, value: Uint8Array): Request<KvCommand, KvView> => {
-  if (dice.happens(0.4)) return { _tag: "Read", query: PairRequests.find, about: PairRequests.key }
-  if (dice.happens(0.15)) return { _tag: "Propose", command: PairRequests.remove }
-  return { _tag: "Propose", command: dice.happens(0.3) ? PairRequests.read : PairRequests.put(value) }
+const nextOfPair = (dice: Dice, value: Uint8Array): Request => {
+  if (dice.happens(0.4)) return readOf(PairRequests.key, PairRequests.find)
+  if (dice.happens(0.15)) return PairRequests.remove
+  return dice.happens(0.3) ? PairRequests.read : PairRequests.put(value)
 }
 
-const lastRead = (last: Turn<KvCommand, KvView>["last"]) =>
-  last?.input._tag === "Read" && last.outcome._tag === "Ok"
-    ? { key: last.input.about!, found: last.outcome.output.value as Found | null }
+const lastRead = (last: RaftTest.Turn<KvState, KvCommand>["last"]) =>
+  typeof last?.input === "function" && last.outcome._tag === "Ok"
+    ? { key: last.input.label!, found: last.outcome.output.value as Found | null }
     : undefined
 
 /** The history as operations of the key-value model. */
-export const operationsOf = (
-  history: ReadonlyArray<Completed<KvCommand, KvView>>
-): ReadonlyArray<Linearizability.KvOperation> => {
+export const operationsOf = (history: ReadonlyArray<Call>): ReadonlyArray<Linearizability.KvOperation> => {
   // A revision is an index of the log, so it belongs to one key.
   const texts = new Map<number, string>()
   for (const { input, outcome } of history) {
-    if (input._tag !== "Read" || outcome._tag !== "Ok") continue
+    if (typeof input !== "function" || outcome._tag !== "Ok") continue
     const found = outcome.output.value as Found | null
     if (found !== null) texts.set(found.revision, found.text)
   }
@@ -71,32 +74,27 @@ export const operationsOf = (
     input: inputOf(input, texts),
     callNanos,
     returnNanos,
-    outcome: outcome._tag === "Ok" ? { _tag: "Ok", output: outputOf(input, outcome.output.value) } : outcome
+    outcome: outcome._tag === "Ok" ? { _tag: "Ok", output: outputOf(input, outcome.output) } : outcome
   }))
 }
 
-const inputOf = (
-  request: Request<KvCommand, KvView>,
-  texts: ReadonlyMap<number, string>
-): Linearizability.KvInput => {
-  if (request._tag === "Read") return { op: "get", key: request.about! }
-  if (request.command._tag === "Txn") return PairRequests.inputOf(request.command, texts)
-  // This workload has no others.
-  const command = request.command as KvWrite
-  const { key } = command
-  if (command._tag === "Delete") return { op: "delete", key }
-  const value = Text.fromBytes(command.value)
-  if (command.condition === undefined) return { op: "put", key, value }
-  const expected = command.condition._tag === "IfAbsent" ? null : texts.get(command.condition.revision)!
+const inputOf = (request: Request, texts: ReadonlyMap<number, string>): Linearizability.KvInput => {
+  if (typeof request === "function") return { op: "get", key: request.label! }
+  if (request._tag === "Txn") return PairRequests.inputOf(request, texts)
+  if (request._tag !== "Put" && request._tag !== "Delete")
+    throw new Error(`this workload has no ${request._tag}`)
+  const { key } = request
+  if (request._tag === "Delete") return { op: "delete", key }
+  const value = Text.fromBytes(request.value)
+  if (request.condition === undefined) return { op: "put", key, value }
+  const expected = request.condition._tag === "IfAbsent" ? null : texts.get(request.condition.revision)!
   return { op: "cas", key, expected, value }
 }
 
-const outputOf = (request: Request<KvCommand, KvView>, value: unknown): Linearizability.KvOutput => {
-  if (request._tag === "Read") return (value as Found | null)?.text ?? null
-  const reply = value as KvReply
-  if (request.command._tag === "Txn") return PairRequests.outputOf(reply)
-  if (reply._tag === "Deleted") return reply.deleted
-  return reply._tag === "Written"
+const outputOf = (request: Request, { isError, value }: RaftTest.Answer): Linearizability.KvOutput => {
+  if (typeof request === "function") return (value as Found | null)?.text ?? null
+  if (request._tag === "Txn") return PairRequests.outputOf(value)
+  return request._tag === "Delete" ? value === true : !isError
 }
 
 /**
@@ -104,14 +102,15 @@ const outputOf = (request: Request<KvCommand, KvView>, value: unknown): Lineariz
  * after the write that it saw, or where the key did not exist, and after all operations that returned before it began.
  */
 const orderOf = (
-  history: ReadonlyArray<Completed<KvCommand, KvView>>,
+  history: ReadonlyArray<Call>,
   operations: ReadonlyArray<Linearizability.KvOperation>
 ): ReadonlyArray<Linearizability.KvOperation> => {
   const placed: Array<Placed> = []
   history.forEach(({ input, outcome }, at) => {
     if (outcome._tag !== "Ok") return
     const operation = operations[at]!
-    if (input._tag === "Propose") return placed.push({ operation, revision: 0, place: outcome.output.index })
+    if (typeof input !== "function")
+      return placed.push({ operation, revision: 0, place: outcome.output.index })
     const revision = (outcome.output.value as Found | null)?.revision ?? 0
     return placed.push({ operation, revision, place: 0 })
   })
@@ -167,7 +166,7 @@ const absencesIn = (
 /** Its nodes have a short history. */
 export const machine = KvMachine.withHistory(WatchClients.historyBytes)
 
-export const workload: Workload<KvCommand, KvView> = {
+export const workload: RaftTest.Workload<KvState, KvCommand, KvMachine["Service"]> = {
   next,
   subscribers: WatchClients.start,
   check: (history) => {

@@ -4,12 +4,10 @@
  * Each write puts the same value to both keys, so they are one object for the checker. A request that sees only one of two writes returns a text
  * that no client wrote.
  */
-import type { KvReply } from "@effect-raft/kv/internal/machine/KvCommand"
-import type { KvView } from "@effect-raft/kv/KvMachine"
-import type { TxnOperation } from "@effect-raft/kv/internal/machine/TxnCommand"
-import type { Entry } from "@effect-raft/kv/internal/store/Entry"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Text from "./Text.ts"
+import type { Entry } from "@effect-raft/kv/Kv"
+import type { KvState } from "@effect-raft/kv/KvMachine"
 
 /** The result of a read. */
 export interface Found {
@@ -22,11 +20,8 @@ export const key = "x and y"
 
 const range = { from: "x", to: "z" }
 
-export const find = (view: KvView): Found | null => {
-  const answer = view.range(Txn.requestOf(range))
-  if (answer._tag === "NoHistory") throw new Error("the present state is missing")
-  return foundIn(Txn.rangeResultOf(answer).entries)
-}
+export const find = (state: KvState): Found | null =>
+  foundIn(["x", "y"].flatMap((key) => state.get(key) ?? []))
 
 const foundIn = (entries: ReadonlyArray<Entry>): Found | null => {
   const [entry] = entries
@@ -37,7 +32,7 @@ const foundIn = (entries: ReadonlyArray<Entry>): Found | null => {
 }
 
 /** Writes both keys, if they are as in `seen`. */
-export const put = (value: Uint8Array, seen?: Found | null): TxnOperation =>
+export const put = (value: Uint8Array, seen?: Found | null): Txn.NestedTxn =>
   Txn.txn({
     if:
       seen === undefined
@@ -49,14 +44,14 @@ export const put = (value: Uint8Array, seen?: Found | null): TxnOperation =>
   })
 
 /** Deletes both keys. */
-export const remove: TxnOperation = Txn.txn({ then: [Txn.delete(range)] })
+export const remove: Txn.NestedTxn = Txn.txn({ then: [Txn.delete(range)] })
 
 /** Reads both keys with an entry of the log. */
-export const read: TxnOperation = Txn.txn({ then: [Txn.range(range)] })
+export const read: Txn.NestedTxn = Txn.txn({ then: [Txn.range(range)] })
 
 /** What a transaction of this module does, for the checker. `texts` has the values of revisions that were read. */
 export const inputOf = (
-  { if: [comparison], then: [operation] }: TxnOperation,
+  { if: [comparison], then: [operation] }: Txn.NestedTxn,
   texts: ReadonlyMap<number, string>
 ) => {
   if (operation?._tag === "Range") return { op: "get", key } as const
@@ -68,15 +63,9 @@ export const inputOf = (
 }
 
 /** The result of a transaction of this module, for the checker. */
-export const outputOf = (reply: KvReply): string | boolean | null => {
-  if (reply._tag !== "TxnDone") throw new Error(`the machine answered ${reply._tag}`)
-  const [result] = reply.results
-  switch (result?._tag) {
-    case "Range":
-      return foundIn(Txn.rangeResultOf(result).entries)?.text ?? null
-    case "Deleted":
-      return result.count > 0
-    default:
-      return reply.succeeded
-  }
+export const outputOf = (reply: unknown): string | boolean | null => {
+  const { results, succeeded } = Txn.fromReply(reply as Parameters<typeof Txn.fromReply>[0])
+  const [result] = results
+  if (result === undefined || !("count" in result)) return succeeded
+  return "entries" in result ? (foundIn(result.entries)?.text ?? null) : result.count > 0
 }

@@ -2,18 +2,16 @@
  * The output of `effect-raft sim`: the files for trace and history, the progress line and the summary.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
-import type { Summary } from "@effect-raft/testing/internal/simulation/Simulate"
-import type * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as RaftTrace from "@effect-raft/core/RaftTrace"
-import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
-import type { KvView } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import { type CommandFailed, fail } from "../client/ExitCode.ts"
 import * as Table from "../client/Table.ts"
 import * as KvWorkload from "./KvWorkload.ts"
+import type { KvCommand, KvState } from "@effect-raft/kv/KvMachine"
+import type { Report, Summary } from "@effect-raft/testing/RaftTest"
 
-export type Run = Simulation.Report<KvCommand, KvView>
+export type Run = Report<KvState, KvCommand>
 
 /** The files to write. */
 export interface Files {

@@ -4,7 +4,7 @@
  */
 import * as NodePath from "node:path"
 import { Worker } from "node:worker_threads"
-import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as NodeWorker from "@effect/platform-node/NodeWorker"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -37,7 +37,7 @@ export const SimRpcs = RpcGroup.make(
 
 /** Runs one simulation on this thread. */
 export const runHere = (seed: number, settings: SimSettings): Figures => {
-  const report = Simulate.runSeed(machine, workload, seed, toOptions(settings))
+  const report = RaftTest.simulateSeed(machine, workload, seed, toOptions(settings))
   return {
     held: report.failure === undefined,
     events: report.events,
@@ -78,12 +78,12 @@ export interface Options {
   readonly jobs: number
   readonly settings: SimSettings
   /** Called after each run that passed; `false` ends the simulation early. */
-  readonly onRun: (progress: Simulate.Summary) => boolean
+  readonly onRun: (progress: RaftTest.Summary) => boolean
 }
 
 export interface Outcome {
   /** Of the runs that passed. */
-  readonly summary: Simulate.Summary
+  readonly summary: RaftTest.Summary
   /** The first seed with a failed check. */
   readonly failedSeed: number | undefined
 }
@@ -96,7 +96,7 @@ export const runAll = (options: Options): Effect.Effect<Outcome, WorkerError | R
   Effect.gen(function* () {
     const jobs = Math.min(options.jobs, options.runs)
     const run = yield* makeRun(jobs, options.settings)
-    let summary = Simulate.emptySummary(options.firstSeed)
+    let summary = RaftTest.emptySummary(options.firstSeed)
     let failedSeed: number | undefined
     yield* seedsOf(options).pipe(
       Stream.mapEffect((seed) => Effect.map(run(seed), (figures) => ({ seed, figures })), {
@@ -107,7 +107,7 @@ export const runAll = (options: Options): Effect.Effect<Outcome, WorkerError | R
           failedSeed = seed
           return false
         }
-        summary = Simulate.addToSummary(summary, { ...figures, seed })
+        summary = RaftTest.addToSummary(summary, { ...figures, seed })
         return options.onRun(summary)
       }),
       Stream.runDrain

@@ -2,11 +2,9 @@
  * The settings of simulated runs: storage, faults and size. Together with a seed they determine a run.
  */
 import * as Faults from "@effect-raft/testing/Faults"
-import type * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
-import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
-import type { KvView } from "@effect-raft/kv/KvMachine"
 import * as SimulatedFiles from "@effect-raft/storage-file/SimulatedFiles"
 import * as Schema from "effect/Schema"
+import type { RunOptions } from "@effect-raft/testing/RaftTest"
 
 export const kinds = ["memory", "wal", "mixed"] as const
 export type Kind = (typeof kinds)[number]
@@ -32,17 +30,11 @@ export const SimSettings = Schema.Struct({
 })
 export type SimSettings = typeof SimSettings.Type
 
-export type Options = Simulate.Options<KvCommand, KvView>
-
-export const toOptions = (settings: SimSettings): Options => ({
-  ...(settings.nodes === undefined ? undefined : { size: settings.nodes }),
-  ...(settings.durationMillis === undefined ? undefined : { durationMillis: settings.durationMillis }),
-  ...(settings.operationsPerSecond === undefined
-    ? undefined
-    : { operationsPerSecond: settings.operationsPerSecond }),
-  ...(settings.heartbeatIntervalMillis === undefined
-    ? undefined
-    : { heartbeatIntervalMillis: settings.heartbeatIntervalMillis }),
+export const toOptions = (settings: SimSettings): RunOptions => ({
+  size: settings.nodes,
+  duration: settings.durationMillis,
+  operationsPerSecond: settings.operationsPerSecond,
+  heartbeatInterval: settings.heartbeatIntervalMillis,
   faults: settings.faults,
   disks: disksOf(settings.storage)
 })

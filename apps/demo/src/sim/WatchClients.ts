@@ -1,69 +1,90 @@
 /**
- * Programs in the simulator that watch ranges. They move from node to node, and every node has a short history. Each must receive every
+ * Watchers in the simulator that watch ranges. They move from node to node, and every node has a short history. Each must receive every
  * change once and in order, or learn that some are missing.
  */
-import type { CheckSubscribers, SubscribedNodes } from "@effect-raft/testing/internal/simulation/Workload"
-import type { Entry } from "@effect-raft/kv/internal/store/Entry"
-import * as KeyRange from "@effect-raft/kv/internal/store/KeyRange"
-import type { Change, Changes, Reset } from "@effect-raft/kv/internal/Changes"
-import * as WatchCodec from "@effect-raft/kv/internal/watch/WatchCodec"
-import * as WatchStreams from "@effect-raft/kv/internal/WatchStreams"
 import * as Effect from "effect/Effect"
-import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Context from "effect/Context"
+import * as Layer from "effect/Layer"
+import { type Change, type Changes, type Entry, Kv, type Reset } from "@effect-raft/kv/Kv"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import type * as RaftTest from "@effect-raft/testing/RaftTest"
 
 /** So small that it often does not reach back far enough. */
 export const historyBytes = 2048
 
-/** What a program has received. After `Compacted` it continues at the revision `oldest`. */
+/** What a watcher has received. After `Compacted` it continues at the revision `oldest`. */
 type Event = Changes | Reset | { readonly _tag: "Compacted"; readonly revision: number }
 
-interface Program {
-  readonly range: KeyRange.KeyRange
+/** A range, and the same as a predicate for the model. */
+interface Range {
+  readonly keys: Parameters<Kv["Service"]["watch"]>[0]
+  readonly has: (key: string) => boolean
+}
+
+interface Watcher {
+  readonly range: Range
   readonly events: ReadonlyArray<Event>
   readonly run: Effect.Effect<void>
 }
 
-const ranges: ReadonlyArray<KeyRange.KeyRange> = ["a", { prefix: "" }, { from: "b" }]
+const ranges: ReadonlyArray<Range> = [
+  { keys: "a", has: (key) => key === "a" },
+  { keys: { prefix: "" }, has: () => true },
+  { keys: { from: "b" }, has: (key) => key >= "b" }
+]
 
-/** How long a program stays at a node. */
+/** How long a watcher stays at a node. */
 const stayMillis = [1, 4000] as const
 const pauseMillis = 200
 
-/** How long the programs may take to receive the last changes, after the recovery. */
+/** How long the watchers may take to receive the last changes, after the recovery. */
 const catchUpMillis = 20_000
 
-export const start = (nodes: SubscribedNodes): Effect.Effect<CheckSubscribers, never, Scope.Scope> =>
-  Effect.gen(function* () {
-    const access: WatchStreams.StreamAccess = {
-      revision: Effect.succeed(0),
-      subscribe: (request) =>
+type Streams = RaftTest.Streams<KvMachine["Service"]>
+
+/** `Kv` for watches only. It sees the cluster at this revision. */
+const kvOn = ({ Watch }: Streams, revision: number) => {
+  const unused = () => Effect.die(new Error("a watcher of the simulation only watches"))
+  const others = KvMachine.fromChannel({ propose: unused, query: unused, subscribe: () => Stream.never })
+  const Revision = Object.assign(() => Effect.succeed(revision), others.Revision)
+  const machine = Layer.succeed(KvMachine, { ...others, Revision, Watch })
+  return Effect.map(Layer.build(Layer.provide(Layer.fresh(Kv.layer), machine)), Context.get(Kv))
+}
+
+export const start: NonNullable<RaftTest.Workload<never, never, KvMachine["Service"]>["subscribers"]> =
+  Effect.fnUntraced(function* ({ at, dice, nodeIds }) {
+    const roaming: Streams = {
+      Watch: (request) =>
         Stream.suspend(() =>
-          nodes.subscribe(nodes.dice.oneOf(nodes.nodeIds), request()).pipe(
-            Stream.interruptWhen(Effect.sleep(nodes.dice.within(stayMillis))),
-            Stream.catch(() => Stream.fromEffectDrain(Effect.sleep(pauseMillis)))
-          )
+          at(dice.oneOf(nodeIds))
+            .Watch(request)
+            .pipe(
+              Stream.interruptWhen(Effect.sleep(dice.within(stayMillis))),
+              Stream.catch(() => Stream.fromEffectDrain(Effect.sleep(pauseMillis)))
+            )
         ).pipe(Stream.forever)
     }
-    const range = () => nodes.dice.oneOf(ranges)
     // The watch only resumes after revisions that it has received, so none is in the future.
-    const programs = [
-      watch({ ...access, revision: Effect.succeed(Infinity) }, range()),
-      follow(access, range())
+    const watchers = [
+      watch(yield* kvOn(roaming, Infinity), dice.oneOf(ranges)),
+      follow(yield* kvOn(roaming, 0), dice.oneOf(ranges))
     ]
-    for (const { run } of programs) yield* Effect.forkScoped(run)
-    return (expected) => check(programs, expected)
+    for (const { run } of watchers) yield* Effect.forkScoped(run)
+    return (expected) => check(watchers, expected)
   })
 
 /** Receives changes, and continues after a gap. */
-const watch = (access: WatchStreams.StreamAccess, range: KeyRange.KeyRange): Program => {
+const watch = (kv: Kv["Service"], range: Range): Watcher => {
   const events: Array<Event> = []
   const once = Effect.suspend(() =>
-    WatchStreams.watch(access, range, {
-      after: events.at(-1)?.revision ?? 0,
-      previous: true,
-      progress: true
-    }).pipe(Stream.runForEach((event) => Effect.sync(() => void events.push(event))))
+    kv
+      .watch(range.keys, {
+        after: events.at(-1)?.revision ?? 0,
+        previous: true,
+        progress: true
+      })
+      .pipe(Stream.runForEach((event) => Effect.sync(() => void events.push(event))))
   )
   const run = Effect.forever(
     Effect.catchReason(once, "KvError", "Compacted", ({ oldest }) =>
@@ -74,11 +95,11 @@ const watch = (access: WatchStreams.StreamAccess, range: KeyRange.KeyRange): Pro
 }
 
 /** Receives all entries, and then changes. */
-const follow = (access: WatchStreams.StreamAccess, range: KeyRange.KeyRange): Program => {
+const follow = (kv: Kv["Service"], range: Range): Watcher => {
   const events: Array<Event> = []
-  const run = WatchStreams.follow(access, range, { previous: true, progress: true }).pipe(
-    Stream.runForEach((event) => Effect.sync(() => void events.push(event)))
-  )
+  const run = kv
+    .follow(range.keys, { previous: true, progress: true })
+    .pipe(Stream.runForEach((event) => Effect.sync(() => void events.push(event))))
   return { range, events, run: Effect.orDie(run) }
 }
 
@@ -90,14 +111,14 @@ class Expected {
     this.all = all
   }
 
-  changes(range: KeyRange.Bounds, after: number, to: number): ReadonlyArray<Change> {
+  changes(range: Range, after: number, to: number): ReadonlyArray<Change> {
     return this.all
       .filter(({ revision }) => revision > after && revision <= to)
       .flatMap(({ changes }) => changes)
-      .filter((change) => KeyRange.contains(range, keyOf(change)))
+      .filter((change) => range.has(keyOf(change)))
   }
 
-  entries(range: KeyRange.Bounds, revision: number): ReadonlyArray<Entry> {
+  entries(range: Range, revision: number): ReadonlyArray<Entry> {
     const entries = new Map<string, Entry>()
     for (const change of this.changes(range, 0, revision))
       if (change._tag === "Put") entries.set(change.entry.key, change.entry)
@@ -108,45 +129,39 @@ class Expected {
 
 const keyOf = (change: Change): string => (change._tag === "Put" ? change.entry.key : change.key)
 
-const everything = WatchCodec.request.encode({
-  range: KeyRange.from({}),
-  after: 0,
-  entries: "None",
-  previous: true
-})
+const modelOf = (expected: Streams): Effect.Effect<Expected> =>
+  kvOn(expected, 0).pipe(
+    Effect.flatMap((kv) => Stream.runCollect(kv.watch({ prefix: "" }, { previous: true }))),
+    Effect.map((all) => new Expected(all)),
+    Effect.scoped,
+    Effect.orDie
+  )
 
-const modelOf = (items: ReadonlyArray<Uint8Array>): Expected =>
-  new Expected(items.map(WatchCodec.decode).filter((item) => item._tag === "Changes"))
-
-const check = (
-  programs: ReadonlyArray<Program>,
-  expected: Parameters<CheckSubscribers>[0]
-): Effect.Effect<string | undefined> =>
+const check = (watchers: ReadonlyArray<Watcher>, expected: Streams): Effect.Effect<string | undefined> =>
   Effect.gen(function* () {
-    const isBehind = ({ events, range }: Program) =>
-      model.changes(KeyRange.from(range), events.at(-1)?.revision ?? 0, Infinity).length > 0
-    let model = modelOf(expected(everything))
-    for (let waited = 0; programs.some(isBehind) && waited < catchUpMillis; waited += pauseMillis) {
+    const isBehind = ({ events, range }: Watcher) =>
+      model.changes(range, events.at(-1)?.revision ?? 0, Infinity).length > 0
+    let model = yield* modelOf(expected)
+    for (let waited = 0; watchers.some(isBehind) && waited < catchUpMillis; waited += pauseMillis) {
       yield* Effect.sleep(pauseMillis)
       // A command whose caller waits no longer may still be applied.
-      model = modelOf(expected(everything))
+      model = yield* modelOf(expected)
     }
-    for (const program of programs) {
-      const problem = isBehind(program) ? "it lacks the last changes" : problemIn(program, model)
-      if (problem !== undefined) return `the watch of ${JSON.stringify(program.range)}: ${problem}`
+    for (const watcher of watchers) {
+      const problem = isBehind(watcher) ? "it lacks the last changes" : problemIn(watcher, model)
+      if (problem !== undefined) return `the watch of ${JSON.stringify(watcher.range.keys)}: ${problem}`
     }
     return undefined
   })
 
-const problemIn = ({ events, range }: Program, model: Expected): string | undefined => {
-  const bounds = KeyRange.from(range)
+const problemIn = ({ events, range }: Watcher, model: Expected): string | undefined => {
   let last = 0
   for (const event of events) {
     const { _tag, revision } = event
     if (_tag === "Changes" && revision <= last) return `revision ${revision} came after ${last}`
     if (_tag !== "Compacted") {
       const received = _tag === "Changes" ? event.changes : event.entries
-      const due = _tag === "Changes" ? model.changes(bounds, last, revision) : model.entries(bounds, revision)
+      const due = _tag === "Changes" ? model.changes(range, last, revision) : model.entries(range, revision)
       if (describe(received) !== describe(due))
         return `at revision ${revision}, after ${last}, it received ${describe(received)} instead of ${describe(due)}`
     }

@@ -10,6 +10,7 @@ import * as Layer from "effect/Layer"
 import * as NodeHttp from "node:http"
 import type { Place } from "../Serving.ts"
 import type { JsonRequest, Operation } from "./Extremes.ts"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 
 /** What the answer to a write says. */
 export type Outcome = "applied" | "none" | "unknown"
@@ -99,15 +100,18 @@ const build = <E>(layer: Layer.Layer<Kv, E>) =>
 
 export const nativeClient = (places: ReadonlyArray<Place>, exactlyOnce: boolean) =>
   build(
-    KvClient.layerNative({
-      endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
-      exactlyOnce
-    }).pipe(Layer.provide(TcpClientTransport.layer()))
+    Layer.provide(
+      Layer.fresh(Kv.layer),
+      KvMachine.layerClient({
+        endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
+        exactlyOnce
+      })
+    ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
 
 export const httpClient = (places: ReadonlyArray<Place>) =>
   build(
-    KvClient.layer({ endpoints: places.map(({ url }) => url) }).pipe(
+    Layer.provide(Layer.fresh(Kv.layer), KvClient.layer({ endpoints: places.map(({ url }) => url) })).pipe(
       Layer.provide(NodeHttpClient.layerNodeHttp)
     )
   )

@@ -1,8 +1,7 @@
 /** Commands, queries and subscriptions of each kind for the key-value store. The revision of a command is its position, from 1. */
-import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
-import type { KvQuery } from "@effect-raft/kv/internal/machine/KvQuery"
+import type { KvCommand } from "@effect-raft/kv/KvMachine"
 import * as KeyRange from "@effect-raft/kv/internal/store/KeyRange"
-import * as WatchCodec from "@effect-raft/kv/internal/watch/WatchCodec"
+import * as Fixture from "../../../../packages/kv/test/support/Fixture.ts"
 
 const text = (value: string) => new TextEncoder().encode(value)
 const all = KeyRange.from({ prefix: "" })
@@ -38,7 +37,7 @@ export const commands: ReadonlyArray<KvCommand> = [
   { _tag: "LeaseKeepAlive", lease: 5 },
   { _tag: "LeaseGet", lease: 5 },
   { _tag: "LeaseGrant", ttlMillis: 3_600_000 },
-  { _tag: "LeaseList" },
+  { _tag: "LeaseGet", lease: 99 },
   { _tag: "LeaseRevoke", lease: 9 },
   { _tag: "LeaseGrant", ttlMillis: 1000 },
   { _tag: "Put", key: "ends", value: text("soon"), lease: 12 },
@@ -52,10 +51,12 @@ export const commands: ReadonlyArray<KvCommand> = [
   { _tag: "SetQuota", bytes: 1024 ** 3 }
 ]
 
-export const queries: ReadonlyArray<KvQuery> = [
+export const queries = [
   { _tag: "Get", key: "greeting" },
   { _tag: "Get", key: "missing" },
-  { _tag: "GetRevision" },
+  { _tag: "Revision" },
+  { _tag: "Leases" },
+  { _tag: "NextExpiry" },
   { _tag: "Range", range: all },
   { _tag: "Range", range: KeyRange.from({ prefix: "tasks/" }), limit: 1, isReversed: true, keysOnly: true },
   { _tag: "Range", range: all, revision: 1 }
@@ -63,4 +64,4 @@ export const queries: ReadonlyArray<KvQuery> = [
 
 export const subscriptions: ReadonlyArray<Uint8Array> = (
   ["None", "IfCompacted", "First", "Exact"] as const
-).map((entries) => WatchCodec.request.encode({ range: all, after: 15, entries, previous: true }))
+).map((entries) => Fixture.watchRequest({ range: all, after: 15, entries, previous: true }))

@@ -164,7 +164,7 @@ const accountCalls = {
 }
 
 export const machines: Readonly<Record<string, Repeated>> = {
-  store: repeated(KvMachine.machine, KvCalls),
+  store: repeated(KvMachine.internals.machine.machine, KvCalls),
   cluster: repeated(ClusterMachine.internals.machine.machine, { ...ClusterCalls, subscriptions: [] }),
   account: repeated(Account.internals.machine.machine, accountCalls)
 }

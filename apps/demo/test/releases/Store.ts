@@ -5,23 +5,27 @@ import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
-import type { KvCommand, KvReply } from "@effect-raft/kv/internal/machine/KvCommand"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
+import { type KvCommand, KvMachine } from "@effect-raft/kv/KvMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as HttpServer from "effect/http/HttpServer"
+import * as Fixture from "../../../../packages/kv/test/support/Fixture.ts"
 
 export const nodeId = "n1"
 export const member = { id: nodeId, address: "127.0.0.1:7001" }
+
+/** The service below the methods, which sends a command with a given session and sequence number. */
+export const Raw = KvMachine.internals.machine.Raft
 
 /** The node, with small files. It takes a snapshot after every 20 entries, and keeps 5 of them in its log. */
 export const layer = (directory: string) =>
   KvServer.layer().pipe(
     Layer.provideMerge(Kv.layer),
+    Layer.provideMerge(Layer.unwrap(Effect.map(Raw, (raft) => Fixture.layerOn(() => raft)))),
     Layer.provideMerge(
-      Raft.layer(KvMachine, {
+      Raft.layer(KvMachine.internals.machine, {
         nodeId,
         members: { [nodeId]: member.address },
         config: ResolvedConfig.make({ snapshotEveryEntries: 20, snapshotTrailingEntries: 5 })
@@ -68,5 +72,14 @@ export const repeatable: KvCommand = {
 /** The command of a session, and its reply. */
 export interface Once {
   readonly session: { readonly index: number; readonly term: number }
-  readonly applied: { readonly index: number; readonly term: number; readonly reply: KvReply }
+  readonly applied: { readonly index: number; readonly term: number; readonly reply: Fixture.Reply }
 }
+
+/** Sends `repeatable` as the first command of a session. */
+export const sendOnce = (session: Parameters<(typeof Raw)["Service"]["sessions"]["close"]>[0]) =>
+  Effect.map(
+    Raw.use(({ sessions }) =>
+      sessions.propose({ session, sequence: 0, acknowledgedBelow: 0, command: repeatable })
+    ),
+    (applied) => ({ ...applied, reply: Fixture.replyOf(repeatable, applied.reply) })
+  )

@@ -7,7 +7,6 @@
 import * as fs from "node:fs"
 import * as path from "node:path"
 import { Kv } from "@effect-raft/kv/Kv"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as ClientFormats from "./ClientFormats.ts"
@@ -41,10 +40,9 @@ const text = (value: string) => new TextEncoder().encode(value)
 /** Writes keys and a session, of which a part is in a snapshot and the rest in the log. */
 const fill = Effect.gen(function* () {
   const kv = yield* Kv
-  const raft = yield* KvMachine.Raft
+  const raft = yield* Store.Raw
   const { session } = yield* raft.sessions.open
-  const request = { session, sequence: 0, acknowledgedBelow: 0, command: Store.repeatable }
-  const applied = yield* raft.sessions.propose(request)
+  const applied = yield* Store.sendOnce(session)
   const lease = yield* kv.leases.grant("1 hour")
   yield* kv.put("worker", text("n1"), { lease })
   for (let at = 0; at < 20; at++) yield* kv.put(`user/${at}`, text(`value ${at}`))

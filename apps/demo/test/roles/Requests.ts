@@ -5,10 +5,8 @@
 import * as NodeFs from "node:fs"
 import * as NodeHttps from "node:https"
 import { RaftStorage, RaftTransport } from "@effect-raft/core"
-import * as Raft from "@effect-raft/core/internal/Raft"
 import type { ClientRequest } from "@effect-raft/core/RaftClientTransport"
 import { Kv } from "@effect-raft/kv/Kv"
-import { commandCodec } from "@effect-raft/kv/internal/machine/KvCommand"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import type { Files } from "@effect-raft/test-certificates/Authority"
 import * as ClientFrame from "@effect-raft/transport-tcp/internal/clients/ClientFrame"
@@ -41,7 +39,7 @@ const paths = Effect.gen(function* () {
       return router.addAll(routes)
     }
   })
-  const node = Raft.layer(KvMachine, { nodeId: "n1", members: { n1: "memory:1" } }).pipe(
+  const node = KvMachine.layer({ nodeId: "n1", members: { n1: "memory:1" } }).pipe(
     Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
   )
   const options = { allowedHosts: [], httpUrl: "http://n1", tls: undefined }
@@ -65,7 +63,8 @@ export interface HttpQuestion {
   readonly body?: Uint8Array | string
 }
 
-const put = commandCodec.encode({ _tag: "Put", key: "k", value: new Uint8Array(1) })
+const command = { _tag: "Put", key: "k", value: new Uint8Array(1) }
+const put = KvMachine.internals.machine.machine.command.encode(command)
 
 const json = (body: unknown) => ({ type: "application/json", body: JSON.stringify(body) })
 

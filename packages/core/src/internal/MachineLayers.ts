@@ -68,9 +68,7 @@ export const make = (name: string, definition: Implementation.AnyDefinition) => 
   const layer = ({ config, exactlyOnce, ...options }: RaftNode.Options) =>
     Layer.effectContext(
       Effect.gen(function* () {
-        const context = yield* Effect.context()
-        const machine = { ...implementation.machine, make: () => implementation.instance(context) }
-        const raft = yield* Raft.make(machine, { ...options, config: yield* toConfig(config) })
+        const raft = yield* Raft.make(implementation.machine, { ...options, config: yield* toConfig(config) })
         const access = yield* accessAt(implementation, () => raft, { exactlyOnce })
         const node = nodeOf(implementation, raft, access.propose)
         return Context.make(Key, methodsOf(access)).pipe(Context.add(Node, node))

@@ -29,12 +29,12 @@ export interface Options {
   readonly stopping: Effect.Effect<void>
 }
 
-type Raft = (typeof KvMachine.Raft)["Service"]
+type Raft = (typeof KvMachine.Node)["Service"]
 
 export const layer = ({ client, notes, stopping, url }: Options) =>
   Layer.unwrap(
     Effect.gen(function* () {
-      const raft = yield* KvMachine.Raft
+      const raft = yield* KvMachine.Node
       const own = Events.observe(
         Report.read({ raft, notes, url, sent: yield* Report.SentMessages }),
         // Its time and its messages always change.

@@ -85,7 +85,7 @@ const isSameElection = (one: Note, other: Note): one is Extract<Note, { _tag: "E
 
 const textOf = ({ atMillis: _, ...event }: Note): string => JSON.stringify(event)
 
-type Node = Pick<(typeof KvMachine.Raft)["Service"], "changes" | "readStale">
+type Node = Pick<(typeof KvMachine.Node)["Service"], "status" | "statusChanges">
 
 /** Notes elections and changes of the members, as this node sees them. Ends with the node. */
 export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError> =>
@@ -117,17 +117,12 @@ export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError>
       }
       before = status
     })
-    return Stream.runForEach(raft.changes, onChange)
+    return Stream.runForEach(raft.statusChanges, onChange)
   })
 
 /** For how long this node has not heard of a leader; 0 if it never has. */
 const silence = (raft: Node): Effect.Effect<number> =>
-  raft
-    .readStale(() => undefined)
-    .pipe(
-      Effect.map(({ ageMillis }) => (Number.isFinite(ageMillis) ? ageMillis : 0)),
-      Effect.orElseSucceed(() => 0)
-    )
+  Effect.map(raft.status, ({ health }) => health.lagMillis ?? 0)
 
 const idsOf = ({ learners, voters }: Membership.Membership) => ({
   voters: voters.map(({ id }) => id),

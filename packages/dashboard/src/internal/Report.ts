@@ -38,7 +38,7 @@ export const SentMessages = Context.Reference<() => Report["sent"]>(
 )
 
 export interface Options {
-  readonly raft: (typeof KvMachine.Raft)["Service"]
+  readonly raft: (typeof KvMachine.Node)["Service"]
   readonly notes: Notes
   readonly sent: () => Report["sent"]
   /** The URL of this node's HTTP API. */
@@ -77,5 +77,5 @@ export const read = ({ notes, raft, sent, url }: Options): Effect.Effect<Report>
     }
   })
 
-const numberOfKeys = (raft: (typeof KvMachine.Raft)["Service"]): Effect.Effect<number, RaftError> =>
+const numberOfKeys = (raft: (typeof KvMachine.Node)["Service"]): Effect.Effect<number, RaftError> =>
   raft.read((view) => view.size, { consistency: "stale" })

@@ -6,43 +6,29 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
-import * as Stream from "effect/Stream"
-import type { KvMachine, KvView } from "../KvMachine.ts"
+import type { KvMachine, KvState } from "../KvMachine.ts"
 import { headerBytes } from "./store/RecordFormat.ts"
 
-type KvRaft = (typeof KvMachine.Raft)["Service"]
+type Node = (typeof KvMachine.Node)["Service"]
 
 const everySecond = Schedule.spaced("1 second")
 
-const usageOf = (raft: KvRaft) =>
-  Effect.map(
-    raft.readStale((view) => view.usage()),
-    ({ value }) => value
-  )
+const usageOf = (node: Node) => node.read((state) => state.usage(), { consistency: "stale" })
 
-/** Keeps the quota of the cluster at `bytes` while this node is the leader. Ends with the node. */
-export const enforce = (raft: KvRaft, bytes: number): Effect.Effect<void> => {
-  const whileLeader = Effect.gen(function* () {
-    const { quotaBytes } = yield* usageOf(raft)
+/** Keeps the quota of the cluster at `bytes`. Run it on the leader. */
+export const enforce = (machine: KvMachine["Service"], node: Node, bytes: number): Effect.Effect<unknown> =>
+  Effect.gen(function* () {
+    const { quotaBytes } = yield* usageOf(node)
     if (quotaBytes === bytes) return
-    yield* raft.propose({ _tag: "SetQuota", bytes })
+    yield* machine.SetQuota({ bytes })
     yield* Effect.logInfo(
       `Changed the quota of the store from ${inMebibytes(quotaBytes)} to ${inMebibytes(bytes)}`
     )
   }).pipe(
     Effect.catch(({ message }) => Effect.logWarning(`The quota of the store is not set yet: ${message}`)),
-    Effect.repeat(everySecond)
-  )
-  return raft.changes.pipe(
-    Stream.map(({ role }) => role === "Leader"),
-    Stream.changes,
-    Stream.switchMap((isLeader) => (isLeader ? Stream.fromEffect(whileLeader) : Stream.empty)),
-    Stream.runDrain,
-    // The node logs why it has failed.
-    Effect.ignore,
+    Effect.repeat(everySecond),
     Effect.annotateLogs({ fiber: "quota" })
   )
-}
 
 /** The percentages of the quota at which a node warns. */
 const thresholds = [80, 95, 100]
@@ -51,10 +37,10 @@ const thresholds = [80, 95, 100]
 const hysteresis = 5
 
 /** Logs a warning when the store passes a threshold. Ends with the node. */
-export const warn = (raft: KvRaft): Effect.Effect<void> =>
+export const warn = (node: Node): Effect.Effect<void> =>
   Effect.suspend(() => {
     let warned = 0
-    const check = ({ bytes, quotaBytes }: ReturnType<KvView["usage"]>) => {
+    const check = ({ bytes, quotaBytes }: ReturnType<KvState["usage"]>) => {
       const isFull = quotaBytes - bytes <= headerBytes
       const percent = isFull ? 100 : Math.floor((100 * bytes) / quotaBytes)
       const passed = thresholds.findLast((threshold) => percent >= threshold) ?? 0
@@ -66,7 +52,7 @@ export const warn = (raft: KvRaft): Effect.Effect<void> =>
           "Writes and locks that do not fit are refused: delete keys, or raise the quota"
       )
     }
-    return usageOf(raft).pipe(
+    return usageOf(node).pipe(
       Effect.flatMap(check),
       Effect.repeat(everySecond),
       // A read of the node's own state fails only when the node has stopped.

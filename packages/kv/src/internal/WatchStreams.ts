@@ -5,14 +5,17 @@
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import type { Access } from "./Access.ts"
+import type { KvMachine } from "../KvMachine.ts"
+import * as Errors from "./Errors.ts"
 import * as KvError from "../KvError.ts"
 import { type Entry, isStateRevision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 import type { Changes, Reset } from "./Changes.ts"
 import * as WatchCodec from "./watch/WatchCodec.ts"
 
-export type StreamAccess = Pick<Access, "revision" | "subscribe">
+type Machine = Pick<KvMachine["Service"], "Revision" | "Watch">
+
+const revisionOf = (machine: Machine) => Effect.mapError(machine.Revision(), Errors.ofRead)
 
 /** What a watch returns beside the changes. */
 export interface WatchOptions {
@@ -27,14 +30,14 @@ export interface WatchOptions {
 
 /** The changes of a range after a revision; see `Kv.watch`. */
 export const watch = (
-  access: StreamAccess,
+  machine: Machine,
   range: KeyRange.KeyRange,
   { after, previous = false, progress = false }: WatchOptions & { readonly after?: number } = {}
 ): Stream.Stream<Changes, KvError.KvError> =>
-  beginning(range, after === undefined ? access.revision : checked(access, after), (first) => {
+  beginning(range, after === undefined ? revisionOf(machine) : checked(machine, after), (first) => {
     let last = first
     return items(
-      access,
+      machine,
       () => ({ range: KeyRange.from(range), after: last, entries: "None", previous }),
       (item) => {
         if (item._tag !== "Changes") return compacted(item)
@@ -46,17 +49,17 @@ export const watch = (
 
 /** All entries of a range, and then its changes; see `Kv.follow`. */
 export const follow = (
-  access: StreamAccess,
+  machine: Machine,
   range: KeyRange.KeyRange,
   { previous = false, progress = false }: WatchOptions = {}
 ): Stream.Stream<Reset | Changes, KvError.KvError> =>
-  beginning(range, access.revision, (first) => {
+  beginning(range, revisionOf(machine), (first) => {
     let last = first
     let hasEntries = false
     /** The entries so far, until all have arrived. */
     let partial = { revision: -1, entries: [] as Array<Entry> }
     return items<Reset | Changes>(
-      access,
+      machine,
       () => {
         partial = { revision: -1, entries: [] }
         const entries = hasEntries ? "IfCompacted" : "First"
@@ -81,15 +84,12 @@ export const follow = (
   })
 
 /** All entries of a range at one revision; see `Kv.entries`. */
-export const entries = (
-  access: StreamAccess,
-  range: KeyRange.KeyRange
-): Stream.Stream<Entry, KvError.KvError> =>
-  beginning(range, access.revision, (first) => {
+export const entries = (machine: Machine, range: KeyRange.KeyRange): Stream.Stream<Entry, KvError.KvError> =>
+  beginning(range, revisionOf(machine), (first) => {
     let left = KeyRange.from(range)
     let begun: number | undefined
     return items(
-      access,
+      machine,
       () => ({
         range: left,
         after: begun ?? first,
@@ -112,12 +112,12 @@ export const entries = (
   })
 
 /** A watch after a revision that the cluster has not reached would silently miss all changes up to it. */
-const checked = (access: StreamAccess, after: number): Effect.Effect<number, KvError.KvError> => {
-  if (!isStateRevision(after)) return KvError.noRevision(after)
-  return Effect.flatMap(access.revision, (current) =>
+const checked = (machine: Machine, after: number): Effect.Effect<number, KvError.KvError> => {
+  if (!isStateRevision(after)) return Errors.invalidRevision(after)
+  return Effect.flatMap(revisionOf(machine), (current) =>
     after <= current
       ? Effect.succeed(after)
-      : Effect.fail(KvError.because(new KvError.Compacted({ oldest: current, future: after })))
+      : Effect.fail(Errors.because(new KvError.Compacted({ oldest: current, future: after })))
   )
 }
 
@@ -129,16 +129,17 @@ const beginning = <A>(
   const detail = KeyRange.mistakeIn(range)
   return detail === undefined
     ? Stream.unwrap(Effect.map(revision, stream))
-    : Stream.fail(KvError.because(new KvError.KeyInvalid({ detail })))
+    : Stream.fail(Errors.because(new KvError.KeyInvalid({ detail })))
 }
 
 /** Subscribes, and emits what `take` makes of each item. */
 const items = <A>(
-  { subscribe }: StreamAccess,
+  machine: Machine,
   request: () => WatchCodec.WatchRequest,
   take: (item: WatchCodec.Item) => Effect.Effect<ReadonlyArray<A>, KvError.KvError>
 ): Stream.Stream<A, KvError.KvError> =>
-  subscribe(() => WatchCodec.request.encode(request()), WatchCodec.isCompacted).pipe(
+  machine.Watch(request, { isMiss: WatchCodec.isCompacted }).pipe(
+    Stream.mapError(Errors.ofRead),
     Stream.mapEffect((bytes) => take(WatchCodec.decode(bytes))),
     Stream.flattenIterable
   )
@@ -150,7 +151,5 @@ const reported = (changes: Changes, progress: boolean): ReadonlyArray<Changes> =
 
 const compacted = (item: WatchCodec.Item): Effect.Effect<never, KvError.KvError> =>
   Effect.fail(
-    KvError.because(
-      new KvError.Compacted({ oldest: item._tag === "Compacted" ? item.oldest : item.revision })
-    )
+    Errors.because(new KvError.Compacted({ oldest: item._tag === "Compacted" ? item.oldest : item.revision }))
   )

@@ -1,8 +1,11 @@
 /** Random commands. */
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
-import * as KvCommand from "../../src/internal/machine/KvCommand.ts"
+import type { KvCommand } from "../../src/KvMachine.ts"
+import { IfAbsent } from "../../src/internal/machine/KeyCommand.ts"
 import * as LeaseCommand from "../../src/internal/machine/LeaseCommand.ts"
+
+export type KvWrite = Extract<KvCommand, { readonly _tag: "Put" | "Delete" }>
 
 // Few keys and low revisions, so that some conditions hold.
 const FewKeys = Schema.Literals(["a", "b", "a/b", "ключ", "\u{1F511}"])
@@ -15,33 +18,33 @@ const Sketch = Schema.Union([
     op: Schema.Literal("Put"),
     key: FewKeys,
     value: Value,
-    condition: Schema.Union([KvCommand.IfAbsent, IfMatch])
+    condition: Schema.Union([IfAbsent, IfMatch])
   }),
   Schema.Struct({ op: Schema.Literal("Delete"), key: FewKeys }),
   Schema.Struct({ op: Schema.Literal("Delete"), key: FewKeys, condition: IfMatch })
 ])
 
-const toWrite = (sketch: typeof Sketch.Type): KvCommand.KvWrite => {
+const toWrite = (sketch: typeof Sketch.Type): KvWrite => {
   const condition = "condition" in sketch ? { condition: sketch.condition } : {}
   return sketch.op === "Put"
     ? { _tag: "Put", key: sketch.key, value: Uint8Array.from(sketch.value), ...condition }
-    : ({ _tag: "Delete", key: sketch.key, ...condition } as KvCommand.KvWrite)
+    : ({ _tag: "Delete", key: sketch.key, ...condition } as KvWrite)
 }
 
 /** A write of one key. */
 export const write = Arbitrary.map(Arbitrary.schema(Sketch), toWrite)
 
 const LeaseSketch = Schema.Union([
-  LeaseCommand.LeaseGrant,
+  Schema.TaggedStruct("LeaseGrant", { ttlMillis: LeaseCommand.TtlMillis }),
   Schema.TaggedStruct("LeaseKeepAlive", { lease: Revision }),
   Schema.TaggedStruct("LeaseRevoke", { lease: Revision }),
-  LeaseCommand.LeaseExpire,
+  Schema.TaggedStruct("LeaseExpire", {}),
   Schema.TaggedStruct("Put", { key: FewKeys, value: Value, lease: Revision })
 ])
 /** A write or a command for leases. */
 export const command = Arbitrary.map(
   Arbitrary.schema(Schema.Union([Sketch, LeaseSketch])),
-  (sketch): KvCommand.KvCommand => {
+  (sketch): KvCommand => {
     if ("op" in sketch) return toWrite(sketch)
     return sketch._tag === "Put" ? { ...sketch, value: Uint8Array.from(sketch.value) } : sketch
   }

@@ -3,6 +3,7 @@
  * It goes through the machine's codecs, as a log would.
  */
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
@@ -20,7 +21,11 @@ import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as Fixture from "./Fixture.ts"
 import { KvMachine } from "../../src/KvMachine.ts"
+import * as References from "effect/References"
+
+type Raft = (typeof KvMachine.internals.machine.Raft)["Service"]
 
 const limits = { timeoutMillis: 60_000, maxReplies: 256, maxReplyBytes: 64 * 1024 }
 
@@ -38,12 +43,13 @@ export interface FakeRaft {
   /** Set it before the first request. */
   clusterId: string
   readonly stop: (error: RaftError) => Effect.Effect<void>
-  readonly layer: Layer.Layer<KvMachine>
+  readonly layer: Layer.Layer<KvMachine | RaftNode.Of<KvMachine>>
 }
 
 /** `historyBytes` limits the history of the machine. */
 export const make = (name = "n1", historyBytes?: number): FakeRaft => {
-  const { machine } = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
+  const { internals } = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
+  const { machine } = internals.machine
   const instance = machine.make()
   const nodeId = NodeId.make(name)
   const failure = Deferred.makeUnsafe<never, RaftError>()
@@ -71,17 +77,17 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     }
   }
 
-  const proposeAt: (typeof KvMachine.Raft)["Service"]["proposeAt"] = (command) =>
+  const proposeAt: Raft["proposeAt"] = (command) =>
     Effect.suspend(() => {
       if (fake.failWith !== undefined) return Effect.fail(fake.failWith)
       const meta = StateMachineContract.metaAt(applied++)
-      fake.commands.push("key" in command ? `${command._tag} ${command.key}` : command._tag)
+      fake.commands.push("key" in command ? `${command._tag} ${String(command.key)}` : command._tag)
       const decoded = machine.command.decode(machine.command.encode(command))
       const reply = machine.reply.decode(machine.reply.encode(instance.apply(decoded, meta)))
       return Effect.succeed({ index: meta.index, term: meta.term, reply })
     })
 
-  const subscribe: (typeof KvMachine.Raft)["Service"]["subscribe"] = (request) =>
+  const subscribe: Raft["subscribe"] = (request) =>
     Stream.callback<Uint8Array, RaftError>((queue) =>
       Effect.suspend((): Effect.Effect<unknown, never, Scope.Scope> => {
         if (fake.failWith !== undefined) return Queue.fail(queue, fake.failWith)
@@ -109,69 +115,70 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     leader: nodeId,
     health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error)),
-    layer: Layer.succeed(KvMachine.Raft, {
-      nodeId,
-      groupId: defaultGroup,
-      config: ResolvedConfig.make({}),
-      proposeAt,
-      propose: (command) => Effect.map(proposeAt(command), ({ reply }) => reply),
-      submit: (command) => Effect.map(proposeAt(command), ({ index, term }) => ({ index, term })),
-      sessions: LocalSessions.make(machine, { limits }).operations,
-      committed: () => Stream.empty,
-      subscribe,
-      read: (f, options) =>
-        Effect.suspend(() => {
-          fake.reads.push(options?.consistency ?? "linearizable")
-          return fake.failWith === undefined ? Effect.succeed(f(instance.view())) : Effect.fail(fake.failWith)
-        }),
-      readStale: (f) =>
-        Effect.succeed({ value: f(instance.view()), index: status().appliedIndex, ageMillis: 0 }),
-      transferLeadership: (options) =>
-        Effect.suspend(() =>
-          fake.failWith === undefined ? Effect.succeed(options?.to ?? nodeId) : Effect.fail(fake.failWith)
-        ),
-      changeMembership: (change) =>
-        Effect.suspend(() => {
-          fake.changes.push(change)
-          return fake.failWith === undefined
-            ? Effect.succeed(status().membership)
-            : Effect.fail(fake.failWith)
-        }),
-      snapshot: Effect.suspend(() =>
-        fake.failWith === undefined
-          ? Effect.succeed({ meta: snapshotMeta(status()), pieces: instance.snapshot() })
-          : Effect.fail(fake.failWith)
-      ),
-      status: Effect.sync(status),
-      log: Effect.sync(() => {
-        const { lastIndex, term } = status()
-        return {
-          baseIndex: LogIndex.zero,
-          durableIndex: lastIndex,
-          terms: [{ term, firstIndex: LogIndex.plus(LogIndex.zero, 1) }]
-        }
+    layer: Layer.suspend(() => Fixture.layerOn(() => raft))
+  }
+
+  const raft: Raft = {
+    nodeId,
+    groupId: defaultGroup,
+    config: ResolvedConfig.make({}),
+    proposeAt,
+    propose: (command) => Effect.map(proposeAt(command), ({ reply }) => reply),
+    submit: (command) => Effect.map(proposeAt(command), ({ index, term }) => ({ index, term })),
+    sessions: LocalSessions.make(machine, { limits }).operations,
+    committed: () => Stream.empty,
+    subscribe,
+    read: (f, options) =>
+      References.CurrentLogAnnotations.use(({ fiber }) => {
+        // The fiber that warns of the quota reads every second.
+        if (fiber !== "quota") fake.reads.push(options?.consistency ?? "linearizable")
+        return fake.failWith === undefined ? Effect.succeed(f(instance.view())) : Effect.fail(fake.failWith)
       }),
-      // Otherwise `LeaseExpiry` would read the state too.
-      changes: Stream.empty,
-      leader: Stream.sync(() => fake.leader),
-      attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}),
-      waiting: Effect.succeed({ proposals: 0, reads: 0, forwarded: 0 }),
-      clientService: {
-        handshake: () => ({
-          clusterName: ClusterName.make("test"),
-          clusterId: null,
-          groupId: defaultGroup,
-          machineName: "test",
-          nodeId,
-          maxClientRequests: 1,
-          maxCommandBytes: 1000,
-          leaderAt: null
-        }),
-        accept: () => ({ take: () => undefined, resume: () => undefined, end: () => undefined })
-      },
-      outdated: Deferred.await(failure),
-      failure: Deferred.await(failure)
-    })
+    readStale: (f) =>
+      Effect.succeed({ value: f(instance.view()), index: status().appliedIndex, ageMillis: 0 }),
+    transferLeadership: (options) =>
+      Effect.suspend(() =>
+        fake.failWith === undefined ? Effect.succeed(options?.to ?? nodeId) : Effect.fail(fake.failWith)
+      ),
+    changeMembership: (change) =>
+      Effect.suspend(() => {
+        fake.changes.push(change)
+        return fake.failWith === undefined ? Effect.succeed(status().membership) : Effect.fail(fake.failWith)
+      }),
+    snapshot: Effect.suspend(() =>
+      fake.failWith === undefined
+        ? Effect.succeed({ meta: snapshotMeta(status()), pieces: instance.snapshot() })
+        : Effect.fail(fake.failWith)
+    ),
+    status: Effect.sync(status),
+    log: Effect.sync(() => {
+      const { lastIndex, term } = status()
+      return {
+        baseIndex: LogIndex.zero,
+        durableIndex: lastIndex,
+        terms: [{ term, firstIndex: LogIndex.plus(LogIndex.zero, 1) }]
+      }
+    }),
+    // Otherwise `LeaseExpiry` would read the state too.
+    changes: Stream.empty,
+    leader: Stream.sync(() => fake.leader),
+    attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}),
+    waiting: Effect.succeed({ proposals: 0, reads: 0, forwarded: 0 }),
+    clientService: {
+      handshake: () => ({
+        clusterName: ClusterName.make("test"),
+        clusterId: null,
+        groupId: defaultGroup,
+        machineName: "test",
+        nodeId,
+        maxClientRequests: 1,
+        maxCommandBytes: 1000,
+        leaderAt: null
+      }),
+      accept: () => ({ take: () => undefined, resume: () => undefined, end: () => undefined })
+    },
+    outdated: Deferred.await(failure),
+    failure: Deferred.await(failure)
   }
   return fake
 }

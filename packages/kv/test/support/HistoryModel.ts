@@ -24,15 +24,22 @@ export class HistoryModel {
     const entries = new Map(this.states.at(-1)!.entries)
     const changes: Array<Change> = []
     for (const [key, value] of write.values) {
-      const former = entries.get(key)
-      const previous = former === undefined ? {} : { previous: former }
+      const before = entries.get(key)
+      const previous = before === undefined ? {} : { previous: before }
       if (value === undefined) {
         if (!entries.delete(key)) continue
         changes.push({ _tag: "Delete", key, ...previous })
         continue
       }
-      const createRevision = former?.createRevision ?? revision
-      const entry = { key, value, revision, createRevision, version: (former?.version ?? 0) + 1, lease: null }
+      const createRevision = before?.createRevision ?? revision
+      const entry = {
+        key,
+        value,
+        revision,
+        createRevision,
+        version: (before?.version ?? 0) + 1,
+        lease: null
+      }
       entries.set(key, entry)
       changes.push({ _tag: "Put", entry, ...previous })
     }

@@ -21,12 +21,13 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
 import { Kv } from "../../src/Kv.ts"
-import * as LeaseExpiry from "../../src/internal/LeaseExpiry.ts"
 import * as Lock from "../../src/Lock.ts"
-import type { KvCommand, KvReply } from "../../src/internal/machine/KvCommand.ts"
-import { KvMachine, type KvView } from "../../src/KvMachine.ts"
+import { KvMachine, type KvState } from "../../src/KvMachine.ts"
 import * as Txn from "../../src/Txn.ts"
+import * as Fixture from "./Fixture.ts"
+import type { History, Reply, Tagged } from "@effect-raft/core/unstable"
 
 const ttlMillis = 1000
 const programs = 3
@@ -41,9 +42,9 @@ export interface Seen {
   refused: number
 }
 
-type KvCluster = Cluster<KvCommand, KvReply, KvView>
+type KvCluster = Cluster<Tagged, Reply, History<unknown>>
 
-const workload: Workload<KvCommand, KvView> = {
+const workload: Workload<Tagged, History<unknown>> = {
   next: ({ client, count }) => ({
     _tag: "Propose",
     command: { _tag: "Put", key: `other/${client}`, value: Uint8Array.of(count) }
@@ -147,7 +148,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
         // A node that is restarted has another `Kv`.
         const kv = Layer.provide(
           Kv.layer,
-          Layer.sync(KvMachine.Raft, () => raft(node))
+          Fixture.layerOn(() => raft(node))
         )
         yield* Effect.exit(Effect.provide(Effect.provideService(use(), Clock.Clock, clock), Layer.fresh(kv)))
         yield* Effect.sleep(dice.within([1, 300]))
@@ -160,15 +161,21 @@ const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
         running
       )
     for (let at = 0; at < cluster.nodeIds.length; at++)
-      yield* Effect.suspend(() => LeaseExpiry.run(raft(at))).pipe(
-        Effect.andThen(Effect.sleep(100)),
-        Effect.forever,
-        Effect.forkScoped
-      )
+      yield* Effect.suspend(() =>
+        // Expires leases until the node stops.
+        Effect.provide(
+          Stream.runDrain(raft(at).changes),
+          Layer.provide(
+            Kv.layer,
+            Fixture.layerOn(() => raft(at))
+          ),
+          { local: true }
+        )
+      ).pipe(Effect.ignore, Effect.andThen(Effect.sleep(100)), Effect.forever, Effect.forkScoped)
 
     const leasesLeft = () =>
       Effect.runSync(
-        cluster.raft(cluster.leaders()[0]!).read(({ leases }) => Array.from(leases.all()).length, {
+        cluster.raft(cluster.leaders()[0]!).read(({ state }) => (state as KvState).usage().leases, {
           consistency: "stale"
         })
       )
@@ -204,7 +211,13 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
     const drawn = DrawPlan.draw(String(seed), { durationMillis: 10_000, operationsPerSecond: 5 })
     // Leases rely on clocks that run at most 1 % fast.
     const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }
-    const { failure } = Simulation.run(KvMachine, workload, plan, {}, alongside(seen, plan.seed))
+    const { failure } = Simulation.run(
+      KvMachine.internals.machine,
+      workload,
+      plan,
+      {},
+      alongside(seen, plan.seed)
+    )
     if (failure !== undefined)
       throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
   }

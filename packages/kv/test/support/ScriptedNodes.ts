@@ -4,6 +4,10 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientError from "effect/http/HttpClientError"
 import * as HttpClientResponse from "effect/http/HttpClientResponse"
 import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
+import * as KeyCodecs from "../../src/internal/machine/KeyCodecs.ts"
+import * as Fixture from "./Fixture.ts"
 
 export type Reply =
   | Response
@@ -32,20 +36,20 @@ export const scripted = (script: ReadonlyArray<Reply>, latencies = new Map<strin
       )
       return latency === undefined ? alive : Effect.delay(alive, latency)
     }
-    const reply = script[asked.length]
-    asked.push(`${request.method} ${url.origin}`)
+    const next = script[asked.length]
+    asked.push(`${url.pathname.split("/").at(-1)} ${url.origin}`)
     requests.push({ path: url.pathname, authorization: request.headers["authorization"] })
-    if (reply === undefined) return Effect.die(new Error("asked more often than the script says"))
-    if (reply === "silence") return Effect.never
-    if ("afterMillis" in reply)
-      return Effect.sync(() => HttpClientResponse.fromWeb(request, reply.reply())).pipe(
-        Effect.delay(reply.afterMillis)
+    if (next === undefined) return Effect.die(new Error("asked more often than the script says"))
+    if (next === "silence") return Effect.never
+    if ("afterMillis" in next)
+      return Effect.sync(() => HttpClientResponse.fromWeb(request, next.reply())).pipe(
+        Effect.delay(next.afterMillis)
       )
-    return reply instanceof Response
-      ? Effect.succeed(HttpClientResponse.fromWeb(request, reply))
+    return next instanceof Response
+      ? Effect.succeed(HttpClientResponse.fromWeb(request, next))
       : Effect.fail(
           new HttpClientError.HttpClientError({
-            reason: new HttpClientError.TransportError({ request, cause: reply.transport })
+            reason: new HttpClientError.TransportError({ request, cause: next.transport })
           })
         )
   })
@@ -55,13 +59,29 @@ export const scripted = (script: ReadonlyArray<Reply>, latencies = new Map<strin
 export const json = (status: number, body: object, headers: Record<string, string> = {}): Response =>
   new Response(JSON.stringify(body), { status, headers: { "content-type": "application/json", ...headers } })
 
-export const written = (): Response => json(200, { revision: 7 }, { etag: 'W/"7"' })
+export const binary = (bytes: Uint8Array): Response =>
+  new Response(bytes.slice(), { headers: { "content-type": "application/octet-stream" } })
+
+/** The reply to a command, or its error. */
+export const reply = (tag: string, value: unknown): Response =>
+  binary(Fixture.machine.reply.encode({ tag, value, isError: value instanceof Error }))
+
+export const written = (): Response => reply("Put", 7)
+export const atRevision = (revision: number): Response =>
+  binary(BinaryCodec.fromSchema(Schema.Natural).encode(revision))
 export const unavailable = (): Response =>
   json(503, { error: "Unavailable", message: "no leader", outcome: "none", reason: "NoLeader" })
 export const unknown = (): Response =>
   json(504, { error: "OutcomeUnknown", message: "lost", outcome: "unknown", index: 9, term: 2 })
-export const found = (): Response =>
-  new Response("value", { status: 200, headers: { etag: '"7"', "create-revision": "5", version: "2" } })
+export const entry = {
+  key: "a",
+  value: new TextEncoder().encode("value"),
+  revision: 7,
+  createRevision: 5,
+  version: 2,
+  lease: null
+}
+export const found = (): Response => binary(KeyCodecs.entry.encode(entry))
 export const refusedConnection: Reply = {
   transport: Object.assign(new TypeError("fetch failed"), {
     cause: Object.assign(new Error("connect ECONNREFUSED"), { code: "ECONNREFUSED", syscall: "connect" })

@@ -345,7 +345,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.forEach(
         invalidNumbers,
         (limit) =>
-          assertRefused("LimitInvalid", `${limit} is no limit: expected a whole number from 0 on`, [
+          assertRefused("LimitInvalid", `Invalid limit ${limit}: expected an integer from 0 on`, [
             kv.range({}, { limit }),
             kv.txn({ then: [Txn.range({}, { limit })] }),
             kv.txn({ else: [Txn.txn({ then: [Txn.range({}, { limit })] })] })
@@ -359,7 +359,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.gen(function* () {
         const first = yield* kv.put("a", bytes("1"))
         for (const revision of invalidNumbers)
-          yield* assertRefused("RevisionInvalid", `${revision} is no revision`, [
+          yield* assertRefused("RevisionInvalid", `Invalid revision or lease id ${revision}`, [
             kv.range({}, { revision }),
             Stream.runHead(kv.watch({}, { after: revision }))
           ])
@@ -376,7 +376,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.forEach(
         [0, ...invalidNumbers],
         (id) =>
-          assertRefused("RevisionInvalid", `${id} is no revision and no id of a lease`, [
+          assertRefused("RevisionInvalid", `Invalid revision or lease id ${id}`, [
             leases.renew(id),
             leases.revoke(id),
             leases.get(id)

@@ -1,7 +1,7 @@
 /**
  * The store as a list of entries, written as simply as possible: what each command must answer, and what a range has at each revision.
  */
-import type { KvCommand, KvReply } from "../../src/internal/machine/KvCommand.ts"
+import type { KvCommand } from "../../src/KvMachine.ts"
 import * as RangeRequest from "../../src/internal/machine/RangeRequest.ts"
 import type * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
 import type { Entry } from "../../src/internal/store/Entry.ts"
@@ -19,13 +19,6 @@ type Result =
   | { readonly _tag: "Deleted"; readonly count: number; readonly previous: ReadonlyArray<Entry> }
   | ({ readonly _tag: "Range" } & RangeAnswer)
   | { readonly _tag: "Txn"; readonly succeeded: boolean; readonly results: ReadonlyArray<Result> }
-
-export interface Done {
-  readonly _tag: "TxnDone"
-  readonly revision: number
-  readonly succeeded: boolean
-  readonly results: ReadonlyArray<Result>
-}
 
 const compare = (one: string | Uint8Array, other: string | Uint8Array) =>
   Buffer.compare(Buffer.from(one), Buffer.from(other))
@@ -47,24 +40,24 @@ export class StoreModel {
     return this.states.at(-1)!.revision
   }
 
-  apply(command: KvCommand, index: number): KvReply | Done {
+  apply(command: KvCommand, index: number): object {
     switch (command._tag) {
       case "Put":
       case "Delete": {
-        const present = this.find(command.key)
+        const current = this.find(command.key)
         const { condition } = command
         if (
           condition?._tag === "IfAbsent"
-            ? present !== undefined
-            : condition && present?.revision !== condition.revision
+            ? current !== undefined
+            : condition && current?.revision !== condition.revision
         )
-          return { _tag: "ConditionFailed", revision: present?.revision ?? null }
+          return { _tag: "ConditionFailed", key: command.key, revision: current?.revision ?? null }
         if (command._tag === "Put") {
           this.put(command.key, command.value, null, index)
-          return { _tag: "Written", revision: index }
+          return { _tag: "Done", value: index }
         }
         this.remove({ from: command.key, to: `${command.key}\0` }, index)
-        return { _tag: "Deleted", deleted: present !== undefined }
+        return { _tag: "Done", value: current !== undefined }
       }
       case "Txn":
         return this.txn(command, index)
@@ -91,7 +84,7 @@ export class StoreModel {
     }
   }
 
-  private txn(txn: TxnCommand.Txn, index: number): Done | KvReply {
+  private txn(txn: TxnCommand.Txn, index: number): object {
     const before = this.entries
     const decide = (txn: TxnCommand.Txn): boolean => txn.if.every((comparison) => holds(before, comparison))
     const path = (txn: TxnCommand.Txn): ReadonlyArray<TxnCommand.Operation> =>
@@ -100,17 +93,16 @@ export class StoreModel {
       )
     for (const operation of path(txn)) {
       const keeps = operation._tag === "Put" && (operation.value === null || operation.lease === "keep")
-      if (keeps && this.find(operation.key) === undefined)
-        return { _tag: "NothingToKeep", key: operation.key }
+      if (keeps && this.find(operation.key) === undefined) return { _tag: "KeyNotFound", key: operation.key }
     }
     const run = (txn: TxnCommand.Txn): ReadonlyArray<Result> =>
       (decide(txn) ? txn.then : txn.else).map((operation): Result => {
         switch (operation._tag) {
           case "Put": {
-            const present = this.find(operation.key)
-            const lease = operation.lease === "keep" ? present!.lease : operation.lease
-            this.put(operation.key, operation.value ?? present!.value, lease, index)
-            return { _tag: "Put", previous: operation.previous && present !== undefined ? [present] : [] }
+            const current = this.find(operation.key)
+            const lease = operation.lease === "keep" ? current!.lease : operation.lease
+            this.put(operation.key, operation.value ?? current!.value, lease, index)
+            return { _tag: "Put", previous: operation.previous && current !== undefined ? [current] : [] }
           }
           case "Delete": {
             const removed = this.remove(operation.range, index)
@@ -124,7 +116,7 @@ export class StoreModel {
       })
     const succeeded = decide(txn)
     const results = run(txn)
-    return { _tag: "TxnDone", revision: this.revision, succeeded, results }
+    return { _tag: "Done", value: { revision: this.revision, succeeded, results } }
   }
 
   private find(key: string): Entry | undefined {
@@ -132,10 +124,10 @@ export class StoreModel {
   }
 
   private put(key: string, value: Uint8Array, lease: number | null, revision: number): void {
-    const present = this.find(key)
-    const createRevision = present?.createRevision ?? revision
-    const entry = { key, value, revision, createRevision, version: (present?.version ?? 0) + 1, lease }
-    const others = this.entries.filter((other) => other !== present)
+    const current = this.find(key)
+    const createRevision = current?.createRevision ?? revision
+    const entry = { key, value, revision, createRevision, version: (current?.version ?? 0) + 1, lease }
+    const others = this.entries.filter((other) => other !== current)
     this.change(
       revision,
       [...others, entry].toSorted((one, other) => compare(one.key, other.key))
@@ -183,7 +175,11 @@ export const readable = (reply: unknown): unknown => {
   return Object.fromEntries(
     Object.entries({ ...others, ...entries }).map(([name, value]: readonly [string, unknown]) => [
       name,
-      name === "previous" ? entriesOf(value as Uint8Array) : name === "results" ? readable(value) : value
+      name === "previous"
+        ? entriesOf(value as Uint8Array)
+        : name === "results" || name === "value"
+          ? readable(value)
+          : value
     ])
   )
 }

@@ -2,18 +2,18 @@
 import * as Machine from "@effect-raft/core/internal/MachineClass"
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert } from "@effect/vitest"
-import type { KvCommand } from "../../src/internal/machine/KvCommand.ts"
-import { KvMachine } from "../../src/KvMachine.ts"
+import type { KvCommand } from "../../src/KvMachine.ts"
 import type { RangeRequest } from "../../src/internal/machine/RangeRequest.ts"
 import * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
 import type { Bounds } from "../../src/internal/store/KeyRange.ts"
 import { diceFrom } from "../dice.ts"
 import { readable, StoreModel } from "./StoreModel.ts"
+import * as Fixture from "./Fixture.ts"
 
 // In the order of UTF-16 code units, the last character comes before the one before it.
 const letters = ["a", "b", "c", "\uffff", "\u{1f511}"]
 
-const { machine } = KvMachine
+const { machine } = Fixture
 
 /** Returns how often each thing happened. */
 export const run = (seed: number, rounds: number): Readonly<Record<string, number>> => {
@@ -61,8 +61,8 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
     else: operations(depth)
   })
   const command = (): KvCommand => {
-    const present = model.entries[dice(model.entries.length + 1)]
-    const condition = isOneOf(4) ? { _tag: "IfMatch" as const, revision: present?.revision ?? 1 } : undefined
+    const current = model.entries[dice(model.entries.length + 1)]
+    const condition = isOneOf(4) ? { _tag: "IfMatch" as const, revision: current?.revision ?? 1 } : undefined
     switch (dice(4)) {
       case 0:
         return {
@@ -74,7 +74,7 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
       case 1:
         return {
           _tag: "Delete",
-          key: present?.key ?? key(),
+          key: current?.key ?? key(),
           ...(condition === undefined ? {} : { condition })
         }
       default:
@@ -82,7 +82,7 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
     }
   }
 
-  let instance = machine.make()
+  let instance = Fixture.make()
   let firstRevision = 0
   const counts: Record<string, number> = {}
   const count = (what: string) => (counts[what] = (counts[what] ?? 0) + 1)
@@ -94,15 +94,16 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
       assert.throws(() => machine.command.encode(next))
     } else {
       const decoded = machine.command.decode(machine.command.encode(next))
-      const reply = machine.reply.decode(machine.reply.encode(instance.apply(decoded, meta)))
+      const reply = instance.apply(decoded as KvCommand, meta)
       const expected = model.apply(next, meta.index)
-      count(`${next._tag} ${reply._tag}${"succeeded" in reply ? ` ${reply.succeeded}` : ""}`)
-      assert.deepStrictEqual(readable(reply), { ...expected })
+      const { succeeded } = Object(reply.value) as { readonly succeeded?: boolean }
+      count(`${next._tag} ${reply._tag}${succeeded === undefined ? "" : ` ${succeeded}`}`)
+      assert.deepStrictEqual(readable(reply), expected)
     }
     if (isOneOf(2)) {
       const asked = request()
       const at = isOneOf(3) ? model.states[dice(model.states.length)]! : model.states.at(-1)!
-      const answer = instance.view().range(asked, at.revision)
+      const answer = instance.view().range({ ...asked, revision: at.revision })
       count(answer._tag)
       if (answer._tag === "NoHistory") assert.isBelow(at.revision, firstRevision)
       else
@@ -113,7 +114,7 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
         })
     }
     if (isOneOf(40)) {
-      const restored = machine.make()
+      const restored = Fixture.make()
       Machine.restoreFrom(restored, instance.snapshot())
       instance = restored
       firstRevision = model.revision

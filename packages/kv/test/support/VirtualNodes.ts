@@ -9,13 +9,13 @@ import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
 import { Kv } from "../../src/Kv.ts"
-import * as KvClient from "../../src/KvClient.ts"
 import { KvMachine } from "../../src/KvMachine.ts"
+import * as Fixture from "./Fixture.ts"
 
 /** Starts three nodes whose history takes at most `historyBytes`. */
 export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: number) {
   const machine = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const cluster = yield* TestCluster.make(machine, { size: 3, seed })
+  const cluster = yield* TestCluster.make(machine.internals.machine, { size: 3, seed })
   const clients = yield* MemoryClientTransport.make
   const scope = yield* Effect.scope
   const listeners = new Map<NodeId, Scope.Closeable>()
@@ -29,7 +29,15 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
 
   const kvOf = (options: { readonly clusterId?: string }) =>
     Layer.build(
-      KvClient.layerNative({ endpoints: cluster.nodeIds, clusterName: "test", ...options }).pipe(
+      Kv.layer.pipe(
+        Layer.provide(
+          KvMachine.layerClient({
+            endpoints: cluster.nodeIds,
+            clusterName: "test",
+            exactlyOnce: false,
+            ...options
+          })
+        ),
         Layer.provide(Layer.succeed(RaftClientTransport, clients.transport)),
         Layer.fresh
       )
@@ -37,7 +45,7 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
 
   yield* Effect.forEach(cluster.nodeIds, listen, { discard: true })
   return {
-    ...cluster,
+    ...Fixture.typed(cluster),
     /** Breaks the connections of remote clients to a node. */
     cut: clients.cut,
     /** Crashes a node, and breaks its connections. */
@@ -48,8 +56,8 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
     kvOf,
     /** The service of the program that runs a node. */
     kvAt: (nodeId: NodeId) =>
-      Layer.build(Kv.layer.pipe(Layer.provide(Layer.sync(KvMachine.Raft, () => cluster.raft(nodeId))))).pipe(
-        Effect.map(Context.get(Kv))
-      )
+      Layer.build(
+        Kv.layer.pipe(Layer.provide(Fixture.layerOn(() => cluster.raft(nodeId))), Layer.fresh)
+      ).pipe(Effect.map(Context.get(Kv)))
   }
 })

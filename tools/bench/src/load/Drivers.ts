@@ -3,8 +3,8 @@
  */
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvClient from "@effect-raft/kv/KvClient"
-import * as KvRemote from "@effect-raft/kv/internal/KvRemote"
-import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -65,18 +65,16 @@ const http = ({ endpoints }: LoadSpec) =>
     )
   )
 
+/** Like a put of etcd, one whose reply is lost is not sent again. */
 const native = ({ endpoints, queryAt }: LoadSpec) =>
-  Effect.tap(
-    overKv(KvRemote.layer({ endpoints, queryAt }).pipe(Layer.provide(TcpClientTransport.layer()))),
-    connected
-  )
+  Effect.tap(overKv(NodeRaft.layerClient(KvMachine, { endpoints, queryAt, exactlyOnce: false })), connected)
 
 /** A client connects when it is first asked. That thousands do so at once, from one process, is not what is measured. */
 const connected = (driver: Driver) =>
   Effect.mapError(driver.get("any", "stale"), ({ message }) => new BenchFailed({ message }))
 
-const overKv = (layer: Layer.Layer<Kv, { readonly message: string }>) =>
-  Layer.build(layer).pipe(
+const overKv = (layer: Layer.Layer<KvMachine, { readonly message: string }>) =>
+  Layer.build(Layer.fresh(Layer.provide(Kv.layer, layer))).pipe(
     Effect.flatMap((context) => Effect.provide(Kv, context)),
     Effect.map(ofKv),
     Effect.mapError((error) => new BenchFailed({ message: error.message }))

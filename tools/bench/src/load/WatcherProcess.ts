@@ -3,9 +3,10 @@
  * its own. Says `ready` when each of them has received something.
  */
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 
 const [endpoint = "", clients = "1", watches = "1", prefix = ""] = process.argv.slice(2)
@@ -34,9 +35,12 @@ const readAll = (first: number) =>
     read,
     { concurrency: "unbounded" }
   ).pipe(
-    Effect.provide(KvClient.layerNative({ endpoints: [endpoint], connectTimeoutMillis: 10_000 }), {
-      local: true
-    })
+    Effect.provide(
+      Layer.provide(Kv.layer, KvMachine.layerClient({ endpoints: [endpoint], connectTimeout: "10 seconds" })),
+      {
+        local: true
+      }
+    )
   )
 
 await Effect.runPromise(

@@ -17,7 +17,6 @@ import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import * as NodePerfHooks from "node:perf_hooks"
 import { setImmediate } from "node:timers/promises"
-import * as Raft from "@effect-raft/core/internal/Raft"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import { type LogStore, RaftStorage, type StorageError } from "@effect-raft/core/RaftStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
@@ -34,7 +33,6 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
-import * as Stream from "effect/Stream"
 import * as ClosedLoop from "../ClosedLoop.ts"
 import { type Bench, BenchFailed, inTurns, type Scenario, type Variant } from "../Scenario.ts"
 
@@ -257,23 +255,21 @@ const metaOf = (lastIndex: LogIndex.LogIndex): SnapshotMeta => ({
 
 const clusterOfOne = (bench: Bench, waiting: number, fresh: () => string) =>
   Effect.suspend(() => {
-    const node = Raft.layer(KvMachine, { nodeId: "n1", members: { n1: "127.0.0.1:1" } }).pipe(
+    const node = KvMachine.layer({ exactlyOnce: false, nodeId: "n1", members: { n1: "127.0.0.1:1" } }).pipe(
       Layer.provide(storageAt(fresh())),
       Layer.provide(MemoryTransport.layer)
     )
     return Effect.gen(function* () {
-      const raft = yield* KvMachine.Raft
-      yield* raft.leader.pipe(
-        Stream.filter((leader) => leader !== null),
-        Stream.runHead
-      )
+      const machine = yield* KvMachine
+      // Waits for the election.
+      yield* machine.Revision()
       const value = new Uint8Array(valueBytes)
       let cpu = process.cpuUsage()
       const result = yield* ClosedLoop.run({
         clients: waiting,
         seconds: bench.seconds,
         warmUpSeconds,
-        operation: (client) => raft.propose({ _tag: "Put", key: `key-${client}`, value }),
+        operation: (client) => machine.Put({ key: `key-${client}`, value }),
         onBegin: () => void (cpu = process.cpuUsage())
       })
       const { system, user } = process.cpuUsage(cpu)

@@ -6,7 +6,6 @@ import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
-import * as Raft from "@effect-raft/core/internal/Raft"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
@@ -36,7 +35,7 @@ const startAll = Effect.fnUntraced(function* (directory: string, groups: number)
     Layer.mergeAll(
       Layer.empty,
       ...Array.from({ length: groups }, (_, group) =>
-        Layer.fresh(Raft.layer(KvMachine, { nodeId, members, groupId: `g${group}` }))
+        Layer.fresh(KvMachine.layer({ exactlyOnce: false, nodeId, members, groupId: `g${group}` }))
       )
     ).pipe(
       Layer.provide(TcpClientServer.layer({ listen: `127.0.0.1:${base + 3 + at}` })),

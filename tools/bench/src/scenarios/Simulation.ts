@@ -3,13 +3,10 @@
  * heartbeats and 100 client operations a virtual second, all checks on; and, for comparison, the same
  * cluster without clients' work to speak of.
  */
-import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
-import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
-import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
-import type { KvCommand } from "@effect-raft/kv/internal/machine/KvCommand"
-import { KvMachine, type KvView } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import { type Bench, BenchFailed, inTurns, type Scenario, type Variant } from "../Scenario.ts"
+import { type KvCommand, KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 
 export const simulation: Scenario = {
   name: "simulation",
@@ -32,12 +29,12 @@ const variant = (bench: Bench, operationsPerSecond: number): Variant<BenchFailed
 
 const encoder = new TextEncoder()
 
-const workload: Workload<KvCommand, KvView> = {
+const workload: RaftTest.Workload<KvState, KvCommand> = {
   next: ({ client, count, dice }) => {
     const key = `k${dice.within([0, 9])}`
     return dice.happens(0.4)
-      ? { _tag: "Read", query: (view) => view.get(key)?.revision }
-      : { _tag: "Propose", command: { _tag: "Put", key, value: encoder.encode(`${client}.${count}`) } }
+      ? (state: KvState) => state.get(key)?.revision
+      : { _tag: "Put", key, value: encoder.encode(`${client}.${count}`) }
   }
 }
 
@@ -48,17 +45,13 @@ const measure = (bench: Bench, operationsPerSecond: number) =>
   Effect.gen(function* () {
     let seed = 1
     const runOnce = () =>
-      Simulation.run(
-        KvMachine,
-        workload,
-        DrawPlan.draw(String(seed++), {
-          faults: "none",
-          size: 5,
-          heartbeatIntervalMillis: 50,
-          operationsPerSecond,
-          durationMillis: runMillis
-        })
-      )
+      RaftTest.simulateSeed(KvMachine, workload, seed++, {
+        faults: "none",
+        size: 5,
+        heartbeatInterval: "50 millis",
+        operationsPerSecond,
+        duration: runMillis
+      })
     // Code is compiled by and by: the first runs are several times slower than the rest.
     const warmUntilMillis = performance.now() + bench.seconds * 1000
     while (performance.now() < warmUntilMillis) runOnce()

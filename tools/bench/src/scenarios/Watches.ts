@@ -5,7 +5,6 @@
  * The CPU time is that of the whole node, with the writes. `stopped` clients do not read from their connections; the node's memory is
  * measured before and after.
  */
-import * as Raft from "@effect-raft/core/internal/Raft"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -93,19 +92,19 @@ const memoryBytes = Effect.gen(function* () {
 
 const measure = (bench: Bench, watched: Watched) =>
   Effect.gen(function* () {
-    const node = Raft.layer(KvMachine, { nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
+    const node = KvMachine.layer({ exactlyOnce: false, nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
       Layer.provide([MemoryTransport.layer, MemoryStorage.layer]),
       Layer.provideMerge(TcpClientServer.layer({ listen: "127.0.0.1:0" }))
     )
     const context = yield* Layer.build(Layer.fresh(node))
-    const raft = Context.get(context, KvMachine.Raft)
+    const machine = Context.get(context, KvMachine)
 
     let writes = 0
     let waits: Array<number> = []
     const put = (number: number) =>
       Effect.suspend(() => {
         const sentMillis = performance.now()
-        return Effect.map(raft.propose({ _tag: "Put", key: `key/${number % keys}/value`, value }), () => {
+        return Effect.map(machine.Put({ key: `key/${number % keys}/value`, value }), () => {
           waits.push(performance.now() - sentMillis)
         })
       })

@@ -61,7 +61,7 @@ export const toAccess = (
     query: (query, options) =>
       tryQuery(() => queries!.query.encode(query)).pipe(
         Effect.flatMap((bytes) => channel.query(bytes, options)),
-        Effect.map((answer) => implementation.decodeAnswer(query._tag, answer))
+        Effect.flatMap((answer) => tryQuery(() => implementation.decodeAnswer(query._tag, answer)))
       ),
     changes: (after) => Changes.fromClient(implementation, after, channel),
     answers: (query) => Answers.fromClient(implementation, query, channel),

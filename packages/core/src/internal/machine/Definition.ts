@@ -2,7 +2,6 @@
  * The types of a state machine's definition. A command or query has its schemas and its handler in one place, and the
  * handler's types are inferred from the schemas.
  */
-import type * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
@@ -76,7 +75,7 @@ export type AnyStructure = Structure<any>
 export type StateOf<S> = S extends PlainSchema ? S["Type"] : S extends Structure<infer State> ? State : never
 
 /** A value; for a {@link Structure} a function, because every node needs its own. */
-export type InitialOf<S> = S extends PlainSchema ? S["Type"] : (context: Context.Context<never>) => StateOf<S>
+export type InitialOf<S> = S extends PlainSchema ? S["Type"] : () => StateOf<S>
 
 // --- the types of a command or query ------------------------------------------------------------------
 

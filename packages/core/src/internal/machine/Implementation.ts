@@ -5,16 +5,9 @@
  * command and therefore the schema, so a reply that comes from another process or through a session stays encoded until
  * `resultOf` decodes it.
  */
-import * as Context from "effect/Context"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../BinaryCodec.ts"
-import {
-  type ApplyMeta,
-  type Instance as Running,
-  type RemoteMachine,
-  type Subscription,
-  verified
-} from "../model/Machine.ts"
+import { type ApplyMeta, type RemoteMachine, type Subscription, verified } from "../model/Machine.ts"
 import * as Codecs from "./Codecs.ts"
 import type { AnySchemas, Tagged } from "./Codecs.ts"
 import type { Cursor, PlainSchema, Structure } from "./Definition.ts"
@@ -68,8 +61,6 @@ export interface Implementation {
   readonly machine: RemoteMachine<Tagged, Reply, History<unknown>, Tagged, Uint8Array>
   /** For subscribers to `changes`, which apply the commands to a copy of the state themselves. */
   readonly replayed: ReplayedMachine<unknown, Tagged>
-  /** A running copy. The initial state of a structure may depend on References in the context. */
-  readonly instance: (context: Context.Context<never>) => Running<Tagged, Reply, History<unknown>>
   /** Applies a command, as every node does. */
   readonly apply: (
     state: unknown,
@@ -130,14 +121,6 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
 
   const implementation: Implementation = {
     apply,
-    instance: (context) =>
-      Instance.make(
-        implementation,
-        form,
-        Instance.isSchema(form)
-          ? definition.initial
-          : (definition.initial as (context: Context.Context<never>) => unknown)(context)
-      ),
     streamRequest: (asked) => RemoteStreams.request.encode({ _tag: "Stream", payload: stream.encode(asked) }),
     openStream: (state, bytes, onReady) => {
       const { _tag: tag, ...payload } = stream.decode(bytes)
@@ -185,7 +168,12 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
       },
       queries: { query, answer: BinaryCodec.bytes },
       ask: (history, bytes) => answer(history.state, query.decode(bytes)),
-      make: () => implementation.instance(Context.empty())
+      make: () =>
+        Instance.make(
+          implementation,
+          form,
+          Instance.isSchema(form) ? definition.initial : (definition.initial as () => unknown)()
+        )
     }
   }
   return implementation

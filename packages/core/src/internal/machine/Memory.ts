@@ -21,9 +21,8 @@ import { type Access, localQueries } from "./Methods.ts"
 
 /** Creates the replica, with the default limits of a node. Tokens have no effect. */
 export const make = Effect.fnUntraced(function* (implementation: Implementation): Effect.fn.Return<Access> {
-  const context = yield* Effect.context()
   const { command: codec, reply: replyCodec } = implementation.machine
-  const replica = Replica.make({ ...implementation.machine, make: () => implementation.instance(context) })
+  const replica = Replica.make(implementation.machine)
   const { maxCommandBytes: maxBytes } = ResolvedConfig.make({})
   let last = LogIndex.zero
   // A clock may be set back, but not the log's time.

@@ -5,7 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
-import type { RaftError } from "../../RaftError.ts"
+import { fromReason, messageOf, OutcomeUnknown, type RaftError } from "../../RaftError.ts"
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "./Answers.ts"
 import { type Channel, invalidQuery, tryCommand, tryQuery } from "./Channel.ts"
@@ -45,8 +45,13 @@ export const make = (
   for (const tag of Object.keys(commands)) {
     const makeCommand = makerOf(implementation, tag, tryCommand)
     const toResult = (reply: Reply): Effect.Effect<unknown, unknown> => {
-      const { isError, value } = implementation.resultOf(tag, reply)
-      return isError ? Effect.fail(value) : Effect.succeed(value)
+      try {
+        const { isError, value } = implementation.resultOf(tag, reply)
+        return isError ? Effect.fail(value) : Effect.succeed(value)
+      } catch (cause) {
+        const detail = `the reply to ${tag} does not match this client's Schema: ${messageOf(cause)}`
+        return Effect.fail(fromReason(new OutcomeUnknown({ detail })))
+      }
     }
     const span = spanName(tag)
     methods[tag] = (payload?: object, options?: CommandOptions) =>

@@ -9,6 +9,13 @@
 /** Larger arrays than an eighth of the buffer get their own one, because they would waste too much space. */
 const piecesOfSlab = 8
 
+/**
+ * Allocates small byte arrays as parts of a larger buffer (64 KiB by default), which a hot codec does several times faster
+ * than `new Uint8Array`. Each part keeps its whole buffer in memory.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export class ByteSlab {
   private readonly slabBytes: number
   private slab = new Uint8Array(0)

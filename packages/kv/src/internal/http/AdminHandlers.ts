@@ -2,7 +2,6 @@
  * The handlers for the node's status, metrics and backups, and for operators.
  */
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as RaftServer from "@effect-raft/core/internal/RaftServer"
 import * as Membership from "@effect-raft/core/internal/model/Membership"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { describeHealth, type RaftStatus } from "@effect-raft/core/internal/model/RaftStatus"
@@ -27,13 +26,13 @@ export type UrlOf = (id: NodeId) => string | null
 
 /** The URLs that a node knows: its own, and those that other nodes have sent. */
 export const urlsKnownTo =
-  (raft: (typeof KvMachine.Raft)["Service"], own: string | null): UrlOf =>
+  (raft: (typeof KvMachine.Node)["Service"], own: string | null): UrlOf =>
   (id) =>
     id === raft.nodeId ? own : (raft.attributesOf(id)[httpAttribute] ?? null)
 
 /** All members, for `/status` and `/membership`. */
 export const describeMembers = (
-  raft: (typeof KvMachine.Raft)["Service"],
+  raft: (typeof KvMachine.Node)["Service"],
   { membership, refusals }: Pick<RaftStatus, "membership" | "refusals">,
   urlOf: UrlOf
 ): ReadonlyArray<typeof KvApi.MemberStatus.Type> =>
@@ -42,7 +41,7 @@ export const describeMembers = (
     address,
     membership: roleOf(membership, id),
     http: urlOf(id),
-    clients: RaftServer.addressOf(raft.attributesOf(id)) ?? null,
+    clients: raft.clientAddressOf(id) ?? null,
     refusal: refusals.find(({ nodeId }) => nodeId === id)?.reason ?? null
   }))
 
@@ -74,7 +73,7 @@ export const layerNode = (options: { readonly url: string | null }) =>
     KvApi.KvApi,
     "node",
     Effect.fnUntraced(function* (handlers) {
-      const raft = yield* KvMachine.Raft
+      const raft = yield* KvMachine.Node
       let failure: RaftError | undefined
       yield* raft.failure.pipe(
         Effect.catch((error) =>
@@ -115,7 +114,7 @@ export const layerNode = (options: { readonly url: string | null }) =>
   )
 
 const describeStatus = (
-  raft: (typeof KvMachine.Raft)["Service"],
+  raft: (typeof KvMachine.Node)["Service"],
   status: RaftStatus,
   urlOf: UrlOf
 ): typeof KvApi.Status.Type => ({
@@ -180,7 +179,7 @@ const handlers = (options: { readonly url: string | null }) =>
     KvApi.KvApi,
     "operator",
     Effect.fnUntraced(function* (handlers) {
-      const raft = yield* KvMachine.Raft
+      const raft = yield* KvMachine.Node
       const urlOf = urlsKnownTo(raft, options.url)
       const told = (error: RaftError) => failureOf(error, urlOf)
 

@@ -3,8 +3,7 @@
  * effect: `none` or `unknown`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
-import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { Term } from "@effect-raft/core/internal/model/Term"
+
 import * as Schema from "effect/Schema"
 import * as HttpApiMiddleware from "effect/http-api/HttpApiMiddleware"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
@@ -42,7 +41,7 @@ export const Forbidden = failure(
 /** 404: the key does not exist. */
 export const NotFound = failure(404, "NotFound", "The key does not exist.", { key: Schema.String })
 
-/** 412: the condition of a write does not hold. `revision` is that of the present value. */
+/** 412: the condition of a write does not hold. `revision` is that of the current value. */
 export const ConditionFailed = failure(
   412,
   "ConditionFailed",
@@ -117,8 +116,8 @@ export const OutcomeUnknown = failure(
   "The write may have taken effect, or may still do so. A read shows it.",
   {
     outcome: Schema.tag("unknown"),
-    index: Schema.optionalKey(LogIndex),
-    term: Schema.optionalKey(Term)
+    index: Schema.optionalKey(Schema.Natural),
+    term: Schema.optionalKey(Schema.Natural)
   }
 )
 

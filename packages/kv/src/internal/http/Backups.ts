@@ -4,23 +4,20 @@
  * During a backup, the state machine keeps the old values of changed keys. So a backup ends if its client reads nothing for
  * {@link patienceMillis}, and its stream then fails.
  */
-import * as Backup from "@effect-raft/core/Backup"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as Clock from "effect/Clock"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as Digest from "effect/crypto/Digest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import { KvMachine } from "../../KvMachine.ts"
+import type { KvMachine } from "../../KvMachine.ts"
 import type * as ApiError from "./ApiError.ts"
 import * as KvApi from "./KvApi.ts"
 
 export interface KvBackups {
   /**
-   * A response with a backup of the present state. It ends with the request's Scope, also if the body is never read.
+   * A response with a backup of the current state. It ends with the request's Scope, also if the body is never read.
    */
   readonly take: Effect.Effect<
     HttpServerResponse.HttpServerResponse,
@@ -38,12 +35,12 @@ class ReaderTooSlow extends Data.TaggedError("ReaderTooSlow")<{}> {}
 /** A backup that is being read. */
 interface Reading {
   /** `undefined` after the end. */
-  pieces: Iterator<Uint8Array> | undefined
+  pieces: AsyncIterator<Uint8Array> | undefined
   /** When the client last read a piece. */
   takenMillis: number
 }
 
-type Raft = (typeof KvMachine.Raft)["Service"]
+type Raft = (typeof KvMachine.Node)["Service"]
 
 export const make = (raft: Raft): KvBackups => {
   let reading: Reading | undefined
@@ -70,24 +67,16 @@ export const make = (raft: Raft): KvBackups => {
 
   const take = Effect.gen(function* () {
     const begun = yield* Effect.acquireRelease(claim, end)
-    const { clusterName, groupId } = yield* raft.status
-    const { meta, pieces } = yield* Effect.mapError(raft.snapshot, unavailable)
+    const { bytes, header } = yield* Effect.mapError(raft.backup, unavailable)
     begun.takenMillis = yield* Monotonic.currentMillis
-    begun.pieces = pieces[Symbol.iterator]()
+    begun.pieces = Stream.toAsyncIterable(bytes)[Symbol.asyncIterator]()
     yield* watch(begun).pipe(Effect.annotateLogs({ fiber: "backup-watch" }), Effect.forkScoped)
-    const header = {
-      clusterName,
-      groupId,
-      nodeId: raft.nodeId,
-      machine: KvMachine.machine.name,
-      takenAtMillis: yield* Clock.currentTimeMillis,
-      snapshot: meta
-    }
-    // Loaded here and not at the start, because it takes a twentieth of a node's start.
-    const body = Stream.provide(Backup.encode(header, contentsOf(begun)), Digest.layerWebCrypto)
+    const body = contentsOf(begun)
     return HttpServerResponse.stream(body, {
       contentType: KvApi.backupContentType,
-      headers: { "content-disposition": `attachment; filename="${clusterName}-${meta.lastIndex}.backup"` }
+      headers: {
+        "content-disposition": `attachment; filename="${header.clusterName}-${header.snapshot.lastIndex}.backup"`
+      }
     })
   })
 
@@ -99,7 +88,7 @@ const contentsOf = (reading: Reading): Stream.Stream<Uint8Array, ReaderTooSlow> 
     Effect.gen(function* () {
       if (reading.pieces === undefined) return yield* new ReaderTooSlow()
       reading.takenMillis = yield* Monotonic.currentMillis
-      const next = reading.pieces.next()
+      const next = yield* Effect.promise(reading.pieces.next.bind(reading.pieces))
       return next.done === true ? undefined : ([next.value, undefined] as const)
     })
   )

@@ -32,7 +32,7 @@ export const pinned = (client: HttpClient.HttpClient, pin: Pin): HttpClient.Http
 
 /** Checks the header of every request, and sets that of every response. */
 export const layer = HttpRouter.middleware(
-  Effect.map(KvMachine.Raft, (raft) => {
+  Effect.map(KvMachine.Node, (raft) => {
     // It never changes once the node has one.
     let known: string | null = null
     const ownId = Effect.suspend(() =>

@@ -218,7 +218,7 @@ export const Outcome = Schema.Struct({
   results: Schema.Array(Schema.Unknown)
 })
 
-type AnyOutcome = Txn.Outcome<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
+type AnyOutcome = Txn.TxnResult<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
 
 export const ofOutcome = (
   { results, revision, succeeded }: AnyOutcome & { readonly revision: number },

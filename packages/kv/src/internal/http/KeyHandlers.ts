@@ -9,6 +9,7 @@ import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { Kv, type PutOptions } from "../../Kv.ts"
 import { KvMachine } from "../../KvMachine.ts"
+import * as KvLocal from "../KvLocal.ts"
 import type { Entry } from "../store/Entry.ts"
 import type * as ApiError from "./ApiError.ts"
 import * as Failures from "./Failures.ts"
@@ -21,10 +22,11 @@ const handlers = HttpApiBuilder.group(
   "keys",
   Effect.fnUntraced(function* (handlers) {
     const kv = yield* Kv
-    const { nodeId } = yield* KvMachine.Raft
+    const node = yield* KvMachine.Node
+    const { nodeId } = node
     return handlers
       .handle("get", ({ headers, params: { key }, query }) =>
-        kv.get(key, query).pipe(
+        KvLocal.get(node, key, query).pipe(
           Effect.mapError(Failures.ofRead),
           Effect.flatMap(
             Option.match({

@@ -22,7 +22,7 @@ import { WatchGroup } from "./WatchApi.ts"
 const params = { key: Schema.String.annotate({ description: "1 to 1024 bytes of UTF-8, percent-encoded" }) }
 
 const ifMatch = Schema.optionalKey(
-  Parameters.RevisionFromText.annotate({ description: "Only if the present value has this revision" })
+  Parameters.RevisionFromText.annotate({ description: "Only if the current value has this revision" })
 )
 
 const PutQuery = Schema.Struct({

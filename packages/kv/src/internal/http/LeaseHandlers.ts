@@ -8,22 +8,23 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { Kv } from "../../Kv.ts"
-import * as KvError from "../../KvError.ts"
-import { KvMachine, type KvView } from "../../KvMachine.ts"
+import { KvMachine } from "../../KvMachine.ts"
 import * as LeaseCommand from "../machine/LeaseCommand.ts"
+import type { Leases } from "../store/Leases.ts"
 import * as Failures from "./Failures.ts"
 import { KvApi } from "./KvApi.ts"
+import * as Errors from "../Errors.ts"
 
 const handlers = HttpApiBuilder.group(
   KvApi,
   "leases",
   Effect.fnUntraced(function* (handlers) {
     const { leases } = yield* Kv
-    const raft = yield* KvMachine.Raft
-    const read = <A>(f: (leases: KvView["leases"]) => A) =>
+    const node = yield* KvMachine.Node
+    const read = <A>(f: (leases: Leases) => A) =>
       Effect.mapError(
-        raft.read((view) => f(view.leases)),
-        (error) => Failures.unavailable(KvError.fromRead(error))
+        node.read(({ store }) => f(store.leases)),
+        (error) => Failures.unavailable(Errors.ofRead(error))
       )
     return handlers.handleAll({
       grant: ({ payload: { ttlMillis } }) =>

@@ -5,10 +5,10 @@
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import type { KvView } from "../../KvMachine.ts"
+import type { KvState } from "../../KvMachine.ts"
 
-/** `command`: of an Effect client, see `MachineApi`. */
-export type Operation = "get" | "put" | "delete" | "txn" | "command"
+/** `command` and `query`: of an Effect client, see `MachineApi`. */
+export type Operation = "get" | "put" | "delete" | "txn" | "command" | "query"
 
 const operationsTotal = Metric.counter("kv_operations_total", {
   description: "Key-value operations served over HTTP, by kind and by how they ended",
@@ -65,7 +65,7 @@ const gauges = {
 }
 
 /** Reads the gauges of the store from the view, and returns the effect that records them. */
-export const recordStore = (node: string, view: KvView): Effect.Effect<void> =>
+export const recordStore = (node: string, view: KvState): Effect.Effect<void> =>
   Effect.forEach(
     Object.entries({ keys: view.size, ...view.usage() }),
     ([name, value]) =>

@@ -13,13 +13,14 @@ import { KvApi } from "./KvApi.ts"
 import * as Metrics from "./Metrics.ts"
 import * as Parameters from "./Parameters.ts"
 import * as RequestBody from "./RequestBody.ts"
+import * as Errors from "../Errors.ts"
 
 const handlers = HttpApiBuilder.group(
   KvApi,
   "ranges",
   Effect.fnUntraced(function* (handlers) {
     const kv = yield* Kv
-    const { nodeId } = yield* KvMachine.Raft
+    const { nodeId } = yield* KvMachine.Node
     return handlers
       .handle("list", ({ query }) => {
         const {
@@ -93,7 +94,7 @@ const reserve = (entries: ReadonlyArray<Entry>) => {
 
 const noMemory = Effect.fail(
   Failures.unavailable(
-    KvError.because(
+    Errors.because(
       new KvError.Unavailable({
         detail: "this node has no memory for the answer now; retry, or use a lower limit"
       })

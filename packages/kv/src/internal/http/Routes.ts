@@ -128,7 +128,7 @@ const allowedOn: ReadonlyArray<readonly [path: RegExp, allow: string]> = [
   ...posts.map(([path]) => [path, "POST"] as const)
 ]
 
-/** Whether {@link layer} has checked the present request. */
+/** Whether {@link layer} has checked the current request. */
 export const IsChecked = Context.Reference<boolean>("@effect-raft/kv/http/Routes/IsChecked", {
   defaultValue: () => false
 })

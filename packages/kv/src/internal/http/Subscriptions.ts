@@ -4,11 +4,12 @@
  */
 import * as Misses from "@effect-raft/core/internal/model/Misses"
 import * as Monotonic from "@effect-raft/core/Monotonic"
+import { RaftError, Unreachable } from "@effect-raft/core/RaftError"
+import type { Channel } from "@effect-raft/core/StateMachine"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import * as KvError from "../../KvError.ts"
 import type { KvEndpoint } from "./Endpoint.ts"
 import * as Frames from "./Frames.ts"
 import * as Refusals from "./Refusals.ts"
@@ -25,7 +26,12 @@ export interface Options {
 /** A node that has sent nothing for this time is lost. */
 const silenceMillis = 3 * Frames.aliveMillis
 
-export const make = ({ attemptTimeoutMillis, endpoints, pauses, timeoutMillis }: Options) => {
+export const make = ({
+  attemptTimeoutMillis,
+  endpoints,
+  pauses,
+  timeoutMillis
+}: Options): Channel["subscribe"] => {
   let current = 0
   /** Begins with the first failure after an answer. */
   const policy = Schedule.fromStep(
@@ -49,10 +55,7 @@ export const make = ({ attemptTimeoutMillis, endpoints, pauses, timeoutMillis }:
       )
     )
 
-  return (
-    request: () => Uint8Array,
-    isMiss: (item: Uint8Array) => boolean
-  ): Stream.Stream<Uint8Array, KvError.KvError> =>
+  return ({ isMiss, request }) =>
     Stream.suspend(() => {
       const newRefusals = () => Refusals.make<Failure>(endpoints.length)
       let refusals = newRefusals()
@@ -82,8 +85,8 @@ export const make = ({ attemptTimeoutMillis, endpoints, pauses, timeoutMillis }:
         Stream.filter((bytes) => bytes !== noItem),
         Stream.mapError((last) => {
           const failure = refusals.settle(last)
-          const Reason = Refusals.isRefusal(failure) ? KvError.Refused : KvError.Unavailable
-          return KvError.because(new Reason({ detail: failure.message }))
+          const waitedMillis = Refusals.isRefusal(failure) ? 0 : timeoutMillis
+          return new RaftError({ reason: new Unreachable({ detail: failure.message, waitedMillis }) })
         })
       )
     })

@@ -18,30 +18,33 @@ const handlers = ({ stopping }: WatchResponse.Options) =>
     KvApi,
     "watches",
     Effect.fnUntraced(function* (handlers) {
-      const raft = yield* KvMachine.Raft
+      const machine = yield* KvMachine
+      const node = yield* KvMachine.Node
       return handlers.handle("watch", ({ headers, query: { after, key, values = "base64", ...range } }) => {
         const last = headers["last-event-id"] ?? after
         // A browser does not connect again after an error status, so the reads are part of the stream.
         const events = Effect.gen(function* () {
-          const current = yield* raft.read(({ revision }) => revision)
-          const { clusterId } = yield* raft.status
+          const current = yield* machine.Revision()
+          const { clusterId } = yield* node.status
           const cluster = clusterId === null ? "" : short(clusterId)
           const [revision = current, ofCluster = cluster] =
             last === undefined ? [] : Parameters.positionOf(last)
           const isForeign = ofCluster !== cluster || revision > current
           const write = WatchEvents.writer(values, cluster)
-          const request = WatchCodec.request.encode({
+          const request: WatchCodec.WatchRequest = {
             range: KeyRange.from(key ?? Parameters.rangeOf(range)),
             after: isForeign ? current : revision,
             entries: isForeign ? "First" : "IfCompacted",
             previous: false
-          })
-          return raft.subscribe(request).pipe(
-            Stream.map((item) => write(WatchCodec.decode(item))),
-            Stream.takeWhile((text) => text !== undefined),
-            // A client keeps a foreign id until it has all of the reset.
-            Stream.prepend([WatchEvents.retry + (isForeign ? "" : WatchEvents.position(revision, cluster))])
-          )
+          }
+          return machine
+            .Watch(() => request)
+            .pipe(
+              Stream.map((item) => write(WatchCodec.decode(item))),
+              Stream.takeWhile((text) => text !== undefined),
+              // A client keeps a foreign id until it has all of the reset.
+              Stream.prepend([WatchEvents.retry + (isForeign ? "" : WatchEvents.position(revision, cluster))])
+            )
         })
         const body = WatchResponse.bodyOf(
           Stream.unwrap(events),

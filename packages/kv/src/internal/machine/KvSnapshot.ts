@@ -14,7 +14,7 @@
  *
  * So a node that restores a snapshot appends everything to its indexes. The bytes can be divided anywhere, and storage and network do so.
  */
-import * as StateDigest from "@effect-raft/core/internal/model/StateDigest"
+import { digestOf } from "@effect-raft/core/StateMachine"
 import type { HashIndex } from "../store/HashIndex.ts"
 import { reject } from "../store/Invalid.ts"
 import { lengthBytes } from "../store/KeyLeaf.ts"
@@ -92,9 +92,13 @@ function* partsOf({ index, keys, revision, size }: Records, preamble: Uint8Array
 /**
  * The digest of a state. It does not depend on the order of the records, which differs between nodes after a restore.
  */
-export const digest = (table: HashIndex, preamble: Uint8Array, onEnd: () => void): StateDigest.Steps => {
+export const digest = (
+  table: HashIndex,
+  preamble: Uint8Array,
+  onEnd: () => void
+): (() => number | undefined) => {
   const leaves = table.buckets()[Symbol.iterator]()
-  let sum = table.size + StateDigest.ofBytes(preamble)
+  let sum = table.size + digestOf(preamble)
   return () => {
     for (let bytes = 0; bytes < maxBytesAtOnce;) {
       const next = leaves.next()
@@ -105,7 +109,7 @@ export const digest = (table: HashIndex, preamble: Uint8Array, onEnd: () => void
       const leaf = next.value
       for (let at = 0; at < leaf.size; at++) {
         const record = table.pageOf(leaf, at).record(leaf.startAt(at))
-        sum = (sum + StateDigest.ofBytes(record)) % Number.MAX_SAFE_INTEGER
+        sum = (sum + digestOf(record)) % Number.MAX_SAFE_INTEGER
         bytes += record.byteLength
       }
     }
@@ -127,10 +131,10 @@ export class Reading {
 
   /** What comes next. */
   private get next(): "header" | "records" | "keys" | "end" {
-    const { present } = this.read
+    const { current } = this.read
     if (this.size === undefined) return "header"
-    if (present.size < this.size) return "records"
-    return present.keys.size < this.size ? "keys" : "end"
+    if (current.size < this.size) return "records"
+    return current.keys.size < this.size ? "keys" : "end"
   }
 
   /** Adds the next piece, which must not be changed after that. */
@@ -146,7 +150,7 @@ export class Reading {
   finish(): KvStore {
     const { begunBytes, next, read } = this
     if (next !== "end") return reject("the snapshot is incomplete")
-    if (begunBytes > 0 || read.present.keys.size > read.present.size)
+    if (begunBytes > 0 || read.current.keys.size > read.current.size)
       return reject("the snapshot goes on after its end")
     return read
   }
@@ -186,8 +190,8 @@ export class Reading {
     const { read } = this
     let end = start
     if (this.next === "header") end = this.keepHeader(bytes, end)
-    if (this.next === "records") end = read.addRecords(bytes, end, this.size! - read.present.size)
-    if (this.next === "keys") end = read.present.keys.addPacked(bytes, end)
+    if (this.next === "records") end = read.addRecords(bytes, end, this.size! - read.current.size)
+    if (this.next === "keys") end = read.current.keys.addPacked(bytes, end)
     return end
   }
 
@@ -198,7 +202,7 @@ export class Reading {
     this.size = view.getFloat64(start, true)
     if (!Number.isSafeInteger(this.size) || this.size < 0)
       return reject(`${this.size} in the header of the snapshot is no number of keys`)
-    this.read.present.revision = view.getFloat64(start + 8, true)
+    this.read.current.revision = view.getFloat64(start + 8, true)
     const quotaBytes = length < headerBytes + quotaFieldBytes ? 0 : view.getFloat64(start + headerBytes, true)
     if (!(quotaBytes >= 1 && quotaBytes <= maxQuotaBytes))
       return reject(`invalid quota ${quotaBytes} in the snapshot`)

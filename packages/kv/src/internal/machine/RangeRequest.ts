@@ -43,6 +43,20 @@ export const RangeResult = Schema.Struct({
 })
 export type RangeResult = typeof RangeResult.Type
 
+/** Reads a range, at an older revision if one is given. */
+export const RangeQuery = Schema.Struct({
+  ...RangeRequest.fields,
+  revision: Schema.optionalKey(Schema.Natural)
+})
+export type RangeQuery = typeof RangeQuery.Type
+
+/** `NoHistory`: the node does not have the requested revision, but those from `oldest` to `revision`. */
+export const RangeAnswer = Schema.Union([
+  Schema.TaggedStruct("Entries", RangeResult.fields),
+  Schema.TaggedStruct("NoHistory", { oldest: Schema.Natural, revision: Schema.Natural })
+])
+export type RangeAnswer = typeof RangeAnswer.Type
+
 /** What an answer has room for. All ranges of a transaction share it. */
 export class Room {
   entries = maxEntries

@@ -1,10 +1,22 @@
 /** How a transaction is applied: first its path is found, then the limits are checked, and then all operations are applied, or none. */
+import * as Schema from "effect/Schema"
+import * as KvError from "../../KvError.ts"
 import type { Entry } from "../store/Entry.ts"
 import type { KvStore } from "../store/KvStore.ts"
-import type { LeaseProblem } from "../store/Leases.ts"
 import type { Records } from "../store/Records.ts"
+import * as LeaseCommand from "./LeaseCommand.ts"
 import * as RangeRequest from "./RangeRequest.ts"
 import * as TxnCommand from "./TxnCommand.ts"
+
+/** Why a transaction changed nothing. */
+export const TxnError = Schema.Union([
+  KvError.KeyNotFound,
+  KvError.RangeTooLarge,
+  KvError.ResultTooLarge,
+  KvError.StoreFull,
+  KvError.LeaseNotFound,
+  KvError.LeaseFull
+])
 
 /** The operations that a transaction carries out. */
 interface Path {
@@ -21,18 +33,18 @@ export const apply = (
   store: KvStore,
   txn: TxnCommand.Txn,
   revision: number
-): TxnCommand.TxnReply | LeaseProblem => {
-  const decisions = new Decisions(store.present)
+): TxnCommand.TxnDone | typeof TxnError.Type => {
+  const decisions = new Decisions(store.current)
   const path = decisions.pathOf(txn)
   const { compared } = decisions
-  if (compared > TxnCommand.maxRemovedKeys) return { _tag: "RangeTooLarge", count: compared }
+  if (compared > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: compared })
   const writes = writesOf(path)
   const problem = problemWith(store, writes)
   if (problem !== undefined) return problem
-  const previousBytes = previousBytesOf(store.present, writes)
-  if (previousBytes > RangeRequest.maxAnswerBytes) return { _tag: "ResultTooLarge", bytes: previousBytes }
+  const previousBytes = previousBytesOf(store.current, writes)
+  if (previousBytes > RangeRequest.maxAnswerBytes) return new KvError.ResultTooLarge({ bytes: previousBytes })
   const results = new Application(store, revision, previousBytes).results(path)
-  return { _tag: "TxnDone", revision: store.present.revision, succeeded: path.succeeded, results }
+  return { revision: store.current.revision, succeeded: path.succeeded, results }
 }
 
 class Decisions {
@@ -100,24 +112,24 @@ const writesOf = ({ steps }: Path): ReadonlyArray<Write> =>
   })
 
 /** Why these writes cannot be carried out. */
-const problemWith = (
-  store: KvStore,
-  writes: ReadonlyArray<Write>
-): TxnCommand.TxnReply | LeaseProblem | undefined => {
-  const { leases, present } = store
+const problemWith = (store: KvStore, writes: ReadonlyArray<Write>): typeof TxnError.Type | undefined => {
+  const { current } = store
   let removed = 0
   for (const write of writes) {
-    if (write._tag === "Delete") removed += present.keys.count(write.range)
-    else if ((write.value === null || write.lease === "keep") && present.bytesOf(write.key) === undefined)
-      return { _tag: "NothingToKeep", key: write.key }
+    if (write._tag === "Delete") removed += current.keys.count(write.range)
+    else if ((write.value === null || write.lease === "keep") && current.bytesOf(write.key) === undefined)
+      return new KvError.KeyNotFound({ key: write.key })
   }
-  if (removed > TxnCommand.maxRemovedKeys) return { _tag: "RangeTooLarge", count: removed }
+  if (removed > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: removed })
   const puts = writes.filter((write) => write._tag === "Put")
-  if (!store.hasRoomFor(puts)) return { _tag: "StoreFull" }
-  return leases.problemWith(puts.flatMap(({ key, lease }) => (lease === "keep" ? [] : [{ key, lease }])))
+  if (!store.hasRoomFor(puts)) return new KvError.StoreFull()
+  return LeaseCommand.checkKeys(
+    store,
+    puts.flatMap(({ key, lease }) => (lease === "keep" ? [] : [{ key, lease }]))
+  )
 }
 
-/** The size of the former records that the results have. */
+/** The size of the previous records that the results have. */
 const previousBytesOf = (records: Records, writes: ReadonlyArray<Write>): number => {
   let bytes = 0
   for (const write of writes) {
@@ -153,22 +165,22 @@ class Application {
       case "Delete":
         return this.delete(step)
       case "Range":
-        return { _tag: "Range", ...RangeRequest.read(this.store.present, step, this.room) }
+        return { _tag: "Range", ...RangeRequest.read(this.store.current, step, this.room) }
     }
   }
 
   private put({ key, lease, previous, value }: typeof TxnCommand.PutOperation.Type): TxnCommand.Result {
-    const { present } = this.store
-    const record = previous ? present.bytesOf(key)?.slice() : undefined
-    const former = value === null || lease === "keep" ? present.get(key) : undefined
-    this.store.put(key, value ?? former!.value, this.revision, lease === "keep" ? former!.lease : lease)
+    const { current } = this.store
+    const record = previous ? current.bytesOf(key)?.slice() : undefined
+    const kept = value === null || lease === "keep" ? current.get(key) : undefined
+    this.store.put(key, value ?? kept!.value, this.revision, lease === "keep" ? kept!.lease : lease)
     return { _tag: "Put", previous: record ?? nothing }
   }
 
   private delete({ previous, range }: typeof TxnCommand.DeleteOperation.Type): TxnCommand.Result {
-    const { present } = this.store
-    const keys = Array.from(present.keys.within(range))
-    const records = previous ? RangeRequest.joined(keys.map((key) => present.bytesOf(key)!)) : nothing
+    const { current } = this.store
+    const keys = Array.from(current.keys.within(range))
+    const records = previous ? RangeRequest.joined(keys.map((key) => current.bytesOf(key)!)) : nothing
     for (const key of keys) this.store.delete(key, this.revision)
     return { _tag: "Deleted", count: keys.length, previous: records }
   }

@@ -43,7 +43,7 @@ export const PutOperation = Schema.TaggedStruct("Put", {
   value: Schema.NullOr(Schema.Uint8Array),
   /** The lease that the key belongs to from now on; `null` for none. "keep" does not change it; then the key must exist. */
   lease: Schema.Union([Schema.NullOr(Revision), Schema.Literal("keep")]),
-  /** Whether the result has the former entry. */
+  /** Whether the result has the previous entry. */
   previous: Schema.Boolean
 })
 
@@ -80,13 +80,13 @@ const Operation: Schema.Codec<Operation> = Schema.Union([
   })
 ])
 
-export const TxnCommand = Schema.TaggedStruct("Txn", {
+export const TxnCommand = Schema.Struct({
   if: Schema.Array(Comparison),
   then: Schema.Array(Operation),
   else: Schema.Array(Operation)
-}).check(Schema.makeFilter((txn: TxnOperation) => problemWith(txn)?.message))
+}).check(Schema.makeFilter((txn: Txn) => problemWith(txn)?.message))
 
-/** What the operations of a transaction returned, in their order. Former entries and those of a range are records. */
+/** What the operations of a transaction returned, in their order. Previous entries and those of a range are records. */
 export type Result =
   | { readonly _tag: "Put"; readonly previous: Uint8Array }
   | { readonly _tag: "Deleted"; readonly count: number; readonly previous: Uint8Array }
@@ -104,27 +104,12 @@ const Result: Schema.Codec<Result> = Schema.Union([
 ])
 
 /** The transaction was applied. `revision` is that of the state after it. */
-export const TxnDone = Schema.TaggedStruct("TxnDone", {
+export const TxnDone = Schema.Struct({
   revision: Schema.Natural,
   succeeded: Schema.Boolean,
   results: Schema.Array(Result)
 })
 export type TxnDone = typeof TxnDone.Type
-
-/** Nothing was changed: the transaction keeps the value or the lease of a key that does not exist. */
-export const NothingToKeep = Schema.TaggedStruct("NothingToKeep", { key: Key })
-
-/** Nothing was changed: the command removes or compares too many keys. */
-export const RangeTooLarge = Schema.TaggedStruct("RangeTooLarge", { count: Schema.Natural })
-
-/** Nothing was changed: the former entries take too many bytes. */
-export const ResultTooLarge = Schema.TaggedStruct("ResultTooLarge", { bytes: Schema.Natural })
-
-/** Nothing was changed: the records take all the space that they may. */
-export const StoreFull = Schema.TaggedStruct("StoreFull", {})
-
-export const TxnReply = Schema.Union([TxnDone, NothingToKeep, RangeTooLarge, ResultTooLarge, StoreFull])
-export type TxnReply = typeof TxnReply.Type
 
 /** Why a transaction is refused before it is proposed. */
 export type TxnProblem =
@@ -144,9 +129,9 @@ export const problemWith = (txn: Txn): TxnProblem | undefined => {
   if (invalid !== undefined) return { _tag: "KeyInvalid", message: invalid }
   const revision = invalidRevisionIn(txn)
   if (revision !== undefined)
-    return { _tag: "RevisionInvalid", revision, message: `${revision} is no revision` }
+    return { _tag: "RevisionInvalid", revision, message: `invalid revision ${revision}` }
   const limit = limitsIn(txn).find(isNoLimit)
-  if (limit !== undefined) return { _tag: "LimitInvalid", limit, message: `${limit} is no limit` }
+  if (limit !== undefined) return { _tag: "LimitInvalid", limit, message: `invalid limit ${limit}` }
   const key = writtenTwice(txn.then, noWrites()) ?? writtenTwice(txn.else, noWrites())
   return key === undefined
     ? undefined

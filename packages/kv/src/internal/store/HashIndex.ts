@@ -195,7 +195,7 @@ export class HashIndex {
     return at < 0 ? undefined : found(this.pageOf(bucket, at), bucket.startAt(at))
   }
 
-  /** Sets the position of the key's record. Returns that of its former record. */
+  /** Sets the position of the key's record. Returns that of its previous record. */
   set(key: KeyProbe, page: Page, start: number): Position | undefined {
     const bucket = this.writableBucketOf(key)
     const at = bucket.find(key, this.pages)
@@ -205,9 +205,9 @@ export class HashIndex {
       this.size += 1
       return undefined
     }
-    const former = { page: this.leave(bucket, at), start: bucket.startAt(at) }
+    const previous = { page: this.leave(bucket, at), start: bucket.startAt(at) }
     bucket.move(at, page.number, start)
-    return former
+    return previous
   }
 
   /** Removes a key. Returns the position of its record. */
@@ -216,10 +216,10 @@ export class HashIndex {
     if (this.bucketOf(key).find(key, this.pages) < 0) return undefined
     const bucket = this.writableBucketOf(key)
     const at = bucket.find(key, this.pages)
-    const former = { page: this.leave(bucket, at), start: bucket.startAt(at) }
+    const previous = { page: this.leave(bucket, at), start: bucket.startAt(at) }
     bucket.remove(at)
     this.size -= 1
-    return former
+    return previous
   }
 
   /** All buckets, in the order of their hashes. */

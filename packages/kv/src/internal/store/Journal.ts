@@ -14,8 +14,8 @@ const maxPages = 128
 const maxCompared = 8
 
 /** The replaced records of one revision take at most this part of the limit, and at most so many bytes, so that a client can receive them at once. */
-const formerPart = 1 / 4
-const maxFormerBytes = 4 * 1024 * 1024
+const previousPart = 1 / 4
+const maxPreviousBytes = 4 * 1024 * 1024
 
 export class Journal {
   /** All changes after this revision are here. */
@@ -25,14 +25,14 @@ export class Journal {
   private readonly maxBytes: number
   private pages: Array<Page> = []
   private bytes = 0
-  /** The last revision with a change whose former record is missing. */
+  /** The last revision with a change whose previous record is missing. */
   private incomplete = 0
   private revision: number
   /** The first revision, and the index after which the log has continued there. No write has a revision between them. */
   private readonly beginning: number
   private readonly beginningIndex: number
-  /** The size of the former records of this revision. */
-  private formerBytes = 0
+  /** The size of the previous records of this revision. */
+  private previousBytes = 0
 
   /** Begins after `revision`, the last one of a state that was restored from a snapshot at `index` of the log. */
   constructor(maxBytes: number, revision: number, index: number = revision) {
@@ -63,22 +63,22 @@ export class Journal {
   }
 
   /** Adds a change of a key: its record, `undefined` if it was deleted, and the one before, `undefined` if the key is new. */
-  add(revision: number, record: Uint8Array | undefined, former: Uint8Array | undefined): void {
+  add(revision: number, record: Uint8Array | undefined, previous: Uint8Array | undefined): void {
     if (revision > this.revision) {
       this.revision = revision
-      this.formerBytes = 0
+      this.previousBytes = 0
     }
-    this.formerBytes += former?.byteLength ?? 0
-    const isComplete = this.formerBytes <= Math.min(this.maxBytes * formerPart, maxFormerBytes)
+    this.previousBytes += previous?.byteLength ?? 0
+    const isComplete = this.previousBytes <= Math.min(this.maxBytes * previousPart, maxPreviousBytes)
     if (!isComplete) this.incomplete = revision
-    this.write(record ?? RecordFormat.deletionOf(former!, revision), isComplete ? former : undefined)
+    this.write(record ?? RecordFormat.deletionOf(previous!, revision), isComplete ? previous : undefined)
     this.end += 1
   }
 
-  private write(record: Uint8Array, former: Uint8Array | undefined): void {
-    const page = this.pageFor(record.byteLength + (former?.byteLength ?? 0))
+  private write(record: Uint8Array, previous: Uint8Array | undefined): void {
+    const page = this.pageFor(record.byteLength + (previous?.byteLength ?? 0))
     if (page === undefined) this.oldest = this.revision
-    else page.add(record, former)
+    else page.add(record, previous)
   }
 
   /** A page with room for a change; `undefined` if the change is larger than the limit. */

@@ -1,5 +1,5 @@
 /**
- * Consecutive changes of the journal as bytes: the records, each followed by the former one.
+ * Consecutive changes of the journal as bytes: the records, each followed by the previous one.
  */
 import type { Bounds } from "./KeyRange.ts"
 import * as RecordFormat from "./RecordFormat.ts"
@@ -11,7 +11,7 @@ export interface Change {
   /** The new record. That of a deletion has version 0 and no value. */
   readonly record: Uint8Array
   /** The record before the change; `undefined` if there was none, or if it took too much space. */
-  readonly former: Uint8Array | undefined
+  readonly previous: Uint8Array | undefined
 }
 
 export class Page {
@@ -42,13 +42,13 @@ export class Page {
     return this.size < maxChanges && this.starts[this.size]! + bytes <= this.bytes.byteLength
   }
 
-  add(record: Uint8Array, former: Uint8Array | undefined): void {
+  add(record: Uint8Array, previous: Uint8Array | undefined): void {
     const start = this.starts[this.size]!
-    const formerStart = start + record.byteLength
+    const previousStart = start + record.byteLength
     this.bytes.set(record, start)
-    if (former !== undefined) this.bytes.set(former, formerStart)
+    if (previous !== undefined) this.bytes.set(previous, previousStart)
     this.size += 1
-    this.starts[this.size] = formerStart + (former?.byteLength ?? 0)
+    this.starts[this.size] = previousStart + (previous?.byteLength ?? 0)
   }
 
   revisionAt(at: number): number {
@@ -62,10 +62,10 @@ export class Page {
   changeAt(at: number): Change {
     const start = this.starts[at]!
     const end = this.starts[at + 1]!
-    const formerStart = start + RecordFormat.lengthOf(this.view, start)
+    const previousStart = start + RecordFormat.lengthOf(this.view, start)
     return {
-      record: this.bytes.subarray(start, formerStart),
-      former: formerStart < end ? this.bytes.subarray(formerStart, end) : undefined
+      record: this.bytes.subarray(start, previousStart),
+      previous: previousStart < end ? this.bytes.subarray(previousStart, end) : undefined
     }
   }
 

@@ -1,6 +1,7 @@
 /**
  * The state of the key-value machine: the newest record of each key (`RecordHeap`), the order of the keys (`KeyOrder`), and the leases.
  */
+import * as Schema from "effect/Schema"
 import { KeyOrder } from "./KeyOrder.ts"
 import * as KvKey from "./KvKey.ts"
 import { type Lease, Leases } from "./Leases.ts"
@@ -8,13 +9,16 @@ import * as RecordFormat from "./RecordFormat.ts"
 import { type OnChange, RecordHeap } from "./RecordHeap.ts"
 import { Records } from "./Records.ts"
 
-/** The present state, for reads. A write changes it. */
-class PresentState extends Records {
+/** The current state, for reads. A write changes it. */
+class CurrentState extends Records {
   readonly leases = new Leases()
 }
 
 /** The highest quota, which is also that of a new store. */
 export const maxQuotaBytes = 2 * 1024 ** 3
+
+/** The size that all records together may have, in bytes. */
+export const QuotaBytes = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxQuotaBytes }))
 
 const encoder = new TextEncoder()
 
@@ -23,8 +27,8 @@ export class KvStore {
   quotaBytes: number
   private readonly heap = new RecordHeap()
   private readonly keys = new KeyOrder()
-  readonly present = new PresentState(this.heap.present(), this.keys)
-  readonly leases = this.present.leases
+  readonly current = new CurrentState(this.heap.current(), this.keys)
+  readonly leases = this.current.leases
 
   constructor(quotaBytes: number = maxQuotaBytes) {
     this.quotaBytes = quotaBytes
@@ -32,7 +36,7 @@ export class KvStore {
 
   /** Whether the records stay within the quota after these writes, or at least do not grow. A `null` value keeps the current one. */
   hasRoomFor(writes: ReadonlyArray<{ readonly key: string; readonly value: Uint8Array | null }>): boolean {
-    const freeBytes = Math.max(0, this.quotaBytes - this.present.index.byteLength)
+    const freeBytes = Math.max(0, this.quotaBytes - this.current.index.byteLength)
     // An upper bound first, because it needs no lookups.
     let bytes = 0
     for (const { value } of writes)
@@ -41,7 +45,7 @@ export class KvStore {
     let growth = 0
     for (const { key, value } of writes) {
       if (value === null) continue
-      const current = this.present.get(key)?.value
+      const current = this.current.get(key)?.value
       growth +=
         value.byteLength +
         (current === undefined ? RecordFormat.headerBytes + encoder.encode(key).length : -current.byteLength)
@@ -56,7 +60,7 @@ export class KvStore {
 
   /** Puts a copy of `value` under `key`. The lease must exist. */
   put(key: string, value: Uint8Array, revision: number, lease: number | null = null): void {
-    this.present.revision = revision
+    this.current.revision = revision
     this.leases.attach(key, lease)
     if (this.heap.put(key, value, revision, lease)) this.keys.add(key)
   }
@@ -64,7 +68,7 @@ export class KvStore {
   /** Removes a key. Returns whether it existed. */
   delete(key: string, revision: number): boolean {
     if (!this.heap.delete(key, revision)) return false
-    this.present.revision = revision
+    this.current.revision = revision
     this.keys.delete(key)
     this.leases.attach(key, null)
     return true
@@ -77,9 +81,9 @@ export class KvStore {
     this.leases.remove(id)
   }
 
-  /** A copy of the present records, which does not change until `endFork`. */
+  /** A copy of the current records, which does not change until `endFork`. */
   fork(): Records {
-    return new Records(this.heap.fork(), this.keys.fork(), this.present.revision)
+    return new Records(this.heap.fork(), this.keys.fork(), this.current.revision)
   }
 
   /** The fork is no longer used, so its memory can be reused. */
@@ -88,7 +92,7 @@ export class KvStore {
   }
 
   /**
-   * Adds the complete records from `start`, at most `maxRecords`, and returns their end. Their keys are not added to `present.keys`. The bytes
+   * Adds the complete records from `start`, at most `maxRecords`, and returns their end. Their keys are not added to `current.keys`. The bytes
    * must not change after that, and the leases must be there. Throws a `SchemaError` if a record is invalid.
    */
   addRecords(bytes: Uint8Array, start: number, maxRecords: number): number {

@@ -4,7 +4,7 @@
  * A lease is granted for a time, and its keys are deleted when it was not renewed for so long. A key belongs to the lease that its last write
  * named, if any. A lease that has ended stays until the command `LeaseExpire` removes it, so a renewal that comes before is in time.
  */
-import { hasLeaseEnded, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/internal/MachineClass"
+import { hasLeaseEnded, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/StateMachine"
 import { reject } from "./Invalid.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 

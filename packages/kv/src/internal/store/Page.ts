@@ -75,9 +75,9 @@ export class Page {
     return start
   }
 
-  /** Makes a record the next version of a former one of the same key. */
-  follow(start: number, former: Page, formerStart: number): void {
-    RecordFormat.follow(this.view, start, former.view, formerStart)
+  /** Makes a record the next version of a previous one of the same key. */
+  follow(start: number, previous: Page, previousStart: number): void {
+    RecordFormat.follow(this.view, start, previous.view, previousStart)
   }
 
   /** Appends a copy of a record, and returns its offset. */

@@ -99,10 +99,10 @@ export const writeHeader = (view: DataView, start: number, header: Header): void
   view.setFloat64(start + leaseAt, header.lease ?? 0, true)
 }
 
-/** Makes the record at `start` the next version of a former record of the same key. */
-export const follow = (view: DataView, start: number, former: DataView, formerStart: number): void => {
-  view.setFloat64(start + createRevisionAt, former.getFloat64(formerStart + createRevisionAt, true), true)
-  view.setFloat64(start + versionAt, former.getFloat64(formerStart + versionAt, true) + 1, true)
+/** Makes the record at `start` the next version of a previous record of the same key. */
+export const follow = (view: DataView, start: number, previous: DataView, previousStart: number): void => {
+  view.setFloat64(start + createRevisionAt, previous.getFloat64(previousStart + createRevisionAt, true), true)
+  view.setFloat64(start + versionAt, previous.getFloat64(previousStart + versionAt, true) + 1, true)
 }
 
 /** The entry of the record at `start`, whose key and value are given. */
@@ -115,10 +115,10 @@ export const entryOf = (view: DataView, start: number, key: string, value: Uint8
   lease: leaseOf(view, start)
 })
 
-/** The record of a deletion: it has version 0 and no value. `former` is the deleted record. */
-export const deletionOf = (former: Uint8Array, revision: number): Uint8Array => {
-  const keyLength = former[0]! + 256 * former[1]!
-  const record = former.slice(0, headerBytes + keyLength)
+/** The record of a deletion: it has version 0 and no value. `previous` is the deleted record. */
+export const deletionOf = (previous: Uint8Array, revision: number): Uint8Array => {
+  const keyLength = previous[0]! + 256 * previous[1]!
+  const record = previous.slice(0, headerBytes + keyLength)
   const header = { keyLength, valueLength: 0, revision, createRevision: 0, version: 0, lease: null }
   writeHeader(new DataView(record.buffer), 0, header)
   return record

@@ -26,13 +26,13 @@ const nurseryPages = 8
 const maxSparePages = 32
 
 /**
- * Called with each change. `record` is `undefined` if the key was deleted, and `former` if it is new. They are views, for use during the call.
+ * Called with each change. `record` is `undefined` if the key was deleted, and `previous` if it is new. They are views, for use during the call.
  */
 export type OnChange = (
   key: string,
   revision: number,
   record: Uint8Array | undefined,
-  former: Uint8Array | undefined
+  previous: Uint8Array | undefined
 ) => void
 
 /** Called with each restored key that has a lease. */
@@ -73,28 +73,28 @@ export class RecordHeap {
     if (sought.length === 0) throw new RangeError(`invalid key "${key}"`)
     const page = this.pageFor(RecordFormat.headerBytes + sought.length + value.byteLength)
     const start = page.write(sought, value, revision, lease)
-    const former = this.index.set(sought, page, start)
-    if (former !== undefined) page.follow(start, former.page, former.start)
-    this.onChange?.(key, revision, page.record(start), recordAt(former))
-    this.drop(former?.page)
-    return former === undefined
+    const previous = this.index.set(sought, page, start)
+    if (previous !== undefined) page.follow(start, previous.page, previous.start)
+    this.onChange?.(key, revision, page.record(start), recordAt(previous))
+    this.drop(previous?.page)
+    return previous === undefined
   }
 
   /** Removes a key. Returns whether it existed. */
   delete(key: string, revision: number): boolean {
-    const former = this.index.delete(this.probe.ofText(key))
-    if (former === undefined) return false
-    this.onChange?.(key, revision, undefined, recordAt(former))
-    this.drop(former.page)
+    const previous = this.index.delete(this.probe.ofText(key))
+    if (previous === undefined) return false
+    this.onChange?.(key, revision, undefined, recordAt(previous))
+    this.drop(previous.page)
     return true
   }
 
-  /** The present state. The next write changes it. */
-  present(): HashIndex {
+  /** The current state. The next write changes it. */
+  current(): HashIndex {
     return this.index
   }
 
-  /** A copy of the present state, which does not change until `endFork`. */
+  /** A copy of the current state, which does not change until `endFork`. */
   fork(): HashIndex {
     const fork = this.index.fork()
     this.forks += 1

@@ -1,10 +1,10 @@
-/** All records at one time, for reads: the present ones of a `KvStore`, or those of a fork. */
+/** All records at one time, for reads: the current ones of a `KvStore`, or those of a fork. */
 import type { Entry } from "./Entry.ts"
 import type { HashIndex } from "./HashIndex.ts"
 import type { KeyOrder } from "./KeyOrder.ts"
 import { KeyProbe } from "./KvKey.ts"
 
-/** Records that can be read, present or past ones. */
+/** Records that can be read, current or past ones. */
 export interface ReadableRecords extends Pick<Records, "revision" | "get" | "bytesOf"> {
   readonly keys: Pick<KeyOrder, "within" | "withinReversed" | "count">
 }

@@ -1,7 +1,7 @@
 /**
  * The entries of a range at one revision, in items of limited size.
  *
- * Most ranges need one item, which is read from the present records. A larger range takes a fork of them, as a snapshot does. Without a fork,
+ * Most ranges need one item, which is read from the current records. A larger range takes a fork of them, as a snapshot does. Without a fork,
  * the records come from the journal while it has them.
  */
 import { Overloaded } from "@effect-raft/core/RaftError"
@@ -56,7 +56,7 @@ export class Listing {
       if (bytes >= maxItemBytes) {
         this.range = { from: `${last}\0`, to: this.range.to }
         const item = WatchCodec.encodeEntries(this.revision, found, false)
-        if (records === this.node.store.present) this.takeFork()
+        if (records === this.node.store.current) this.takeFork()
         return item
       }
       const record = records.bytesOf(key)!

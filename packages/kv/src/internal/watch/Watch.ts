@@ -3,7 +3,7 @@
  *
  * It has no queue. An item is made when the client can receive it.
  */
-import type { Subscription } from "@effect-raft/core/internal/MachineClass"
+import type { Cursor } from "@effect-raft/core/StateMachine"
 import type { Journal } from "../store/Journal.ts"
 import type { Bounds } from "../store/KeyRange.ts"
 import { ChangeReader } from "./ChangeReader.ts"
@@ -18,7 +18,7 @@ export interface WatchedNode extends ListedNode {
   readonly remove: (watch: Watch) => void
 }
 
-export class Watch implements Subscription {
+export class Watch implements Cursor<Uint8Array> {
   readonly request: WatchCodec.WatchRequest
   readonly onReady: () => void
   private readonly node: WatchedNode
@@ -51,11 +51,11 @@ export class Watch implements Subscription {
   private beginListing(): boolean {
     const { journal, store } = this.node
     const { after, entries } = this.request
-    if (store.present.revision < after && journal.reaches(after)) {
+    if (store.current.revision < after && journal.reaches(after)) {
       this.node.awaitBeginning(this)
       return false
     }
-    const revision = entries === "Exact" ? after : store.present.revision
+    const revision = entries === "Exact" ? after : store.current.revision
     this.needsEntries = false
     this.listing = new Listing(this.node, this.range, revision)
     this.reader = new ChangeReader(this.range, journal, revision)
@@ -95,9 +95,9 @@ export class Watch implements Subscription {
     return this.next()
   }
 
-  /** Says that there is no change up to the present revision. */
+  /** Says that there is no change up to the current revision. */
   private nextProgress(): Uint8Array | undefined {
-    const { revision } = this.node.store.present
+    const { revision } = this.node.store.current
     if (!this.reportsProgress || revision <= this.reader.revision) {
       this.reportsProgress = true
       return undefined
@@ -125,7 +125,7 @@ export class Watch implements Subscription {
     if (this.reader.revision < recent) this.onReady()
   }
 
-  /** The state was restored from a snapshot. `before` is the revision of the former state. */
+  /** The state was restored from a snapshot. `before` is the revision of the previous state. */
   onRestored(before: number): void {
     const { isAtEnd, revision } = this.reader
     const after = isAtEnd ? Math.max(revision, before) : revision

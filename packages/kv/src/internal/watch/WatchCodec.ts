@@ -1,16 +1,15 @@
 /**
- * The binary form of watches: the request of a client, and the items that a node sends.
+ * The request of a watch, and the binary form of the items that a node sends.
  *
  * An item has one byte for its kind, a revision (float64) and records (`RecordFormat`):
  *
  * | kind | revision | records |
  * | --- | --- | --- |
- * | 0 changes | that of the changes | for each change the new record, a byte that is 1 if the former record follows, and that one |
+ * | 0 changes | that of the changes | for each change the new record, a byte that is 1 if the previous record follows, and that one |
  * | 1 entries | that of the state | in the order of their keys. More items with entries follow |
  * | 2 last entries | that of the state | in the order of their keys |
  * | 3 compacted | the first one after which the node has all changes | none |
  */
-import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as Schema from "effect/Schema"
 import { Range } from "../machine/RangeRequest.ts"
 import type { Entry } from "../store/Entry.ts"
@@ -34,12 +33,10 @@ export const WatchRequest = Schema.Struct({
   range: Range,
   after: Schema.Natural,
   entries: EntriesBefore,
-  /** Whether changes have the former records. */
+  /** Whether changes have the previous records. */
   previous: Schema.Boolean
 })
 export type WatchRequest = typeof WatchRequest.Type
-
-export const request = BinaryCodec.fromSchema(WatchRequest)
 
 /** What a node sends. */
 export type Item =
@@ -54,8 +51,8 @@ export type Item =
 
 const headerBytes = 9
 const kinds = { changes: 0, entries: 1, lastEntries: 2, compacted: 3 }
-const hasFormer = new Uint8Array([1])
-const hasNoFormer = new Uint8Array([0])
+const hasPrevious = new Uint8Array([1])
+const hasNoPrevious = new Uint8Array([0])
 
 const itemOf = (kind: number, revision: number, parts: ReadonlyArray<Uint8Array>): Uint8Array => {
   const bytes = new Uint8Array(parts.reduce((total, part) => total + part.byteLength, headerBytes))
@@ -73,13 +70,13 @@ const itemOf = (kind: number, revision: number, parts: ReadonlyArray<Uint8Array>
 export const encodeChanges = (
   revision: number,
   changes: ReadonlyArray<RawChange>,
-  withFormer: boolean
+  withPrevious: boolean
 ): Uint8Array =>
   itemOf(
     kinds.changes,
     revision,
-    changes.flatMap(({ former, record }) =>
-      withFormer && former !== undefined ? [record, hasFormer, former] : [record, hasNoFormer]
+    changes.flatMap(({ previous, record }) =>
+      withPrevious && previous !== undefined ? [record, hasPrevious, previous] : [record, hasNoPrevious]
     )
   )
 

@@ -3,14 +3,13 @@
  *
  * With each change, the watches whose range has the key are looked up, and note it.
  */
-import type { Subscribe } from "@effect-raft/core/internal/MachineClass"
 import { Journal } from "../store/Journal.ts"
 import type { Bounds } from "../store/KeyRange.ts"
 import type { KvStore } from "../store/KvStore.ts"
 import { PastRecords } from "../store/PastRecords.ts"
 import type { ReadableRecords } from "../store/Records.ts"
 import { Watch, type WatchedNode } from "./Watch.ts"
-import * as WatchCodec from "./WatchCodec.ts"
+import type { WatchRequest } from "./WatchCodec.ts"
 import { WatchIndex } from "./WatchIndex.ts"
 
 /**
@@ -43,8 +42,8 @@ export class Watches implements WatchedNode {
     return this.watches.size
   }
 
-  readonly subscribe: Subscribe = (request, onReady) => {
-    const watch = new Watch(this, WatchCodec.request.decode(request), onReady)
+  open(request: WatchRequest, onReady: () => void): Watch {
+    const watch = new Watch(this, request, onReady)
     this.watches.add(watch)
     this.index.add(watch)
     return watch
@@ -53,9 +52,9 @@ export class Watches implements WatchedNode {
   /** The records of a range at a revision, for reads before the next write; `undefined` if the node does not have them. */
   recordsAt(range: Bounds, revision: number): ReadableRecords | undefined {
     const { journal, store } = this
-    if (revision === store.present.revision) return store.present
-    return revision >= journal.oldestState && revision < store.present.revision && journal.reaches(revision)
-      ? new PastRecords(store.present, journal, range, revision)
+    if (revision === store.current.revision) return store.current
+    return revision >= journal.oldestState && revision < store.current.revision && journal.reaches(revision)
+      ? new PastRecords(store.current, journal, range, revision)
       : undefined
   }
 
@@ -71,7 +70,7 @@ export class Watches implements WatchedNode {
 
   /** The state was restored from a snapshot at this index of the log. */
   restored(store: KvStore, index: number): void {
-    const { revision } = this.store.present
+    const { revision } = this.store.current
     this.store = store
     this.journal = this.follow(store, index)
     for (const watch of this.watches) watch.onRestored(revision)
@@ -79,10 +78,10 @@ export class Watches implements WatchedNode {
 
   /** Adds the changes of `store` to a new journal. */
   private follow(store: KvStore, index?: number): Journal {
-    const journal = new Journal(this.historyBytes, store.present.revision, index)
+    const journal = new Journal(this.historyBytes, store.current.revision, index)
     let [lastRevision, changes] = [0, 0]
-    store.onChange = (key, revision, record, former) => {
-      journal.add(revision, record, former)
+    store.onChange = (key, revision, record, previous) => {
+      journal.add(revision, record, previous)
       if (this.watches.size === 0) return
       changes = revision === lastRevision ? changes + 1 : 1
       lastRevision = revision

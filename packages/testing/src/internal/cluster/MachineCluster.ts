@@ -5,6 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
+import type * as Stream from "effect/Stream"
 import { type History, NodeState, type Raft, type Reply, type Tagged } from "@effect-raft/core/unstable"
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import type { Class } from "@effect-raft/core/StateMachine"
@@ -77,15 +78,18 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 /** Longer than a session retries a command. */
 const within = { within: "1 minute" } as const
 
-type AnyMethod = (...args: ReadonlyArray<unknown>) => Effect.Effect<unknown, unknown>
+type AnyMethod = (
+  ...args: ReadonlyArray<unknown>
+) => Effect.Effect<unknown, unknown> | Stream.Stream<unknown, unknown>
 
 /** Lets the time pass during each call. Streams, also those of queries, are returned as they are. */
 const driven = <Methods>(cluster: Low, methods: Methods): Methods =>
   Object.fromEntries(
     Object.entries(methods as Record<string, AnyMethod>).map(([name, method]) => [
       name,
-      name === "changes"
-        ? method
-        : Object.assign((...args: ReadonlyArray<unknown>) => cluster.drive(method(...args), within), method)
+      Object.assign((...args: ReadonlyArray<unknown>) => {
+        const call = method(...args)
+        return Effect.isEffect(call) ? cluster.drive(call, within) : call
+      }, method)
     ])
   ) as Methods

@@ -1,0 +1,136 @@
+/** The service `Kv`, made of the methods of its state machine. It checks all arguments, so that errors say which is invalid. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import type { CompareAndSetResult, Kv, PutOptions } from "../Kv.ts"
+import * as KvError from "../KvError.ts"
+import type { KvMachine } from "../KvMachine.ts"
+import * as Txn from "../Txn.ts"
+import * as Errors from "./Errors.ts"
+import * as LeaseHolder from "./LeaseHolder.ts"
+import * as TxnResults from "./TxnResults.ts"
+import * as WatchStreams from "./WatchStreams.ts"
+import type { Condition } from "./machine/KeyCommand.ts"
+import { isNoLimit, type RangeAnswer } from "./machine/RangeRequest.ts"
+import * as TxnCommand from "./machine/TxnCommand.ts"
+import { isRevision, isStateRevision } from "./store/Entry.ts"
+import * as KeyRange from "./store/KeyRange.ts"
+import * as KvKey from "./store/KvKey.ts"
+
+export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["Service"] => {
+  const leases = LeaseHolder.operations(machine)
+
+  const put: Kv["Service"]["put"] = (key, value, options) => {
+    const problem = KvKey.problemWith(key)
+    if (problem !== undefined) return Errors.invalidKey(problem)
+    const bytes = value.byteLength
+    if (bytes > maxValueBytes)
+      return Errors.fail(new KvError.ValueTooLarge({ bytes, maxBytes: maxValueBytes }))
+    const condition = conditionOf(options)
+    const lease = options?.lease
+    const invalid = [options?.ifMatch, lease].find(isInvalidRevision)
+    if (invalid !== undefined) return Errors.invalidRevision(invalid)
+    const payload = condition === undefined ? { key, value } : { key, value, condition }
+    return Errors.write(machine.Put(lease === undefined ? payload : { ...payload, lease }), bytes)
+  }
+
+  const range: Kv["Service"]["range"] = (range, options = {}) => {
+    const problem = KeyRange.mistakeIn(range)
+    if (problem !== undefined) return Errors.invalidKey(problem)
+    const { limit, revision } = options
+    if (isNoLimit(limit)) return Errors.fail(new KvError.LimitInvalid({ limit }))
+    if (revision !== undefined && !isStateRevision(revision)) return Errors.invalidRevision(revision)
+    const request = TxnResults.requestOf(range, options)
+    return machine
+      .Range(revision === undefined ? request : { ...request, revision }, options)
+      .pipe(Effect.mapError(Errors.ofRead), Effect.flatMap(entriesOrFailure))
+  }
+
+  const txn: Kv["Service"]["txn"] = <
+    const Then extends ReadonlyArray<Txn.Operation>,
+    const Else extends ReadonlyArray<Txn.Operation>
+  >(
+    parts: Txn.Txn<Then, Else>
+  ) =>
+    Effect.suspend(() => {
+      const { _tag, ...payload }: TxnCommand.TxnOperation = Txn.txn(parts)
+      const problem = TxnCommand.problemWith(payload)
+      if (problem !== undefined) return Errors.invalidTxn(problem)
+      return Effect.map(Errors.write(machine.Txn(payload)), (done) => ({
+        ...TxnResults.txnResultOf<Then, Else>(done),
+        revision: done.revision
+      }))
+    })
+
+  return {
+    maxValueBytes,
+    put,
+    range,
+    txn,
+    get: (key, options) => {
+      const problem = KvKey.problemWith(key)
+      if (problem !== undefined) return Errors.invalidKey(problem)
+      return Effect.mapBoth(machine.Get({ key }, options), {
+        onSuccess: Option.fromNullOr,
+        onFailure: Errors.ofRead
+      })
+    },
+    delete: (key, { ifMatch: revision } = {}) => {
+      const problem = KvKey.problemWith(key)
+      if (problem !== undefined) return Errors.invalidKey(problem)
+      if (isInvalidRevision(revision)) return Errors.invalidRevision(revision)
+      return Errors.write(
+        machine.Delete(revision === undefined ? { key } : { key, condition: { _tag: "IfMatch", revision } })
+      )
+    },
+    deleteAll: Effect.fnUntraced(function* (keys) {
+      let rest = KeyRange.from(keys)
+      let removed = 0
+      while (true) {
+        const { next } = yield* afterRemoving(removed, range(rest, { limit: keysOfStep, keysOnly: true }))
+        const step = next === null ? rest : { from: rest.from, to: next.from }
+        const { results } = yield* afterRemoving(removed, txn({ then: [Txn.delete(step)] }))
+        removed += results[0]?.count ?? 0
+        if (next === null) return removed
+        rest = next
+      }
+    }),
+    compareAndSet: (key, { expected, value }) =>
+      put(key, value, expected === null ? { ifAbsent: true } : { ifMatch: expected }).pipe(
+        Effect.map((revision): CompareAndSetResult => ({ swapped: true, revision })),
+        Effect.catchReason("KvError", "ConditionFailed", ({ revision }) =>
+          Effect.succeed<CompareAndSetResult>({ swapped: false, revision })
+        )
+      ),
+    watch: (range, options) => WatchStreams.watch(machine, range, options),
+    follow: (range, options) => WatchStreams.follow(machine, range, options),
+    entries: (range) => WatchStreams.entries(machine, range),
+    lease: (ttl) => LeaseHolder.hold(leases, ttl),
+    leases
+  }
+}
+
+/** The most keys that a step of `deleteAll` removes, if no others are created meanwhile. */
+const keysOfStep = TxnCommand.maxRemovedKeys / 2
+
+/** Once a step of `deleteAll` has removed keys, no later failure may say that the call had no effect. */
+const afterRemoving = <A>(removed: number, step: Effect.Effect<A, KvError.KvError>) =>
+  removed === 0
+    ? step
+    : Effect.catch(step, ({ message }) =>
+        Errors.fail(
+          new KvError.OutcomeUnknown({ detail: `${removed} keys were removed, and then: ${message}` })
+        )
+      )
+
+const entriesOrFailure = (answer: RangeAnswer): Effect.Effect<Txn.RangeResult, KvError.KvError> =>
+  answer._tag === "Entries"
+    ? Effect.succeed(TxnResults.rangeResultOf(answer))
+    : Errors.fail(new KvError.Compacted({ oldest: answer.oldest, newest: answer.revision }))
+
+const conditionOf = (options: PutOptions | undefined): Condition | undefined => {
+  if (options?.ifAbsent === true) return { _tag: "IfAbsent" }
+  return options?.ifMatch === undefined ? undefined : { _tag: "IfMatch", revision: options.ifMatch }
+}
+
+const isInvalidRevision = (revision: number | undefined): revision is number =>
+  revision !== undefined && !isRevision(revision)

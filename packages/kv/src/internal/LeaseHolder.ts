@@ -1,0 +1,128 @@
+/** The client's side of leases: their commands, and the fiber that renews one. */
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import * as Clock from "effect/Clock"
+import * as Deferred from "effect/Deferred"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Option from "effect/Option"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import * as KvError from "../KvError.ts"
+import type { KvMachine } from "../KvMachine.ts"
+import type { Lease, LeaseOperations } from "../Lease.ts"
+import * as Errors from "./Errors.ts"
+import { isRevision } from "./store/Entry.ts"
+import { maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
+
+/**
+ * The part of its duration for which a program relies on its lease, from when it sent the last confirmed renewal. The store keeps the lease for
+ * at least 9/10 (`hasLeaseEnded`). The rest is for the end of what depended on it.
+ */
+const reliedPart = 0.8
+
+/** The time between two renewals, as a part of the duration. */
+const renewalPart = 0.25
+
+/**
+ * How long the end of the Scope waits for the end of the lease: long enough for the election of a new leader, or a second if the lease is lost.
+ * Without an answer, the lease ends by itself.
+ */
+const revokeTimeoutMillis = 5000
+
+/** A call without an answer is interrupted after this time, so that a client over HTTP asks another node. */
+const attemptTimeoutMillis = 1000
+
+/** `NaN` if it is not a duration. The type allows texts that `Duration` refuses, and `Duration` takes `NaN` as 0. */
+const millisOf = (ttl: Duration.Input): number =>
+  typeof ttl === "number"
+    ? ttl
+    : Option.match(Duration.fromInput(ttl), { onNone: () => NaN, onSome: Duration.toMillis })
+
+export const operations = (machine: KvMachine["Service"]): LeaseOperations => {
+  const withId =
+    <A>(command: (payload: { readonly lease: number }) => Parameters<typeof Errors.write<A>>[0]) =>
+    (lease: number) =>
+      isRevision(lease) ? Errors.write(command({ lease })) : Errors.invalidRevision(lease)
+  return {
+    grant: (ttl) => {
+      const ttlMillis = Math.ceil(millisOf(ttl))
+      return ttlMillis >= minTtlMillis && ttlMillis <= maxTtlMillis
+        ? Errors.write(machine.LeaseGrant({ ttlMillis }))
+        : Errors.fail(new KvError.LeaseInvalid({ ttlMillis }))
+    },
+    renew: withId(machine.LeaseKeepAlive),
+    revoke: withId(machine.LeaseRevoke),
+    get: withId(machine.LeaseGet),
+    list: Effect.mapError(machine.Leases(), Errors.ofRead)
+  }
+}
+
+/** Grants a lease, renews it in the background, and revokes it when the Scope closes. */
+export const hold = Effect.fnUntraced(function* (
+  { grant, renew, revoke }: LeaseOperations,
+  ttl: Duration.Input
+): Effect.fn.Return<Lease, KvError.KvError, Scope.Scope> {
+  const ttlMillis = millisOf(ttl)
+  const clock = yield* Clock.Clock
+  const nowMillis = () => Monotonic.millisOf(clock)
+  const lost = Deferred.makeUnsafe<never, KvError.KvError>()
+  let reliedUntilMillis = 0
+  let problem = "no renewal was confirmed in time"
+
+  const granted = Effect.suspend(() => {
+    reliedUntilMillis = nowMillis() + reliedPart * ttlMillis
+    return grant(ttl)
+  }).pipe(
+    // A lease whose grant was not confirmed ends by itself.
+    Effect.retry({ while: ({ reason }) => reason._tag === "OutcomeUnknown", times: 2 })
+  )
+  const id = yield* Effect.acquireRelease(Effect.interruptible(granted), (id) =>
+    revoke(id).pipe(
+      Effect.timeout(attemptTimeoutMillis),
+      Effect.retry({
+        while: (error) => error._tag === "TimeoutError" || KvError.isTransient(error),
+        schedule: Schedule.spaced("100 millis")
+      }),
+      Effect.timeoutOption(
+        Math.min(revokeTimeoutMillis, Math.max(attemptTimeoutMillis, reliedUntilMillis - nowMillis()))
+      ),
+      Effect.ignore
+    )
+  )
+  const end = (detail: string) =>
+    Deferred.doneUnsafe(lost, Exit.fail(Errors.because(new KvError.LeaseLost({ lease: id, detail }))))
+
+  const renewal = Effect.suspend(() => {
+    const untilMillis = nowMillis() + reliedPart * ttlMillis
+    return Effect.match(renew(id), {
+      onSuccess: () => {
+        reliedUntilMillis = Math.max(reliedUntilMillis, untilMillis)
+      },
+      onFailure: (error) => {
+        problem = error.message
+        if (error.reason._tag === "LeaseNotFound") end(problem)
+      }
+    })
+  })
+  // The grant has taken long, for example because of an election, and the first renewal would come too late.
+  if (reliedUntilMillis - nowMillis() < 2 * renewalPart * ttlMillis) yield* renewal
+  // With a short ttl, slow ones overlap.
+  const limited = Effect.timeoutOption(renewal, Math.max(attemptTimeoutMillis, renewalPart * ttlMillis))
+  const renewals = Effect.forkChild(limited).pipe(
+    Effect.andThen(Effect.sleep(renewalPart * ttlMillis)),
+    Effect.forever,
+    Effect.delay(renewalPart * ttlMillis)
+  )
+  const timeout = Effect.suspend(() =>
+    Effect.sleep(Math.max(0, Math.ceil(reliedUntilMillis - nowMillis())))
+  ).pipe(
+    Effect.repeat({ until: () => nowMillis() >= reliedUntilMillis }),
+    Effect.andThen(Effect.sync(() => end(problem)))
+  )
+  yield* Effect.raceAllFirst([renewals, timeout, Effect.exit(Deferred.await(lost))]).pipe(
+    Effect.annotateLogs({ fiber: "leaseRenewal" }),
+    Effect.forkScoped
+  )
+  return { id, lost: Deferred.await(lost) }
+})

@@ -1,0 +1,47 @@
+/** Converts between what callers of `Kv` pass and receive, and the payloads and replies of the state machine. */
+import type { Operation, RangeOptions, RangeResult, TxnResult } from "../Txn.ts"
+import * as RangeRequest from "./machine/RangeRequest.ts"
+import type * as TxnCommand from "./machine/TxnCommand.ts"
+import * as KeyRange from "./store/KeyRange.ts"
+
+/** The request for a range. */
+export const requestOf = (
+  range: KeyRange.KeyRange,
+  { keysOnly, limit, reverse }: RangeOptions = {}
+): RangeRequest.RangeRequest => ({
+  range: KeyRange.from(range),
+  ...(limit === undefined ? {} : { limit }),
+  ...(reverse === undefined ? {} : { isReversed: reverse }),
+  ...(keysOnly === undefined ? {} : { keysOnly })
+})
+
+/** The result of a range. */
+export const rangeResultOf = ({ count, next, records, revision }: RangeRequest.RangeResult): RangeResult => ({
+  revision,
+  entries: RangeRequest.entriesOf(records),
+  count,
+  next
+})
+
+/** The result of the transaction to which the machine gave this answer. */
+export const txnResultOf = <
+  Then extends ReadonlyArray<Operation>,
+  Else extends ReadonlyArray<Operation>
+>(answer: {
+  readonly succeeded: boolean
+  readonly results: ReadonlyArray<TxnCommand.Result>
+}): TxnResult<Then, Else> =>
+  ({ succeeded: answer.succeeded, results: answer.results.map(resultOf) }) as unknown as TxnResult<Then, Else>
+
+const resultOf = (result: TxnCommand.Result): unknown => {
+  switch (result._tag) {
+    case "Put":
+      return { previous: RangeRequest.entriesOf(result.previous)[0] ?? null }
+    case "Deleted":
+      return { count: result.count, previous: RangeRequest.entriesOf(result.previous) }
+    case "Range":
+      return rangeResultOf(result)
+    case "Txn":
+      return txnResultOf(result)
+  }
+}

@@ -1,0 +1,99 @@
+/** The state of the key-value machine on one node, and how it becomes a snapshot. */
+import type { Structure } from "@effect-raft/core/StateMachine"
+import type { Entry } from "../store/Entry.ts"
+import { KvStore } from "../store/KvStore.ts"
+import type { Records } from "../store/Records.ts"
+import { Watches } from "../watch/Watches.ts"
+import * as KvSnapshot from "./KvSnapshot.ts"
+import * as RangeRequest from "./RangeRequest.ts"
+
+/**
+ * The state of the store, as `RaftNode.read` passes it. Values of `get` may be kept, but not changed.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export class KvState {
+  /** @internal Not replicated: this node's watches, with its history. They outlive a restore. */
+  readonly watches: Watches
+
+  /** @internal */
+  constructor(historyBytes: number) {
+    this.watches = new Watches(new KvStore(), historyBytes)
+  }
+
+  /** @internal */
+  get store(): KvStore {
+    return this.watches.store
+  }
+
+  /** The number of keys. */
+  get size(): number {
+    return this.store.current.size
+  }
+
+  /** The revision of the last write or deletion; 0 if there was none. */
+  get revision(): number {
+    return this.store.current.revision
+  }
+
+  get(key: string): Entry | undefined {
+    return this.store.current.get(key)
+  }
+
+  /** The size of all records, its limit, and the numbers of leases and of this node's watches. */
+  usage(): Record<"bytes" | "quotaBytes" | "leases" | "watches", number> {
+    const { current, leases, quotaBytes } = this.store
+    return { bytes: current.index.byteLength, quotaBytes, leases: leases.size, watches: this.watches.size }
+  }
+
+  /** @internal */
+  range({ revision = this.revision, ...request }: RangeRequest.RangeQuery): RangeRequest.RangeAnswer {
+    const records = this.watches.recordsAt(request.range, revision)
+    return records === undefined
+      ? { _tag: "NoHistory", oldest: this.watches.journal.oldestState, revision: this.revision }
+      : { _tag: "Entries", ...RangeRequest.read(records, request) }
+  }
+}
+
+export const structure: Structure<KvState> = {
+  snapshot: ({ store }) => {
+    const preamble = KvSnapshot.preambleOf(store)
+    return KvSnapshot.encodeSmall(store.current, preamble) ?? piecesOf(store, preamble)
+  },
+  digest: ({ store }) => {
+    const taken = store.fork()
+    return KvSnapshot.digest(taken.index, KvSnapshot.preambleOf(store), () => store.endFork(taken))
+  },
+  restore: ({ index }) => {
+    const reading = new KvSnapshot.Reading()
+    return {
+      add: (piece) => reading.add(piece),
+      finish: (state) => {
+        state.watches.restored(reading.finish(), index)
+        return state
+      }
+    }
+  }
+}
+
+/** The pieces can be read only once, because their memory is reused after that. */
+const piecesOf = (store: KvStore, preamble: Uint8Array): Iterable<Uint8Array> => {
+  const taken = store.fork()
+  let isRead = false
+  return {
+    [Symbol.iterator]: () => {
+      if (isRead) throw new Error("A snapshot is read once; take another one")
+      isRead = true
+      return readAndEnd(store, taken, preamble)
+    }
+  }
+}
+
+function* readAndEnd(store: KvStore, fork: Records, preamble: Uint8Array): Generator<Uint8Array> {
+  try {
+    yield* KvSnapshot.encode(fork, preamble)
+  } finally {
+    store.endFork(fork)
+  }
+}
