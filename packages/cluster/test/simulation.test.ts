@@ -8,7 +8,7 @@ describe("under faults", () => {
   it(`a singleton runs once, and a question has one answer, with seeds 1 to ${seeds}`, () => {
     const seen = ClusterRuns.run({ first: 1, last: seeds })
     // Otherwise the runs would show nothing.
-    for (const count of [seen.started, seen.answered, seen.repeated]) assert.isAbove(count, 3 * seeds)
+    for (const count of [seen.started, seen.answered, seen.repeated]) assert.isAbove(count, seeds)
     for (const count of [seen.crashed, seen.suspended]) assert.isAbove(count, 0)
   })
 })

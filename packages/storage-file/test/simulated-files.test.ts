@@ -32,7 +32,7 @@ describe("the simulator on the write-ahead log", () => {
     Effect.gen(function* () {
       const { counters } = yield* Simulate.simulate(Total, workload, {
         seed: 1,
-        runs: 24,
+        runs: 40,
         durationMillis: 5_000,
         operationsPerSecond: 50,
         disks: SimulatedFiles.make
