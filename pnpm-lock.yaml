@@ -215,9 +215,6 @@ importers:
         specifier: workspace:*
         version: link:../core
     devDependencies:
-      '@effect-raft/node':
-        specifier: workspace:*
-        version: link:../node
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing

@@ -105,11 +105,10 @@ export const make = (send: (message: Message.Envelope) => boolean): MaelstromTra
     }
   }
 
-  const receive = (from: string, body: Message.Body): string | undefined => {
-    const peer = from as NodeId
+  const receive = (peer: string, body: Message.Body): string | undefined => {
     // Before `open` and after the end, messages are ignored.
     if (station === undefined) return undefined
-    if (!station.peers.has(peer) || peer === station.nodeId) return `${from} is not a peer`
+    if (!station.peers.has(peer) || peer === station.nodeId) return `${peer} is not a peer`
     if (typeof body["introduction"] === "string") {
       const number = Number(body["number"])
       if (!(number > (received.get(peer) ?? 0))) return undefined
@@ -150,7 +149,7 @@ const problemOf = (message: RaftMessage): string | undefined => {
   return undefined
 }
 
-const nameTaken = (wanted: NodeId, present: NodeId): TransportError =>
+const nameTaken = (wanted: NodeId, current: NodeId): TransportError =>
   new TransportError({
-    reason: new ListenFailed({ address: wanted, detail: `this process already runs node ${present}` })
+    reason: new ListenFailed({ address: wanted, detail: `this process already runs node ${current}` })
   })
