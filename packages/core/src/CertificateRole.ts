@@ -3,6 +3,8 @@
  *
  * Each node checks it for what it receives at its own ports, before the request reaches the group. What nodes send each other needs the
  * role `node`. So the state machine knows nothing of roles. docs/guides/tls.md has a table of them.
+ *
+ * @since 0.1.0
  */
 import * as Context from "effect/Context"
 import * as Layer from "effect/Layer"
@@ -10,15 +12,30 @@ import * as Schema from "effect/Schema"
 
 const roles = ["reader", "writer", "operator", "node"] as const
 
-/** A role includes those before it. */
+/**
+ * A role includes those before it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const CertificateRole = Schema.Literals(roles)
 export type CertificateRole = typeof CertificateRole.Type
 
-/** Whether a client with `role` may do what needs the role `needed`. */
+/**
+ * Whether a client with `role` may do what needs the role `needed`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const includes = (role: CertificateRole, needed: CertificateRole): boolean =>
   roles.indexOf(role) >= roles.indexOf(needed)
 
-/** The names in a certificate, as in Node's `X509Certificate`. */
+/**
+ * The names in a certificate, as in Node's `X509Certificate`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Certificate {
   /** `OU=reader` and `CN=backup` in two lines, or in one with ` + ` between them. */
   readonly subject: string | undefined
@@ -26,7 +43,12 @@ export interface Certificate {
   readonly issuer: string
 }
 
-/** Finds the role in a certificate; `undefined` if it has none. */
+/**
+ * Finds the role in a certificate; `undefined` if it has none.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type RoleOf = (certificate: Certificate) => CertificateRole | undefined
 
 /**
@@ -52,6 +74,9 @@ export const RoleOf = Context.Reference<RoleOf>("@effect-raft/core/CertificateRo
  *   Layer.provide(CertificateRole.layer(({ subject = "" }) => (/^CN=n[123]$/m.test(subject) ? "node" : "reader")))
  * )
  * ```
+ *
+ * @category layers
+ * @since 0.1.0
  */
 export const layer = (roleOf: RoleOf): Layer.Layer<never> => Layer.succeed(RoleOf, roleOf)
 
@@ -59,6 +84,9 @@ export const layer = (roleOf: RoleOf): Layer.Layer<never> => Layer.succeed(RoleO
  * What the other end of a connection may do; `null`: nothing. `own` is the certificate of this end.
  *
  * If `own` has the role `node`, every other certificate needs a role. Otherwise one without a role may do everything.
+ *
+ * @category constructors
+ * @since 0.1.0
  */
 export const ofPeer = (
   certificate: Certificate | undefined,

@@ -4,6 +4,8 @@
  * There is one error type, `RaftError`, with a tagged `reason`, so that new reasons do not change signatures. Handle
  * one reason with `Effect.catchReason("RaftError", "NotLeader", ...)`. `outcome` says for every reason whether the
  * command may have taken effect.
+ *
+ * @since 0.1.0
  */
 import * as Schema from "effect/Schema"
 import { CertificateRole } from "./CertificateRole.ts"
@@ -14,7 +16,12 @@ import { NodeId } from "./internal/model/NodeId.ts"
 import { SessionId, show } from "./internal/model/SessionId.ts"
 import { Term } from "./internal/model/Term.ts"
 
-/** This node is not the leader, or is transferring its leadership. The call had no effect. */
+/**
+ * This node is not the leader, or is transferring its leadership. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class NotLeader extends Schema.TaggedError<NotLeader>()("NotLeader", {
   /** The leader, or the target of the transfer; `null` if this node does not know it. */
   leader: Schema.NullOr(NodeId),
@@ -31,6 +38,9 @@ export class NotLeader extends Schema.TaggedError<NotLeader>()("NotLeader", {
 /**
  * No leader accepted the call within `waitedMillis`. It had no effect. A stream ends with it when its node has had no
  * contact with a leader for that time.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class NoLeader extends Schema.TaggedError<NoLeader>()("NoLeader", {
   waitedMillis: Schema.Finite
@@ -43,6 +53,9 @@ export class NoLeader extends Schema.TaggedError<NoLeader>()("NoLeader", {
 /**
  * A stream has ended because its node has contact with a leader, but has not applied what was committed four election
  * timeouts ago. Continue at another node, or later.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class Lagging extends Schema.TaggedError<Lagging>()("Lagging", {
   appliedIndex: Schema.Natural,
@@ -57,6 +70,9 @@ export class Lagging extends Schema.TaggedError<Lagging>()("Lagging", {
 /**
  * The command was sent to a leader, but it is not known whether it is or will be committed: the leader stepped down, or
  * its reply was lost. The command may take effect at any time, or never.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("OutcomeUnknown", {
   /** Index and term of the command in that leader's log, if known. */
@@ -70,7 +86,12 @@ export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("Outcom
   }
 }
 
-/** A limit was reached. The call had no effect. Try again later. */
+/**
+ * A limit was reached. The call had no effect. Try again later.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
   /** The name of the limit. */
   bound: Schema.String,
@@ -81,7 +102,12 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
   }
 }
 
-/** The encoded command is larger than `maxCommandBytes`. The call had no effect. */
+/**
+ * The encoded command is larger than `maxCommandBytes`. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class CommandTooLarge extends Schema.TaggedError<CommandTooLarge>()("CommandTooLarge", {
   bytes: Schema.Natural,
   maxBytes: Schema.Natural
@@ -91,7 +117,12 @@ export class CommandTooLarge extends Schema.TaggedError<CommandTooLarge>()("Comm
   }
 }
 
-/** The command does not match the schema of the state machine. The call had no effect. */
+/**
+ * The command does not match the schema of the state machine. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class InvalidCommand extends Schema.TaggedError<InvalidCommand>()("InvalidCommand", {
   detail: Schema.String
 }) {
@@ -100,7 +131,12 @@ export class InvalidCommand extends Schema.TaggedError<InvalidCommand>()("Invali
   }
 }
 
-/** The certificate of the client does not allow the request. The call had no effect. */
+/**
+ * The certificate of the client does not allow the request. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class Forbidden extends Schema.TaggedError<Forbidden>()("Forbidden", {
   /** The role of the certificate; `null` if it has none. */
   role: Schema.NullOr(CertificateRole),
@@ -113,7 +149,12 @@ export class Forbidden extends Schema.TaggedError<Forbidden>()("Forbidden", {
   }
 }
 
-/** The leader rejected the membership change. The call had no effect. */
+/**
+ * The leader rejected the membership change. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class MembershipRejected extends Schema.TaggedError<MembershipRejected>()("MembershipRejected", {
   rejection: MembershipRejection
 }) {
@@ -122,7 +163,12 @@ export class MembershipRejected extends Schema.TaggedError<MembershipRejected>()
   }
 }
 
-/** The query does not match its schema, or the state machine does not support queries. */
+/**
+ * The query does not match its schema, or the state machine does not support queries.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class InvalidQuery extends Schema.TaggedError<InvalidQuery>()("InvalidQuery", {
   detail: Schema.String
 }) {
@@ -134,6 +180,9 @@ export class InvalidQuery extends Schema.TaggedError<InvalidQuery>()("InvalidQue
 /**
  * The answer to a remote client is larger than the node may send. With `isApplied` it is the reply to a command, which
  * took effect.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class AnswerTooLarge extends Schema.TaggedError<AnswerTooLarge>()("AnswerTooLarge", {
   bytes: Schema.Natural,
@@ -146,7 +195,12 @@ export class AnswerTooLarge extends Schema.TaggedError<AnswerTooLarge>()("Answer
   }
 }
 
-/** No node accepted the request of a remote client within `waitedMillis`. The call had no effect. */
+/**
+ * No node accepted the request of a remote client within `waitedMillis`. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable", {
   /** 0 if the nodes refuse the client or its request, so that a retry does not help. */
   waitedMillis: Schema.Finite,
@@ -163,6 +217,9 @@ export class Unreachable extends Schema.TaggedError<Unreachable>()("Unreachable"
  * The session was closed, has expired, or never existed. This call had no effect, but an earlier attempt with the
  * same command may have been applied before the session ended; then `outcome` is "unknown". Open another session.
  * Commands of the old session with an unknown outcome cannot be retried safely.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class SessionExpired extends Schema.TaggedError<SessionExpired>()("SessionExpired", {
   session: SessionId,
@@ -178,6 +235,9 @@ export class SessionExpired extends Schema.TaggedError<SessionExpired>()("Sessio
 /**
  * The client had already acknowledged this command: it was applied earlier, or never will be. A client must not
  * acknowledge a command that it may send again.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>()("AlreadyAcknowledged", {
   session: SessionId,
@@ -189,7 +249,12 @@ export class AlreadyAcknowledged extends Schema.TaggedError<AlreadyAcknowledged>
   }
 }
 
-/** Leadership was not transferred to `to`. No command is affected. */
+/**
+ * Leadership was not transferred to `to`. No command is affected.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class TransferFailed extends Schema.TaggedError<TransferFailed>()("TransferFailed", {
   to: Schema.NullOr(NodeId),
   detail: Schema.String,
@@ -202,7 +267,12 @@ export class TransferFailed extends Schema.TaggedError<TransferFailed>()("Transf
   }
 }
 
-/** The log no longer contains the requested entry. Its first entry is `firstHeld`. */
+/**
+ * The log no longer contains the requested entry. Its first entry is `firstHeld`.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
   requested: LogIndex,
   firstHeld: LogIndex
@@ -212,14 +282,24 @@ export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
   }
 }
 
-/** The node is shutting down or has stopped. The call had no effect. */
+/**
+ * The node is shutting down or has stopped. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ShuttingDown extends Schema.TaggedError<ShuttingDown>()("ShuttingDown", {}) {
   override get message() {
     return "The node is shutting down"
   }
 }
 
-/** The node stopped because its log could not be written or read. The call had no effect. */
+/**
+ * The node stopped because its log could not be written or read. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class StorageFailure extends Schema.TaggedError<StorageFailure>()("StorageFailure", {
   detail: Schema.String
 }) {
@@ -228,7 +308,12 @@ export class StorageFailure extends Schema.TaggedError<StorageFailure>()("Storag
   }
 }
 
-/** The node stopped because the state machine threw on a committed entry, as it would on every node. */
+/**
+ * The node stopped because the state machine threw on a committed entry, as it would on every node.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class MachineFailure extends Schema.TaggedError<MachineFailure>()("MachineFailure", {
   index: LogIndex,
   detail: Schema.String
@@ -241,6 +326,9 @@ export class MachineFailure extends Schema.TaggedError<MachineFailure>()("Machin
 /**
  * The command has a fencing token of a leader that was replaced since. It was not applied, and never will be. Stop the
  * task that the token belongs to: another node runs it now.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class StaleToken extends Schema.TaggedError<StaleToken>()("StaleToken", {
   token: Schema.Natural,
@@ -255,6 +343,9 @@ export class StaleToken extends Schema.TaggedError<StaleToken>()("StaleToken", {
 /**
  * The group does not run the version of the state machine that introduced this command, because some members still run
  * an older program. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("VersionNotActive", {
   /** The version that introduced the command. */
@@ -270,6 +361,9 @@ export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("Ve
 /**
  * The node stopped because the group uses a version of the state machine that this program does not support. The data
  * on disk is intact: start a newer program.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class ProgramTooOld extends Schema.TaggedError<ProgramTooOld>()("ProgramTooOld", {
   /** Where the version changed, or the last index of the snapshot with this version. */
@@ -283,7 +377,12 @@ export class ProgramTooOld extends Schema.TaggedError<ProgramTooOld>()("ProgramT
   }
 }
 
-/** The node stopped because its state differs from that of a majority. */
+/**
+ * The node stopped because its state differs from that of a majority.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiverged", {
   /** The states after this entry were compared. */
   index: LogIndex,
@@ -295,7 +394,12 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
   }
 }
 
-/** The node stopped because another process runs with its id, for example on a copy of its directory. */
+/**
+ * The node stopped because another process runs with its id, for example on a copy of its directory.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class DuplicateNode extends Schema.TaggedError<DuplicateNode>()("DuplicateNode", {
   detail: Schema.String
 }) {
@@ -304,7 +408,12 @@ export class DuplicateNode extends Schema.TaggedError<DuplicateNode>()("Duplicat
   }
 }
 
-/** The node stopped because an invariant of Raft does not hold: a bug, or forged messages. Please report it. */
+/**
+ * The node stopped because an invariant of Raft does not hold: a bug, or forged messages. Please report it.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class InvariantBroken extends Schema.TaggedError<InvariantBroken>()("InvariantBroken", {
   detail: Schema.String
 }) {
@@ -313,7 +422,12 @@ export class InvariantBroken extends Schema.TaggedError<InvariantBroken>()("Inva
   }
 }
 
-/** The reasons of a {@link RaftError}, to be told apart by `_tag`. */
+/**
+ * The reasons of a {@link RaftError}, to be told apart by `_tag`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export const RaftErrorReason = Schema.Union([
   NotLeader,
   NoLeader,
@@ -344,10 +458,20 @@ export const RaftErrorReason = Schema.Union([
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 
-/** Whether a command may have taken effect. `none`: it has not and will not. `unknown`: it may have, or may still. */
+/**
+ * Whether a command may have taken effect. `none`: it has not and will not. `unknown`: it may have, or may still.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Outcome = "none" | "unknown"
 
-/** The error of all calls. `reason` says what has happened, and `outcome` whether the command may have taken effect. */
+/**
+ * The error of all calls. `reason` says what has happened, and `outcome` whether the command may have taken effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class RaftError extends Schema.TaggedError<RaftError>()("RaftError", { reason: RaftErrorReason }) {
   override get message() {
     return this.reason.message
@@ -374,9 +498,19 @@ export class RaftError extends Schema.TaggedError<RaftError>()("RaftError", { re
   }
 }
 
-/** The message of anything that was thrown. Shortened, because it may contain a whole value, and is sent to callers. */
+/**
+ * The message of anything that was thrown. Shortened, because it may contain a whole value, and is sent to callers.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const messageOf = (thrown: unknown): string =>
   (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 2000)
 
-/** Creates a `RaftError` from its reason. */
+/**
+ * Creates a `RaftError` from its reason.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const fromReason = (reason: RaftErrorReason): RaftError => new RaftError({ reason })

@@ -65,7 +65,7 @@ describe("a store whose log begins after its snapshot", () => {
       const files = yield* withSnapshot
       const other = { ...owner, groupId: owner.groupId, clusterName: owner.clusterName }
       const header = SnapshotFormat.encodeHeader({
-        owner: { ...other, nodeId: "n9" as typeof owner.nodeId },
+        owner: { ...other, nodeId: "n9" },
         meta: snapshot.meta,
         salt: 7,
         chunkBytes: 64

@@ -27,13 +27,15 @@ export const textBytes = (value: string): number => 4 + toUtf8.encode(value).byt
 const scratch = new Uint8Array(8)
 const scratchView = new DataView(scratch.buffer)
 
-/** Fills bytes that have the exact size of the message. */
+/** Writes from `start` on. The bytes must have room for the message. */
 export class Writer {
-  private at = 0
+  /** The position of the next byte. */
+  at: number
   private readonly bytes: Uint8Array
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, start: number) {
     this.bytes = bytes
+    this.at = start
   }
 
   byte(value: number): void {
@@ -42,13 +44,13 @@ export class Writer {
 
   uint32(value: number): void {
     scratchView.setUint32(0, value, true)
-    for (let at = 0; at < 4; at++) this.byte(scratch[at]!)
+    this.store(4)
   }
 
   /** A natural number up to 2^53, as a float64. */
   natural(value: number): void {
     scratchView.setFloat64(0, value, true)
-    for (let at = 0; at < 8; at++) this.byte(scratch[at]!)
+    this.store(8)
   }
 
   /** UTF-8, preceded by its length. */
@@ -66,19 +68,28 @@ export class Writer {
     this.bytes.set(value, this.at)
     this.at += value.byteLength
   }
+
+  private store(count: number): void {
+    const { at: start, bytes } = this
+    for (let at = 0; at < count; at++) bytes[start + at] = scratch[at]!
+    this.at = start + count
+  }
 }
 
 /** Each method throws {@link MalformedMessage} if the message is too short or the field is invalid. */
 export class Reader {
-  private at = 0
+  private at: number
+  private readonly end: number
   private readonly bytes: Uint8Array
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, start: number, end: number) {
     this.bytes = bytes
+    this.at = start
+    this.end = Math.min(end, bytes.byteLength)
   }
 
   remaining(): number {
-    return this.bytes.byteLength - this.at
+    return this.end - this.at
   }
 
   byte(): number {

@@ -124,7 +124,8 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
 // --- encoding -----------------------------------------------------------------------------------------
 
 /**
- * Encodes a message. To save a copy, pass a `target` of exactly {@link encodedBytes} bytes, such as a view of a send buffer.
+ * Encodes a message into new bytes, and returns them. To save a copy, pass a `target` such as a send buffer, with room
+ * for {@link encodedBytes} bytes at `offset`; otherwise it throws a `RangeError`.
  *
  * @example
  * ```ts
@@ -142,9 +143,14 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
  */
 export const encode = (
   message: RaftMessage,
-  target: Uint8Array = new Uint8Array(encodedBytes(message))
+  target: Uint8Array = new Uint8Array(encodedBytes(message)),
+  offset = 0
 ): Uint8Array => {
-  write(new Writer(target), message)
+  const writer = new Writer(target, offset)
+  write(writer, message)
+  // A typed array ignores writes beyond its end.
+  if (writer.at > target.byteLength)
+    throw new RangeError(`the target has no room for the ${message._tag} message`)
   return target
 }
 
@@ -204,15 +210,20 @@ const encodeConfiguration = (writer: Writer, { configuration }: WithConfiguratio
 // --- decoding -----------------------------------------------------------------------------------------
 
 /**
- * Decodes exactly one message. Invalid bytes are safe: it returns a `MalformedMessage` and does not throw. Entries and
+ * Decodes the message that fills `bytes`, or the range from `start` to `end`.
+ * Invalid bytes are safe: it returns a `MalformedMessage` and does not throw. Entries and
  * commands are not copied, so `bytes` must not be overwritten afterwards if {@link holdsViews} is true.
  *
  * @category encoding
  * @since 0.1.0
  */
-export const decode = (bytes: Uint8Array): RaftMessage | MalformedMessage => {
+export const decode = (
+  bytes: Uint8Array,
+  start = 0,
+  end: number = bytes.byteLength
+): RaftMessage | MalformedMessage => {
   try {
-    const reader = new Reader(bytes)
+    const reader = new Reader(bytes, start, end)
     const message = decodeBody(reader)
     return reader.remaining() === 0
       ? message

@@ -11,7 +11,7 @@
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { clusterIdOf, defaultGroup, type GroupId, newStore } from "@effect-raft/core/Identity"
 import * as LogEntry from "@effect-raft/core/LogEntry"
-import { addToIndex, LogIndex, Term } from "@effect-raft/core/LogEntry"
+import { addToIndex, type LogIndex, type Term } from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

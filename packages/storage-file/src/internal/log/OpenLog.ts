@@ -6,7 +6,7 @@
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { HardState, LogExtent, StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
-import { type LogIndex } from "@effect-raft/core/LogEntry"
+import type { LogIndex } from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import type * as Scope from "effect/Scope"

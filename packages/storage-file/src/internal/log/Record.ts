@@ -327,7 +327,7 @@ const fieldsOf = (file: Uint8Array, at: number, header: RecordHeader): Omit<Writ
 
 const readVote = (file: Uint8Array, at: number, header: RecordHeader): NodeId => {
   const start = at + recordHeaderBytes + bytesBeforeVote(header)
-  return new TextDecoder().decode(file.subarray(start, start + header.voteBytes)) as NodeId
+  return new TextDecoder().decode(file.subarray(start, start + header.voteBytes))
 }
 
 const readBase = (file: Uint8Array, at: number): EntryId => {

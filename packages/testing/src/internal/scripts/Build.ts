@@ -24,7 +24,7 @@ export const logBase = ({ index, term }: Place): LogEntry.EntryId => ({
   term: term as Term
 })
 
-export const id = (name: string): NodeId => name as NodeId
+export const id = (name: string): NodeId => name
 
 /** `n1` to `n<count>`, the first `voters` of which vote. */
 export const membership = (options: { readonly voters: number; readonly learners?: number }): Membership => {

@@ -149,6 +149,11 @@ export class FrameReader {
     return this.bytes.subarray(this.at, this.frameEnd)
   }
 
+  /** Lets `decode` read the rest of the current frame in place. */
+  decoded<A>(decode: (bytes: Uint8Array, start: number, end: number) => A): A {
+    return decode(this.bytes, this.advance(this.remaining()), this.frameEnd)
+  }
+
   byte(): number {
     return this.view.getUint8(this.advance(1))
   }

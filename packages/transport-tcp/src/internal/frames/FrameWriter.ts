@@ -59,10 +59,14 @@ export class FrameWriter {
     this.at = this.buffer.writeUInt32LE(value, this.at)
   }
 
-  /** Returns the next bytes of the current frame, for the caller to fill. */
-  claim(bytes: number): Uint8Array {
+  /** Lets `encode` write the next `bytes` bytes of the current frame in place. */
+  encoded<A>(
+    value: A,
+    bytes: number,
+    encode: (value: A, target: Uint8Array, offset: number) => unknown
+  ): void {
+    encode(value, this.buffer, this.at)
     this.at += bytes
-    return new Uint8Array(this.buffer.buffer, this.buffer.byteOffset + this.at - bytes, bytes)
   }
 
   /** Bytes, preceded by their length. */

@@ -12,14 +12,14 @@ export const encodedBytes = (message: RaftMessage.RaftMessage): number =>
 export const encode = (writer: FrameWriter, message: RaftMessage.RaftMessage, channel = 0): void => {
   const bytes = RaftMessage.encodedBytes(message)
   writer.begin(frameType, bytes, channel)
-  RaftMessage.encode(message, writer.claim(bytes))
+  writer.encoded(message, bytes, RaftMessage.encode)
 }
 
 /** Reads the current frame, and keeps its buffer if the message needs it. Returns a `MalformedFrame` instead of throwing it. */
 export const decode = (reader: FrameReader): RaftMessage.RaftMessage | MalformedFrame => {
   if (reader.type !== frameType)
     return new MalformedFrame({ detail: `a frame of unknown type ${reader.type}` })
-  const message = RaftMessage.decode(reader.raw(reader.remaining()))
+  const message = reader.decoded(RaftMessage.decode)
   if (message._tag === "MalformedMessage") return new MalformedFrame({ detail: message.detail })
   if (RaftMessage.holdsViews(message)) reader.keep()
   return message
