@@ -287,7 +287,7 @@ export type BackupHeader = typeof BackupHeader.Type
 export const formatVersion = 1
 
 /** The length of the magic bytes, the version and the length of the header. */
-export const prefixBytes = 16
+const prefixBytes = 16
 export const digestBytes = 32
 export const lengthBytes = 4
 /** The length of the contents of the end. */
@@ -295,7 +295,7 @@ export const totalBytes = 8
 /** The largest piece. A reader holds about one piece in memory. */
 export const maxPieceBytes = 1024 * 1024
 /** The largest header, which contains the membership. */
-export const maxHeaderBytes = 1024 * 1024
+const maxHeaderBytes = 1024 * 1024
 
 const magic = new TextEncoder().encode("raft-bak")
 
@@ -303,7 +303,7 @@ const codec = Schema.fromJsonString(Schema.toCodecJson(BackupHeader))
 const encodeJson = Schema.encodeSync(codec)
 
 /** Decodes the JSON of a header. */
-export const decodeHeader = Schema.decodeUnknownEffect(codec)
+const decodeHeader = Schema.decodeUnknownEffect(codec)
 
 /** Encodes the prefix and the header. */
 export const encodeHeader = (header: BackupHeader): Uint8Array => {

@@ -14,7 +14,7 @@ import * as Workload from "./Workload.ts"
 import { findContradiction } from "./Zones.ts"
 
 export { Unknown } from "./Model.ts"
-export type { Model, Need, Part } from "./Model.ts"
+export type { Model } from "./Model.ts"
 export type { DeadEnd } from "./Search.ts"
 
 /**
@@ -134,8 +134,7 @@ const checkTimes = (operations: ReadonlyArray<Operation<unknown, unknown>>): voi
 }
 
 /** Decides one part of a history: first tries the fast proof that no order exists, then searches for one. */
-
-export const decide = <State, Input, Output>(
+const decide = <State, Input, Output>(
   model: Model<State, Input, Output>,
   operations: ReadonlyArray<Operation<Input, Output>>,
   maxSteps: number
