@@ -19,6 +19,8 @@ import * as Schedule from "effect/Schedule"
 import * as Ports from "../src/cluster/Ports.ts"
 
 const { machine } = KvMachine.internals
+const start = (options: Raft.Options) => Raft.make(machine, options)
+const Raw = Context.Service<Effect.Success<ReturnType<typeof start>>>("test/Raw")
 const ids = ["n1", "n2", "n3"] as const
 const rounds = 100
 const callsOfRound = 100
@@ -41,7 +43,7 @@ const startAll = Effect.gen(function* () {
     ids,
     (nodeId, i) =>
       Layer.build(
-        Raft.layer(machine, { nodeId, members }).pipe(
+        Layer.effect(Raw, start({ nodeId, members })).pipe(
           Layer.provide(TcpClientServer.layer({ listen: clients[i]! })),
           Layer.provide(MemoryStorage.layer),
           Layer.provide(TcpTransport.layer({ listen: addresses[i]! }))
@@ -56,15 +58,15 @@ const startAll = Effect.gen(function* () {
     ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
   const lonely = yield* Layer.build(
-    Raft.layer(machine, { nodeId: ids[0], members: membersAt(6) }).pipe(
+    Layer.effect(Raw, start({ nodeId: ids[0], members: membersAt(6) })).pipe(
       Layer.provide(MemoryStorage.layer),
       Layer.provide(TcpTransport.layer({ listen: addresses[6]! }))
     )
   )
   return {
-    rafts: nodes.map((node) => Context.get(node, machine.Raft)),
+    rafts: nodes.map((node) => Context.get(node, Raw)),
     kv: Context.get(client, Kv),
-    lonely: Context.get(lonely, machine.Raft)
+    lonely: Context.get(lonely, Raw)
   }
 })
 
@@ -74,10 +76,7 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
     const value = Uint8Array.of(1)
     yield* kv.put("first", value)
     const put = { _tag: "Put", key: "k", value }
-    const callsOf = (raft: (typeof machine.Raft)["Service"]) => [
-      raft.propose(put),
-      raft.read(() => undefined)
-    ]
+    const callsOf = (raft: (typeof Raw)["Service"]) => [raft.propose(put), raft.read(() => undefined)]
     const served: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
       kv.put("k", value),
       kv.get("k"),

@@ -2,7 +2,7 @@
  * The patterns of the lecture, each asserted: what the wrong version shows, what the right one does, and in
  * which (virtual) time.
  */
-import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -304,15 +304,15 @@ describe("13 Start and applyCh", () => {
 
   it.effect("a command that an isolated leader started is replaced", () =>
     Effect.gen(function* () {
-      const cluster = yield* TestCluster.make(Start.Register, { size: 3, seed: "1" })
+      const cluster = yield* RaftTest.make(Start.Register)
       const deposed = yield* cluster.awaitLeader()
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== deposed)
-      cluster.network.isolate(deposed)
+      yield* cluster.isolate(deposed)
       // The second command gets the index at which the next leader puts its first, after its no-op.
       const lost = yield* cluster.drive(
-        Effect.forEach(["a", "b"], (command) => Start.start([cluster.raft(deposed)], command))
+        Effect.forEach(["a", "b"], (command) => Start.start([cluster.node(deposed)], command))
       )
-      const leader = cluster.raft(yield* cluster.awaitLeader({ among: others }))
+      const leader = cluster.node(yield* cluster.awaitLeader({ among: others }))
       const kept = yield* cluster.drive(Start.start([leader], "c"))
       assert.strictEqual(kept.index, lost[1]!.index)
       const outcomes = Effect.forEach([...lost, kept], (started) => Start.isCommitted(leader, started))

@@ -14,7 +14,7 @@ const { machine, methodsAt } = ClusterMachine.internals
 
 it.effect("a runner that is cut off from the majority stops its singleton before another one starts it", () =>
   Effect.gen(function* () {
-    const cluster = yield* TestCluster.make(machine, { size: 3, seed: "1" })
+    const cluster = yield* TestCluster.make({ machine }, { size: 3, seed: "1" })
     // The runners leave in an orderly way, which takes time.
     const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
       Effect.ignore(cluster.drive(Scope.close(opened, Exit.void), { within: "1 minute" }))

@@ -9,7 +9,7 @@
  */
 export { toConfig } from "./internal/MachineLayers.ts"
 export * as Raft from "./internal/Raft.ts"
-export type { Consistency, MachineClass, RaftStartError } from "./internal/Raft.ts"
+export type { Consistency, RaftStartError } from "./internal/Raft.ts"
 export * as Session from "./internal/Session.ts"
 export type { Action, KeepSnapshotPiece, Persist, SendWhenDurable } from "./internal/consensus/Action.ts"
 export * as Configurations from "./internal/consensus/Configurations.ts"

@@ -17,7 +17,7 @@ import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation
 import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
 import * as TraceEvent from "../src/internal/trace/TraceEvent.ts"
 import { Journal } from "./cluster/Journal.ts"
-import * as ReducerMachine from "./ReducerMachine.ts"
+import * as ReducerMachine from "./fixtures/ReducerMachine.ts"
 
 const workload = <View>(): Workload<string, View> => ({
   next: ({ client, count }) => ({ _tag: "Propose", command: `${client}.${count}` })

@@ -2,13 +2,10 @@
  * The interface of state machines: what the reducer form guarantees, what the contract detects, and the types of
  * `Counter.Raft`.
  */
-import { assert, describe, expectTypeOf, it } from "@effect/vitest"
-import type * as Effect from "effect/Effect"
+import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import type * as Raft from "../src/internal/Raft.ts"
-import type { RaftError } from "../src/RaftError.ts"
 import * as MachineContract from "@effect-raft/testing/internal/contracts/MachineContract"
-import * as ReducerMachine from "./ReducerMachine.ts"
+import * as ReducerMachine from "./fixtures/ReducerMachine.ts"
 
 const CounterCommand = Schema.TaggedUnion({ Increment: { by: Schema.Int }, Reset: {} })
 
@@ -109,26 +106,5 @@ describe("codecs", () => {
     const copy = first.slice()
     Counter.machine.command.encode({ _tag: "Increment", by: 999_999 })
     assert.deepStrictEqual(first, copy)
-  })
-})
-
-describe("types", () => {
-  type CounterRaft = (typeof Counter.Raft)["Service"]
-
-  it("Counter.Raft is typed by the machine", () => {
-    expectTypeOf<CounterRaft>().toEqualTypeOf<
-      Raft.Raft<
-        { readonly _tag: "Increment"; readonly by: number } | { readonly _tag: "Reset" },
-        number,
-        number
-      >
-    >()
-    expectTypeOf<ReturnType<CounterRaft["propose"]>>().toEqualTypeOf<Effect.Effect<number, RaftError>>()
-    expectTypeOf<Parameters<CounterRaft["propose"]>[0]["_tag"]>().toEqualTypeOf<"Increment" | "Reset">()
-  })
-
-  it("Counter.Raft has the name of the class in its service key", () => {
-    expectTypeOf<Effect.Services<typeof Counter.Raft>>().toEqualTypeOf<Counter>()
-    assert.strictEqual(Counter.Raft.key, "test/Counter/Raft")
   })
 })

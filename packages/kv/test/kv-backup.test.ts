@@ -2,7 +2,7 @@
 import { createServer } from "node:http"
 import * as Backup from "@effect-raft/core/Backup"
 import { fromReason, NoLeader } from "@effect-raft/core/RaftError"
-import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as Machine from "@effect-raft/core/internal/model/Machine"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

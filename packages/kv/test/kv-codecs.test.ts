@@ -1,5 +1,5 @@
 /** The binary form of commands and replies, invalid bytes, and the limits of keys. */
-import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as Machine from "@effect-raft/core/internal/model/Machine"
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"

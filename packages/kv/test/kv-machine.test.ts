@@ -1,5 +1,5 @@
 /** The key-value machine: replies compared with a plain Map, the contract of state machines, and snapshots. */
-import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as Machine from "@effect-raft/core/internal/model/Machine"
 import * as StateMachineContract from "@effect-raft/testing/internal/contracts/MachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"

@@ -14,9 +14,7 @@ import * as Fixture from "./support/Fixture.ts"
 
 /** A cluster whose nodes provide `Kv`. */
 const start = Effect.gen(function* () {
-  const cluster = Fixture.typed(
-    yield* TestCluster.make(KvMachine.internals.machine, { size: 3, seed: "leases" })
-  )
+  const cluster = Fixture.typed(yield* TestCluster.make(KvMachine.internals, { size: 3, seed: "leases" }))
   for (const nodeId of cluster.nodeIds)
     yield* Layer.build(
       Layer.provide(

@@ -15,7 +15,7 @@ const mebibyte = 1024 * 1024
 const start = Effect.gen(function* () {
   const config = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
   const cluster = Fixture.typed(
-    yield* TestCluster.make(KvMachine.internals.machine, { size: 3, seed: "quota", config })
+    yield* TestCluster.make(KvMachine.internals, { size: 3, seed: "quota", config })
   )
   const small = yield* cluster.awaitLeader()
   const [large, unset] = cluster.nodeIds.filter((nodeId) => nodeId !== small) as [NodeId, NodeId]

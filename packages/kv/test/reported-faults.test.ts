@@ -1,7 +1,7 @@
 /**
  * What went wrong in other stores, according to public bug reports, tried here. Each test names one or two of them.
  */
-import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as Machine from "@effect-raft/core/internal/model/Machine"
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -2,7 +2,7 @@
  * The simulator on the write-ahead log: whole clusters of nodes on files that lose and tear writes, and fail. All
  * checks pass, all kinds of failures occur, and a seed gives the same run again.
  */
-import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as Machine from "../../core/test/fixtures/MachineClass.ts"
 import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"

@@ -55,7 +55,7 @@ export const cases = <Self, Name extends string, State, Command, Methods>(
 ): ReadonlyArray<ContractCase<Command>> =>
   MachineContract.cases.map(({ check, name }) => ({
     name,
-    check: (commands) => check(machine.internals.machine.machine, commands as ReadonlyArray<Tagged>)
+    check: (commands) => check(machine.internals.machine, commands as ReadonlyArray<Tagged>)
   }))
 
 /**

@@ -9,7 +9,6 @@ import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransp
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
 import * as Feed from "../../core/test/client/Feed.ts"
 import { assert, describe, it } from "@effect/vitest"
-import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
@@ -51,10 +50,15 @@ const startNode = Effect.fnUntraced(function* (
   opened: Opened
 ) {
   const scope = yield* Scope.fork(yield* Effect.scope)
-  const layer = Raft.layer(Feed.Feed, { nodeId, members, config: { electionTimeoutMillis: 1000 } }).pipe(
-    Layer.provide([Layer.succeed(RaftTransport, transport), MemoryStorage.layer])
+  const services = yield* Layer.buildWithScope(
+    Layer.merge(Layer.succeed(RaftTransport, transport), MemoryStorage.layer),
+    scope
   )
-  const { clientService } = Context.get(yield* Layer.buildWithScope(layer, scope), Feed.Feed.Raft)
+  const { clientService } = yield* Raft.make(Feed.Feed.machine, {
+    nodeId,
+    members,
+    config: { electionTimeoutMillis: 1000 }
+  }).pipe(Effect.provide(services), Scope.provide(scope))
   const accept: RaftClientService["Service"]["accept"] = (options) => {
     const connection = clientService.accept(options)
     return {

@@ -69,7 +69,7 @@ const rows: ReadonlyArray<Row> = [
     title: "commits/s in memory, 256 in flight",
     case: cases.inMemory,
     figure: "perSecond",
-    subject: "codec by hand"
+    subject: "sent once"
   }
 ]
 

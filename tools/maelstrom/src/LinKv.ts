@@ -1,9 +1,8 @@
 /**
  * The store of Maelstrom's lin-kv workload. Every request gets exactly one answer.
  */
-import type { Consistency, Raft } from "@effect-raft/core/internal/Raft"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Effect from "effect/Effect"
 import * as HashMap from "effect/HashMap"
 import * as Option from "effect/Option"
@@ -15,51 +14,36 @@ export interface LinKv {
 }
 
 export const make = (options: {
-  readonly raft: Raft<LinKvCommand, LinKvReply, LinKvState>
+  readonly machine: LinKvMachine["Service"]
   /** With "stale" the store is not linearizable, and a test must detect that. */
-  readonly consistency: Consistency
+  readonly consistency: StateMachine.Consistency
 }): LinKv => {
-  const { raft, consistency } = options
-
-  const read = (key: string) =>
-    Effect.map(
-      raft.read((state) => HashMap.get(state, key), { consistency }),
-      Option.match({
-        onNone: () => absent(key),
-        onSome: (text): Message.Reply => ({ type: "read_ok", value: Message.toValue(text) })
-      })
-    )
-
-  const write = (command: LinKvCommand) =>
-    Effect.map(raft.propose(command), (reply) => describe(command, reply))
-
-  return {
-    answer: (request) =>
-      Effect.catch(request.type === "read" ? read(request.key) : write(toCommand(request)), (error) =>
-        Effect.succeed(failure(error))
-      )
+  const { machine, consistency } = options
+  const answer = (request: Message.Request) => {
+    const { key } = request
+    switch (request.type) {
+      case "read":
+        return Effect.map(machine.Read({ key }, { consistency }), (text): Message.Reply =>
+          text === null ? absent(key) : { type: "read_ok", value: Message.toValue(text) }
+        )
+      case "write":
+        return Effect.as(machine.Write({ key, value: request.value }), { type: "write_ok" } as const)
+      case "cas": {
+        const { from, to, create_if_not_exists: createIfAbsent = false } = request
+        return machine.CompareAndSet({ key, from, to, createIfAbsent }).pipe(
+          Effect.as<Message.Reply>({ type: "cas_ok" }),
+          Effect.catchTag("Mismatch", ({ found }) =>
+            Effect.succeed(found === null ? absent(key) : different(key, found))
+          )
+        )
+      }
+    }
   }
+  return { answer: (request) => Effect.catch(answer(request), (error) => Effect.succeed(failure(error))) }
 }
 
-const toCommand = (request: Exclude<Message.Request, { readonly type: "read" }>): LinKvCommand => {
-  if (request.type === "write") return { _tag: "Write", key: request.key, value: request.value }
-  const { key, from, to, create_if_not_exists: createIfAbsent = false } = request
-  return { _tag: "CompareAndSet", key, from, to, createIfAbsent }
-}
-
-const describe = (command: LinKvCommand, reply: LinKvReply): Message.Reply => {
-  switch (reply._tag) {
-    case "Written":
-      return { type: command._tag === "Write" ? "write_ok" : "cas_ok" }
-    case "Absent":
-      return absent(command.key)
-    case "Different":
-      return Message.error(
-        Message.preconditionFailed,
-        `the key ${excerpt(command.key)} has the value ${excerpt(reply.found)}`
-      )
-  }
-}
+const different = (key: string, found: string): Message.Reply =>
+  Message.error(Message.preconditionFailed, `the key ${excerpt(key)} has the value ${excerpt(found)}`)
 
 const absent = (key: string): Message.Reply =>
   Message.error(Message.keyDoesNotExist, `the key ${excerpt(key)} has no value`)
@@ -71,57 +55,31 @@ const excerptLength = 60
 const excerpt = (text: string): string =>
   text.length > excerptLength ? `${text.slice(0, excerptLength)}…` : text
 
-// Keys and values are canonical JSON texts.
-
-export const LinKvCommand = Schema.TaggedUnion({
-  Write: { key: Schema.String, value: Schema.String },
-  /** `createIfAbsent`: also writes if the key does not exist. */
-  CompareAndSet: {
-    key: Schema.String,
-    from: Schema.String,
-    to: Schema.String,
-    createIfAbsent: Schema.Boolean
+/** Keys and values are canonical JSON texts. */
+export class LinKvMachine extends StateMachine.Service<LinKvMachine>()("effect-raft/maelstrom/LinKv", {
+  state: Schema.HashMap(Schema.String, Schema.String),
+  initial: HashMap.empty(),
+  commands: {
+    Write: {
+      payload: { key: Schema.String, value: Schema.String },
+      apply: (state, { key, value }) => ({ state: HashMap.set(state, key, value) })
+    },
+    CompareAndSet: {
+      payload: { key: Schema.String, from: Schema.String, to: Schema.String, createIfAbsent: Schema.Boolean },
+      error: Schema.TaggedStruct("Mismatch", { found: Schema.NullOr(Schema.String) }),
+      apply: (state, { createIfAbsent, from, key, to }) => {
+        const found = Option.getOrNull(HashMap.get(state, key))
+        return found === from || (found === null && createIfAbsent)
+          ? { state: HashMap.set(state, key, to) }
+          : { error: { _tag: "Mismatch", found } }
+      }
+    }
+  },
+  queries: {
+    Read: {
+      payload: { key: Schema.String },
+      success: Schema.NullOr(Schema.String),
+      read: (state, { key }) => Option.getOrNull(HashMap.get(state, key))
+    }
   }
-})
-export type LinKvCommand = typeof LinKvCommand.Type
-
-export const LinKvReply = Schema.TaggedUnion({
-  Written: {},
-  /** Nothing was changed: the key does not exist. */
-  Absent: {},
-  /** Nothing was changed: the key has the value `found`. */
-  Different: { found: Schema.String }
-})
-export type LinKvReply = typeof LinKvReply.Type
-
-const State = Schema.HashMap(Schema.String, Schema.String)
-export type LinKvState = typeof State.Type
-
-interface Applied {
-  readonly state: LinKvState
-  readonly reply: LinKvReply
-}
-
-const apply = (state: LinKvState, command: LinKvCommand): Applied => {
-  if (command._tag === "Write") return write(state, command.key, command.value)
-  const { key, from, to, createIfAbsent } = command
-  const found = Option.getOrUndefined(HashMap.get(state, key))
-  if (found === from || (found === undefined && createIfAbsent)) return write(state, key, to)
-  return { state, reply: found === undefined ? { _tag: "Absent" } : { _tag: "Different", found } }
-}
-
-const write = (state: LinKvState, key: string, value: string): Applied => ({
-  state: HashMap.set(state, key, value),
-  reply: { _tag: "Written" }
-})
-
-/** The state machine; `LinKvMachine.Raft` is the service of its node. */
-export class LinKvMachine extends Machine.Service<LinKvMachine>()("effect-raft/maelstrom/LinKv", {
-  command: LinKvCommand,
-  reply: LinKvReply,
-  make: Machine.reducer<LinKvCommand, LinKvReply, LinKvState, unknown>({
-    state: State,
-    initial: HashMap.empty(),
-    apply
-  })
 }) {}

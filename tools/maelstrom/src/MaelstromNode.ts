@@ -5,7 +5,7 @@
  * The first message is `init`, with the names of all nodes; earlier requests are refused. Requests of clients run concurrently,
  * at most {@link maxRequests} at a time.
  */
-import type { Consistency } from "@effect-raft/core/internal/Raft"
+import type { Consistency } from "@effect-raft/core/StateMachine"
 import type * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

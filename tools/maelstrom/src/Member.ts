@@ -2,10 +2,10 @@
  * The Raft node of a Maelstrom process, which starts after `init`.
  */
 import * as NodePath from "node:path"
-import * as Raft from "@effect-raft/core/internal/Raft"
+import type { Consistency } from "@effect-raft/core/StateMachine"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
+import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as Context from "effect/Context"
@@ -31,7 +31,7 @@ export interface MemberOptions {
   readonly send: (message: Message.Envelope) => boolean
   /** Each node uses a directory in it; in memory if it is missing. */
   readonly directory: string | undefined
-  readonly consistency: Raft.Consistency
+  readonly consistency: Consistency
   readonly electionTimeoutMillis: number
   readonly heartbeatIntervalMillis: number
   readonly requestTimeoutMillis: number
@@ -39,25 +39,31 @@ export interface MemberOptions {
 
 /** Starts the node. It stops when the Scope closes. */
 export const make = Effect.fnUntraced(function* (options: MemberOptions) {
-  const { init, send, directory, consistency, ...config } = options
+  const { init, send, directory, consistency } = options
   const { receive, transport } = MaelstromTransport.make(send)
   const context = yield* Layer.build(
-    Raft.layer(LinKvMachine, {
+    LinKvMachine.layer({
+      // Maelstrom retries by itself, and expects an answer within its own timeout.
+      exactlyOnce: false,
       clusterName: "maelstrom",
       nodeId: init.node_id,
       // On this network, the address of a node is its name.
       members: Object.fromEntries(init.node_ids.map((id) => [id, id])),
-      config
+      config: {
+        electionTimeout: options.electionTimeoutMillis,
+        heartbeatInterval: options.heartbeatIntervalMillis,
+        requestTimeout: options.requestTimeoutMillis
+      }
     }).pipe(
       Layer.provide(Layer.succeed(RaftTransport, transport)),
-      Layer.provide(directory === undefined ? MemoryStorage.layer : filesBelow(directory))
+      Layer.provide(directory === undefined ? RaftStorage.layerMemory : filesBelow(directory))
     )
   )
-  const raft = Context.get(context, LinKvMachine.Raft)
+  const raft = Context.get(context, LinKvMachine.Node)
   return {
     nodeId: raft.nodeId,
     nodeIds: init.node_ids,
-    store: LinKv.make({ raft, consistency }),
+    store: LinKv.make({ machine: Context.get(context, LinKvMachine), consistency }),
     receive,
     failure: raft.failure
   } satisfies Member

@@ -5,19 +5,20 @@ import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
-import { type KvCommand, KvMachine } from "@effect-raft/kv/KvMachine"
+import { type KvCommand } from "@effect-raft/kv/KvMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as HttpServer from "effect/http/HttpServer"
 import * as Fixture from "../../../../packages/kv/test/support/Fixture.ts"
+import * as Context from "effect/Context"
 
 export const nodeId = "n1"
 export const member = { id: nodeId, address: "127.0.0.1:7001" }
 
 /** The service below the methods, which sends a command with a given session and sequence number. */
-export const Raw = KvMachine.internals.machine.Raft
+export const Raw = Context.Service<Fixture.Raft>("test/Raw")
 
 /** The node, with small files. It takes a snapshot after every 20 entries, and keeps 5 of them in its log. */
 export const layer = (directory: string) =>
@@ -25,11 +26,14 @@ export const layer = (directory: string) =>
     Layer.provideMerge(Kv.layer),
     Layer.provideMerge(Layer.unwrap(Effect.map(Raw, (raft) => Fixture.layerOn(() => raft)))),
     Layer.provideMerge(
-      Raft.layer(KvMachine.internals.machine, {
-        nodeId,
-        members: { [nodeId]: member.address },
-        config: ResolvedConfig.make({ snapshotEveryEntries: 20, snapshotTrailingEntries: 5 })
-      })
+      Layer.effect(
+        Raw,
+        Raft.make(Fixture.machine, {
+          nodeId,
+          members: { [nodeId]: member.address },
+          config: ResolvedConfig.make({ snapshotEveryEntries: 20, snapshotTrailingEntries: 5 })
+        })
+      )
     ),
     Layer.provide(FileStorage.layer({ directory, segmentBytes: 4096 })),
     Layer.provide(RaftTransport.layerMemory),

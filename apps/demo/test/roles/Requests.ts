@@ -64,7 +64,7 @@ export interface HttpQuestion {
 }
 
 const command = { _tag: "Put", key: "k", value: new Uint8Array(1) }
-const put = KvMachine.internals.machine.machine.command.encode(command)
+const put = KvMachine.internals.machine.command.encode(command)
 
 const json = (body: unknown) => ({ type: "application/json", body: JSON.stringify(body) })
 

@@ -12,7 +12,8 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as References from "effect/References"
 import * as Schema from "effect/Schema"
-import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
+import { type Machine, restoration } from "@effect-raft/core/internal/model/Machine"
 import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
@@ -148,26 +149,29 @@ const simulate = (
     const clock = yield* Clock.Clock
     const nowMillis = () => clock.currentTimeMillisUnsafe()
     const { delayMillis, electionTimeoutMillis, heartbeatIntervalMillis, loss, size } = settings
-    const cluster = yield* TestCluster.make(Words, {
-      size,
-      seed,
-      trace: false,
-      network: {
-        ...reliable,
-        requestDelayMillis: delayMillis,
-        replyDelayMillis: delayMillis,
-        requestLoss: loss,
-        replyLoss: loss,
-        inOrder: true
-      },
-      config: { electionTimeoutMillis, heartbeatIntervalMillis },
-      observe: () => tracerOf(recorder, nowMillis),
-      observeNetwork: (event) => {
-        const key = `${event.from}>${event.to} ${event.number}`
-        if (event._tag === "Sent") recorder.sent(event.atMillis, key, event)
-        else recorder.ended(event.atMillis, key, { isLost: event._tag === "Lost" })
+    const cluster = yield* TestCluster.make(
+      { machine },
+      {
+        size,
+        seed,
+        trace: false,
+        network: {
+          ...reliable,
+          requestDelayMillis: delayMillis,
+          replyDelayMillis: delayMillis,
+          requestLoss: loss,
+          replyLoss: loss,
+          inOrder: true
+        },
+        config: { electionTimeoutMillis, heartbeatIntervalMillis },
+        observe: () => tracerOf(recorder, nowMillis),
+        observeNetwork: (event) => {
+          const key = `${event.from}>${event.to} ${event.number}`
+          if (event._tag === "Sent") recorder.sent(event.atMillis, key, event)
+          else recorder.ended(event.atMillis, key, { isLost: event._tag === "Lost" })
+        }
       }
-    })
+    )
     const partition = (apart: ReadonlyArray<NodeId>) =>
       Effect.sync(() => {
         cluster.network.partition([apart])
@@ -221,15 +225,21 @@ const tracerOf = (recorder: Recorder<string>, nowMillis: () => number): RaftTrac
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
+const count = BinaryCodec.fromSchema(Schema.Int)
+
 /** A machine whose commands are words, and whose state is their number. */
-class Words extends Machine.Service<Words>()("recording/Words", {
-  command: Schema.String,
-  reply: Schema.Int,
-  // As plain text, so that the recording can show a command without the machine's schema.
-  commandCodec: { encode: (word) => encoder.encode(word), decode: (bytes) => decoder.decode(bytes) },
-  make: Machine.reducer<string, number, number, number>({
-    state: Schema.Int,
-    initial: 0,
-    apply: (count) => ({ state: count + 1, reply: count + 1 })
-  })
-}) {}
+const machine: Machine<string, number, number> = {
+  name: "recording/Words",
+  // As plain text, so that the recording can show a command without a schema.
+  command: { encode: (word) => encoder.encode(word), decode: (bytes) => decoder.decode(bytes) },
+  reply: count,
+  make: () => {
+    let words = 0
+    return {
+      apply: () => ++words,
+      view: () => words,
+      snapshot: () => [count.encode(words)],
+      restore: () => restoration((snapshot) => void (words = count.decode(snapshot)))
+    }
+  }
+}

@@ -35,7 +35,7 @@ const stores = Layer.mergeAll(
 type Services = Layer.Success<typeof stores>
 
 const start = Effect.fnUntraced(function* (seed: string) {
-  const cluster = yield* TestCluster.make(machine, { size: 3, seed })
+  const cluster = yield* TestCluster.make({ machine }, { size: 3, seed })
   // Closing a process takes time, which passes only if the test advances it.
   const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
     Effect.ignore(cluster.drive(Scope.close(opened, Exit.void), { within: "1 minute" }))

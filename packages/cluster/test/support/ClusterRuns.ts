@@ -236,7 +236,7 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
     // Locks rely on clocks that run at most 1 % fast.
     const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }
     const { failure } = Simulation.run(
-      machine,
+      { machine },
       {
         next: ({ client, count }) => ({
           _tag: "Propose",

@@ -15,7 +15,6 @@ import * as BinaryCodec from "../BinaryCodec.ts"
 import type { ClientOptions } from "../RaftConfig.ts"
 import { fromReason, type RaftError } from "../RaftError.ts"
 import type * as RaftNode from "../RaftNode.ts"
-import * as MachineClass from "./MachineClass.ts"
 import * as Raft from "./Raft.ts"
 import * as RaftClient from "./RaftClient.ts"
 import * as Session from "./Session.ts"
@@ -30,7 +29,7 @@ import * as Memory from "./machine/Memory.ts"
 import * as Methods from "./machine/Methods.ts"
 import { toNumbers } from "./machine/Settings.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
-import { CommandFailed } from "./model/Machine.ts"
+import { CommandFailed, type RemoteMachine } from "./model/Machine.ts"
 import { ResolvedConfig } from "./model/ResolvedConfig.ts"
 import { encodeReply } from "./node/Replica.ts"
 import { clientAttribute } from "./server/ClientService.ts"
@@ -42,7 +41,7 @@ type ExactlyOnce = Pick<RaftNode.Options, "exactlyOnce">
 
 /** What the testing kit needs of a class. */
 export interface Internals<Methods> {
-  readonly machine: RaftClient.RemoteMachineClass<object, Tagged, Reply, History<unknown>, Tagged, Uint8Array>
+  readonly machine: RemoteMachine<Tagged, Reply, History<unknown>, Tagged, Uint8Array>
   /** The methods through the node that `raft` returns. It is asked for each call, because in a test nodes restart. */
   readonly methodsAt: (
     raft: () => UntypedRaft,
@@ -86,7 +85,7 @@ export const make = (name: string, definition: Implementation.AnyDefinition) => 
     )
 
   const internals: Internals<unknown> = {
-    machine: MachineClass.makeClass(implementation.machine),
+    machine: implementation.machine,
     methodsAt: (raft, options = {}) => Effect.map(accessAt(implementation, raft, options), methodsOf),
     nodeOf: (raft) => nodeOf(implementation, raft, raft.propose),
     resultOf: implementation.resultOf,

@@ -1,10 +1,8 @@
 /**
  * The service of a node, below the typed methods of a `StateMachine`.
  */
-import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { RaftClientListener, type RaftClientService } from "./ports/RaftClientTransport.ts"
@@ -14,11 +12,10 @@ import * as LogSummary from "./LogSummary.ts"
 import type { ResolvedConfig } from "./model/ResolvedConfig.ts"
 import * as RaftOptions from "./RaftOptions.ts"
 import type { Options } from "./RaftOptions.ts"
-import type { RaftStorage } from "./ports/RaftStorage.ts"
-import type { RaftTransport } from "./ports/RaftTransport.ts"
 import * as Proposals from "./calls/Proposals.ts"
 import * as Reads from "./calls/Reads.ts"
 import * as LeadershipTransfer from "./consensus/LeadershipTransfer.ts"
+import type { Consistency } from "./machine/Definition.ts"
 import type { EntryId } from "./model/LogEntry.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
 import type { Machine } from "./model/Machine.ts"
@@ -42,28 +39,7 @@ export type { Waiting } from "./node/RunningNode.ts"
 export type { Options } from "./RaftOptions.ts"
 export { Health, RaftStatus, Role } from "./model/RaftStatus.ts"
 
-/** A class of `Machine.Service`: it describes a state machine and provides the key of the service that replicates it. */
-export interface MachineClass<Self, Command, Reply, View> {
-  new (_: never): object
-  readonly machine: Machine<Command, Reply, View>
-  /** `yield* KvMachine.Raft` returns the node's {@link Raft} service with the types of this state machine. */
-  readonly Raft: Context.Service<Self, Raft<Command, Reply, View>>
-}
-
-/** How recent the state must be that a read sees. */
-export type Consistency =
-  /**
-   * Sees all writes that were acknowledged on any node before the read began. Costs a quorum round, but no disk
-   * write.
-   */
-  | "linearizable"
-  /**
-   * Like "linearizable" if clocks differ by at most `maxClockDriftPercent`, but a leader with a lease needs no quorum
-   * round. Without a lease (`leaseReads` is off, or this node is not the leader) it is the same as "linearizable".
-   */
-  | "lease"
-  /** Sees the entries that this node has applied, which may be old. Costs nothing. */
-  | "stale"
+export type { Consistency }
 
 /** The result of `readStale`. */
 export interface StaleRead<A> {
@@ -165,9 +141,6 @@ export interface Raft<Command, Reply, View> {
    */
   readonly changes: Stream.Stream<RaftStatus, RaftError>
 
-  /** The leader as far as this node knows, now and after every change; `null` at the end. Fails like `changes`. */
-  readonly leader: Stream.Stream<NodeId | null, RaftError>
-
   /** The attributes that a peer sent when it connected, such as the URL of its HTTP API, or this node's own. */
   readonly attributesOf: (nodeId: NodeId) => Readonly<Record<string, string>>
 
@@ -193,18 +166,11 @@ export type RaftStartError = StartError
 
 /**
  * Starts a node that replicates the state machine. Requires a `RaftTransport` and a `RaftStorage`. If it is also provided with a
- * listener for remote clients, such as `TcpClientServer`, that listener serves them. When the layer's Scope closes, the
+ * listener for remote clients, such as `TcpClientServer`, that listener serves them. When the Scope closes, the
  * node stops and answers all pending calls.
  *
  * Several groups, each with its own `groupId`, can share transport, storage and listener.
  */
-export const layer = <Self, Command, Reply, View>(
-  machineClass: MachineClass<Self, Command, Reply, View>,
-  options: Options
-): Layer.Layer<Self, RaftStartError, RaftTransport | RaftStorage> =>
-  Layer.effect(machineClass.Raft, make(machineClass.machine, options))
-
-/** Like `layer`, until the Scope closes. */
 export const make = Effect.fnUntraced(function* <Command, Reply, View>(
   machine: Machine<Command, Reply, View>,
   options: Options
@@ -329,10 +295,6 @@ const serviceOf = <Command, Reply, View>(
     status: Effect.sync(() => statusOf(Node.statusOf(node.state(), node.stopped() !== undefined))),
     log: Effect.sync(() => LogSummary.of(node.state())),
     changes,
-    leader: changes.pipe(
-      Stream.map((now) => now.leader),
-      Stream.changes
-    ),
     attributesOf: (id) => (id === nodeId ? attributes : node.attributesOf(id)),
     waiting: Effect.sync(node.waiting),
     clientService: ClientService.make({ machine, node, clusterName, groupId, nodeId, config, streams }),

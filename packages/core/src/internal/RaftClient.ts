@@ -7,14 +7,11 @@
  *
  * Interruption ends only the wait: a command that was already sent may still be applied.
  */
-import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as MutableRef from "effect/MutableRef"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
-import type { MachineClass } from "./Raft.ts"
 import { type QueryConsistency, RaftClientTransport } from "./ports/RaftClientTransport.ts"
 import { type ClientOptions, InvalidOptions } from "../RaftConfig.ts"
 import type { RaftError } from "../RaftError.ts"
@@ -22,7 +19,6 @@ import * as Requests from "./client/Requests.ts"
 import * as Router from "./client/Router.ts"
 import * as Subscriptions from "./client/Subscriptions.ts"
 import { ClusterId } from "./model/ClusterIdentity.ts"
-import type { RemoteMachine } from "./model/Machine.ts"
 import { ClusterName, GroupId } from "./model/NodeId.ts"
 import type { SessionOperations } from "./sessions/SessionOperations.ts"
 
@@ -89,13 +85,6 @@ export const optionNames: ReadonlyArray<keyof Options> = [
   "queryAt"
 ]
 
-/** Provides the client of `machine` as the service `machine.Client`. */
-export const layer = <Self, Command, Reply, View, Query, Answer>(
-  machine: RemoteMachineClass<Self, Command, Reply, View, Query, Answer>,
-  options: Options
-): Layer.Layer<ClientOf<Self>, InvalidOptions, RaftClientTransport> =>
-  Layer.effect(machine.Client, make(machine.machine, options))
-
 /** Creates a client that is closed with the Scope. It connects with the first call. */
 export const make = <Command, Reply, Query, Answer>(
   machine: Requests.Codecs<Command, Reply, Query, Answer>,
@@ -157,20 +146,3 @@ const decodeName = <A>(option: string, schema: Schema.ConstraintDecoder<A>, valu
     Schema.decodeUnknownEffect(schema)(value),
     (error) => new InvalidOptions({ option, detail: `invalid value "${value}": ${error.message}` })
   )
-
-/** Represents the {@link RaftClient} of a state machine in the requirements of an effect. */
-export interface ClientOf<Self> {
-  readonly "~effect-raft/ClientOf": Self
-}
-
-/** A {@link MachineClass} that also provides the key of the client service for other processes. */
-export interface RemoteMachineClass<Self, Command, Reply, View, Query, Answer> extends MachineClass<
-  Self,
-  Command,
-  Reply,
-  View
-> {
-  readonly machine: RemoteMachine<Command, Reply, View, Query, Answer>
-  /** `yield* Counter.Client` returns the {@link RaftClient} with the types of this state machine. */
-  readonly Client: Context.Service<ClientOf<Self>, RaftClient<Command, Reply, Query, Answer>>
-}

@@ -7,15 +7,20 @@ import type { RaftStartError } from "../../src/internal/Raft.ts"
 import * as RaftClient from "../../src/internal/RaftClient.ts"
 import { RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import type { InvalidOptions } from "../../src/RaftConfig.ts"
-import * as RaftServer from "../../src/internal/RaftServer.ts"
+import { clientAttribute } from "../../src/internal/server/ClientService.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { type ClusterOptions, clusterTestOf } from "../cluster/ClusterTest.ts"
 import { Tally } from "./Tally.ts"
+import type { RemoteMachineClass } from "../fixtures/MachineClass.ts"
 
 export type TallyCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
-export type TallyClient = (typeof Tally.Client)["Service"]
+type TallyQuery = Parameters<NonNullable<typeof Tally.machine.queries>["query"]["encode"]>[0]
+
+export type TallyClient = Effect.Success<
+  ReturnType<typeof RaftClient.make<string, number, TallyQuery, number>>
+>
 
 /** Remote access to the nodes of a cluster. */
 export interface RemoteAccess<Client = TallyClient> {
@@ -56,9 +61,7 @@ export const addressOf = (nodeId: NodeId) => `clients-${nodeId}`
 
 /** Tests on clusters of a machine whose nodes all accept clients. */
 export const clientTestOf =
-  <Self, Command, Reply, View, Query, Answer>(
-    machine: RaftClient.RemoteMachineClass<Self, Command, Reply, View, Query, Answer>
-  ) =>
+  <Command, Reply, View, Query, Answer>(machine: RemoteMachineClass<Command, Reply, View, Query, Answer>) =>
   <E>(
     name: string,
     options: ClusterOptions,
@@ -69,15 +72,15 @@ export const clientTestOf =
   ): void =>
     clusterTestOf(machine)(
       name,
-      { ...options, attributesOf: (nodeId) => RaftServer.attributes(addressOf(nodeId)) },
+      { ...options, attributesOf: (nodeId) => ({ [clientAttribute]: addressOf(nodeId) }) },
       (cluster) => Effect.flatMap(remoteAccessTo(machine, cluster), (remote) => body(cluster, remote))
     )
 
 /** A test on a cluster of tallies. */
 export const clientTest = clientTestOf(Tally)
 
-const remoteAccessTo = <Self, Command, Reply, View, Query, Answer>(
-  { machine }: RaftClient.RemoteMachineClass<Self, Command, Reply, View, Query, Answer>,
+const remoteAccessTo = <Command, Reply, View, Query, Answer>(
+  { machine }: RemoteMachineClass<Command, Reply, View, Query, Answer>,
   cluster: TestCluster.Cluster<Command, Reply, View>
 ): Effect.Effect<RemoteAccess<RaftClient.RaftClient<Command, Reply, Query, Answer>>, never, Scope.Scope> =>
   Effect.gen(function* () {

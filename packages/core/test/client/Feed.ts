@@ -1,6 +1,6 @@
 /** A state machine with subscriptions: it keeps all commands, and each is an item for its subscribers. */
 import * as Schema from "effect/Schema"
-import * as Machine from "../../src/internal/MachineClass.ts"
+import * as Machine from "../fixtures/MachineClass.ts"
 import { type Instance, restoration, type Subscription } from "../../src/internal/model/Machine.ts"
 
 const utf8 = new TextEncoder()

@@ -1,6 +1,6 @@
 /** The state machine of the client tests: it counts, and has queries. */
 import * as Schema from "effect/Schema"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
 export class Tally extends ReducerMachine.Service<Tally>()("test/Tally", {
   command: Schema.String.check(Schema.isMaxLength(20_000)),

@@ -4,13 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { ClientAnswer, ClientRequest, Room } from "../../src/RaftClientTransport.ts"
 import { Overloaded } from "../../src/RaftError.ts"
-import * as RaftServer from "../../src/internal/RaftServer.ts"
+import { clientAttribute } from "../../src/internal/server/ClientService.ts"
 import { leaderOf } from "../../src/internal/consensus/NodeState.ts"
 import { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { Term } from "../../src/internal/model/Term.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 import { addressOf, clientTest, clientTestOf, type TallyCluster } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 
@@ -203,7 +203,7 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const leaderAt = RaftServer.addressOf(cluster.raft(follower).attributesOf(leader))
+      const leaderAt = cluster.raft(follower).attributesOf(leader)[clientAttribute]
       assert.isDefined(leaderAt)
       assert.strictEqual(cluster.raft(follower).clientService.handshake().leaderAt, leaderAt)
       assert.isNull(cluster.raft(leader).clientService.handshake().leaderAt)

@@ -5,7 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import * as RaftClient from "../../src/internal/RaftClient.ts"
 import { RaftClientListener, RaftClientTransport } from "../../src/RaftClientTransport.ts"
-import * as RaftServer from "../../src/internal/RaftServer.ts"
+import { clientAttribute } from "../../src/internal/server/ClientService.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -25,7 +25,7 @@ it.effect("the commands of remote clients succeed while the leader is stopped", 
         seed,
         // A command takes four milliseconds, so a few are always in progress.
         network: { ...LinkFaults.reliable, requestDelayMillis: [2, 2], replyDelayMillis: [2, 2] },
-        attributesOf: (nodeId) => RaftServer.attributes(addressOf(nodeId))
+        attributesOf: (nodeId) => ({ [clientAttribute]: addressOf(nodeId) })
       }).pipe(
         Effect.provideService(RaftClientListener, {
           address: null,

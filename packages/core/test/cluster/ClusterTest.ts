@@ -8,7 +8,7 @@ import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import type { MachineClass } from "../../src/internal/Raft.ts"
+import type { Machine } from "../../src/internal/model/Machine.ts"
 import { Journal } from "./Journal.ts"
 
 export type ClusterOptions = Omit<TestCluster.Options, "seed">
@@ -28,7 +28,7 @@ export const virtually = <A, E>(seed: string, body: Effect.Effect<A, E, Scope.Sc
 
 /** Tests on clusters of a machine. */
 export const clusterTestOf =
-  <Self, Command, Reply, View>(machine: MachineClass<Self, Command, Reply, View>) =>
+  <Command, Reply, View>(machine: { readonly machine: Machine<Command, Reply, View> }) =>
   <E>(
     name: string,
     options: ClusterOptions,

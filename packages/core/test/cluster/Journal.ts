@@ -3,7 +3,7 @@
  * what was applied, in which order, and how often.
  */
 import * as Schema from "effect/Schema"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
 export class Journal extends ReducerMachine.Service<Journal>()("test/Journal", {
   command: Schema.String,

@@ -9,7 +9,7 @@ import * as Scheduler from "effect/Scheduler"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as Machine from "../../src/internal/MachineClass.ts"
+import * as Machine from "../fixtures/MachineClass.ts"
 import * as Transition from "../../src/internal/consensus/Transition.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
@@ -21,7 +21,7 @@ const firstIndex = LogIndex.plus(LogIndex.zero, 1)
 const ending = <A>(call: Effect.Effect<A, RaftError>): Effect.Effect<string> =>
   Effect.match(call, { onFailure: (error) => error.reason._tag, onSuccess: () => "value" })
 
-type Calls = Readonly<Record<"propose" | "read" | "committed" | "changes" | "leader", Fiber.Fiber<string>>>
+type Calls = Readonly<Record<"propose" | "read" | "committed" | "changes", Fiber.Fiber<string>>>
 
 /** One waiting call of each kind. */
 const callsAt = (cluster: JournalCluster, nodeId: NodeId) =>
@@ -33,8 +33,7 @@ const callsAt = (cluster: JournalCluster, nodeId: NodeId) =>
       propose: yield* start(raft.propose("waiting")),
       read: yield* start(raft.read((journal) => journal.length)),
       committed: yield* start(Stream.runDrain(raft.committed({ from: firstIndex }))),
-      changes: yield* start(Stream.runDrain(raft.changes)),
-      leader: yield* start(Stream.runDrain(raft.leader))
+      changes: yield* start(Stream.runDrain(raft.changes))
     } satisfies Calls
   })
 
@@ -67,8 +66,7 @@ clusterTest("shutdown answers every call, without time passing", { size: 3 }, (c
       propose: "OutcomeUnknown",
       read: "ShuttingDown",
       committed: "ShuttingDown",
-      changes: "value",
-      leader: "value"
+      changes: "value"
     })
   })
 )
@@ -99,8 +97,7 @@ clusterTest("a crash answers every call, without time passing", { size: 3 }, (cl
       propose: "OutcomeUnknown",
       read: "ShuttingDown",
       committed: "ShuttingDown",
-      changes: "value",
-      leader: "value"
+      changes: "value"
     })
   })
 )
@@ -116,8 +113,7 @@ clusterTest("a failed disk ends every call with StorageFailure", { size: 3 }, (c
       propose: "OutcomeUnknown",
       read: "StorageFailure",
       committed: "StorageFailure",
-      changes: "StorageFailure",
-      leader: "StorageFailure"
+      changes: "StorageFailure"
     })
     const raft = cluster.raft(leader)
     assert.strictEqual(yield* ending(raft.failure), "StorageFailure")
@@ -152,8 +148,7 @@ clusterTest(
         propose: "OutcomeUnknown",
         read: "waits",
         committed: "waits",
-        changes: "waits",
-        leader: "waits"
+        changes: "waits"
       })
       cluster.network.rejoin(leader)
       yield* cluster.awaitLeader()
@@ -273,8 +268,7 @@ clusterTest(
       assert.deepInclude(endings(calls), {
         read: "InvariantBroken",
         committed: "InvariantBroken",
-        changes: "InvariantBroken",
-        leader: "InvariantBroken"
+        changes: "InvariantBroken"
       })
     })
 )

@@ -4,7 +4,7 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
-import * as Machine from "../../src/internal/MachineClass.ts"
+import * as Machine from "../fixtures/MachineClass.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clusterTestOf, virtually } from "./ClusterTest.ts"
 

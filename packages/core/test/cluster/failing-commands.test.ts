@@ -9,7 +9,7 @@ import * as Stream from "effect/Stream"
 import * as Session from "../../src/internal/Session.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import { clusterTestOf } from "./ClusterTest.ts"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
 /** An account that must not be overdrawn, but whose handler does not check that. */
 class Account extends ReducerMachine.Service<Account>()("test/Account", {

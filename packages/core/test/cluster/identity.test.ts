@@ -16,6 +16,7 @@ import * as Raft from "../../src/internal/Raft.ts"
 import { RaftTransport } from "../../src/RaftTransport.ts"
 import { type ClusterOptions, clusterTest, type JournalCluster } from "./ClusterTest.ts"
 import { Journal } from "./Journal.ts"
+import { RaftStorage } from "../../src/RaftStorage.ts"
 
 const id = (name: string) => NodeId.make(name)
 const [n1, n2, n3, n4] = [id("n1"), id("n2"), id("n3"), id("n4")] as const
@@ -225,9 +226,12 @@ optionsTest(
 
 /** A cluster of one node in the network of `cluster`. */
 const startAlone = (cluster: JournalCluster, nodeId: NodeId) =>
-  Layer.build(Raft.layer(Journal, { nodeId, clusterName: "test", ...membersNamed(nodeId) })).pipe(
-    Effect.provide(Layer.merge(Layer.succeed(RaftTransport, cluster.network.transport), MemoryStorage.layer)),
-    Effect.map((services) => Context.get(services, Journal.Raft))
+  Raft.make(Journal.machine, { nodeId, clusterName: "test", ...membersNamed(nodeId) }).pipe(
+    Effect.provideService(RaftTransport, cluster.network.transport),
+    Effect.provideServiceEffect(
+      RaftStorage,
+      Effect.map(Layer.build(MemoryStorage.layer), Context.get(RaftStorage))
+    )
   )
 
 optionsTest(

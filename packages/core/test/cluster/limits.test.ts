@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 import { clusterTest, clusterTestOf } from "./ClusterTest.ts"
 import type { JournalCluster } from "./ClusterTest.ts"
 

@@ -9,7 +9,7 @@ import type * as Scope from "effect/Scope"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
 /** Each command is kept with the version that was in force; an upgrade adds an item. */
 const common = {

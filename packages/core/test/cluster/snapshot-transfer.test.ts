@@ -5,7 +5,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as Machine from "../../src/internal/MachineClass.ts"
+import * as Machine from "../fixtures/MachineClass.ts"
 import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"

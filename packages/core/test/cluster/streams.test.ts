@@ -102,7 +102,13 @@ clusterTest("leader emits the present leader and then every change", { size: 3 }
     const observer = cluster.nodeIds[0]!
     const seen: Array<NodeId | null> = []
     yield* Effect.forkScoped(
-      Stream.runForEach(cluster.raft(observer).leader, (leader) => Effect.sync(() => seen.push(leader))),
+      Stream.runForEach(
+        cluster.raft(observer).changes.pipe(
+          Stream.map(({ leader }) => leader),
+          Stream.changes
+        ),
+        (leader) => Effect.sync(() => seen.push(leader))
+      ),
       { startImmediately: true }
     )
     const first = yield* cluster.awaitLeader()

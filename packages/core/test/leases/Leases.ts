@@ -1,7 +1,7 @@
 /** A state machine with leases: clients acquire, renew and release resources, and a lease ends without a renewal. */
 import * as Schema from "effect/Schema"
 import { hasLeaseEnded } from "../../src/internal/model/Machine.ts"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
 /** `holder` is new for each acquisition, so a late copy of a command has no effect on a later lease. */
 const asked = { resource: Schema.String, holder: Schema.String }

@@ -141,7 +141,7 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
   const seen: Seen = { turns: 0, leaders: 0, refusedTokens: 0, changes: 0, gaps: 0 }
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
     const plan = DrawPlan.draw(String(seed), { durationMillis: 4_000 })
-    const { failure } = Simulation.run(Turns.internals.machine, workload, plan, {}, alongside(seen))
+    const { failure } = Simulation.run(Turns.internals, workload, plan, {}, alongside(seen))
     if (failure !== undefined)
       throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
   }

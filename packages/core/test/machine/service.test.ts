@@ -195,7 +195,7 @@ describe("the service of a state machine", () => {
       version: 1,
       upgrade: (count) => Math.max(0, count)
     }) {}
-    const { machine } = Stock.internals.machine
+    const { machine } = Stock.internals
     const instance = machine.make()
     const query = machine.queries!.query.encode({ _tag: "Count" })
     const request = RemoteStreams.request.encode({ _tag: "Answers", after: -1, query })

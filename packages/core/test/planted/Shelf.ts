@@ -3,7 +3,7 @@
  * there before, so that two nodes whose states differ soon answer differently.
  */
 import * as Schema from "effect/Schema"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
 const Text = Schema.NullOr(Schema.String)
 

@@ -22,7 +22,7 @@ import * as Session from "../../src/internal/Session.ts"
 import type { SessionRecord } from "../../src/internal/sessions/SessionRecord.ts"
 import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
-import * as ReducerMachine from "../ReducerMachine.ts"
+import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 import { Journal } from "../cluster/Journal.ts"
 
 const limits = { timeoutMillis: 4_000, maxReplies: 4, maxReplyBytes: 1_000 }

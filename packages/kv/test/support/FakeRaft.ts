@@ -25,7 +25,7 @@ import * as Fixture from "./Fixture.ts"
 import { KvMachine } from "../../src/KvMachine.ts"
 import * as References from "effect/References"
 
-type Raft = (typeof KvMachine.internals.machine.Raft)["Service"]
+type Raft = Fixture.Raft
 
 const limits = { timeoutMillis: 60_000, maxReplies: 256, maxReplyBytes: 64 * 1024 }
 
@@ -49,7 +49,7 @@ export interface FakeRaft {
 /** `historyBytes` limits the history of the machine. */
 export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const { internals } = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const { machine } = internals.machine
+  const { machine } = internals
   const instance = machine.make()
   const nodeId = NodeId.make(name)
   const failure = Deferred.makeUnsafe<never, RaftError>()
@@ -161,7 +161,6 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     }),
     // Otherwise `LeaseExpiry` would read the state too.
     changes: Stream.empty,
-    leader: Stream.sync(() => fake.leader),
     attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}),
     waiting: Effect.succeed({ proposals: 0, reads: 0, forwarded: 0 }),
     clientService: {

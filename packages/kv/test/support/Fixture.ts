@@ -15,7 +15,7 @@ import * as KvClient from "../../src/KvClient.ts"
 const { internals } = KvMachine
 
 /** The codecs of the machine, and `make` for a copy as a node uses it. */
-export const { machine } = internals.machine
+export const { machine } = internals
 
 /** The success of a command, or the fields of its error. */
 export interface Reply {
@@ -48,7 +48,7 @@ export const watchRequest = (
 /** A copy of the machine. */
 export const make = (historyBytes?: number) => {
   const defined = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const instance = defined.internals.machine.machine.make()
+  const instance = defined.internals.machine.make()
   return {
     ...instance,
     apply: (command: KvCommand, meta: ApplyMeta) => replyOf(command, instance.apply(command, meta)),
@@ -77,3 +77,6 @@ export const typed = (cluster: Cluster<Tagged, Encoded, History<unknown>>) => ({
 /** `Kv` through the HTTP API. */
 export const overHttp = (options: KvClient.Options) =>
   Layer.fresh(Layer.provide(Kv.layer, KvClient.layer(options)))
+
+/** The service of a node below the methods. */
+export type Raft = ReturnType<Parameters<typeof internals.methodsAt>[0]>

@@ -211,13 +211,7 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
     const drawn = DrawPlan.draw(String(seed), { durationMillis: 10_000, operationsPerSecond: 5 })
     // Leases rely on clocks that run at most 1 % fast.
     const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }
-    const { failure } = Simulation.run(
-      KvMachine.internals.machine,
-      workload,
-      plan,
-      {},
-      alongside(seen, plan.seed)
-    )
+    const { failure } = Simulation.run(KvMachine.internals, workload, plan, {}, alongside(seen, plan.seed))
     if (failure !== undefined)
       throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
   }

@@ -1,5 +1,5 @@
 /** Random commands, reads, snapshots and restores of the machine, compared with the `StoreModel`. */
-import * as Machine from "@effect-raft/core/internal/MachineClass"
+import * as Machine from "@effect-raft/core/internal/model/Machine"
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert } from "@effect/vitest"
 import type { KvCommand } from "../../src/KvMachine.ts"

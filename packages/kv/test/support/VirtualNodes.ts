@@ -15,7 +15,7 @@ import * as Fixture from "./Fixture.ts"
 /** Starts three nodes whose history takes at most `historyBytes`. */
 export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: number) {
   const machine = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const cluster = yield* TestCluster.make(machine.internals.machine, { size: 3, seed })
+  const cluster = yield* TestCluster.make(machine.internals, { size: 3, seed })
   const clients = yield* MemoryClientTransport.make
   const scope = yield* Effect.scope
   const listeners = new Map<NodeId, Scope.Closeable>()

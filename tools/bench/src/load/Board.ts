@@ -1,17 +1,10 @@
 /** A state machine for subscribers: a command is an item of 100 bytes for one of them, or for all. */
-import * as Machine from "@effect-raft/core/internal/MachineClass"
-import type { Instance } from "@effect-raft/core/internal/MachineClass"
-import type { BinaryCodec } from "@effect-raft/core/BinaryCodec"
+import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
+import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 
 /** The command for all subscribers. */
 export const everyone = -1
-
-/** A 32-bit number, little-endian. */
-export const numberCodec: BinaryCodec<number> = {
-  encode: (value) => Uint8Array.of(value, value >> 8, value >> 16, value >> 24),
-  decode: (bytes) => bytes[0]! | (bytes[1]! << 8) | (bytes[2]! << 16) | (bytes[3]! << 24)
-}
 
 const itemBytes = 100
 
@@ -31,51 +24,58 @@ interface Subscriber {
   readonly onReady: () => void
 }
 
-const make = (): Instance<number, number, number> => {
-  const subscribers = new Map<number, Subscriber>()
-  let applied = 0
-  const give = (subscriber: Subscriber | undefined, item: Uint8Array) => {
-    if (subscriber === undefined) return
-    if (subscriber.waiting.length >= maxWaiting) {
-      counts.missed += 1
-      return
-    }
-    subscriber.waiting.push(item)
-    subscriber.onReady()
+type Subscribers = Map<number, Subscriber>
+
+const give = (subscriber: Subscriber | undefined, item: Uint8Array) => {
+  if (subscriber === undefined) return
+  if (subscriber.waiting.length >= maxWaiting) {
+    counts.missed += 1
+    return
   }
-  return {
-    apply: (to) => {
-      const item = new Uint8Array(itemBytes)
-      if (to === everyone) for (const subscriber of subscribers.values()) give(subscriber, item)
-      else give(subscribers.get(to), item)
-      return ++applied
-    },
-    view: () => subscribers.size,
-    snapshot: () => [],
-    restore: () => ({ add: () => undefined, finish: () => undefined }),
-    subscribe: (request, onReady) => {
-      const number = numberCodec.decode(request)
-      const subscriber: Subscriber = { waiting: [], onReady }
-      subscribers.set(number, subscriber)
-      return {
-        next: () => {
-          const item = subscriber.waiting.shift()
-          if (item !== undefined) counts.sent += 1
-          return item
-        },
-        // After a lost connection, the subscriber may have come back before this.
-        close: () => {
-          if (subscribers.get(number) === subscriber) subscribers.delete(number)
+  subscriber.waiting.push(item)
+  subscriber.onReady()
+}
+
+/** Nothing is replicated: subscribers belong to their node. */
+const state: StateMachine.Structure<Subscribers> = {
+  snapshot: () => [],
+  restore: () => ({ add: () => undefined, finish: (current) => current })
+}
+
+export class Board extends StateMachine.Service<Board>()("bench/Board", {
+  state,
+  initial: () => new Map(),
+  commands: {
+    Post: {
+      payload: { to: Schema.Int },
+      apply: (subscribers, { to }) => {
+        const item = new Uint8Array(itemBytes)
+        if (to === everyone) for (const subscriber of subscribers.values()) give(subscriber, item)
+        else give(subscribers.get(to), item)
+        return { state: subscribers }
+      }
+    }
+  },
+  streams: {
+    Items: {
+      payload: { number: Schema.Int },
+      success: Schema.Uint8Array,
+      codecs: { success: BinaryCodec.bytes },
+      open: (subscribers, { number }, onReady) => {
+        const subscriber: Subscriber = { waiting: [], onReady }
+        subscribers.set(number, subscriber)
+        return {
+          next: () => {
+            const item = subscriber.waiting.shift()
+            if (item !== undefined) counts.sent += 1
+            return item
+          },
+          // After a lost connection, the subscriber may have come back before this.
+          close: () => {
+            if (subscribers.get(number) === subscriber) subscribers.delete(number)
+          }
         }
       }
     }
   }
-}
-
-export class Board extends Machine.Service<Board>()("bench/Board", {
-  command: Schema.Int,
-  reply: Schema.Int,
-  commandCodec: numberCodec,
-  replyCodec: numberCodec,
-  make
 }) {}

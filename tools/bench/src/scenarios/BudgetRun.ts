@@ -39,7 +39,7 @@ export const budget: Scenario = {
         })
       )
     }
-    if (isChosen(inMemory)) yield* inTurns(bench, [Core.byHand(bench, inMemory.inFlight)])
+    if (isChosen(inMemory)) yield* inTurns(bench, [Core.sentOnce(bench, inMemory.inFlight)])
     return (
       `etcd ${etcdVersion}, Node ${process.versions.node}, ${Os.availableParallelism()} cores; ` +
       `medians of ${bench.rounds} × ${bench.seconds} s.`

@@ -2,12 +2,8 @@
  * The core alone: three nodes in one process, on the network and the storage in memory, so that nothing is
  * measured but the rules, the actor and what stands around it. One operation is one entry and one answer.
  *
- * The machine is a counter: with a codec written by hand, with that of its Schema, and as the service that programs use,
- * whose commands are applied exactly once by default.
+ * The machine is a counter.
  */
-import type { BinaryCodec } from "@effect-raft/core/BinaryCodec"
-import * as Raft from "@effect-raft/core/internal/Raft"
-import * as Machine from "@effect-raft/core/internal/MachineClass"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -38,54 +34,17 @@ export const core: Scenario = {
     )
 }
 
-export const byHand = (bench: Bench, inFlight: number): Variant<BenchFailed, never> => ({
-  subject: "codec by hand",
+export const sentOnce = (bench: Bench, inFlight: number): Variant<BenchFailed, never> => ({
+  subject: "sent once",
   case: { inFlight },
-  measure: commits(bench, inFlight, ByHand)
+  measure: calls(bench, inFlight, false)
 })
 
 const variantsOf = (bench: Bench, inFlight: number): ReadonlyArray<Variant<BenchFailed, never>> =>
   [
-    byHand(bench, inFlight),
-    { subject: "codec of the Schema", case: { inFlight }, measure: commits(bench, inFlight, BySchema) },
-    { subject: "service, sent once", case: { inFlight }, measure: calls(bench, inFlight, false) },
-    { subject: "service, exactly once", case: { inFlight }, measure: calls(bench, inFlight, true) }
+    sentOnce(bench, inFlight),
+    { subject: "exactly once", case: { inFlight }, measure: calls(bench, inFlight, true) }
   ].filter(({ subject }) => `${subject}, inFlight ${inFlight}`.includes(bench.only))
-
-// --- the machine ---------------------------------------------------------------------------------------
-
-const schemas = { command: Schema.Int, reply: Schema.Int }
-
-/** A 32-bit number, little-endian. */
-const codec: BinaryCodec<number> = {
-  encode: (value) => Uint8Array.of(value, value >> 8, value >> 16, value >> 24),
-  decode: (bytes) => bytes[0]! | (bytes[1]! << 8) | (bytes[2]! << 16) | (bytes[3]! << 24)
-}
-
-const makeCounter = (): Machine.Instance<number, number, number> => {
-  let total = 0
-  return {
-    apply: (by) => (total = (total + by) | 0),
-    view: () => total,
-    snapshot: () => [codec.encode(total)],
-    restore: () =>
-      Machine.restoration((snapshot) => {
-        total = codec.decode(snapshot)
-      })
-  }
-}
-
-class ByHand extends Machine.Service<ByHand>()("bench/ByHand", {
-  ...schemas,
-  commandCodec: codec,
-  replyCodec: codec,
-  make: makeCounter
-}) {}
-
-class BySchema extends Machine.Service<BySchema>()("bench/BySchema", {
-  ...schemas,
-  make: makeCounter
-}) {}
 
 class Total extends StateMachine.Service<Total>()("bench/Total", {
   state: Schema.Int,
@@ -99,32 +58,11 @@ class Total extends StateMachine.Service<Total>()("bench/Total", {
   }
 }) {}
 
-// --- the cluster ---------------------------------------------------------------------------------------
-
-type Counter<Self> = Raft.MachineClass<Self, number, number, number>
-type Handle = Raft.Raft<number, number, number>
-
 const members = { n1: "memory:n1", n2: "memory:n2", n3: "memory:n3" }
 
 const memory = Layer.merge(RaftTransport.layerMemory, RaftStorage.layerMemory)
 
-/** Starts three nodes, and gives the one that leads. */
-const startCluster = <Self>(machine: Counter<Self>) =>
-  Effect.gen(function* () {
-    const ground = yield* Layer.build(memory)
-    const nodes: Array<Handle> = []
-    for (const nodeId of Object.keys(members)) {
-      const node = Raft.layer(machine, { nodeId, members, config: { maxQueuedRequests: 32_768 } })
-      const context = yield* Layer.build(Layer.fresh(Layer.provide(node, Layer.succeedContext(ground))))
-      nodes.push(Context.get(context, machine.Raft))
-    }
-    // Any node forwards the first command to the leader.
-    yield* nodes[0]!.propose(0)
-    for (const node of nodes) if ((yield* node.status).role === "Leader") return node
-    return yield* new BenchFailed({ message: "the leader changed while the measurement began" })
-  })
-
-/** The same for the service. */
+/** Starts three nodes, and returns the service of the leader. */
 const startServices = (exactlyOnce: boolean) =>
   Effect.gen(function* () {
     const ground = yield* Layer.build(memory)
@@ -139,14 +77,6 @@ const startServices = (exactlyOnce: boolean) =>
   })
 
 const warmUpSeconds = 1
-
-/** Keeps `inFlight` proposals under way at the leader. */
-const commits = <Self>(bench: Bench, inFlight: number, machine: Counter<Self>) =>
-  measured(
-    bench,
-    inFlight,
-    Effect.map(startCluster(machine), (leader) => leader.propose(1))
-  )
 
 /** Keeps `inFlight` calls of a method under way at the leader. */
 const calls = (bench: Bench, inFlight: number, exactlyOnce: boolean) =>

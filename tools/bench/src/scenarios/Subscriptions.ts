@@ -4,7 +4,6 @@
  *
  * The CPU time is that of the whole node, with the commands.
  */
-import * as Raft from "@effect-raft/core/internal/Raft"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
@@ -75,16 +74,16 @@ const batchMillis = 10
 
 const items = (bench: Bench, perSecond: number, receivers: number) =>
   Effect.gen(function* () {
-    const node = Raft.layer(Board, { nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
+    const node = Board.layer({ exactlyOnce: false, nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
       Layer.provide([MemoryTransport.layer, MemoryStorage.layer]),
       Layer.provideMerge(TcpClientServer.layer({ listen: "127.0.0.1:0" }))
     )
     const context = yield* Layer.build(Layer.fresh(node))
-    const raft = Context.get(context, Board.Raft)
+    const board = Context.get(context, Board)
 
     // Until all subscribers are there. Few items, so that none of them are left for the measurement.
     const greeting = yield* Effect.forkScoped(
-      Effect.forever(Effect.andThen(raft.propose(everyone), Effect.sleep(500)))
+      Effect.forever(Effect.andThen(board.Post({ to: everyone }), Effect.sleep(500)))
     )
     yield* startSubscribers(Context.get(context, TcpClientServer.ClientAddress))
     yield* Fiber.interrupt(greeting)
@@ -98,7 +97,7 @@ const items = (bench: Bench, perSecond: number, receivers: number) =>
         receivers === 1 ? (commands + at) % subscribers : everyone
       )
       commands += due
-      yield* Effect.forEach(batch, raft.propose, { concurrency: "unbounded", discard: true })
+      yield* Effect.forEach(batch, (to) => board.Post({ to }), { concurrency: "unbounded", discard: true })
       yield* Effect.sleep(batchMillis)
     })
     yield* Effect.forkScoped(Effect.forever(load))

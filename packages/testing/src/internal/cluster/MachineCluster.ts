@@ -38,11 +38,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 ): Effect.Effect<MachineCluster<State, Command, Methods>, Raft.RaftStartError, Scope.Scope> =>
   Effect.gen(function* () {
     const { internals } = machine
-    const cluster = yield* TestCluster.make(
-      internals.machine,
-      options,
-      (nodeId) => programOf(nodeId).internals.machine
-    )
+    const cluster = yield* TestCluster.make(internals, options, (nodeId) => programOf(nodeId).internals)
     /** An isolated node does not know the leader of the newest term. */
     const serving = () => {
       const running = cluster.nodeIds.filter(cluster.isUp)

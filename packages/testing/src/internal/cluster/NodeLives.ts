@@ -10,15 +10,14 @@ import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
-import { type MachineClass, Raft } from "@effect-raft/core/unstable"
+import { type Machine, Raft } from "@effect-raft/core/unstable"
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import type { NodeId } from "@effect-raft/core/Identity"
 
-export interface Options<Self, Command, Reply, View> {
-  readonly machine: MachineClass<Self, Command, Reply, View>
+export interface Options<Command, Reply, View> {
   /** The version of the state machine that a node uses from its next start. */
-  readonly programOf: (nodeId: NodeId) => MachineClass<Self, Command, Reply, View>
+  readonly programOf: (nodeId: NodeId) => { readonly machine: Machine<Command, Reply, View> }
   readonly nodeIds: ReadonlyArray<NodeId>
   /** Called at each start. */
   readonly optionsOf: (nodeId: NodeId) => Raft.Options
@@ -38,15 +37,17 @@ export interface NodeLives<Command, Reply, View> {
   readonly handleOf: (nodeId: NodeId) => Raft.Raft<Command, Reply, View> | undefined
 }
 
-export const make = <Self, Command, Reply, View>(
-  options: Options<Self, Command, Reply, View>
+export const make = <Command, Reply, View>(
+  options: Options<Command, Reply, View>
 ): NodeLives<Command, Reply, View> => {
-  const { clockOf, environment, machine, nodeIds, optionsOf, programOf, seed } = options
+  const { clockOf, environment, nodeIds, optionsOf, programOf, seed } = options
   const running = new Map<NodeId, Scope.Closeable>()
   const starting = new Set<NodeId>()
   const starts = new Map<NodeId, number>()
   const handles = new Map<NodeId, Raft.Raft<Command, Reply, View>>()
   const locks = new Map(nodeIds.map((nodeId) => [nodeId, Semaphore.makeUnsafe(1)]))
+
+  const Handle = Context.Service<Raft.Raft<Command, Reply, View>>("@effect-raft/testing/NodeLives/Handle")
 
   const withLock = <A, E>(nodeId: NodeId, change: Effect.Effect<A, E>) =>
     locks.get(nodeId)!.withPermit(change)
@@ -58,7 +59,7 @@ export const make = <Self, Command, Reply, View>(
       const count = (starts.get(nodeId) ?? 0) + 1
       starts.set(nodeId, count)
       const nodeScope = yield* Scope.make()
-      const node = Raft.layer(programOf(nodeId), optionsOf(nodeId))
+      const node = Layer.effect(Handle, Raft.make(programOf(nodeId).machine, optionsOf(nodeId)))
       const context = yield* Layer.buildWithScope(
         Layer.fresh(Layer.provide(node, environment)),
         nodeScope
@@ -67,7 +68,7 @@ export const make = <Self, Command, Reply, View>(
         Effect.provideService(Clock.Clock, clockOf(nodeId)),
         Effect.onError((cause) => Scope.close(nodeScope, Exit.failCause(cause)))
       )
-      handles.set(nodeId, Context.get(context, machine.Raft))
+      handles.set(nodeId, Context.get(context, Handle))
       running.set(nodeId, nodeScope)
     }).pipe(Effect.ensuring(Effect.sync(() => starting.delete(nodeId))))
 

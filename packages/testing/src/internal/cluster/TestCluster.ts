@@ -18,7 +18,7 @@ import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import {
   leaderOf,
-  type MachineClass,
+  type Machine,
   type NodeState,
   type Raft,
   RaftRules,
@@ -174,10 +174,10 @@ export interface Cluster<Command, Reply, View> {
  * Starts a cluster that runs until the scope closes. `programOf` selects the version of the state machine that a node
  * uses from its next start; all versions have the same name.
  */
-export const make = <Self, Command, Reply, View>(
-  machine: MachineClass<Self, Command, Reply, View>,
+export const make = <Command, Reply, View>(
+  machine: { readonly machine: Machine<Command, Reply, View> },
   options: Options,
-  programOf: (nodeId: NodeId) => MachineClass<Self, Command, Reply, View> = () => machine
+  programOf: (nodeId: NodeId) => { readonly machine: Machine<Command, Reply, View> } = () => machine
 ): Effect.Effect<Cluster<Command, Reply, View>, Raft.RaftStartError, Scope.Scope> =>
   Effect.gen(function* () {
     // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change the run.
@@ -233,7 +233,6 @@ export const make = <Self, Command, Reply, View>(
     }
 
     const { close, handleOf, isRunning, isStarting, start } = NodeLives.make({
-      machine,
       programOf,
       nodeIds,
       optionsOf: (nodeId) => ({

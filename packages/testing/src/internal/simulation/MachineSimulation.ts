@@ -199,7 +199,7 @@ export const simulate = <Self, Name extends string, State, Command, Methods>(
 ): Effect.Effect<Simulate.Summary> => {
   const { toReport, untyped } = adapt(machine, workload)
   const { onRun, runs = 100, seed = 1 } = options
-  return Simulate.simulate(machine.internals.machine, untyped, {
+  return Simulate.simulate(machine.internals, untyped, {
     ...toNumbers(options),
     seed,
     runs,
@@ -226,7 +226,7 @@ export const simulateSeed = <Self, Name extends string, State, Command, Methods>
   options: RunOptions = {}
 ): Report<State, Command> => {
   const { toReport, untyped } = adapt(machine, workload)
-  return toReport(seed, Simulate.runSeed(machine.internals.machine, untyped, seed, toNumbers(options)))
+  return toReport(seed, Simulate.runSeed(machine.internals, untyped, seed, toNumbers(options)))
 }
 
 const toNumbers = (options: RunOptions) => ({

@@ -5,7 +5,7 @@
  * seed gives the same failure on every machine.
  */
 import * as Effect from "effect/Effect"
-import type { MachineClass } from "@effect-raft/core/unstable"
+import type { Machine } from "@effect-raft/core/unstable"
 import * as Coverage from "./Coverage.ts"
 import * as DrawPlan from "./DrawPlan.ts"
 import type * as Plan from "./Plan.ts"
@@ -65,8 +65,8 @@ export class SimulationFailed extends Error {
 }
 
 /** Runs one seed after the other. Dies with {@link SimulationFailed} at the first failure. */
-export const simulate = <Self, Command, Reply, View>(
-  machine: MachineClass<Self, Command, Reply, View>,
+export const simulate = <Command, Reply, View>(
+  machine: { readonly machine: Machine<Command, Reply, View> },
   workload: Workload<Command, View>,
   options: Options<Command, View> = {}
 ): Effect.Effect<Summary> =>
@@ -86,8 +86,8 @@ export const simulate = <Self, Command, Reply, View>(
   })
 
 /** Runs one seed. */
-export const runSeed = <Self, Command, Reply, View>(
-  machine: MachineClass<Self, Command, Reply, View>,
+export const runSeed = <Command, Reply, View>(
+  machine: { readonly machine: Machine<Command, Reply, View> },
   workload: Workload<Command, View>,
   seed: number,
   options: DrawPlan.Bounds & Simulation.RunOptions
@@ -127,8 +127,8 @@ export const addToSummary = (
   counters: Coverage.add(summary.counters, { ...Coverage.zero(), ...run.counters })
 })
 
-const explain = <Self, Command, Reply, View>(
-  machine: MachineClass<Self, Command, Reply, View>,
+const explain = <Command, Reply, View>(
+  machine: { readonly machine: Machine<Command, Reply, View> },
   workload: Workload<Command, View>,
   options: Options<Command, View>,
   seed: number,

@@ -14,7 +14,7 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
 import type * as Scope from "effect/Scope"
-import { type MachineClass, RaftTrace } from "@effect-raft/core/unstable"
+import { type Machine, RaftTrace } from "@effect-raft/core/unstable"
 import * as Membership from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { TraceEvent } from "@effect-raft/core/RaftTrace"
@@ -84,8 +84,8 @@ export interface RunOptions {
 const recoveryMillis = 20_000
 
 /** Runs a plan to its end, in one synchronous call. */
-export const run = <Self, Command, Reply, View>(
-  machine: MachineClass<Self, Command, Reply, View>,
+export const run = <Command, Reply, View>(
+  machine: { readonly machine: Machine<Command, Reply, View> },
   workload: Workload<Command, View>,
   plan: Plan.Plan,
   options: RunOptions = {},
@@ -138,8 +138,8 @@ interface RunState<Command, View> {
 }
 
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
-const simulate = <Self, Command, Reply, View>(
-  machine: MachineClass<Self, Command, Reply, View>,
+const simulate = <Command, Reply, View>(
+  machine: { readonly machine: Machine<Command, Reply, View> },
   workload: Workload<Command, View>,
   plan: Plan.Plan,
   notes: RunState<Command, View>,
