@@ -32,7 +32,7 @@ const structure: StateMachine.Structure<Lines> = {
 
 class Chat extends StateMachine.Service<Chat>()("test/Chat", {
   state: structure,
-  initial: () => ({ all: [], readers: new Set() }),
+  initial: () => ({ all: [], readers: new Set<() => void>() }),
   commands: {
     Say: {
       payload: { line: Schema.String },
