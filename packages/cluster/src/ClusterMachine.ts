@@ -43,7 +43,12 @@ const entity = { entityType: Schema.String, entityId: Schema.String }
 const done = (state: ClusterState) => ({ state })
 const reply = <A>(state: ClusterState, success: A) => ({ state, success })
 
-/** The state machine with everything that Effect's cluster and persistence store. `NodeRaft.layer` runs a node of it. */
+/**
+ * The state machine with everything that Effect's cluster and persistence store. `NodeRaft.layer` runs a node of it.
+ *
+ * @category services
+ * @since 0.1.0
+ */
 export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effect-raft/Cluster", {
   state: ClusterSnapshot.structure,
   initial: () => new ClusterState(),

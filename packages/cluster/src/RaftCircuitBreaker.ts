@@ -23,7 +23,12 @@ import { type Circuit, matters, probeMillis } from "./internal/persistence/Circu
 
 type Store = CircuitBreaker.CircuitBreakerStore["Service"]
 
-/** The circuit breakers of all processes, in the state machine. */
+/**
+ * The circuit breakers of all processes, in the state machine.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer: Layer.Layer<CircuitBreaker.CircuitBreakerStore, never, ClusterMachine> = Layer.effect(
   CircuitBreaker.CircuitBreakerStore,
   Effect.map(ClusterMachine, (machine) => CircuitBreaker.CircuitBreakerStore.of(make(machine)))

@@ -24,17 +24,37 @@ import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import * as RaftMessageStorage from "./RaftMessageStorage.ts"
-import * as RaftRunnerStorage from "./RaftRunnerStorage.ts"
+import * as RaftMessageStorage from "./internal/storage/RaftMessageStorage.ts"
+import * as RaftRunnerStorage from "./internal/storage/RaftRunnerStorage.ts"
 import { LocalRunner } from "./internal/storage/LocalRunner.ts"
 
-/** The storage of a runner, or of a process that only sends. */
+export {
+  AlreadyAnswered,
+  IdTaken,
+  MessagesFull,
+  MessageTooLarge,
+  ShardLost
+} from "./internal/machine/MessageError.ts"
+export { AddressTaken } from "./internal/machine/Runners.ts"
+export type { Options } from "./internal/storage/RaftMessageStorage.ts"
+
+/**
+ * The storage of a runner, or of a process that only sends.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layerWith = (
   options: RaftMessageStorage.Options
 ): Layer.Layer<MessageStorage | RunnerStorage | LocalRunner, never, ClusterMachine> =>
   Layer.mergeAll(RaftMessageStorage.layerWith(options), RaftRunnerStorage.layer, LocalRunner.layer)
 
-/** Both storages of a runner. */
+/**
+ * Both storages of a runner.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer: Layer.Layer<MessageStorage | RunnerStorage | LocalRunner, never, ClusterMachine> =
   layerWith({})
 
@@ -52,6 +72,9 @@ const sleepUntil = (atMillis: number): Effect.Effect<void> =>
 /**
  * Tells the runner when a message has arrived, a delayed one is due or a read has failed. Without it, the runner looks every
  * `entityMessagePollInterval` (10 seconds), so workflows that sleep wake late.
+ *
+ * @category layers
+ * @since 0.1.0
  */
 export const layerWakeUps: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMachine> =
   Layer.effectDiscard(

@@ -76,7 +76,12 @@ const make = Effect.gen(function* () {
   })
 })
 
-/** The queues of all processes, in the state machine. */
+/**
+ * The queues of all processes, in the state machine.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer: Layer.Layer<PersistedQueue.PersistedQueueStore, never, ClusterMachine> = Layer.effect(
   PersistedQueue.PersistedQueueStore,
   make

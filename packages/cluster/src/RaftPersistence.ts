@@ -25,7 +25,12 @@ import { ClusterMachine } from "./ClusterMachine.ts"
 import { limited, partsOf, toMillis } from "./internal/persistence/Calls.ts"
 import type { EntriesFull, NewEntry } from "./internal/persistence/PersistedEntries.ts"
 
-/** The entries of caches and stores, in the state machine. */
+/**
+ * The entries of caches and stores, in the state machine.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer: Layer.Layer<Persistence.BackingPersistence, never, ClusterMachine> = Layer.effect(
   Persistence.BackingPersistence,
   Effect.map(ClusterMachine, (machine) =>

@@ -14,7 +14,12 @@ import * as RateLimiter from "effect/persistence/RateLimiter"
 import { ClusterMachine } from "./ClusterMachine.ts"
 import { limited, toMillis } from "./internal/persistence/Calls.ts"
 
-/** The rate limits of all processes, in the state machine. */
+/**
+ * The rate limits of all processes, in the state machine.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
 export const layer: Layer.Layer<RateLimiter.RateLimiterStore, never, ClusterMachine> = Layer.effect(
   RateLimiter.RateLimiterStore,
   Effect.map(ClusterMachine, (machine) =>

@@ -4,8 +4,6 @@
 export { ClusterMachine } from "./ClusterMachine.ts"
 export * as RaftCircuitBreaker from "./RaftCircuitBreaker.ts"
 export * as RaftClusterStorage from "./RaftClusterStorage.ts"
-export * as RaftMessageStorage from "./RaftMessageStorage.ts"
 export * as RaftPersistedQueue from "./RaftPersistedQueue.ts"
 export * as RaftPersistence from "./RaftPersistence.ts"
 export * as RaftRateLimiter from "./RaftRateLimiter.ts"
-export * as RaftRunnerStorage from "./RaftRunnerStorage.ts"

@@ -11,7 +11,7 @@ import * as Activity from "effect/workflow/Activity"
 import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
-import type * as RaftMessageStorage from "../src/RaftMessageStorage.ts"
+import type * as RaftMessageStorage from "../src/internal/storage/RaftMessageStorage.ts"
 import * as VirtualRunner from "./support/VirtualRunner.ts"
 
 const definition = {

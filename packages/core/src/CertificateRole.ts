@@ -60,7 +60,12 @@ const ofUnits: RoleOf = ({ subject }) => {
   return roles.find((role) => names?.includes(`ou=${role}`))
 }
 
-/** How the nodes and HTTP servers of a program find the role in a certificate. Default: the organizational unit. */
+/**
+ * How the nodes and HTTP servers of a program find the role in a certificate. Default: the organizational unit.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const RoleOf = Context.Reference<RoleOf>("@effect-raft/core/CertificateRole/RoleOf", {
   defaultValue: () => ofUnits
 })

@@ -18,15 +18,26 @@ import type { Class } from "./StateMachine.ts"
  * fail with `StaleToken`; other systems should refuse a lower token than they have seen. A task that fails with
  * `StaleToken` has ended: `run` waits until this node is the leader again.
  *
+ * Never succeeds. Fails with the error of the task, or when the node has stopped.
+ *
+ * @example
  * ```ts
- * Leadership.run(Ticks, (token) =>
- *   Effect.gen(function* () {
- *     const ticks = yield* Ticks
- *     yield* ticks.Begin({ turn }, { token })
- *   }))
+ * import { Effect, Schedule, Schema } from "effect"
+ * import { Leadership, StateMachine } from "@effect-raft/core"
+ *
+ * class Ticks extends StateMachine.Service<Ticks>()("app/Ticks", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Tick: { apply: (count) => ({ state: count + 1 }) } }
+ * }) {}
+ *
+ * const ticking = Leadership.run(Ticks, (token) =>
+ *   Ticks.use((ticks) => ticks.Tick({}, { token })).pipe(Effect.repeat(Schedule.spaced("1 second")))
+ * )
  * ```
  *
- * Never succeeds. Fails with the error of the task, or when the node has stopped.
+ * @category functions
+ * @since 0.1.0
  */
 export const run = <Self, Name extends string, State, Command, Methods, A, E, R>(
   machine: Class<Self, Name, State, Command, Methods>,

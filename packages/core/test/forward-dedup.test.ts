@@ -10,7 +10,7 @@ const term = 3 as Term
 const leader = () => {
   const dedup = new ForwardDedup(2 as Term)
   return (requestId: number, from = "n2"): Decision =>
-    dedup.check({ from: from as NodeId, requestId, term, currentTerm: term, isLeader: true })
+    dedup.check({ from: from, requestId, term, currentTerm: term, isLeader: true })
 }
 
 describe("a leader that receives forwarded commands", () => {

@@ -26,7 +26,7 @@ const workload = <View>(): Workload<string, View> => ({
 const counting = { command: Schema.String, reply: Schema.Int, state: Schema.Int, initial: 0 } as const
 
 /** Its replies depend on random numbers. */
-class Dicing extends ReducerMachine.Service<Dicing>()("test/Dicing", {
+class Dicing extends ReducerMachine.Service("test/Dicing", {
   ...counting,
   apply: (total, command) => {
     const next = total + command.length + (Math.random() < 0.01 ? 1 : 0)
@@ -36,7 +36,7 @@ class Dicing extends ReducerMachine.Service<Dicing>()("test/Dicing", {
 
 /** Its replies depend on the order of a set that is not part of the state. */
 const seenHere = new Set<string>()
-class Remembering extends ReducerMachine.Service<Remembering>()("test/Remembering", {
+class Remembering extends ReducerMachine.Service("test/Remembering", {
   ...counting,
   apply: (total, command) => {
     seenHere.add(command)
@@ -46,7 +46,7 @@ class Remembering extends ReducerMachine.Service<Remembering>()("test/Rememberin
 }) {}
 
 /** Its state depends on random numbers, and its replies do not. */
-class Drifting extends ReducerMachine.Service<Drifting>()("test/Drifting", {
+class Drifting extends ReducerMachine.Service("test/Drifting", {
   ...counting,
   apply: (total) => ({ state: total + (Math.random() < 0.01 ? 1 : 0), reply: 0 })
 }) {}

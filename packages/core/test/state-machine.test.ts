@@ -9,7 +9,7 @@ import * as ReducerMachine from "./fixtures/ReducerMachine.ts"
 
 const CounterCommand = Schema.TaggedUnion({ Increment: { by: Schema.Int }, Reset: {} })
 
-class Counter extends ReducerMachine.Service<Counter>()("test/Counter", {
+class Counter extends ReducerMachine.Service("test/Counter", {
   command: CounterCommand,
   reply: Schema.Int,
   state: Schema.Int,

@@ -23,6 +23,9 @@ import type { Changes, Reset } from "./internal/Changes.ts"
  * the next time. Ends with the task. As long as the store cannot be reached, it tries again.
  *
  * For a moment, a suspended leader and its successor can both run the task, so give the fencing token to everything that the task changes.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const runWhileLeader =
   (name: string, options?: Lock.Options) =>
@@ -42,13 +45,23 @@ export const runWhileLeader =
       Effect.flatten
     )
 
-/** The elected program. */
+/**
+ * The elected program.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Leader extends Lock.Held {
   /** The value that the leader has given. */
   readonly value: string
 }
 
-/** The leader now and after each change. */
+/**
+ * The leader now and after each change.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const observe = (name: string): Stream.Stream<Option.Option<Leader>, KvError.KvError, Kv> =>
   Stream.unwrap(Kv.useSync((kv) => kv.follow({ prefix: `${name}/` }))).pipe(
     Stream.mapAccum(

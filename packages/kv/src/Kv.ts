@@ -35,7 +35,12 @@ export type { Entry, Revision } from "./internal/store/Entry.ts"
 export type { Bounds, KeyRange } from "./internal/store/KeyRange.ts"
 export { problemWith as problemWithKey } from "./internal/store/KvKey.ts"
 
-/** The options of a put, with at most one condition. */
+/**
+ * The options of a put, with at most one condition.
+ *
+ * @category options
+ * @since 0.1.0
+ */
 export type PutOptions = {
   /** The lease with which the key ends; see `lease`. Without it, the key belongs to no lease from now on. */
   readonly lease?: Revision
@@ -44,15 +49,30 @@ export type PutOptions = {
   | { readonly ifAbsent: true; readonly ifMatch?: never }
 )
 
-/** The result of a compare-and-set. If it did not write, `revision` is that of the current value, or `null`. */
+/**
+ * The result of a compare-and-set. If it did not write, `revision` is that of the current value, or `null`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type CompareAndSetResult =
   | { readonly swapped: true; readonly revision: Revision }
   | { readonly swapped: false; readonly revision: Revision | null }
 
-/** The largest value with the default `maxCommandBytes` of a node: 1 MiB, less the size of key and header. */
+/**
+ * The largest value with the default `maxCommandBytes` of a node: 1 MiB, less the size of key and header.
+ *
+ * @category constants
+ * @since 0.1.0
+ */
 export const defaultMaxValueBytes = 1024 * 1024 - maxOverheadBytes
 
-/** The options of `Kv.layerWith`. */
+/**
+ * The options of `Kv.layerWith`.
+ *
+ * @category options
+ * @since 0.1.0
+ */
 export interface Options {
   /**
    * For a remote client of nodes with another `maxCommandBytes` than the default: larger values fail without being sent.
@@ -248,7 +268,12 @@ const maintain = Effect.fnUntraced(function* (
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const encoder = new TextEncoder()
 
-/** Reads a value as UTF-8 text. */
+/**
+ * Reads a value as UTF-8 text.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const getText = (
   key: string,
   options?: { readonly consistency?: Consistency }
@@ -258,7 +283,12 @@ export const getText = (
     Option.map(({ value }) => decoder.decode(value))
   )
 
-/** Writes a text as UTF-8. */
+/**
+ * Writes a text as UTF-8.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const putText = (
   key: string,
   text: string,

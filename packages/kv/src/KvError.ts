@@ -9,7 +9,12 @@ import { maxRemovedKeys } from "./internal/machine/TxnCommand.ts"
 import { Revision } from "./internal/store/Entry.ts"
 import { maxLeaseKeys, maxLeases } from "./internal/store/Leases.ts"
 
-/** The condition of the write does not hold. Nothing was changed. */
+/**
+ * The condition of the write does not hold. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ConditionFailed extends Schema.TaggedError<ConditionFailed>()("ConditionFailed", {
   key: Schema.String,
   /** The revision of the current value; `null` if there is none. */
@@ -22,14 +27,24 @@ export class ConditionFailed extends Schema.TaggedError<ConditionFailed>()("Cond
   }
 }
 
-/** The key, or a bound of a range, is invalid. Nothing was changed. */
+/**
+ * The key, or a bound of a range, is invalid. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class KeyInvalid extends Schema.TaggedError<KeyInvalid>()("KeyInvalid", { detail: Schema.String }) {
   override get message() {
     return `Invalid key: ${this.detail}`
   }
 }
 
-/** No value, no state and no lease can have this revision. Nothing was changed. */
+/**
+ * No value, no state and no lease can have this revision. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class RevisionInvalid extends Schema.TaggedError<RevisionInvalid>()("RevisionInvalid", {
   revision: Schema.Number
 }) {
@@ -38,7 +53,12 @@ export class RevisionInvalid extends Schema.TaggedError<RevisionInvalid>()("Revi
   }
 }
 
-/** The limit of a range is not a number of entries. Nothing was changed. */
+/**
+ * The limit of a range is not a number of entries. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class LimitInvalid extends Schema.TaggedError<LimitInvalid>()("LimitInvalid", {
   limit: Schema.Number
 }) {
@@ -47,7 +67,12 @@ export class LimitInvalid extends Schema.TaggedError<LimitInvalid>()("LimitInval
   }
 }
 
-/** The value is too large. Nothing was changed. */
+/**
+ * The value is too large. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ValueTooLarge extends Schema.TaggedError<ValueTooLarge>()("ValueTooLarge", {
   /** The size of the value, or the number of bytes that were read. */
   bytes: Schema.Natural,
@@ -58,7 +83,12 @@ export class ValueTooLarge extends Schema.TaggedError<ValueTooLarge>()("ValueToo
   }
 }
 
-/** The history does not contain the requested revision. */
+/**
+ * The history does not contain the requested revision.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
   /** The first revision that the history reaches; with `future`, the current one. */
   oldest: Schema.Natural,
@@ -77,7 +107,12 @@ export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
   }
 }
 
-/** The duration of a lease is too short, too long or not a duration. Nothing was changed. */
+/**
+ * The duration of a lease is too short, too long or not a duration. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class LeaseInvalid extends Schema.TaggedError<LeaseInvalid>()("LeaseInvalid", {
   /** `NaN` if it is not a duration. */
   ttlMillis: Schema.Number
@@ -89,28 +124,48 @@ export class LeaseInvalid extends Schema.TaggedError<LeaseInvalid>()("LeaseInval
   }
 }
 
-/** The lease does not exist: it has ended, was revoked, or was never granted. Nothing was changed. */
+/**
+ * The lease does not exist: it has ended, was revoked, or was never granted. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class LeaseNotFound extends Schema.TaggedError<LeaseNotFound>()("LeaseNotFound", { lease: Revision }) {
   override get message() {
     return `Lease ${this.lease} does not exist, or has ended. Request a new one`
   }
 }
 
-/** The lease has as many keys as it can have. Nothing was changed. */
+/**
+ * The lease has as many keys as it can have. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class LeaseFull extends Schema.TaggedError<LeaseFull>()("LeaseFull", { lease: Revision }) {
   override get message() {
     return `Lease ${this.lease} has ${maxLeaseKeys} keys, the largest number. Request another one for more keys`
   }
 }
 
-/** There are as many leases as there can be. Nothing was changed. */
+/**
+ * There are as many leases as there can be. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class TooManyLeases extends Schema.TaggedError<TooManyLeases>()("TooManyLeases", {}) {
   override get message() {
     return `There are ${maxLeases} leases, the largest number. Revoke some, or use one lease for several keys`
   }
 }
 
-/** This program can no longer rely on its lease. The keys of the lease are deleted, or will be soon. */
+/**
+ * This program can no longer rely on its lease. The keys of the lease are deleted, or will be soon.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class LeaseLost extends Schema.TaggedError<LeaseLost>()("LeaseLost", {
   lease: Revision,
   detail: Schema.String
@@ -120,7 +175,12 @@ export class LeaseLost extends Schema.TaggedError<LeaseLost>()("LeaseLost", {
   }
 }
 
-/** Another program held the lock for as long as the caller wanted to wait. */
+/**
+ * Another program held the lock for as long as the caller wanted to wait.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class LockBusy extends Schema.TaggedError<LockBusy>()("LockBusy", {
   lock: Schema.String,
   /** The value of the holder's key when the wait began; empty if it could not be read. */
@@ -133,7 +193,12 @@ export class LockBusy extends Schema.TaggedError<LockBusy>()("LockBusy", {
   }
 }
 
-/** The transaction has too many operations or comparisons, or is nested too deeply. Nothing was changed. */
+/**
+ * The transaction has too many operations or comparisons, or is nested too deeply. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class TooManyOperations extends Schema.TaggedError<TooManyOperations>()("TooManyOperations", {
   detail: Schema.String
 }) {
@@ -142,21 +207,36 @@ export class TooManyOperations extends Schema.TaggedError<TooManyOperations>()("
   }
 }
 
-/** The transaction writes a key twice. Nothing was changed. */
+/**
+ * The transaction writes a key twice. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class DuplicateKey extends Schema.TaggedError<DuplicateKey>()("DuplicateKey", { key: Schema.String }) {
   override get message() {
     return `The transaction writes ${JSON.stringify(this.key)} twice, but its writes have only one revision. Remove one of them`
   }
 }
 
-/** The transaction keeps the value or the lease of a key that does not exist. Nothing was changed. */
+/**
+ * The transaction keeps the value or the lease of a key that does not exist. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class KeyNotFound extends Schema.TaggedError<KeyNotFound>()("KeyNotFound", { key: Schema.String }) {
   override get message() {
     return `${JSON.stringify(this.key)} has no value or lease to keep, because it does not exist. Give both`
   }
 }
 
-/** The transaction removes or compares too many keys. Nothing was changed. */
+/**
+ * The transaction removes or compares too many keys. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class RangeTooLarge extends Schema.TaggedError<RangeTooLarge>()("RangeTooLarge", {
   /** The number of keys that it removes, or has compared so far. */
   count: Schema.Natural
@@ -166,7 +246,12 @@ export class RangeTooLarge extends Schema.TaggedError<RangeTooLarge>()("RangeToo
   }
 }
 
-/** The previous entries that the transaction returns are too large. Nothing was changed. */
+/**
+ * The previous entries that the transaction returns are too large. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("ResultTooLarge", {
   bytes: Schema.Natural
 }) {
@@ -175,14 +260,24 @@ export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("Result
   }
 }
 
-/** The store has no room for a value that is new or has grown. Nothing was changed. */
+/**
+ * The store has no room for a value that is new or has grown. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class StoreFull extends Schema.TaggedError<StoreFull>()("StoreFull", {}) {
   override get message() {
     return "The write does not fit into the store's quota. Delete keys, write smaller values, or raise the quota"
   }
 }
 
-/** A key or value does not match the schema of a `KvSchema`. */
+/**
+ * A key or value does not match the schema of a `KvSchema`.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class SchemaMismatch extends Schema.TaggedError<SchemaMismatch>()("SchemaMismatch", {
   key: Schema.String,
   detail: Schema.String
@@ -192,14 +287,25 @@ export class SchemaMismatch extends Schema.TaggedError<SchemaMismatch>()("Schema
   }
 }
 
-/** The nodes refuse this client or its request, for example because they belong to another cluster. A retry does not help. */
+/**
+ * The nodes refuse this client or its request, for example because they belong to another cluster. A retry does not
+ * help.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class Refused extends Schema.TaggedError<Refused>()("Refused", { detail: Schema.String }) {
   override get message() {
     return `Refused: ${this.detail}`
   }
 }
 
-/** The operation has not taken effect and can be retried: no leader, overload, shutdown, … */
+/**
+ * The operation has not taken effect and can be retried: no leader, overload, shutdown, …
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable", {
   detail: Schema.String,
   /** The reason of the `RaftError`, if the node is in this process. */
@@ -210,7 +316,12 @@ export class Unavailable extends Schema.TaggedError<Unavailable>()("Unavailable"
   }
 }
 
-/** The write may have taken effect, or may still do so. A read shows it. */
+/**
+ * The write may have taken effect, or may still do so. A read shows it.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("OutcomeUnknown", {
   detail: Schema.String,
   /** The index of the command in the leader's log, if it is known. */
@@ -222,7 +333,12 @@ export class OutcomeUnknown extends Schema.TaggedError<OutcomeUnknown>()("Outcom
   }
 }
 
-/** The reasons of a {@link KvError}, to be told apart by `_tag`. */
+/**
+ * The reasons of a {@link KvError}, to be told apart by `_tag`.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export const KvErrorReason = Schema.Union([
   ConditionFailed,
   KeyInvalid,
@@ -250,7 +366,12 @@ export const KvErrorReason = Schema.Union([
 ])
 export type KvErrorReason = typeof KvErrorReason.Type
 
-/** The error of all calls. `reason` says what has happened, and `outcome` whether a write may have taken effect. */
+/**
+ * The error of all calls. `reason` says what has happened, and `outcome` whether a write may have taken effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export class KvError extends Schema.TaggedError<KvError>()("KvError", { reason: KvErrorReason }) {
   override get message() {
     return this.reason.message
@@ -262,6 +383,11 @@ export class KvError extends Schema.TaggedError<KvError>()("KvError", { reason: 
   }
 }
 
-/** Whether the same call can succeed later. `outcome` says whether a write may have taken effect already. */
+/**
+ * Whether the same call can succeed later. `outcome` says whether a write may have taken effect already.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
 export const isTransient = ({ reason }: KvError): boolean =>
   reason._tag === "Unavailable" || reason._tag === "OutcomeUnknown" || reason._tag === "Compacted"

@@ -16,18 +16,33 @@ import type { Entry as StoredEntry, Revision } from "./internal/store/Entry.ts"
 import type { Changes as StoredChanges, Reset as StoredReset } from "./internal/Changes.ts"
 import * as Errors from "./internal/Errors.ts"
 
-/** An entry with its decoded key, without the prefix, and value. */
+/**
+ * An entry with its decoded key, without the prefix, and value.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Entry<Key, Value> extends Omit<StoredEntry, "key" | "value"> {
   readonly key: Key
   readonly value: Value
 }
 
-/** One change of one key, decoded. */
+/**
+ * One change of one key, decoded.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Change<Key, Value> =
   | { readonly _tag: "Put"; readonly entry: Entry<Key, Value> }
   | { readonly _tag: "Delete"; readonly key: Key }
 
-/** All entries, or the changes after them; see `Kv.follow`. */
+/**
+ * All entries, or the changes after them; see `Kv.follow`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Followed<Key, Value> =
   | { readonly _tag: "Reset"; readonly revision: number; readonly entries: ReadonlyArray<Entry<Key, Value>> }
   | {
@@ -36,7 +51,12 @@ export type Followed<Key, Value> =
       readonly changes: ReadonlyArray<Change<Key, Value>>
     }
 
-/** The functions of `Kv` for a schema. They fail with the reason `SchemaMismatch` if a key or value does not match it. */
+/**
+ * The functions of `Kv` for a schema. They fail with the reason `SchemaMismatch` if a key or value does not match it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface KvSchema<Key, Value> {
   readonly get: (key: Key) => Effect.Effect<Option.Option<Entry<Key, Value>>, KvError.KvError, Kv>
   readonly put: (key: Key, value: Value, options?: PutOptions) => Effect.Effect<Revision, KvError.KvError, Kv>
@@ -49,7 +69,12 @@ export interface KvSchema<Key, Value> {
   readonly follow: Stream.Stream<Followed<Key, Value>, KvError.KvError, Kv>
 }
 
-/** Reads and writes the keys below `prefix` as the types of two schemas. The values are stored as JSON. */
+/**
+ * Reads and writes the keys below `prefix` as the types of two schemas. The values are stored as JSON.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const make = <Key, Value, EncodedValue>(options: {
   readonly prefix: string
   readonly key: Schema.ConstraintCodec<Key, string>

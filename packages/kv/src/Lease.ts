@@ -13,7 +13,12 @@ import * as Fiber from "effect/Fiber"
 import type * as KvError from "./KvError.ts"
 import type { Revision } from "./internal/store/Entry.ts"
 
-/** A lease that is renewed in the background. */
+/**
+ * A lease that is renewed in the background.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Lease {
   /** For the option `lease` of a put. */
   readonly id: Revision
@@ -21,7 +26,12 @@ export interface Lease {
   readonly lost: Effect.Effect<never, KvError.KvError>
 }
 
-/** A lease as the store has it. */
+/**
+ * A lease as the store has it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface LeaseStatus {
   readonly lease: Revision
   readonly ttlMillis: number
@@ -30,7 +40,12 @@ export interface LeaseStatus {
   readonly keys: ReadonlyArray<string>
 }
 
-/** The operations of a store on leases, for programs that renew them by themselves. */
+/**
+ * The operations of a store on leases, for programs that renew them by themselves.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface LeaseOperations {
   /** Grants a lease of a second to a year, and returns its id. It ends when it is not renewed for so long. */
   readonly grant: (ttl: Duration.Input) => Effect.Effect<Revision, KvError.KvError>
@@ -44,7 +59,12 @@ export interface LeaseOperations {
   readonly list: Effect.Effect<ReadonlyArray<Revision>, KvError.KvError>
 }
 
-/** Runs an effect, and interrupts it when the lease is lost. Ends when the effect has ended. */
+/**
+ * Runs an effect, and interrupts it when the lease is lost. Ends when the effect has ended.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const whileHeld = <A, E, R>(
   lease: Lease,
   effect: Effect.Effect<A, E, R>

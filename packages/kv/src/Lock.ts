@@ -27,7 +27,12 @@ import * as KeyRange from "./internal/store/KeyRange.ts"
 import * as Txn from "./Txn.ts"
 import * as Errors from "./internal/Errors.ts"
 
-/** The options of a lock, and of an election. */
+/**
+ * The options of a lock, and of an election.
+ *
+ * @category options
+ * @since 0.1.0
+ */
 export interface Options {
   /** How long the lock remains held after its holder has crashed. Default: 10 seconds. */
   readonly ttl?: Duration.Input
@@ -39,7 +44,12 @@ export interface Options {
   readonly onWait?: (holder: string) => Effect.Effect<void>
 }
 
-/** A lock that this program has. */
+/**
+ * A lock that this program has.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Held {
   /** The key of this holder. */
   readonly key: string
@@ -55,6 +65,9 @@ export interface Held {
  * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, also because another program has deleted or written its key,
  * `use` is interrupted, and the call fails with `LeaseLost`. Waits as long as others hold the lock, or for `wait`, and fails with `LeaseLost` too when the store cannot be reached
  * any more. If it cannot be reached at the beginning, the call fails with the error of `kv.lease`.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const withLock =
   (name: string, { ttl = "10 seconds", value = "", ...waiting }: Options = {}) =>
@@ -156,7 +169,12 @@ const lost = (lease: Revision, detail: string) =>
 const keyLost = (lease: Revision, key: string) =>
   lost(lease, `${key} was deleted or written by another program`)
 
-/** What the holder with this key has. */
+/**
+ * What the holder with this key has.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const heldBy = ({ createRevision, key }: Entry): Held => ({
   key,
   fencingToken: createRevision,
@@ -165,7 +183,13 @@ export const heldBy = ({ createRevision, key }: Entry): Held => ({
 
 const keyOf = (name: string, lease: Revision | null): string => `${name}/${lease}`
 
-/** The holder of a lock and the programs that wait for it, in order. Other keys with the same prefix, such as those of the lock `NAME/OTHER`, do not count. */
+/**
+ * The holder of a lock and the programs that wait for it, in order. Other keys with the same prefix, such as those of
+ * the lock `NAME/OTHER`, do not count.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const queueOf = (name: string, entries: ReadonlyArray<Entry>): ReadonlyArray<Entry> =>
   entries
     .filter(({ key, lease }) => key === keyOf(name, lease))

@@ -17,12 +17,22 @@ import type * as TxnCommand from "./internal/machine/TxnCommand.ts"
 import type { Entry, Revision } from "./internal/store/Entry.ts"
 import * as KeyRange from "./internal/store/KeyRange.ts"
 
-/** A condition of a transaction. The functions below make them: `hasRevision`, for example. */
+/**
+ * A condition of a transaction. The functions below make them: `hasRevision`, for example.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Comparison = TxnCommand.Comparison
 export type PutOperation = typeof TxnCommand.PutOperation.Type
 export type DeleteOperation = typeof TxnCommand.DeleteOperation.Type
 export type RangeOperation = typeof TxnCommand.RangeOperation.Type
-/** A transaction as an operation of another one. */
+/**
+ * A transaction as an operation of another one.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface NestedTxn<
   Then extends ReadonlyArray<Operation> = ReadonlyArray<Operation>,
   Else extends ReadonlyArray<Operation> = ReadonlyArray<Operation>
@@ -32,17 +42,32 @@ export interface NestedTxn<
   readonly then: Then
   readonly else: Else
 }
-/** What a transaction does if its comparisons hold, or if they do not. */
+/**
+ * What a transaction does if its comparisons hold, or if they do not.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Operation = PutOperation | DeleteOperation | RangeOperation | NestedTxn
 
-/** A transaction: if all comparisons hold, the operations of `then` are applied, otherwise those of `else`. */
+/**
+ * A transaction: if all comparisons hold, the operations of `then` are applied, otherwise those of `else`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Txn<Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>> {
   readonly if?: ReadonlyArray<Comparison>
   readonly then?: Then
   readonly else?: Else
 }
 
-/** Which entries of a range are returned, and in which order. */
+/**
+ * Which entries of a range are returned, and in which order.
+ *
+ * @category options
+ * @since 0.1.0
+ */
 export interface RangeOptions {
   /** The most entries. At most 10,000, which is also the default. With 0, the keys are only counted. */
   readonly limit?: number
@@ -52,7 +77,12 @@ export interface RangeOptions {
   readonly keysOnly?: boolean
 }
 
-/** The entries of a range at one revision. */
+/**
+ * The entries of a range at one revision.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface RangeResult {
   /** The revision of the state. A watch with `after: revision` has every later change. */
   readonly revision: number
@@ -63,7 +93,12 @@ export interface RangeResult {
   readonly next: KeyRange.Bounds | null
 }
 
-/** The result of an operation. */
+/**
+ * The result of an operation.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type ResultOf<Op> = Op extends PutOperation
   ? { readonly previous: Entry | null }
   : Op extends DeleteOperation
@@ -74,18 +109,32 @@ export type ResultOf<Op> = Op extends PutOperation
         ? TxnResult<Then, Else>
         : never
 
-/** The result of each operation, in their order. */
+/**
+ * The result of each operation, in their order.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Results<Operations extends ReadonlyArray<Operation>> = {
   readonly [Place in keyof Operations]: ResultOf<Operations[Place]>
 }
 
-/** Whether the comparisons held, and the results of the operations that were applied. */
+/**
+ * Whether the comparisons held, and the results of the operations that were applied.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type TxnResult<Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>> =
   | { readonly succeeded: true; readonly results: Results<Then> }
   | { readonly succeeded: false; readonly results: Results<Else> }
 
 /**
- * Compares a number of each key in a range. The comparison holds if it does for every key. A missing key has 0 in all numbers.
+ * Compares a number of each key in a range. The comparison holds if it does for every key. A missing key has 0 in all
+ * numbers.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const compare = (
   range: KeyRange.KeyRange,
@@ -94,26 +143,49 @@ export const compare = (
   to: number
 ): Comparison => ({ range: KeyRange.from(range), field, relation, to })
 
-/** Compares the value of each key in a range, byte by byte. Does not hold if there is no key. */
+/**
+ * Compares the value of each key in a range, byte by byte. Does not hold if there is no key.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const compareValue = (
   range: KeyRange.KeyRange,
   relation: Comparison["relation"],
   to: Uint8Array
 ): Comparison => ({ range: KeyRange.from(range), field: "value", relation, to })
 
-/** The key has this revision, so it was not written since. */
+/**
+ * The key has this revision, so it was not written since.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const hasRevision = (key: string, revision: Revision): Comparison =>
   compare(key, "revision", "=", revision)
 
-/** The key exists. */
+/**
+ * The key exists.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const exists = (key: string): Comparison => compare(key, "version", ">", 0)
 
-/** The key, or every key of the range, is missing. */
+/**
+ * The key, or every key of the range, is missing.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const isMissing = (range: KeyRange.KeyRange): Comparison => compare(range, "version", "=", 0)
 
 /**
  * Writes a key. `"keep"` as the value changes only the lease, and as the lease only the value. The key must then exist. With `previous`, the
  * result has the previous entry.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const put = (
   key: string,
@@ -135,7 +207,12 @@ const del = (range: KeyRange.KeyRange, options: { readonly previous?: boolean } 
 })
 export { del as delete }
 
-/** Reads a range. */
+/**
+ * Reads a range.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const range = (range: KeyRange.KeyRange, options?: RangeOptions): RangeOperation => ({
   _tag: "Range",
   ...requestOf(range, options)
@@ -144,10 +221,18 @@ export const range = (range: KeyRange.KeyRange, options?: RangeOptions): RangeOp
 /**
  * Reads a key. The result has one entry or none. All results of a transaction have room for 10,000 entries and 4 MiB; if that is used up, `next`
  * has the key, and the entry has to be read again.
+ *
+ * @category functions
+ * @since 0.1.0
  */
 export const get = (key: string): RangeOperation => range(key)
 
-/** A transaction in another one. */
+/**
+ * A transaction in another one.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const txn = <
   const Then extends ReadonlyArray<Operation> = readonly [],
   const Else extends ReadonlyArray<Operation> = readonly []
@@ -160,7 +245,12 @@ export const txn = <
   else: txn.else ?? ([] as ReadonlyArray<Operation> as Else)
 })
 
-/** Decodes the reply of the command `KvMachine.Txn`, as `Kv.txn` does. */
+/**
+ * Decodes the reply of the command `KvMachine.Txn`, as `Kv.txn` does.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const fromReply: <Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>>(
   reply: TxnCommand.TxnDone
 ) => TxnResult<Then, Else> = txnResultOf

@@ -160,7 +160,7 @@ export const make = Effect.fnUntraced(function* <Id extends string, Groups exten
   let answeredMillis = -Infinity
   const answered = Effect.map(Monotonic.currentMillis, (nowMillis) => void (answeredMillis = nowMillis))
   const tracked = HttpClient.tap(pin === undefined ? client : pinned(client, pin), () => answered)
-  const api = (yield* HttpApiClient.makeWith(definition, { baseUrl: url, httpClient: tracked })) as Api
+  const api = yield* HttpApiClient.makeWith(definition, { baseUrl: url, httpClient: tracked })
 
   /** Doubles after a timeout, so that a slow link still works. */
   let preflightMillis = firstPreflightMillis

@@ -13,7 +13,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 
-class Total extends Machine.Service<Total>()("test/Total", {
+class Total extends Machine.Service("test/Total", {
   command: Schema.String,
   reply: Schema.Int,
   make: Machine.reducer({

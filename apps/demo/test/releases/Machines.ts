@@ -4,7 +4,7 @@
  * A recording is repeated with the present program. Old commands must give the same replies and the same state as then, or nodes that
  * read an old log differ from those that have read it before.
  */
-import { type RemoteMachine } from "@effect-raft/core/internal/model/Machine"
+import type { RemoteMachine } from "@effect-raft/core/internal/model/Machine"
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"

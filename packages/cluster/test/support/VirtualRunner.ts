@@ -8,7 +8,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftClusterStorage from "../../src/RaftClusterStorage.ts"
-import type * as RaftMessageStorage from "../../src/RaftMessageStorage.ts"
+import type * as RaftMessageStorage from "../../src/internal/storage/RaftMessageStorage.ts"
 
 export const layer = (
   name: string,

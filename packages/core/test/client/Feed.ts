@@ -70,7 +70,7 @@ const make = (): Instance<string, number, ReadonlyArray<string>> => {
   }
 }
 
-export class Feed extends Machine.Service<Feed>()("test/Feed", {
+export class Feed extends Machine.Service("test/Feed", {
   command: Schema.String,
   /** How many commands there are, this one included. */
   reply: Schema.Int,

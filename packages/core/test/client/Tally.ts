@@ -2,7 +2,7 @@
 import * as Schema from "effect/Schema"
 import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
-export class Tally extends ReducerMachine.Service<Tally>()("test/Tally", {
+export class Tally extends ReducerMachine.Service("test/Tally", {
   command: Schema.String.check(Schema.isMaxLength(20_000)),
   /** The number of commands, including this one. */
   reply: Schema.Int,

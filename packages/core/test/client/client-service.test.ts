@@ -165,7 +165,7 @@ clientTest(
 )
 
 /** Its queries throw values that are not errors. */
-class Moody extends ReducerMachine.Service<Moody>()("test/Moody", {
+class Moody extends ReducerMachine.Service("test/Moody", {
   command: Schema.Int,
   reply: Schema.Int,
   state: Schema.Int,

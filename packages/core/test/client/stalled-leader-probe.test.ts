@@ -14,7 +14,7 @@ import { addressOf, clientTest, type TallyCluster } from "./ClientTest.ts"
 const frozenIn = (cluster: TallyCluster) => ({
   handshake: (): ServerHandshake => ({
     ...cluster.raft(cluster.nodeIds[0]!).clientService.handshake(),
-    nodeId: "n0" as NodeId,
+    nodeId: "n0",
     leaderAt: null
   }),
   accept: () => ({ take: () => undefined, resume: () => undefined, end: () => undefined })

@@ -5,7 +5,7 @@
 import * as Schema from "effect/Schema"
 import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
-export class Journal extends ReducerMachine.Service<Journal>()("test/Journal", {
+export class Journal extends ReducerMachine.Service("test/Journal", {
   command: Schema.String,
   /** The number of commands before this one. */
   reply: Schema.Int,

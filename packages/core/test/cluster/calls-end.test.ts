@@ -206,7 +206,7 @@ clusterTest(
 )
 
 /** A machine that changes its state in place, so that its state is unknown after an exception. */
-class Fuse extends Machine.Service<Fuse>()("test/Fuse", {
+class Fuse extends Machine.Service("test/Fuse", {
   command: Schema.Int,
   reply: Schema.Int,
   make: () => {

@@ -11,7 +11,7 @@ import { clusterTestOf, virtually } from "./ClusterTest.ts"
 let copies = 0
 
 /** Adds numbers; the third copy adds 8 instead of 7, as after a wrong change of the handler. */
-class Sum extends Machine.Service<Sum>()("test/Sum", {
+class Sum extends Machine.Service("test/Sum", {
   command: Schema.Natural,
   reply: Schema.Natural,
   make: () => {
@@ -49,7 +49,7 @@ clusterTestOf(Sum)(
 )
 
 /** Its state is equal on all nodes, and its replies are not. */
-class Copy extends Machine.Service<Copy>()("test/Copy", {
+class Copy extends Machine.Service("test/Copy", {
   command: Schema.Natural,
   reply: Schema.Natural,
   make: () => {

@@ -12,7 +12,7 @@ import { clusterTestOf } from "./ClusterTest.ts"
 import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
 /** An account that must not be overdrawn, but whose handler does not check that. */
-class Account extends ReducerMachine.Service<Account>()("test/Account", {
+class Account extends ReducerMachine.Service("test/Account", {
   command: Schema.Int,
   reply: Schema.Natural,
   state: Schema.Int,
@@ -89,7 +89,7 @@ clusterTestOf(Account)("committed emits no command on which the machine threw", 
 )
 
 /** Its state must not be negative, but its handler does not check that. */
-class Positive extends ReducerMachine.Service<Positive>()("test/Positive", {
+class Positive extends ReducerMachine.Service("test/Positive", {
   command: Schema.Int,
   reply: Schema.Int,
   state: Schema.Natural,

@@ -60,7 +60,7 @@ clusterTest(
 let onFirst = () => {}
 
 /** Calls `onFirst` while it applies the first command. */
-class Watched extends ReducerMachine.Service<Watched>()("test/Watched", {
+class Watched extends ReducerMachine.Service("test/Watched", {
   command: Schema.String,
   reply: Schema.Int,
   state: Schema.Int,

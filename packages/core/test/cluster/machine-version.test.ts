@@ -32,9 +32,9 @@ const upgrade = (
   { from, to }: { readonly from: number; readonly to: number }
 ) => [...state, `${from}->${to}`]
 
-class Old extends ReducerMachine.Service<Old>()("test/Versioned", common) {}
-class New extends ReducerMachine.Service<Old>()("test/Versioned", { ...common, version: 1, upgrade }) {}
-class Newest extends ReducerMachine.Service<Old>()("test/Versioned", { ...common, version: 3, upgrade }) {}
+class Old extends ReducerMachine.Service("test/Versioned", common) {}
+class New extends ReducerMachine.Service("test/Versioned", { ...common, version: 1, upgrade }) {}
+class Newest extends ReducerMachine.Service("test/Versioned", { ...common, version: 3, upgrade }) {}
 
 type Program = typeof Old | typeof New
 type VersionedCluster = TestCluster.Cluster<string, string, ReadonlyArray<string>>
@@ -199,7 +199,7 @@ rolling(
     })
 )
 
-class WithNewCommand extends ReducerMachine.Service<Old>()("test/Versioned", {
+class WithNewCommand extends ReducerMachine.Service("test/Versioned", {
   ...common,
   version: 1,
   sinceVersion: (command) => (command === "new" ? 1 : 0)
@@ -221,7 +221,7 @@ rolling(
     })
 )
 
-class Throwing extends ReducerMachine.Service<Old>()("test/Versioned", {
+class Throwing extends ReducerMachine.Service("test/Versioned", {
   ...common,
   version: 1,
   upgrade: (state) => {
@@ -230,7 +230,7 @@ class Throwing extends ReducerMachine.Service<Old>()("test/Versioned", {
   }
 }) {}
 
-class Unencodable extends ReducerMachine.Service<Old>()("test/Versioned", {
+class Unencodable extends ReducerMachine.Service("test/Versioned", {
   ...common,
   version: 1,
   upgrade: () => [1 as never]

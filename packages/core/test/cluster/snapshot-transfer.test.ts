@@ -255,7 +255,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
 }
 
 /** A machine without a state. */
-class Echo extends Machine.Service<Echo>()("test/Echo", {
+class Echo extends Machine.Service("test/Echo", {
   command: Schema.String,
   reply: Schema.String,
   make: () => ({

@@ -18,7 +18,7 @@ export const draw = (seed: string): Plan => {
   const dice = new Dice()
   dice.reset(hashText(`${seed}/leases`), 0)
   const size = dice.oneOf([1, 3, 3, 3, 5])
-  const nodes = Array.from({ length: size }, (_, at) => `n${at + 1}` as NodeId)
+  const nodes = Array.from({ length: size }, (_, at) => `n${at + 1}`)
   const plan = DrawPlan.faultFreePlan(seed, { size, durationMillis, clients: 3, operationsPerSecond: 60 })
   return {
     ...plan,

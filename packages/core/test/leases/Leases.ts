@@ -22,7 +22,7 @@ type Lease = typeof Lease.Type
 
 export type State = Readonly<Record<string, Lease>>
 
-export class Leases extends ReducerMachine.Service<Leases>()("test/Leases", {
+export class Leases extends ReducerMachine.Service("test/Leases", {
   command: Command,
   /** The holder of the resource after the command. */
   reply: Schema.NullOr(Schema.String),

@@ -95,7 +95,7 @@ describe("a stream", () => {
       for (const line of "abcd") yield* cluster.at(leader).Say({ line })
       yield* cluster.advance("300 millis")
       yield* cluster.heal
-      assert.deepStrictEqual(yield* cluster.drive(Fiber.join(reading)), [..."abcd"])
+      assert.deepStrictEqual(yield* cluster.drive(Fiber.join(reading)), ["a", "b", "c", "d"])
       assert.isTrue(cluster.trace().some((line) => line.includes("InstallSnapshot")))
       assert.strictEqual(cluster.stateOf(behind).readers.size, 0)
     })

@@ -85,7 +85,7 @@ export const frozen: Aim = (plan) => {
 /** A process that is not a member continuously sends messages to the leader and to a follower. */
 export const visited: Aim = (plan) => {
   const speech = { atMillis: 500, forMillis: plan.durationMillis } as const
-  const outsider = (to: "leader" | NodeId, seed: number): ScheduledFault => ({
+  const outsider = (to: string, seed: number): ScheduledFault => ({
     ...speech,
     fault: { _tag: "Outsider", to, seed }
   })

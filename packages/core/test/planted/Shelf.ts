@@ -18,7 +18,7 @@ export type Command = typeof Command.Type
 
 export type Texts = Readonly<Record<string, string>>
 
-export class Shelf extends ReducerMachine.Service<Shelf>()("test/Shelf", {
+export class Shelf extends ReducerMachine.Service("test/Shelf", {
   command: Command,
   /** What stood there before. */
   reply: Text,

@@ -31,7 +31,7 @@ const group = (options: Partial<LocalSessions.Options> = {}) =>
   LocalSessions.make(Journal.machine, { limits, ...options })
 
 /** Throws on every command. */
-class Fragile extends ReducerMachine.Service<Fragile>()("test/Fragile", {
+class Fragile extends ReducerMachine.Service("test/Fragile", {
   command: Schema.String,
   reply: Schema.Int,
   state: Schema.Int,

@@ -5,7 +5,7 @@
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import { LogIndex } from "../model/LogIndex.ts"
-import { type Subscription } from "../model/Machine.ts"
+import type { Subscription } from "../model/Machine.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import { Term } from "../model/Term.ts"
 import type { History, Update, Position } from "./History.ts"

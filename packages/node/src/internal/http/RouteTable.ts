@@ -78,7 +78,7 @@ export const make = Effect.gen(function* () {
     routerFor,
     canonical,
     find,
-    apis: apis as ReadonlyArray<HttpApi.Top>,
+    apis: apis,
     methodsAt: (path: string): ReadonlyArray<string> =>
       methods.filter((method) => find(method, path) !== undefined),
     handle: router.asHttpEffect()

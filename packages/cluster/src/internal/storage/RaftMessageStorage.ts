@@ -24,21 +24,13 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
-import { ClusterMachine } from "./ClusterMachine.ts"
-import type { Message, NewReply } from "./internal/machine/Message.ts"
-import { MessageTooLarge, ShardLost } from "./internal/machine/MessageError.ts"
-import { entityKey } from "./internal/machine/Messages.ts"
-import { call, partsOf, toMillis } from "./internal/persistence/Calls.ts"
-import * as EncodedMessage from "./internal/storage/EncodedMessage.ts"
-import { expirationMillis, LocalRunner } from "./internal/storage/LocalRunner.ts"
-
-export {
-  AlreadyAnswered,
-  IdTaken,
-  MessagesFull,
-  MessageTooLarge,
-  ShardLost
-} from "./internal/machine/MessageError.ts"
+import { ClusterMachine } from "../../ClusterMachine.ts"
+import type { Message, NewReply } from "../machine/Message.ts"
+import { MessageTooLarge, ShardLost } from "../machine/MessageError.ts"
+import { entityKey } from "../machine/Messages.ts"
+import { call, partsOf, toMillis } from "../persistence/Calls.ts"
+import * as EncodedMessage from "./EncodedMessage.ts"
+import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
 
 /** How much is stored, and for how long. */
 export interface Options {

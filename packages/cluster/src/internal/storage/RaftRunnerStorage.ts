@@ -12,11 +12,9 @@ import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import { ClusterMachine } from "./ClusterMachine.ts"
-import { call } from "./internal/persistence/Calls.ts"
-import { expirationMillis, LocalRunner } from "./internal/storage/LocalRunner.ts"
-
-export { AddressTaken } from "./internal/machine/Runners.ts"
+import { ClusterMachine } from "../../ClusterMachine.ts"
+import { call } from "../persistence/Calls.ts"
+import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
 
 const make = Effect.gen(function* () {
   const cluster = yield* ClusterMachine
