@@ -2,15 +2,22 @@
  * Effect's `CircuitBreakerStore` on the replicated state machine: when a service fails for one process, the others do not call it
  * either.
  *
+ * A call through a closed circuit reads the state twice. It writes only if it fails, if the one before it has failed, or if the
+ * policy is a rate. If the cluster has no leader, a call waits for a second, and `onStoreError` decides.
+ *
+ * @example
  * ```ts
- * const breaker = CircuitBreaker.layer({ tripPolicy: CircuitBreaker.consecutive(5), openDuration: "30 seconds" }).pipe(
+ * import { Layer } from "effect"
+ * import { CircuitBreaker } from "effect/persistence"
+ * import { ClusterMachine, RaftCircuitBreaker } from "@effect-raft/cluster"
+ *
+ * const layer = CircuitBreaker.layer({ tripPolicy: CircuitBreaker.consecutive(5), openDuration: "30 seconds" }).pipe(
  *   Layer.provide(RaftCircuitBreaker.layer),
- *   Layer.provide(cluster)
+ *   Layer.provide(ClusterMachine.layerMemory)
  * )
  * ```
  *
- * A call through a closed circuit reads the state twice. It writes only if it fails, if the one before it has failed, or if the
- * policy is a rate. If the cluster has no leader, a call waits for a second, and `onStoreError` decides.
+ * @since 0.1.0
  */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"

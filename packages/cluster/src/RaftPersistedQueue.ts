@@ -1,15 +1,25 @@
 /**
  * Effect's `PersistedQueueStore` on the replicated state machine.
  *
- * ```ts
- * const queues = PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer), Layer.provide(cluster))
- * ```
- *
  * Delivery is at least once, as with each store of `PersistedQueue`. A process renews its claims. If it dies, its elements are
  * delivered again after 30 seconds, and the attempt counts. Waiting fibers are woken when there is an element for them.
  *
  * All queues together take at most 256 MiB of memory on each node. Above that, `offer` fails. Completed elements count too if the
  * program has chosen their ids, so run `PersistedQueue.layerCleanup`. `FailedElements` of `ClusterMachine` shows the failed ones.
+ *
+ * @example
+ * ```ts
+ * import { Layer } from "effect"
+ * import { PersistedQueue } from "effect/persistence"
+ * import { ClusterMachine, RaftPersistedQueue } from "@effect-raft/cluster"
+ *
+ * const layer = PersistedQueue.layer.pipe(
+ *   Layer.provide(RaftPersistedQueue.layer),
+ *   Layer.provide(ClusterMachine.layerMemory)
+ * )
+ * ```
+ *
+ * @since 0.1.0
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"

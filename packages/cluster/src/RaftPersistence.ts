@@ -1,17 +1,27 @@
 /**
  * Effect's `BackingPersistence` on the replicated state machine, for `Persistence` and `PersistedCache`.
  *
- * ```ts
- * const persistence = Persistence.layer.pipe(Layer.provide(RaftPersistence.layer), Layer.provide(cluster))
- * ```
- *
- * `cluster` provides `ClusterMachine`: a node, a client, or `ClusterMachine.layerMemory`.
+ * It needs `ClusterMachine`: a node, a client, or `ClusterMachine.layerMemory`.
  *
  * An entry expires by the time of the log, so the clocks of the processes that write do not matter. It is removed with one of the
  * next writes. Until then a reader compares the time with its own clock.
  *
  * All stores together take at most 128 MiB of memory on each node. Above that, writes fail with a `PersistenceError`, and nothing
  * is removed to make room, because a program may rely on a result. A value that does not fit into a command of the log fails in the same way.
+ *
+ * @example
+ * ```ts
+ * import { Layer } from "effect"
+ * import { Persistence } from "effect/persistence"
+ * import { ClusterMachine, RaftPersistence } from "@effect-raft/cluster"
+ *
+ * const layer = Persistence.layer.pipe(
+ *   Layer.provide(RaftPersistence.layer),
+ *   Layer.provide(ClusterMachine.layerMemory)
+ * )
+ * ```
+ *
+ * @since 0.1.0
  */
 import { RaftError } from "@effect-raft/core/RaftError"
 import type * as Arr from "effect/Array"

@@ -1,11 +1,21 @@
 /**
  * Effect's `RateLimiterStore` on the replicated state machine, so that all processes share the limits.
  *
+ * Each request for tokens is a command, and time is that of the log, so the clocks of the processes do not matter.
+ *
+ * @example
  * ```ts
- * const limiter = RateLimiter.layer.pipe(Layer.provide(RaftRateLimiter.layer), Layer.provide(cluster))
+ * import { Layer } from "effect"
+ * import { RateLimiter } from "effect/persistence"
+ * import { ClusterMachine, RaftRateLimiter } from "@effect-raft/cluster"
+ *
+ * const layer = RateLimiter.layer.pipe(
+ *   Layer.provide(RaftRateLimiter.layer),
+ *   Layer.provide(ClusterMachine.layerMemory)
+ * )
  * ```
  *
- * Each request for tokens is a command, and time is that of the log, so the clocks of the processes do not matter.
+ * @since 0.1.0
  */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"

@@ -1,7 +1,6 @@
 /** A leader accepts each forwarded command once, however often and in whatever order it arrives. */
 import { describe, expect, it } from "@effect/vitest"
 import { ForwardDedup, type Decision } from "../src/internal/calls/ForwardDedup.ts"
-import type { NodeId } from "../src/internal/model/NodeId.ts"
 import type { Term } from "../src/internal/model/Term.ts"
 import { Dice } from "./rules/Dice.ts"
 

@@ -1,11 +1,17 @@
 /**
  * Elections: one of several programs does a task as long as it runs, and then another one.
  *
+ * An election is a lock (`Lock`), with the same keys, for which a program tries again after it has lost it.
+ *
+ * @example
  * ```ts
- * Election.runWhileLeader("cron", { value: hostname })(() => runJobs)
+ * import { Console, Effect } from "effect"
+ * import { Election } from "@effect-raft/kv"
+ *
+ * const cron = Election.runWhileLeader("cron", { value: "host-1" })(() => Effect.andThen(Console.log("leading"), Effect.never))
  * ```
  *
- * An election is a lock (`Lock`), with the same keys, for which a program tries again after it has lost it.
+ * @since 0.1.0
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"

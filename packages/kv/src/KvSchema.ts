@@ -1,10 +1,16 @@
 /**
  * Typed keys and values: the functions of `Kv` for the keys with a prefix. Values are stored as JSON, so other programs can read them.
  *
+ * @example
  * ```ts
- * const users = KvSchema.make({ prefix: "users/", key: UserId, value: User })
- * const saved = users.put(id, user)
+ * import { Schema } from "effect"
+ * import { KvSchema } from "@effect-raft/kv"
+ *
+ * const users = KvSchema.make({ prefix: "users/", key: Schema.String, value: Schema.Struct({ name: Schema.String }) })
+ * const saved = users.put("7", { name: "Ada" })
  * ```
+ *
+ * @since 0.1.0
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"

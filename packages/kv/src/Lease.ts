@@ -1,11 +1,20 @@
 /**
  * A lease that a program holds: keys that are deleted when the program has crashed or has lost the connection.
  *
+ * @example
  * ```ts
- * const lease = yield* kv.lease("10 seconds")
- * yield* kv.put("workers/7", address, { lease: lease.id })
- * yield* Lease.whileHeld(lease, work)
+ * import { Effect } from "effect"
+ * import { Lease } from "@effect-raft/kv"
+ * import { Kv, putText } from "@effect-raft/kv/Kv"
+ *
+ * const worker = Effect.gen(function* () {
+ *   const lease = yield* (yield* Kv).lease("10 seconds")
+ *   yield* putText("workers/7", "10.0.0.7:8080", { lease: lease.id })
+ *   return yield* Lease.whileHeld(lease, Effect.never)
+ * }).pipe(Effect.scoped)
  * ```
+ *
+ * @since 0.1.0
  */
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"

@@ -1,16 +1,22 @@
 /**
  * Locks: of several programs, one at a time does something.
  *
- * ```ts
- * Lock.withLock("deploy")((held) => deploy(held.fencingToken))
- * ```
- *
  * Each program that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by the one whose key was created first;
  * each of the others waits until the key before its own is deleted or written. This is etcd's recipe, and programs in any language can take part in it.
  *
  * A process that was suspended believes for a moment that it still holds a lock which another one has got meanwhile. So write to this store in
  * transactions with `held.condition`, and give `held.fencingToken` to other systems, which should refuse a lower one than they have seen. See
  * docs/guides/locks.md.
+ *
+ * @example
+ * ```ts
+ * import { Console } from "effect"
+ * import { Lock } from "@effect-raft/kv"
+ *
+ * const deploy = Lock.withLock("deploy")((held) => Console.log(`deploying with token ${held.fencingToken}`))
+ * ```
+ *
+ * @since 0.1.0
  */
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"

@@ -1,16 +1,25 @@
 /**
  * Transactions: functions for comparisons and operations, which are plain data, and the types of the results.
  *
- * ```ts
- * const { succeeded, results } = yield* kv.txn({
- *   if: [Txn.hasRevision("accounts/a", seen.revision)],
- *   then: [Txn.put("accounts/a", value), Txn.range({ prefix: "accounts/" })],
- *   else: [Txn.get("accounts/a")]
- * })
- * ```
- *
  * All comparisons, also those of nested transactions, are decided on the state before the transaction. Operations see the writes of those before
  * them. All writes have the same revision, so a transaction can write a key only once.
+ *
+ * @example
+ * ```ts
+ * import { Txn } from "@effect-raft/kv"
+ * import { Kv } from "@effect-raft/kv/Kv"
+ *
+ * const update = (revision: number, value: Uint8Array) =>
+ *   Kv.use((kv) =>
+ *     kv.txn({
+ *       if: [Txn.hasRevision("accounts/a", revision)],
+ *       then: [Txn.put("accounts/a", value), Txn.range({ prefix: "accounts/" })],
+ *       else: [Txn.get("accounts/a")]
+ *     })
+ *   )
+ * ```
+ *
+ * @since 0.1.0
  */
 import { requestOf, txnResultOf } from "./internal/TxnResults.ts"
 import type * as TxnCommand from "./internal/machine/TxnCommand.ts"

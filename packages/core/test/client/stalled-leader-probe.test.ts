@@ -7,7 +7,6 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type { ServerHandshake } from "../../src/RaftClientTransport.ts"
 import { NotLeader } from "../../src/RaftError.ts"
-import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { addressOf, clientTest, type TallyCluster } from "./ClientTest.ts"
 
 /** A node of the cluster that accepts all clients, and then sends nothing. */
