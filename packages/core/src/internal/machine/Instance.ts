@@ -5,13 +5,14 @@
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../BinaryCodec.ts"
-import { type Instance, restoration, type Subscription, verified } from "../model/Machine.ts"
+import { type Instance, type Subscription, verified } from "../model/Machine.ts"
 import type { Tagged } from "./Codecs.ts"
 import type { PlainSchema, Structure } from "./Definition.ts"
 import { History } from "./History.ts"
 import type { Implementation, Reply } from "./Implementation.ts"
-import { attempt, encoded } from "./Reducer.ts"
+import { attempt } from "./Reducer.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
+import * as StateCodec from "./StateCodec.ts"
 
 type Running = Instance<Tagged, Reply, History<unknown>>
 
@@ -27,7 +28,7 @@ export const make = (
   const codec = isSchema(form) ? verified(BinaryCodec.fromSchema(form)) : undefined
   return {
     ...(isSchema(form)
-      ? ofValue(implementation, history, codec!)
+      ? ofValue(implementation, history, StateCodec.make(form))
       : ofStructure(implementation, history, form)),
     view: () => history,
     upgrade: (from, to) => history.upgrade(implementation.replayed.upgrade(history.state, { from, to }), to),
@@ -40,19 +41,19 @@ type OfState = Pick<Running, "apply" | "digest" | "restore" | "snapshot">
 const ofValue = (
   { apply, machine }: Implementation,
   history: History<unknown>,
-  codec: BinaryCodec.BinaryCodec<unknown>
+  codec: StateCodec.StateCodec<unknown>
 ): OfState => ({
   apply: (command, meta, bytes) => {
     const { result, state } = attempt(() => apply(history.state, command, meta), command._tag)
     if (state !== history.state) history.change(state, meta, bytes ?? machine.command.encode(command))
     return result
   },
-  snapshot: () => {
-    const { state } = history
-    // The state is encoded while the iterator is consumed, not now.
-    return { [Symbol.iterator]: () => encoded(codec, state) }
-  },
-  restore: (origin) => restoration((bytes) => history.replace({ ...origin, state: codec.decode(bytes) }))
+  snapshot: () => codec.encode(history.state),
+  digest: () => codec.digest(history.state),
+  restore: (origin) => {
+    const decoder = codec.decoder()
+    return { ...decoder, finish: () => history.replace({ ...origin, state: decoder.finish() }) }
+  }
 })
 
 const ofStructure = (

@@ -1,5 +1,4 @@
 /** Calls the handlers of a machine with an immutable state. */
-import type { BinaryCodec } from "../../BinaryCodec.ts"
 import { CommandDefect } from "../model/Machine.ts"
 
 /**
@@ -28,9 +27,4 @@ class HandlerExhausted extends Error {
       { cause }
     )
   }
-}
-
-/** Encodes a state when the first piece is consumed. */
-export function* encoded<State>(codec: BinaryCodec<State>, state: State): Generator<Uint8Array> {
-  yield codec.encode(state)
 }

@@ -158,6 +158,9 @@ export interface Restoration {
    */
   readonly add: (piece: Uint8Array) => void
 
+  /** For an `add` that only queues its piece: decodes for a few milliseconds, and returns whether more is queued. */
+  readonly step?: (() => boolean) | undefined
+
   /** Replaces the state. Throws, and leaves the state unchanged, if the snapshot is invalid. */
   readonly finish: () => void
 }

@@ -61,7 +61,7 @@ export class Applier<View> {
   /** The state machine's current version. */
   readonly version: () => number
   /** Adds a piece of a leader's snapshot, which may be installed later. */
-  readonly addPiece: SnapshotRestorer.SnapshotRestorer["addPiece"]
+  readonly addPiece: (piece: SnapshotRestorer.ReceivedPiece) => Effect.Effect<void>
 
   constructor(node: ApplyingNode, replica: Replica.Replica<View>) {
     this.node = node
@@ -70,7 +70,10 @@ export class Applier<View> {
     this.view = replica.view
     this.subscribe = replica.subscribe
     this.version = replica.version
-    this.addPiece = this.restorer.addPiece
+    this.addPiece = (piece) => {
+      this.restorer.addPiece(piece)
+      return this.restorer.decodeAdded
+    }
   }
 
   readonly appliedIndex = (): LogIndex.LogIndex => this.lastEntry.index

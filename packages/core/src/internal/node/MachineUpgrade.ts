@@ -67,7 +67,11 @@ const rehearse = Effect.fnUntraced(function* <Command, Reply, View>(
   }
   const copy = yield* Effect.try(() => Replica.make(machine))
   const restoration = yield* Effect.try(() => copy.restore(meta))
-  yield* inSteps(pieces, restoration.add)
+  yield* inSteps(pieces, (piece) => {
+    restoration.add(piece)
+    // A piece that was encoded in one step is also decoded in one.
+    while (restoration.step?.() === true);
+  })
   const upgraded = yield* Effect.try(() => {
     restoration.finish()
     copy.upgrade(meta.lastIndex, to)

@@ -146,6 +146,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
           sectionFill += taken
           if (taken < piece.byteLength) restoration.add(piece.subarray(taken))
         },
+        step: restoration.step,
         finish: () => {
           if (sectionFill < sessionBytes)
             throw new RangeError(

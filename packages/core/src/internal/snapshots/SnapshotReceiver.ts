@@ -43,7 +43,7 @@ export const make = (options: {
   readonly store: SnapshotStore
   readonly onReceived: (event: SnapshotReceived) => void
   /** Called with all bytes of a snapshot, in order, before they are written. */
-  readonly onArrival: (piece: ReceivedPiece) => void
+  readonly onArrival: (piece: ReceivedPiece) => Effect.Effect<void>
   /** Sends the next offset to the leader. */
   readonly onProgress: (leader: NodeId, snapshotId: string, offset: number) => void
 }): Effect.Effect<SnapshotReceiver> =>
@@ -78,8 +78,8 @@ export const make = (options: {
         const written = writer.offset() - offset
         if (written < 0 || written >= data.byteLength) return Effect.void
         const rest = data.subarray(written)
-        options.onArrival({ snapshot, offset: offset + written, data: rest })
-        return writer.write(rest)
+        const arrival = options.onArrival({ snapshot, offset: offset + written, data: rest })
+        return Effect.andThen(arrival, () => writer.write(rest))
       })
 
     const keep = Effect.fnUntraced(function* ({ from, piece }: KeepSnapshotPiece) {

@@ -23,6 +23,8 @@ export interface ReceivedPiece {
 export interface SnapshotRestorer {
   /** Adds a piece of a leader's snapshot, which may never be completed. */
   readonly addPiece: (arrival: ReceivedPiece) => void
+  /** Decodes what `addPiece` has only queued, and lets other fibers run in between. */
+  readonly decodeAdded: Effect.Effect<void>
   /**
    * Replaces the state with the newest snapshot on disk, which must reach at least to `index`. `onReplaced` is called in
    * the same step, so no other fiber sees the new state with the previous index.
@@ -73,6 +75,7 @@ export const make = (
     while (prepared.bytes < sizeBytes) {
       const piece = yield* reader.read(prepared.bytes, readBytes)
       yield* attempt(meta, () => add(prepared, piece))
+      while (yield* attempt(meta, () => step(prepared))) yield* Effect.yieldNow
       if (prepared.bytes < sizeBytes) yield* Effect.yieldNow
     }
     return prepared
@@ -97,15 +100,26 @@ export const make = (
     })
   }, Effect.scoped)
 
+  const orForget = <A>(use: () => A): A | undefined => {
+    try {
+      return use()
+    } catch {
+      // If this snapshot is installed later, it is read from disk, and the error is reported then.
+      return (arriving = undefined)
+    }
+  }
+
+  const decodeAdded: Effect.Effect<void> = Effect.suspend(() =>
+    orForget(() => arriving && step(arriving)) === true
+      ? Effect.andThen(Effect.yieldNow, decodeAdded)
+      : Effect.void
+  )
+
   return {
     addPiece: (arrival) => {
-      try {
-        arriving = take(arrival)
-      } catch {
-        // If this snapshot is installed later, it is read from disk, and the error is reported then.
-        arriving = undefined
-      }
+      arriving = orForget(() => take(arrival))
     },
+    decodeAdded,
     restore,
     forget: (index) => {
       if (arriving !== undefined && arriving.meta.lastIndex <= index) arriving = undefined
@@ -117,6 +131,8 @@ const add = (prepared: Prepared, piece: Uint8Array): void => {
   prepared.restoration.add(piece)
   prepared.bytes += piece.byteLength
 }
+
+const step = ({ restoration }: Prepared): boolean => restoration.step?.() ?? false
 
 const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
   Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
