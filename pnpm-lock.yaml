@@ -260,16 +260,19 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
-      '@effect-raft/kv':
+      '@effect-raft/node':
         specifier: workspace:*
-        version: link:../kv
-    devDependencies:
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../testing
+        version: link:../node
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(redis@6.3.1)
+    devDependencies:
+      '@effect-raft/kv':
+        specifier: workspace:*
+        version: link:../kv
+      '@effect-raft/testing':
+        specifier: workspace:*
+        version: link:../testing
       '@effect/vitest':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
@@ -306,6 +309,9 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
+      '@effect-raft/node':
+        specifier: workspace:*
+        version: link:../node
     devDependencies:
       '@effect-raft/testing':
         specifier: workspace:*

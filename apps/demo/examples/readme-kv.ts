@@ -1,25 +1,17 @@
 import { Effect, Layer } from "effect"
 import { FetchHttpClient } from "effect/http"
-import { NodeHttpServer } from "@effect/platform-node"
 import { Kv, putText } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
-import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
-import { createServer } from "node:http"
+import { NodeRaft } from "@effect-raft/node"
 
-// On a node: the store and its HTTP API. Like every node, it needs a transport and a storage.
-export const node = (nodeId: string, members: Readonly<Record<string, string>>, port: number) => {
-  const url = `http://127.0.0.1:${port}`
-  return KvServer.layer({ url }).pipe(
-    Layer.provideMerge(Kv.layer),
-    Layer.provide(KvMachine.layer({ nodeId, members, attributes: { http: url } })),
-    Layer.provide(NodeHttpServer.layer(() => createServer(), { host: "127.0.0.1", port }))
-  )
-}
+// On a node: the store and its HTTP API.
+export const node = (options: NodeRaft.Options<string>) =>
+  KvHttp.layer.pipe(Layer.provideMerge(Kv.layer), Layer.provideMerge(NodeRaft.layer(KvMachine, options)))
 
 // Elsewhere: the same service over the network.
 export const remote = (...endpoints: ReadonlyArray<string>) =>
-  Kv.layer.pipe(Layer.provide(KvClient.layer({ endpoints })), Layer.provide(FetchHttpClient.layer))
+  Kv.layer.pipe(Layer.provide(KvHttp.layerClient({ endpoints })), Layer.provide(FetchHttpClient.layer))
 
 // Runs with either.
 export const program = Effect.gen(function* () {

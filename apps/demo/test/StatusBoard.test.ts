@@ -42,6 +42,7 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
   life: { _tag: "Running", process },
   status: {
     clusterId: null,
+    machine: "test/Machine",
     clusterName: "c",
     nodeId: id,
     role: id === "n1" ? "Leader" : "Follower",

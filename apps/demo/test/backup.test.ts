@@ -73,7 +73,10 @@ describe("a backup", () => {
       expectRefused(unreachable, 3, new RegExp(`No node can make a backup: ${place.url}: .*ECONNREFUSED`))
       expect(NodeFs.readdirSync(NodePath.dirname(file))).toEqual(["small.backup"])
       const nowhere = yield* run(["backup", "/nowhere/at/all", "-e", place.url, "--timeout", "1000"])
-      expect(nowhere.code).toBe(3)
+      expect([nowhere.code, nowhere.errorLines.join()]).toEqual([
+        1,
+        expect.stringContaining("cannot be written")
+      ])
     })
   )
 })

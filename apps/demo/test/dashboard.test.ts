@@ -2,12 +2,12 @@
 import Dns from "node:dns"
 import * as http from "node:http"
 import { json as jsonOf } from "node:stream/consumers"
+import { layerInNode } from "@effect-raft/node/internal/http/HttpClient"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Events from "@effect-raft/dashboard/internal/Events"
 import { expect, it, layer, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as HttpClient from "effect/http/HttpClient"
-import * as ClientEndpoint from "../src/client/ClientEndpoint.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Pages from "./Pages.ts"
@@ -135,7 +135,7 @@ it.live("a node that asks a member again while its name servers do not answer ma
     const askOften = Effect.repeat(ask, { until: () => lookups.length > 0 }).pipe(
       Effect.andThen(Effect.repeat(ask, { times: 3 }))
     )
-    yield* Effect.provide(askOften, ClientEndpoint.layerInNode(undefined))
+    yield* Effect.provide(askOften, layerInNode(undefined))
     expect(lookups).toEqual(["dead.test"])
   })
 )

@@ -141,10 +141,14 @@ describe("serve", () => {
       const preload = NodePath.resolve(import.meta.dirname, "LoadedModules.ts")
       const node = yield* Serving.serveWith(place!, [], { preload })
       expect(node.stderr()).toMatch(/loaded .*\/dashboard\/src\/Dashboard\.ts/)
-      expect(node.stderr()).not.toMatch(/loaded .*\/(src\/faults\/|dashboard\/src\/(Hub|Events|Site)\.ts)/)
+      expect(node.stderr()).not.toMatch(
+        /loaded .*\/(src\/faults\/|dashboard\/src\/internal\/(Hub|Events|Site)\.ts)/
+      )
       yield* Pages.open(place!.url)
       yield* Effect.suspend(() =>
-        /loaded .*\/dashboard\/src\/Hub\.ts/.test(node.stderr()) ? Effect.void : Effect.fail("not yet")
+        /loaded .*\/dashboard\/src\/internal\/Hub\.ts/.test(node.stderr())
+          ? Effect.void
+          : Effect.fail("not yet")
       ).pipe(Effect.eventually)
       expect(node.stderr()).not.toMatch(/loaded .*\/src\/faults\//)
     })

@@ -4,7 +4,7 @@ import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as Term from "@effect-raft/core/internal/model/Term"
-import * as Report from "@effect-raft/dashboard/internal/Report"
+import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -53,7 +53,10 @@ describe("the gate of a node", () => {
       Effect.gen(function* () {
         const gate = yield* LinkGate.make([Host.hostPortFromStringUnsafe("127.0.0.1:7001")])
         const sent: Array<NodeId> = []
-        const { send } = yield* open.pipe(Effect.provide(Layer.provide(gate.transport, keeping(sent))))
+        const { send } = yield* open.pipe(
+          Effect.updateService(RaftTransport, gate.mapTransport),
+          Effect.provide(keeping(sent))
+        )
         const read = (lines: string) =>
           gate.follow.pipe(
             Effect.provide(Stdio.layerTest({ stdin: Stream.make(new TextEncoder().encode(lines)) }))
@@ -67,7 +70,7 @@ describe("the gate of a node", () => {
         assert.isTrue(send(n2, question))
         assert.isTrue(send(n2, notice))
         assert.deepStrictEqual(sent, [n2, n3, n2, n2])
-        const counts = yield* Effect.provide(Report.SentMessages, gate.counts)
+        const counts = yield* Effect.provide(Dashboard.SentMessages, gate.counts)
         assert.deepStrictEqual(counts(), { n2: { PreVote: 2 }, n3: { PreVote: 1 } })
       })
   )

@@ -5,7 +5,7 @@
 import { execFileSync } from "node:child_process"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import { Status } from "@effect-raft/kv/internal/http/KvApi"
+import { Status } from "@effect-raft/node/Admin"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"

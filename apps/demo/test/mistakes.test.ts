@@ -62,13 +62,13 @@ const fingerprint = (directory: string): ReadonlyArray<string> =>
     .map((name) => `${name} ${NodeCrypto.hash("sha256", NodeFs.readFileSync(`${directory}/${name}`))}`)
 
 describe("a port in use", () => {
-  scenario("stops serve, which names the address and the flag", () =>
+  scenario("stops serve, which names the address and its purpose", () =>
     Effect.gen(function* () {
       const place = yield* alone
       yield* occupy(place.httpPort).pipe(
         Effect.andThen(run(["serve", ...place.flags])),
         Effect.map((ended) =>
-          expectPlain(ended, 1, new RegExp(`127.0.0.1:${place.httpPort} \\(--http\\): the port is in use`))
+          expectPlain(ended, 1, new RegExp(`HTTP clients at 127.0.0.1:${place.httpPort}: the port is in use`))
         ),
         Effect.scoped
       )

@@ -130,9 +130,7 @@ scenario(
       dashboard.kill("SIGTERM")
       yield* dashboard.ended
 
-      const nodes = yield* Effect.forEach([1, 2, 3], (number) =>
-        startThere("readme-node.ts", `n${number}`, address(200 + number))
-      )
+      const nodes = yield* Effect.forEach([1, 2, 3], (number) => startThere("readme-node.ts", `${number}`))
       expect(yield* there("node readme-client.ts")).toBe("2\n")
       for (const node of nodes) node.kill("SIGTERM")
       yield* Effect.forEach(nodes, ({ ended }) => ended)

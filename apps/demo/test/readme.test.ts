@@ -2,7 +2,6 @@
 import { execFileSync } from "node:child_process"
 import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
-import { RaftStorage, RaftTransport } from "@effect-raft/core"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { assert, it } from "@effect/vitest"
@@ -73,12 +72,19 @@ it.live("the counter over TCP and in files keeps its value after a restart", () 
 it.live("the key-value program runs on a node, and over the network", () =>
   Effect.gen(function* () {
     const port = yield* Ports.freeBase((base) => [base])
-    const onNode = yield* Layer.build(readmeKv.node("n1", { n1: "memory:1" }, port))
+    const onNode = yield* Layer.build(
+      readmeKv.node({
+        nodeId: "n1",
+        members: { n1: "127.0.0.1:0" },
+        directory: yield* temporaryDirectory,
+        http: `127.0.0.1:${port}`
+      })
+    )
     for (const services of [onNode, yield* Layer.build(readmeKv.remote(`http://127.0.0.1:${port}`))]) {
       const { entry, result, revision } = yield* Effect.provideContext(readmeKv.program, services)
       const written = new TextEncoder().encode("hello")
       assert.deepStrictEqual(Option.getOrThrow(entry).value, written)
       assert.deepStrictEqual(result, { swapped: true, revision: revision + 1 })
     }
-  }).pipe(Effect.scoped, Effect.provide(Layer.merge(RaftTransport.layerMemory, RaftStorage.layerMemory)))
+  }).pipe(Effect.scoped, Effect.provide(NodeServices.layer))
 )

@@ -1,5 +1,5 @@
 /** Three `serve` processes: every node has the acknowledged writes and keeps them, whichever node is killed. */
-import { Status } from "@effect-raft/kv/internal/http/KvApi"
+import { Status } from "@effect-raft/node/Admin"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

@@ -1,7 +1,7 @@
 /** A rolling upgrade from the last release to this program, as docs/compatibility.md describes it, and back. */
 import { describe, expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -30,7 +30,10 @@ const storeOf = <E>(client: Layer.Layer<Kv, E>) =>
 
 const overHttp = (endpoints: ReadonlyArray<string>) =>
   storeOf(
-    Layer.provide(Layer.provide(Layer.fresh(Kv.layer), KvClient.layer({ endpoints })), FetchHttpClient.layer)
+    Layer.provide(
+      Layer.provide(Layer.fresh(Kv.layer), KvHttp.layerClient({ endpoints })),
+      FetchHttpClient.layer
+    )
   )
 
 /** The acknowledged keys that a node does not have, with their value and their revision or a later one. */

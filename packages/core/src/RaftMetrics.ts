@@ -5,6 +5,7 @@
  * the node when they are exported, so they add no work to a command.
  */
 import * as Metric from "effect/Metric"
+import { boundsSeconds } from "./internal/calls/Durations.ts"
 
 /**
  * 1 for the current role, 0 for the others.
@@ -58,7 +59,7 @@ export const oldestUnflushedSeconds = Metric.gauge("raft_oldest_unflushed_write_
 
 export const fsyncSeconds = Metric.histogram("raft_fsync_duration_seconds", {
   description: "Time to write a batch to the log, with its fsync",
-  boundaries: [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5]
+  boundaries: boundsSeconds
 })
 
 export const peers = Metric.gauge("raft_peers", { description: "Other members of the group" })
@@ -99,6 +100,17 @@ export const waitingCalls = Metric.gauge("raft_waiting_calls", { description: "C
 
 export const oldestProposalSeconds = Metric.gauge("raft_oldest_proposal_seconds", {
   description: "How long the oldest proposal in the leader's log waits to be applied"
+})
+
+/**
+ * The commit latency of the writes of all clients. Only the leader records it.
+ *
+ * @category metrics
+ * @since 0.1.0
+ */
+export const proposalSeconds = Metric.histogram("raft_proposal_duration_seconds", {
+  description: "Time from a proposal's entry in the leader's log until it is applied there",
+  boundaries: boundsSeconds
 })
 
 export const snapshotBytes = Metric.gauge("raft_snapshot_bytes", {

@@ -77,6 +77,7 @@ describe("the metrics of a node", () => {
         "raft_proposals_total applied": 5,
         "raft_proposals_total unknown": 0,
         "raft_waiting_calls proposals": 0,
+        raft_proposal_duration_seconds: 5,
         raft_oldest_proposal_seconds: 0
       })
 

@@ -1,4 +1,4 @@
-/** The page: a sentence, the cluster with its logs, the last two minutes, and the keys. */
+/** The page: a sentence, the cluster with its logs, the last two minutes, and the keys of a store. */
 import type { Frame, Hello } from "@effect-raft/dashboard/internal/Contract"
 import { Cluster } from "./Cluster.tsx"
 import * as Actions from "./actions.ts"
@@ -22,7 +22,7 @@ export const Page = () => {
         </a>
         {hello !== undefined && (
           <span class="soft">
-            {`cluster ${hello.clusterName}${hello.servedBy === null ? "" : `, seen from ${hello.servedBy}`}`}
+            {`${hello.machine}, cluster ${hello.clusterName}${hello.servedBy === null ? "" : `, seen from ${hello.servedBy}`}`}
           </span>
         )}
         <nav aria-label="Pages">
@@ -42,7 +42,7 @@ export const Page = () => {
               </div>
             </section>
             <Past frame={frame} />
-            <Keys obstacle={obstacleTo("writer", hello)} />
+            {frame.keys !== null && <Keys obstacle={obstacleTo("writer", hello)} />}
             <NodeDialog frame={frame} hello={hello} />
           </>
         )}
@@ -57,7 +57,7 @@ const Lost = ({ hello: { members, servedBy } }: { readonly hello: Hello }) => {
   return (
     <p class="lost" role="alert">
       {`${servedBy ?? "The program that shows this page"} does not answer any more. This is what it said last. `}
-      {others.length > 0 && "Go on at "}
+      {others.length > 0 && "Continue at "}
       {others.map(({ id, url }) => (
         <a key={id} href={url!}>
           {id}

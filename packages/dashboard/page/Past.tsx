@@ -34,12 +34,12 @@ export const Past = ({ frame }: { readonly frame: Frame }) => {
         <h3>Writes a second {at !== undefined && <span class="soft">{inFigures(writes[at] ?? 0)}</span>}</h3>
         <Plot data={[secondsAgo, writes]} name="Writes a second" format={inFigures} onChoose={choose} />
         <h3>
-          Time to answer <Key kind="slow" name="99 of 100" millis={at === undefined ? null : slow[at]} />
-          <Key kind="half" name="half of them" millis={at === undefined ? null : half[at]} />
+          Commit latency <Key kind="slow" name="p99" millis={at === undefined ? null : slow[at]} />
+          <Key kind="half" name="p50" millis={at === undefined ? null : half[at]} />
         </h3>
         <Plot
           data={[secondsAgo, slow, half]}
-          name="Time to answer"
+          name="Commit latency"
           format={inMillis}
           isLog
           onChoose={choose}

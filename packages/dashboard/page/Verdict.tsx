@@ -22,12 +22,14 @@ export const Verdict = () => {
       <dl>
         <Figure name="writes a second" value={inFigures(writesPerSecond)} />
         <Figure
-          name="99 of 100 HTTP writes within"
+          name="p99 commit latency"
           value={
             slowMillis === null ? "none" : inBounds(slowMillis, hello.writeBoundsMillis.at(-1) ?? Infinity)
           }
         />
-        <Figure name={frame.keys === 1 ? "key" : "keys"} value={inFigures(frame.keys)} />
+        {frame.keys !== null && (
+          <Figure name={frame.keys === 1 ? "key" : "keys"} value={inFigures(frame.keys)} />
+        )}
       </dl>
     </div>
   )

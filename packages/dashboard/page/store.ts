@@ -298,6 +298,6 @@ export const start = (): void => {
   effect(() => {
     const { value: frame } = state.frame
     // Without a leader the store does not answer.
-    if (frame !== undefined && knownLeaderOf(frame) !== undefined) void refresh(search.value, commitOf(frame))
+    if (frame?.keys != null && knownLeaderOf(frame) !== undefined) void refresh(search.value, commitOf(frame))
   })
 }

@@ -1,81 +1,87 @@
 /**
- * The dashboard of a node, for the HTTP server that it has already: the page at `/`, and what it needs.
+ * The web page of a node, for any state machine: who leads, how many nodes may fail, the logs, and the rate and latency of
+ * writes. Where the node serves the key-value store, the page also shows the keys.
  *
- * Without a page, it costs a node one fiber, which wakes up at elections and changes of the members. Everything else is loaded at the first request
- * and runs while a page is open.
+ * Until a page is opened, it costs a node one fiber, which wakes up at elections and membership changes. Everything else is
+ * loaded at the first request, and runs while a page is open.
  *
- * `KvServer.routes` must be on the same server: they refuse requests of other sites, and serve the keys. Without them, the dashboard answers only
- * that they are missing.
- *
- * ```ts
- * KvServer.serve((options) =>
- *   Layer.merge(KvServer.routes({ url, ...options }), Dashboard.layer({ url, client: Effect.succeed(FetchHttpClient.layer), ...options }))
- * )
- * ```
+ * @since 0.1.0
  */
-import * as Routes from "@effect-raft/kv/internal/http/Routes"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import type * as Layer from "effect/Layer"
+import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
-import type { HttpClient } from "effect/http/HttpClient"
-import * as HttpRouter from "effect/http/HttpRouter"
-import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import type { GatewayOptions } from "./internal/Gateway.ts"
 import * as Notes from "./internal/Notes.ts"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
-import type { FileSystem } from "effect/FileSystem"
-import type { Path } from "effect/Path"
-import type { HttpPlatform } from "effect/http/HttpPlatform"
-import type { ChildProcessSpawner } from "effect/process/ChildProcessSpawner"
+import * as Routes from "./internal/Routes.ts"
 
-/** The node that serves the page. */
-export interface Options {
-  /** The URL of this node's HTTP API, as for `KvServer`. */
-  readonly url: string | null
-  /** Loads the client for requests to other nodes. */
-  readonly client: Effect.Effect<Layer.Layer<HttpClient, unknown>>
-  /** Ends when the server begins to stop. */
-  readonly stopping: Effect.Effect<void>
-}
+export type { Fault, Link } from "./internal/Contract.ts"
+export type { GatewayOptions } from "./internal/Gateway.ts"
+export { SentMessages } from "./internal/SentMessages.ts"
 
-const unchecked = HttpServerResponse.jsonUnsafe(
-  {
-    error: "RoutesMissing",
-    message:
-      "The dashboard needs KvServer.routes on the same server: they refuse requests of other sites, and serve the keys",
-    outcome: "none"
-  },
-  { status: 500 }
+/**
+ * Serves the page at `/` of the node's HTTP server.
+ *
+ * @example
+ * ```ts
+ * import { Layer, Schema } from "effect"
+ * import { StateMachine } from "@effect-raft/core"
+ * import { Dashboard } from "@effect-raft/dashboard"
+ * import { NodeRaft } from "@effect-raft/node"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * const members = { n1: "127.0.0.1:7001" }
+ * const node = NodeRaft.layer(Counter, { nodeId: "n1", members, directory: "data", http: "127.0.0.1:7101" })
+ * const app = Layer.provideMerge(Dashboard.layer, node)
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer: Layer.Layer<never, never, NodeHttp.Server | NodeHttp.Node> = Layer.effectDiscard(
+  Effect.gen(function* () {
+    const node = yield* NodeHttp.Node
+    const scope = yield* Effect.scope
+    const notes = yield* Notes.make
+    // `node.failure` reports a failure.
+    yield* Notes.follow(node, notes).pipe(
+      Effect.ignore,
+      Effect.annotateLogs({ fiber: "notes for the dashboard" }),
+      Effect.forkScoped
+    )
+    const load = Effect.promise(() => import("./internal/NodeRoutes.ts")).pipe(
+      Effect.flatMap(({ make }) => make(notes)),
+      Scope.provide(scope),
+      Effect.provideContext(yield* Effect.context<NodeHttp.Server | NodeHttp.Node>())
+    )
+    // After a failure, the next request tries again: the process may only have had too many open files.
+    const handlers = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
+    for (const name of ["page", "files", "events", "reports", "leader"] as const)
+      yield* Routes.add(
+        name,
+        Effect.flatMap(handlers, (loaded) => loaded[name])
+      )
+  })
 )
 
-type Needs = RaftNode.Of<KvMachine> | ChildProcessSpawner | FileSystem | HttpPlatform | Path
-
-/** Adds the page to the routes of this node. */
-export const layer = (options: Options) =>
-  HttpRouter.use(
-    Effect.fnUntraced(function* (router) {
-      const raft = yield* KvMachine.Node
-      const scope = yield* Effect.scope
-      const notes = yield* Notes.make
-      // `raft.failure` reports a failure.
-      yield* Notes.follow(raft, notes).pipe(
-        Effect.ignore,
-        Effect.annotateLogs({ fiber: "notes for the dashboard" }),
-        Effect.forkScoped
-      )
-      const load = Effect.gen(function* () {
-        const { layer } = yield* Effect.promise(() => import("./internal/NodeRoutes.ts"))
-        const client = yield* options.client
-        return yield* HttpRouter.toHttpEffect(layer({ ...options, client, notes }))
-      }).pipe(Scope.provide(scope), Effect.provideContext(yield* Effect.context<Needs>()))
-      // After a failure, the next request tries again: the process may only have had too many open files.
-      const routes = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
-      const answer = Effect.flatMap(Routes.IsChecked, (isChecked) =>
-        isChecked ? Effect.flatten(routes) : Effect.succeed(unchecked)
-      )
-      for (const path of ["/", "/events", "/reports"] as const) yield* router.add("GET", path, answer)
-      yield* router.add("GET", "/:file(^[\\w-]+\\.(?:css|js|woff2)$)", answer)
-      yield* router.add("POST", "/leader/:operation", answer)
-    })
+/**
+ * Serves the page from a process that has started the nodes, as `effect-raft up` does. That page outlives each node, and
+ * can have buttons that break the cluster. All other requests are passed on to the leader. The nodes need {@link layer};
+ * provide `NodeHttp.layerServer`.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerGateway = (options: GatewayOptions): Layer.Layer<never, never, NodeHttp.Server> =>
+  Layer.effectDiscard(
+    Effect.flatMap(
+      Effect.promise(() => import("./internal/Gateway.ts")),
+      ({ start }) => start(options)
+    )
   )

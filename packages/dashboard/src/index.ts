@@ -1,3 +1,2 @@
-/** The public modules of the dashboard, one namespace each. */
-export * as Contract from "./internal/Contract.ts"
+/** The web page of a node. */
 export * as Dashboard from "./Dashboard.ts"

@@ -1,76 +1,78 @@
-/** The routes of a node's dashboard on a server without those of the key-value store. */
-import * as RaftTest from "@effect-raft/testing/RaftTest"
-import * as Routes from "@effect-raft/kv/internal/http/Routes"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
-import * as NodeServices from "@effect/platform-node/NodeServices"
+/** The dashboard on a node of a state machine that is not the key-value store. */
+import { RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
+import { NodeHttp } from "@effect-raft/node"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import * as HttpRouter from "effect/http/HttpRouter"
-import * as HttpServerRequest from "effect/http/HttpServerRequest"
-import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Dashboard from "../src/Dashboard.ts"
+import * as Remote from "../src/internal/Remote.ts"
 
-it.effect(
-  "without the routes that check requests, the dashboard obeys no request and says what is missing",
-  () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(KvMachine, { size: 1, seed: "1" })
-      const raft = cluster.node(yield* cluster.awaitLeader())
-      const dashboard = Dashboard.layer({
-        url: null,
-        client: Effect.die(new Error("No other node is asked")),
-        stopping: Effect.never
-      })
-      const handle = yield* HttpRouter.toHttpEffect(
-        Layer.provide(dashboard, [
-          Layer.succeed(KvMachine.Node, raft),
-          NodeHttpServer.layerHttpServices,
-          NodeServices.layer
-        ])
-      )
-      // A page of another site can send this without asking.
-      const request = new Request("http://127.0.0.1/leader/leadership", {
-        method: "POST",
-        headers: { origin: "http://evil.example", "content-type": "text/plain" },
-        body: "{}"
-      })
-      const response = yield* Effect.provideService(
-        handle,
-        HttpServerRequest.HttpServerRequest,
-        HttpServerRequest.fromWeb(request)
-      )
-      const body = yield* Effect.promise(() => HttpServerResponse.toWeb(response).text())
-      assert.include(body, "The dashboard needs KvServer.routes on the same server")
-    })
-)
+class Counter extends StateMachine.Service<Counter>()("test/Counter", {
+  state: Schema.Int,
+  initial: 0,
+  commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+}) {}
 
-it.effect("if the first request cannot load the dashboard, the next one tries again", () =>
+const node = Layer.provideMerge(
+  NodeHttp.layer(Counter.Node, { listen: "127.0.0.1:0" }),
+  Counter.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false })
+).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]))
+
+const app = Layer.provideMerge(Dashboard.layer, node)
+
+const statusOf = (path: string, init?: RequestInit) =>
+  NodeHttp.Server.use(({ url }) => Effect.promise(async () => (await fetch(url + path, init)).status))
+
+it.live("a node reports the name of its machine and its writes, and no keys", () =>
   Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(KvMachine, { size: 1, seed: "1" })
-    const raft = cluster.node(yield* cluster.awaitLeader())
-    let attempts = 0
-    const client = Effect.suspend(() =>
-      (attempts += 1) === 1
-        ? Effect.die(new Error("too many open files"))
-        : Effect.succeed(FetchHttpClient.layer)
+    const counter = yield* Counter
+    yield* Effect.repeat(counter.Increment(), { times: 2 })
+    const { url } = yield* NodeHttp.Server
+    const report = Option.getOrThrow(yield* Stream.runHead(Remote.reports(url)))
+    assert.deepInclude(report, { machine: "test/Counter", keys: null })
+    assert.strictEqual(
+      report.writes.reduce((sum, count) => sum + count),
+      3
     )
-    const handle = yield* HttpRouter.toHttpEffect(
-      Layer.provide(Dashboard.layer({ url: null, client, stopping: Effect.never }), [
-        Layer.succeed(KvMachine.Node, raft),
-        NodeHttpServer.layerHttpServices,
-        NodeServices.layer
-      ])
-    )
-    const request = new Request("http://127.0.0.1/leader/nothing", { method: "POST", body: "{}" })
-    const ask = handle.pipe(
-      Effect.provideService(Routes.IsChecked, true),
-      Effect.provideService(HttpServerRequest.HttpServerRequest, HttpServerRequest.fromWeb(request))
-    )
-    assert.isTrue(Exit.hasDies(yield* Effect.exit(ask)))
-    assert.strictEqual((yield* ask).status, 404)
-  })
+  }).pipe(Effect.provide([app, FetchHttpClient.layer]))
 )
+
+it.live("a page of another site can neither press the buttons nor use up the streams", () =>
+  Effect.gen(function* () {
+    const foreign = { "sec-fetch-site": "cross-site" }
+    const press = (headers: Record<string, string>) =>
+      statusOf("/leader/leadership", { method: "POST", body: "{}", headers })
+    assert.strictEqual(yield* press({ ...foreign, "content-type": "application/json" }), 403)
+    assert.strictEqual(yield* press({ "content-type": "text/plain" }), 415)
+    for (const path of ["/events", "/reports"])
+      assert.strictEqual(yield* statusOf(path, { headers: foreign }), 403)
+  }).pipe(Effect.provide(app))
+)
+
+it.live("if the first request cannot load the dashboard, the next one tries again", () => {
+  let attempts = 0
+  // The loader reads `stopping` once.
+  const failingOnce = Layer.effect(
+    NodeHttp.Server,
+    Effect.map(NodeHttp.Server, (server) => ({
+      ...server,
+      get stopping() {
+        if ((attempts += 1) === 1) throw new Error("too many open files")
+        return server.stopping
+      }
+    }))
+  )
+  const ask = statusOf("/leader/nothing", {
+    method: "POST",
+    body: "{}",
+    headers: { "content-type": "application/json" }
+  })
+  return Effect.gen(function* () {
+    assert.strictEqual(yield* ask, 500)
+    assert.strictEqual(yield* ask, 404)
+  }).pipe(Effect.provide(Dashboard.layer.pipe(Layer.provide(failingOnce), Layer.provideMerge(node))))
+})

@@ -4,7 +4,6 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as Headers from "effect/http/Headers"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as TestClock from "effect/testing/TestClock"
 import * as Contract from "../src/internal/Contract.ts"
@@ -90,17 +89,11 @@ describe("a page", () => {
     })
   )
 
-  it.effect("of another site is refused, and takes no place of others", () =>
+  it.effect("is refused when too many are open", () =>
     Effect.gen(function* () {
-      const limit = Events.makeLimit()
-      const ask = (site: string) =>
-        limit(
-          Headers.fromInput({ host: "127.0.0.1:7101", "sec-fetch-site": site }),
-          Effect.succeed(HttpServerResponse.empty())
-        )
-      for (let at = 0; at < Events.maxPages; at++) assert.strictEqual((yield* ask("cross-site")).status, 403)
-      for (let at = 0; at < Events.maxPages; at++) assert.strictEqual((yield* ask("same-origin")).status, 204)
-      assert.strictEqual((yield* ask("same-origin")).status, 503)
+      const ask = Events.limited(Effect.succeed(HttpServerResponse.empty()))
+      for (let at = 0; at < Events.maxPages; at++) assert.strictEqual((yield* ask).status, 204)
+      assert.strictEqual((yield* ask).status, 503)
     })
   )
 

@@ -13,6 +13,7 @@ const members = ["n1", "n2", "n3"].map((id) => ({ id, url: `http://${id}`, membe
 
 const report = (id: string, changes: Partial<Report["node"]> = {}, others: Partial<Report> = {}): Report => ({
   clusterName: "shop",
+  machine: "test/Shop",
   node: {
     id,
     state: "up",
@@ -73,6 +74,7 @@ describe("a hub", () => {
         hasFaults: false,
         isReadOnly: false,
         clusterName: "shop",
+        machine: "test/Shop",
         clusterId: null,
         members,
         writeBoundsMillis: [0.5, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000]

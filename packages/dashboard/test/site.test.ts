@@ -7,6 +7,7 @@ import * as FileSystem from "effect/FileSystem"
 import * as Layer from "effect/Layer"
 import * as HttpClient from "effect/http/HttpClient"
 import * as HttpRouter from "effect/http/HttpRouter"
+import * as Routes from "../src/internal/Routes.ts"
 import * as Site from "../src/internal/Site.ts"
 
 /** A directory with a page, and a file beside it that does not belong to it. */
@@ -27,7 +28,15 @@ const servedAfter = (failures: number) =>
       const found = Effect.suspend(() =>
         (left -= 1) >= 0 ? Effect.die(new Error("too many open files")) : Effect.succeed(root)
       )
-      return HttpRouter.serve(Site.layer(found), { disableLogger: true, disableListenLog: true })
+      return HttpRouter.serve(
+        HttpRouter.addAll(
+          Effect.map(Site.make(found), ({ files, page }) => [
+            HttpRouter.route("GET", "/", page),
+            HttpRouter.route("GET", Routes.filesPath, files)
+          ])
+        ),
+        { disableLogger: true, disableListenLog: true }
+      )
     })
   ).pipe(Layer.provide(NodeServices.layer), Layer.provideMerge(NodeHttpServer.layerTest))
 

@@ -9,11 +9,11 @@ import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as TestClock from "effect/testing/TestClock"
 import * as Election from "../src/Election.ts"
 import { Kv } from "../src/Kv.ts"
-import type * as KvClient from "../src/KvClient.ts"
+import type * as KvHttp from "../src/KvHttp.ts"
 import * as Frames from "../src/internal/http/Frames.ts"
 import * as MachineApi from "../src/internal/http/MachineApi.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
-import * as HttpProbe from "./support/HttpProbe.ts"
+import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
 import {
   atRevision,
   json,
@@ -30,7 +30,7 @@ const value = Uint8Array.of(1)
 const otherId = "d".repeat(32)
 
 describe("a node of another cluster", () => {
-  const clientAt = (port: number, options?: Partial<KvClient.Options>) =>
+  const clientAt = (port: number, options?: Partial<KvHttp.ClientOptions>) =>
     Fixture.overHttp({ endpoints: [`http://127.0.0.1:${port}`], ...options }).pipe(
       Layer.provide(FetchHttpClient.layer)
     )

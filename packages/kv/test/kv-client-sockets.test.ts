@@ -1,9 +1,8 @@
 /** The client over real sockets, with each HTTP client that it may be given. */
-import { createServer } from "node:http"
 import * as Net from "node:net"
 import { fromReason, NoLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -11,9 +10,9 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import * as HttpServer from "effect/http/HttpServer"
 import { getText, Kv, putText } from "../src/Kv.ts"
-import * as KvServer from "../src/internal/http/KvServer.ts"
+import * as KvHttp from "../src/KvHttp.ts"
+import { KvMachine } from "../src/KvMachine.ts"
 import { created } from "./records.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
 import * as Fixture from "./support/Fixture.ts"
@@ -27,15 +26,14 @@ describe.each([
     test: (context: { readonly raft: FakeRaft.FakeRaft }) => Effect.Effect<A, E, Kv>
   ) => {
     const raft = FakeRaft.make()
-    const server = KvServer.layer().pipe(
+    const server = KvHttp.layer.pipe(
       Layer.provide(Kv.layer),
-      Layer.provide(raft.layer),
-      Layer.provideMerge(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: 0 }))
+      Layer.provideMerge(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0" })),
+      Layer.provide(raft.layer)
     )
     const client = Layer.unwrap(
       Effect.gen(function* () {
-        const { address } = yield* HttpServer.HttpServer
-        const port = "port" in address ? address.port : assert.fail("no TCP address")
+        const { port } = yield* NodeHttp.Server
         const closed = yield* closedPort
         return Fixture.overHttp({
           endpoints: [`http://127.0.0.1:${closed}`, `http://127.0.0.1:${port}`]

@@ -327,7 +327,9 @@ describe("a watch without changes", () => {
     Effect.gen(function* () {
       const bodyWith = (items: Stream.Stream<Uint8Array>) =>
         Effect.map(
-          Stream.toReadableStreamEffect(WatchResponse.bodyOf(items, Frames, Effect.sleep("6 seconds"))),
+          Stream.toReadableStreamEffect(
+            Stream.interruptWhen(WatchResponse.bodyOf(items, Frames), Effect.sleep("6 seconds"))
+          ),
           (body): Reply => new Response(body, { headers: { "content-type": MachineApi.contentType } })
         )
       const change = WatchCodec.encodeChanges(7, [], false)

@@ -2,11 +2,10 @@
  * The whole service on a real cluster: three nodes in this process, each with its HTTP API on a socket of its own, and
  * a client that can use all of them.
  */
-import { createServer } from "node:http"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -16,11 +15,10 @@ import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import * as HttpServer from "effect/http/HttpServer"
 import { getText, Kv, putText } from "../src/Kv.ts"
-import * as KvServer from "../src/internal/http/KvServer.ts"
+import * as KvHttp from "../src/KvHttp.ts"
 import { KvMachine } from "../src/KvMachine.ts"
-import * as HttpProbe from "./support/HttpProbe.ts"
+import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
 import * as Fixture from "./support/Fixture.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }
@@ -33,34 +31,27 @@ interface Node {
   readonly stop: Effect.Effect<void>
 }
 
-/** One node with its HTTP API. The port is known before the node starts, because peers receive its URL. */
+/** One node with its HTTP API. */
 const nodeLayer = (name: string, transport: RaftTransport["Service"]) =>
-  Layer.unwrap(
-    Effect.gen(function* () {
-      const { address } = yield* HttpServer.HttpServer
-      const url = "port" in address ? `http://127.0.0.1:${address.port}` : assert.fail("no TCP address")
-      return KvServer.layer({ url }).pipe(
-        Layer.provide(Kv.layer),
-        Layer.provideMerge(
-          KvMachine.layer({
-            exactlyOnce: false,
-            nodeId: name,
-            members,
-            attributes: { http: url },
-            config: { electionTimeout: 400, heartbeatInterval: 50, requestTimeout: 1000 }
-          })
-        ),
-        Layer.provide([Layer.succeed(RaftTransport, transport), MemoryStorage.layer])
-      )
-    })
-  ).pipe(Layer.provideMerge(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: 0 })))
+  KvHttp.layer.pipe(
+    Layer.provide(Kv.layer),
+    Layer.provideMerge(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0" })),
+    Layer.provideMerge(
+      KvMachine.layer({
+        exactlyOnce: false,
+        nodeId: name,
+        members,
+        config: { electionTimeout: 400, heartbeatInterval: 50, requestTimeout: 1000 }
+      })
+    ),
+    Layer.provide([Layer.succeed(RaftTransport, transport), MemoryStorage.layer])
+  )
 
 const start = (name: string, transport: RaftTransport["Service"]) =>
   Effect.gen(function* () {
     const scope = yield* Scope.fork(yield* Effect.scope)
     const context = yield* Layer.buildWithScope(Layer.fresh(nodeLayer(name, transport)), scope)
-    const { address } = Context.get(context, HttpServer.HttpServer)
-    const port = "port" in address ? address.port : assert.fail("no TCP address")
+    const { port } = Context.get(context, NodeHttp.Server)
     const raft = Context.get(context, KvMachine.Node)
     return { name, port, raft, stop: Scope.close(scope, Exit.void) } satisfies Node
   })
@@ -98,22 +89,6 @@ describe("a cluster", () => {
           const got = yield* HttpProbe.ask({ port: reader.port, path: "/kv/written-by" })
           assert.deepStrictEqual([got.text, got.headers.etag], [name, put.headers.etag])
         }
-      }
-    }).pipe(Effect.scoped)
-  )
-
-  it.live("every node reports the URLs of the others", () =>
-    Effect.gen(function* () {
-      const nodes = yield* startAll
-      const urls = new Map(nodes.map(({ name, port }) => [name, `http://127.0.0.1:${port}`] as const))
-      for (const { port } of nodes) {
-        const status = (yield* HttpProbe.ask({ port, path: "/status" })).json as {
-          members: ReadonlyArray<{ id: string; http: string }>
-        }
-        assert.deepStrictEqual(
-          status.members.map(({ http, id }) => [id, http]),
-          Array.from(urls)
-        )
       }
     }).pipe(Effect.scoped)
   )

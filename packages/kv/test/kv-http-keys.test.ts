@@ -269,7 +269,7 @@ describe("keys", () => {
         for (const method of ["GET", "PUT", "DELETE"]) {
           const answer = yield* ask(method, path)
           assert.strictEqual(answer.status, 400)
-          assert.propertyVal(answer.json as object, "in", "key")
+          assert.propertyVal(answer.json as object, "in", "path")
         }
       })
     )

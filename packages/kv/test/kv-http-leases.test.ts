@@ -1,7 +1,7 @@
 /** Leases over HTTP, as `curl` uses them. */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as HttpProbe from "./support/HttpProbe.ts"
+import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
 import { type Serving, serving } from "./support/Serving.ts"
 
 const grant = ({ ask }: Serving, ttlMillis: number) =>

@@ -2,7 +2,7 @@
 import { fromReason, NoLeader } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as HttpProbe from "./support/HttpProbe.ts"
+import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
 import { type Serving, serving } from "./support/Serving.ts"
 
 interface Event {

@@ -1,15 +1,14 @@
 /**
- * The HTTP API over a real loopback socket, except keys and values: answers when the node fails, the state of the node,
+ * The HTTP API over a real loopback socket, except keys and values: answers when the node fails, metrics,
  * the documentation, and invalid requests.
  */
-import { fromReason, NoLeader, OutcomeUnknown, StorageFailure } from "@effect-raft/core/RaftError"
+import { fromReason, NoLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FakeRaft from "./support/FakeRaft.ts"
-import * as HttpProbe from "./support/HttpProbe.ts"
-import { everyByte, members, serving } from "./support/Serving.ts"
+import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
+import { serving } from "./support/Serving.ts"
 
 describe("failures", () => {
   it.live("a write with outcome none is answered with 503 and Retry-After", () =>
@@ -58,104 +57,6 @@ describe("failures", () => {
 })
 
 describe("the node", () => {
-  it.live("/status reports its progress and the members", () =>
-    serving(({ ask }) =>
-      Effect.gen(function* () {
-        yield* ask("PUT", "/kv/a", { body: "x" })
-        const answer = yield* ask("GET", "/status")
-        assert.strictEqual(answer.status, 200)
-        assert.deepStrictEqual(answer.json, {
-          clusterName: "test",
-          clusterId: "c".repeat(32),
-          health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
-          nodeId: "n1",
-          role: "Leader",
-          term: 1,
-          leader: "n1",
-          commitIndex: 1,
-          appliedIndex: 1,
-          lastIndex: 1,
-          machineVersion: 0,
-          members
-        })
-      })
-    )
-  )
-
-  it.live("/health is 200 with a leader, 503 without one or after the node stopped", () =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        const healthy = yield* ask("GET", "/health")
-        assert.deepStrictEqual([healthy.status, healthy.json], [200, { status: "ok", leader: "n1" }])
-        raft.leader = null
-        const alone = yield* ask("GET", "/health")
-        assert.strictEqual(alone.status, 503)
-        assert.propertyVal(alone.json as object, "reason", "the node knows no leader")
-        raft.leader = NodeId.make("n2")
-        yield* raft.stop(fromReason(new StorageFailure({ detail: "disk full" })))
-        const stopped = yield* ask("GET", "/health")
-        assert.strictEqual(stopped.status, 503)
-        assert.match((stopped.json as { reason: string }).reason, /disk full/)
-      })
-    )
-  )
-
-  it.live("/health and /readyz are 503 while the node knows a leader but lags; /livez is not", () =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        raft.health = { ...raft.health, state: "Lagging", lagMillis: 5000 }
-        const { json, status } = yield* ask("GET", "/health")
-        assert.strictEqual(status, 503)
-        assert.propertyVal(json as object, "reason", "it lags 5000 ms behind the leader")
-        assert.strictEqual((yield* ask("GET", "/readyz")).status, 503)
-        assert.strictEqual((yield* ask("GET", "/livez")).status, 200)
-      })
-    )
-  )
-
-  it.live("/health of a removed node is 503 with the reason", () =>
-    serving(
-      ({ ask, raft }) =>
-        Effect.gen(function* () {
-          raft.leader = null
-          const { json, status } = yield* ask("GET", "/health")
-          assert.strictEqual(status, 503)
-          const reason = "the node knows no leader, because it is not a member of the cluster"
-          assert.propertyVal(json as object, "reason", reason)
-        }),
-      "n3"
-    )
-  )
-
-  it.live("/livez and /readyz are 503 after the node stopped", () =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        for (const path of ["/livez", "/readyz"]) {
-          const { json, status } = yield* ask("GET", path)
-          assert.deepStrictEqual([status, json], [200, { status: "ok" }], path)
-        }
-        yield* raft.stop(fromReason(new StorageFailure({ detail: "disk full" })))
-        for (const path of ["/livez", "/readyz"]) {
-          const { json, status } = yield* ask("GET", path)
-          assert.deepStrictEqual([status, json], [503, { status: "unavailable" }], path)
-        }
-      })
-    )
-  )
-
-  it.live("/readyz is 503 while the node reaches no leader or has not caught up with it; /livez is not", () =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        raft.failWith = fromReason(new NoLeader({ waitedMillis: 3000 }))
-        assert.strictEqual((yield* ask("GET", "/readyz")).status, 503)
-        assert.strictEqual((yield* ask("GET", "/livez")).status, 200)
-        raft.failWith = undefined
-        assert.strictEqual((yield* ask("GET", "/readyz")).status, 200)
-        assert.strictEqual(raft.reads.at(-1), "linearizable")
-      })
-    )
-  )
-
   it.live("/metrics has the number of operations and of keys", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
@@ -232,38 +133,25 @@ describe("documents", () => {
       })
     )
   )
-
-  it.live("/docs is a page that loads nothing from elsewhere", () =>
-    serving(({ ask }) =>
-      Effect.gen(function* () {
-        const answer = yield* ask("GET", "/docs")
-        assert.strictEqual(answer.status, 200)
-        assert.match(answer.headers["content-type"] ?? "", /text\/html/)
-        assert.notMatch(answer.text, /<(script|link)[^>]+(src|href)=/)
-      })
-    )
-  )
-
-  it.live("the root redirects to that page", () =>
-    serving(({ ask }) =>
-      Effect.gen(function* () {
-        const answer = yield* ask("GET", "/")
-        assert.deepStrictEqual([answer.status, answer.headers.location], [302, "/docs"])
-      })
-    )
-  )
-
-  it.live("the description has no security schemes, because the API has none", () =>
-    serving(({ ask }) =>
-      Effect.gen(function* () {
-        const { json } = yield* ask("GET", "/openapi.json")
-        assert.deepStrictEqual(Object.keys((json as { components: object }).components), ["schemas"])
-      })
-    )
-  )
 })
 
 describe("invalid requests", () => {
+  it.live("a body is accepted only with its content type, at each path that accepts POST", () =>
+    serving(({ ask, raft }) =>
+      Effect.gen(function* () {
+        const { paths } = (yield* ask("GET", "/openapi.json")).json as { paths: Record<string, object> }
+        const posts = Object.keys(paths).filter((path) => "post" in paths[path]!)
+        assert.includeMembers(posts, ["/txn", "/leases", "/machine/command"])
+        for (const path of posts) {
+          const answer = yield* ask("POST", path, { body: "{}" })
+          assert.strictEqual(answer.status, 415, path)
+          assert.match(answer.text, /send the header .*Content-Type: application\/(json|octet-stream)/)
+        }
+        assert.deepStrictEqual(raft.commands, [])
+      })
+    )
+  )
+
   it.live("an unknown path answers 404, a wrong method 405, both in JSON", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
@@ -277,16 +165,6 @@ describe("invalid requests", () => {
         assert.strictEqual(post.headers.allow, "GET, HEAD, PUT, DELETE")
         assert.strictEqual((yield* ask("PUT", "/status", { body: "x" })).status, 405)
         assert.strictEqual((yield* ask("PATCH", "/kv/a/b")).status, 405)
-      })
-    )
-  )
-
-  it.live("random bytes are answered with 400, and the server continues", () =>
-    serving(({ ask, port }) =>
-      Effect.gen(function* () {
-        assert.match(yield* HttpProbe.sendRaw(port, everyByte), /^HTTP\/1\.1 400/)
-        assert.match(yield* HttpProbe.sendRaw(port, "GET /kv/a HTTP/1.1\r\n\r\n"), /^HTTP\/1\.1 400/)
-        assert.strictEqual((yield* ask("GET", "/health")).status, 200)
       })
     )
   )

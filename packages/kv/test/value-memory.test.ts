@@ -1,10 +1,11 @@
 /** The memory for copies of large values, which a server limits for its clients. */
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { Kv } from "../src/Kv.ts"
-import { get, largeValueBytes, ReserveValueBytes } from "../src/internal/KvLocal.ts"
+import { get, largeValueBytes } from "../src/internal/http/Values.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 
@@ -15,7 +16,7 @@ describe("a reader without memory", () => {
       const node = yield* KvMachine.Node
       const asked: Array<number> = []
       const reading = (isReserved: boolean, key: string) =>
-        Effect.provideService(get(node, key, {}), ReserveValueBytes, (bytes) =>
+        Effect.provideService(get(node, key, {}), NodeHttp.ReserveBytes, (bytes) =>
           Effect.sync(() => {
             asked.push(bytes)
             return isReserved

@@ -44,6 +44,8 @@ export class RequestFailed extends Data.TaggedError("RequestFailed")<{
    * another one may not, for example because it allows another host name. `NoAnswer`: the request may have taken effect.
    */
   readonly kind: "NotSent" | "Refused" | "NoAnswer"
+  /** The HTTP status, if there was a response. */
+  readonly status?: number
 }> {
   override get message() {
     return `${this.url}: ${this.detail}`
@@ -252,6 +254,7 @@ const explain = (url: string, error: Undeclared) => {
         new RequestFailed({
           url,
           kind: kindOf(response.status),
+          status: response.status,
           detail
         })
     )

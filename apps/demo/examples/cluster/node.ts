@@ -70,6 +70,7 @@ const host = hosts[Number(nodeId.slice(1)) - 1]!
 const raft = NodeRaft.layer(ClusterMachine, {
   nodeId,
   members: { n1: `${n1}:7001`, n2: `${n2}:7001`, n3: `${n3}:7001` },
+  http: `${host}:7101`,
   clients: `${host}:7201`,
   directory: `data/${nodeId}`,
   tls: { certificateFile: `${nodeId}.crt`, keyFile: `${nodeId}.key`, authorityFile: "authority.crt" }

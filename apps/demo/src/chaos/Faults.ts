@@ -4,6 +4,7 @@
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { NodeId } from "@effect-raft/core/Identity"
+import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as SubscriptionRef from "effect/SubscriptionRef"
@@ -85,11 +86,9 @@ const cutLinks = Effect.fnUntraced(function* (members: Members, log: Log) {
 })
 
 const transfer = (members: Members, log: Log) =>
-  Operator.atLeader(nodesOf(members), (client) => client.transferLeadership({ payload: {} }), {
-    lookAt: "effect-raft status"
-  }).pipe(
+  Operator.use(nodesOf(members), (admin) => admin.transferLeadership()).pipe(
     Effect.matchEffect({
-      onSuccess: ({ leader }) => log(`transferred the leadership to ${leader}`),
+      onSuccess: (leader) => log(`transferred the leadership to ${leader}`),
       // The leader continues if no other node can take over in time.
       onFailure: ({ message }) => log(`did not transfer the leadership: ${message}`)
     })
@@ -150,14 +149,15 @@ const changeTo = Effect.fnUntraced(
   function* (
     members: Members,
     change: Extract<MembershipChange, { readonly _tag: "Demote" | "Promote" }>,
-    membership: Operator.Member["membership"]
+    membership: Admin.Member["membership"]
   ) {
     const nodes = nodesOf(members)
     const { _tag: name, nodeId } = change
-    yield* Operator.atLeader(nodes, (client) => client.changeMembership({ payload: change }), {
-      lookAt: "effect-raft member list",
-      waitingOut: ["LearnerLags", "QuorumUnreachable"]
-    }).pipe(
+    yield* Operator.use(
+      nodes,
+      (admin) => admin.changeMembership(change, { retryOn: ["LearnerLags", "QuorumUnreachable"] }),
+      "effect-raft member list"
+    ).pipe(
       Effect.catch((error) =>
         Effect.flatMap(Operator.leaderStatus(nodes), (status) =>
           status.members.some((member) => member.id === nodeId && member.membership === membership)

@@ -1,16 +1,14 @@
 /**
  * The clients behind `--endpoint`: HTTP for `http://` and `https://`, the native protocol for `raft://`.
  */
-import type * as NodeHttps from "node:https"
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/Identity"
-import type { Pin } from "@effect-raft/kv/internal/http/ClusterHeader"
-import * as Endpoint from "@effect-raft/kv/internal/http/Endpoint"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as Admin from "@effect-raft/node/Admin"
+import * as Endpoint from "@effect-raft/node/Endpoint"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
-import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
-import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
+import type * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Layer from "effect/Layer"
@@ -33,35 +31,11 @@ export const layerHttp = (
 export const layerHttpWith = (
   files: Tls.TlsFiles | undefined
 ): Layer.Layer<HttpClient.HttpClient, CommandFailed> =>
-  files === undefined ? FetchHttpClient.layer : layerAgent(files)
-
-/**
- * An HTTP client for a node's own requests. It shares the lookups of names with the connections between nodes. Otherwise a
- * member whose name servers do not answer would use up the threads for lookups, and the node could not connect with new members.
- */
-export const layerInNode = (
-  files: Tls.TlsFiles | undefined
-): Layer.Layer<HttpClient.HttpClient, CommandFailed> => layerAgent(files, { lookup: TcpTransport.lookup })
-
-const layerAgent = (
-  files: Tls.TlsFiles | undefined,
-  options?: NodeHttps.AgentOptions
-): Layer.Layer<HttpClient.HttpClient, CommandFailed> =>
-  Layer.provide(
-    NodeHttpClient.layerNodeHttpNoAgent,
-    Layer.effect(
-      NodeHttpClient.HttpAgent,
-      Effect.gen(function* () {
-        const agents = yield* NodeHttpClient.makeAgent({ ...options, keepAlive: true })
-        if (files === undefined) return agents
-        const { pem } = yield* Effect.mapError(Tls.make(files), ({ message }) => fail(message))
-        // Node reads them for each request, and uses a connection again only if they are the same. So a renewed certificate is used at once.
-        for (const name of ["cert", "key", "ca"] as const)
-          Object.defineProperty(agents.https.options, name, { enumerable: true, get: () => pem()[name] })
-        return agents
-      })
-    )
-  )
+  files === undefined
+    ? FetchHttpClient.layer
+    : Layer.catch(NodeHttp.layerClient(files), ({ message }) =>
+        Layer.effectContext(Effect.fail(fail(message)))
+      )
 
 /** `raft://HOST:PORT` or `raft://HOST:PORT/CLUSTER`. */
 const pattern = /^raft:\/\/([^/]+)(?:\/([A-Za-z0-9][A-Za-z0-9._-]{0,63}))?\/?$/
@@ -112,8 +86,8 @@ export const clusterAt = Effect.fnUntraced(function* (
   const native = parse(endpoint)
   if (native === undefined) {
     // From the header, which also a client that may not read the status gets.
-    const pin: Pin = { clusterId: undefined }
-    return yield* Endpoint.make(endpoint, pin).pipe(
+    const pin: Endpoint.Pin = { clusterId: undefined }
+    return yield* Endpoint.make(Admin.api, endpoint, pin).pipe(
       Effect.tap(({ request }) =>
         Effect.ignore(request(({ node }) => node.status({}), timeoutMillis, { preflight: false }))
       ),

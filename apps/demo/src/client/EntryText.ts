@@ -1,7 +1,6 @@
+import type { Change, Entry } from "@effect-raft/kv/Kv"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 /** Entries and changes as lines of text. */
-import * as JsonEntry from "@effect-raft/kv/internal/http/JsonEntry"
-import type { Entry } from "@effect-raft/kv/internal/store/Entry"
-import type { Change } from "@effect-raft/kv/internal/Changes"
 
 const hasControls = /\p{Cc}/u
 
@@ -9,7 +8,7 @@ const hasControls = /\p{Cc}/u
 export const ofText = (text: string): string => (hasControls.test(text) ? JSON.stringify(text) : text)
 
 const shownValue = (value: Uint8Array): string => {
-  const text = JsonEntry.textOf(value)
+  const text = KvHttp.textOf(value)
   return text === undefined ? `(${value.byteLength} bytes)` : ofText(text)
 }
 

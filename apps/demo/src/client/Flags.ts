@@ -3,8 +3,7 @@
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/Identity"
-import type { KeyRange } from "@effect-raft/kv/internal/store/KeyRange"
-import * as KvKey from "@effect-raft/kv/internal/store/KvKey"
+import type { KeyRange } from "@effect-raft/kv/Kv"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as Option from "effect/Option"
@@ -164,7 +163,7 @@ export const isHttpUrl = (text: string): boolean =>
 /** The key of a command that talks to a cluster. */
 export const key = Argument.String("key").pipe(
   Argument.withDescription(
-    `The key: text, 1 to ${KvKey.maxKeyBytes} bytes in UTF-8. Write -- before a key that starts with a dash, after all flags`
+    `The key: text, 1 to 1024 bytes in UTF-8. Write -- before a key that starts with a dash, after all flags`
   )
 )
 

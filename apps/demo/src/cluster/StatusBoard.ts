@@ -1,14 +1,14 @@
 /**
  * The status of the nodes of `up`: as a board that changes in place on a terminal, and otherwise as a line for each change.
  */
+import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Schedule from "effect/Schedule"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import type * as Colours from "../client/Colours.ts"
 import { fail } from "../client/ExitCode.ts"
-import type { NodeStatus } from "../client/Store.ts"
-import * as Store from "../client/Store.ts"
+import * as Operator from "../client/Operator.ts"
 import * as Table from "../client/Table.ts"
 import type { Life, Member } from "./Cluster.ts"
 import type { NodePlan } from "./ClusterPlan.ts"
@@ -19,7 +19,7 @@ export interface NodeView {
   readonly plan: NodePlan
   readonly life: Life
   /** `undefined` while it does not answer. */
-  readonly status: NodeStatus | undefined
+  readonly status: Admin.Status | undefined
 }
 
 /** The interval in which the nodes' status is read. */
@@ -32,7 +32,7 @@ export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Membe
   const views = new Map<Member, NodeView>()
   const look = Effect.fnUntraced(function* (member: Member) {
     const life = yield* SubscriptionRef.get(member.life)
-    const status = life._tag === "Running" ? yield* Store.status(member.plan.url) : undefined
+    const status = life._tag === "Running" ? yield* Operator.statusAt(member.plan.url) : undefined
     views.set(member, { plan: member.plan, life, status })
   })
   const looking = yield* FiberMap.make<Member>()
@@ -121,7 +121,7 @@ const rowOf = ({ life, plan, status }: NodeView, colours: Colours.Colours): Read
 export const newsOf = ({ plan, life, status }: NodeView): string =>
   `${plan.id}  ${plan.url}  ${describe(life, status)}`
 
-const describe = (life: Life, status: NodeStatus | undefined): string => {
+const describe = (life: Life, status: Admin.Status | undefined): string => {
   switch (life._tag) {
     case "NotStarted":
       return "not started"
@@ -134,7 +134,7 @@ const describe = (life: Life, status: NodeStatus | undefined): string => {
   }
 }
 
-const describeStatus = (status: NodeStatus): string =>
+const describeStatus = (status: Admin.Status): string =>
   `${status.role.padEnd(9)}  term ${status.term}  ${status.leader === null ? "no leader" : `leader ${status.leader}`}`
 
 // --- waiting for a leader --------------------------------------------------------------------------------
@@ -158,7 +158,7 @@ export const awaitLeader = (members: ReadonlyArray<Member>) =>
 
 const pollLeader = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) {
   while (true) {
-    const statuses = yield* Effect.forEach(members, (member) => Store.status(member.plan.url), {
+    const statuses = yield* Effect.forEach(members, (member) => Operator.statusAt(member.plan.url), {
       concurrency: "unbounded"
     })
     const leader = agreedLeader(statuses)
@@ -176,9 +176,7 @@ export const noLeaderMessage = (nodes: ReadonlyArray<Pick<NodeView, "life" | "pl
     )
   ].join("; ")
 
-const agreedLeader = (
-  statuses: ReadonlyArray<Store.NodeStatus | undefined>
-): Store.NodeStatus | undefined => {
+const agreedLeader = (statuses: ReadonlyArray<Admin.Status | undefined>): Admin.Status | undefined => {
   const leader = statuses.find((status) => status?.role === "Leader")
   const followed = statuses.every(
     (status) => status?.leader === leader?.nodeId && status?.term === leader?.term

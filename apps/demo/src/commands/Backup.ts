@@ -1,12 +1,13 @@
 /** `effect-raft backup`: saves the data of a running cluster to a file. */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as BackupFile from "../client/BackupFile.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import * as Flags from "../client/Flags.ts"
-import * as Store from "../client/Store.ts"
+import * as Operator from "../client/Operator.ts"
 
 export const backup = Command.make(
   "backup",
@@ -17,14 +18,17 @@ export const backup = Command.make(
   },
   Effect.fnUntraced(function* ({ file, json, ...nodes }) {
     yield* BackupFile.refuseOverwriting(file)
-    const report = yield* Effect.scoped(
-      Effect.flatMap(Store.backup(nodes), (bytes) => BackupFile.write(file, bytes))
+    const report = yield* Operator.use(nodes, ({ backup }) =>
+      BackupFile.write(
+        file,
+        Stream.mapError(backup, (error) => Operator.failureOf(error))
+      )
     )
     yield* Console.log(json ? BackupFile.toJson(report) : BackupFile.of(report))
   })
 ).pipe(
   Command.withDescription(
-    "Save all keys, values and revisions of a running cluster to a file. It contains every write that was acknowledged " +
+    "Save the state of a running cluster to a file. It contains every write that was acknowledged " +
       "before the command started. The cluster continues to work. The file appears when it is complete and checked. " +
       "`effect-raft restore` makes a new cluster from it. " +
       "Exit codes: 0 done; 1 interrupted, or the file cannot be written; 2 wrong usage; 3 no node could start the backup."

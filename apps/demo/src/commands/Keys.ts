@@ -1,9 +1,8 @@
 /** `effect-raft put`, `get`, `delete` and `cas`. */
 import * as NodeFs from "node:fs"
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
-import * as JsonEntry from "@effect-raft/kv/internal/http/JsonEntry"
-import type { Entry } from "@effect-raft/kv/internal/store/Entry"
-import type { KeyRange } from "@effect-raft/kv/internal/store/KeyRange"
+import type { Entry, KeyRange } from "@effect-raft/kv/Kv"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
@@ -20,6 +19,7 @@ import * as EntryText from "../client/EntryText.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { type CommandFailed, fail, fileErrorText, misuse, writerCodesHelp } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import type { Nodes } from "../client/Operator.ts"
 import * as Store from "../client/Store.ts"
 
 /** The value of a write: an argument, a file, or standard input (`-`). */
@@ -243,9 +243,9 @@ export const get = Command.make(
   ])
 )
 
-const jsonOf = (entry: Entry): string => JSON.stringify(JsonEntry.of(entry, "text"))
+const jsonOf = (entry: Entry): string => JSON.stringify(KvHttp.entryToJson(entry, "text"))
 
-const list = (nodes: Store.Nodes, range: KeyRange, json: boolean) =>
+const list = (nodes: Nodes, range: KeyRange, json: boolean) =>
   Store.use(nodes, (kv) =>
     Stream.runForEach(kv.entries(range), (entry) =>
       StandardOutput.printLine(json ? jsonOf(entry) : EntryText.ofEntry(entry))

@@ -15,6 +15,7 @@ import * as Child from "../client/Child.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { CommandFailed, ofLock, untilStopped } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import { type Nodes, statusMillis } from "../client/Operator.ts"
 import * as Store from "../client/Store.ts"
 
 /** The flags and arguments of both commands. `of` is what the name names. */
@@ -36,7 +37,7 @@ const parametersOf = (of: string) => ({
   name: Argument.String("name").pipe(Argument.withDescription(`The name of the ${of}`))
 })
 
-interface Input extends Store.Nodes {
+interface Input extends Nodes {
   readonly ttlSeconds: number
   readonly value: string
   readonly name: string
@@ -85,7 +86,7 @@ const runIn = (
     Effect.map(idle.await, () => exitCode),
     // The client itself fails before the command runs, for example because a certificate cannot be read.
     Effect.mapError(
-      Store.run(nodes, held, Store.statusMillis),
+      Store.run(nodes, held, statusMillis),
       ({ exitCode, message }) =>
         new CommandFailed({ message, exitCode: exitCode < ofLock.lost ? ofLock.notRun : exitCode })
     )

@@ -2,6 +2,7 @@
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
+import type * as Admin from "@effect-raft/node/Admin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -14,7 +15,7 @@ import * as Flags from "../client/Flags.ts"
 import * as Operator from "../client/Operator.ts"
 import * as Table from "../client/Table.ts"
 
-type Nodes = Operator.Nodes
+type Nodes = Operator.Nodes & { readonly timeoutMillis: number }
 
 const nodes = {
   ...EndpointFlags.httpNodes,
@@ -33,8 +34,8 @@ const codesHelp =
 
 const lookAt = "effect-raft member list"
 
-const change = (nodes: Nodes, asked: MembershipChange, waitingOut: ReadonlyArray<string> = []) =>
-  Operator.atLeader(nodes, (client) => client.changeMembership({ payload: asked }), { lookAt, waitingOut })
+const change = (nodes: Nodes, asked: MembershipChange, retryOn: ReadonlyArray<string> = []) =>
+  Operator.use(nodes, (admin) => admin.changeMembership(asked, { retryOn }), lookAt)
 
 /** Adds the nodes as learners, and runs `next`. Once one is added, no exit code says that nothing has changed. */
 const withLearners = <A>(
@@ -80,7 +81,7 @@ const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, auto
 
 type Place = ReturnType<typeof Flags.memberPlace>
 
-const print = (members: ReadonlyArray<Operator.Member>, leader: string | null) =>
+const print = (members: ReadonlyArray<Admin.Member>, leader: string | null) =>
   Console.log(
     Table.format([
       ["NODE", "MEMBER", "ADDRESS", "HTTP", ""],
@@ -93,7 +94,7 @@ const print = (members: ReadonlyArray<Operator.Member>, leader: string | null) =
 
 /** Prints the members of the answer. The leader may have removed itself, and the given nodes may not know the next one. */
 const changeAndPrint = (nodes: Nodes, asked: MembershipChange) =>
-  Effect.flatMap(change(nodes, asked), ({ members }) => print(members, null))
+  Effect.flatMap(change(nodes, asked), (members) => print(members, null))
 
 const show = (nodes: Nodes) =>
   Effect.flatMap(Operator.leaderStatus(nodes), ({ leader, members }) => print(members, leader))
@@ -140,7 +141,7 @@ const add = Command.make(
     )
 ).pipe(
   Command.withDescription(
-    "Add a node that was started with `effect-raft serve --join`. It gets the log as a learner and then becomes a voter; " +
+    "Add a node that was started to join (`join: true`, or `effect-raft serve --join`). It gets the log as a learner and then becomes a voter; " +
       "the command waits for that. " +
       codesHelp
   ),
@@ -148,7 +149,7 @@ const add = Command.make(
 )
 
 const becomesVoter = Effect.fnUntraced(function* (nodes: Nodes, nodeId: NodeId) {
-  const isDecided = (members: ReadonlyArray<Operator.Member>) =>
+  const isDecided = (members: ReadonlyArray<Admin.Member>) =>
     members.some(
       ({ id, membership, refusal }) => id === nodeId && (membership === "voter" || refusal !== null)
     )
@@ -163,7 +164,7 @@ const becomesVoter = Effect.fnUntraced(function* (nodes: Nodes, nodeId: NodeId) 
   if (Option.isNone(status)) {
     return yield* fail(
       `${nodeId} is not a voter after ${nodes.timeoutMillis} ms. Unless it was added with --learner, it becomes one when it has ` +
-        `the log and a majority of the voters answers. Check that it runs with --join and can be reached at its address`
+        `the log and a majority of the voters answers. Check that it was started to join (--join) and can be reached at its address`
     )
   }
   yield* Console.log(`${nodeId} is a voter`)
@@ -253,10 +254,8 @@ export const transfer = Command.make(
     json: Flags.json('Print {"leader":NAME}')
   },
   Effect.fnUntraced(function* ({ json, to, ...nodes }) {
-    const { leader } = yield* Operator.atLeader(
-      nodes,
-      (client) => client.transferLeadership({ payload: Option.isNone(to) ? {} : { to: to.value } }),
-      { lookAt: "effect-raft status" }
+    const leader = yield* Operator.use(nodes, (admin) =>
+      admin.transferLeadership(Option.isNone(to) ? {} : { to: to.value })
     )
     yield* Console.log(json ? JSON.stringify({ leader }) : `${leader} is the leader`)
   })

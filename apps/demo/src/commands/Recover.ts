@@ -83,7 +83,8 @@ const textOf = (
     `          revisions, lease ids and fencing tokens ${dryRun ? "would continue" : "continue"} after ${continuesAfter}`,
     `members:  before: ${before}`,
     `          ${dryRun ? "would be" : "now"}: ${owner.nodeId}=${self?.address ?? ""} alone`,
-    `next:     effect-raft serve --cluster-name ${owner.clusterName} --node-id ${owner.nodeId} --directory ${directory} ` +
+    `next:     start your application on this directory, or for the key-value store:`,
+    `          effect-raft serve --cluster-name ${owner.clusterName} --node-id ${owner.nodeId} --directory ${directory} ` +
       `--listen ${self?.address ?? "HOST:PORT"} --http HOST:PORT --member ${owner.nodeId}=${self?.address ?? "HOST:PORT"}`,
     "          then add new nodes, with new names and empty directories: `effect-raft member add`"
   ].join("\n")

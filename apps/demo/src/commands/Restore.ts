@@ -57,7 +57,7 @@ export const restore = Command.make(
       FileAdmin.restore({
         directory,
         owner,
-        meta: { ...header.snapshot, membership: Membership.ofVoters(members) },
+        meta: { ...header.snapshot, machine: header.machine, membership: Membership.ofVoters(members) },
         contents,
         continueAfter: Option.getOrUndefined(continueAfter)
       })
@@ -86,7 +86,7 @@ export const restore = Command.make(
                   .join(" ")
             ]
           : [
-              `next: restore the same file with the same --continue-after for every other --member, and start the program with ${header.machine} on all of them`
+              `next: restore the same file with the same --continue-after for every other --member, and start the application with ${header.machine} on all of them`
             ])
       ].join("\n")
     )

@@ -18,7 +18,6 @@ import { untilStopped } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import * as TlsFlags from "../client/TlsFlags.ts"
 import * as Ports from "../cluster/Ports.ts"
-import * as HttpServer from "../node/HttpServer.ts"
 import * as Node from "../node/Node.ts"
 
 const flags = {
@@ -51,9 +50,9 @@ const flags = {
   keepAliveTimeoutMillis: Flags.millisAtLeast("keep-alive-timeout", 1).pipe(
     Flag.withDescription(
       "How long an idle HTTP connection stays open. Use more than the load balancer's timeout, or requests can be lost. " +
-        `${HttpServer.defaultKeepAliveMillis} by default`
+        "75000 by default"
     ),
-    Flag.withDefault(HttpServer.defaultKeepAliveMillis)
+    Flag.withDefault(75_000)
   ),
   clients: Flags.hostPort("clients").pipe(
     Flag.withDescription(

@@ -1,6 +1,7 @@
 /** `effect-raft status`: shows the state of the nodes. */
-import { describeHealth } from "@effect-raft/core/internal/model/RaftStatus"
-import * as Endpoint from "@effect-raft/kv/internal/http/Endpoint"
+import { describeHealth } from "@effect-raft/core/RaftNode"
+import * as Admin from "@effect-raft/node/Admin"
+import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"
@@ -10,16 +11,16 @@ import * as Colours from "../client/Colours.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { CommandFailed, unavailable } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
-import * as Store from "../client/Store.ts"
+import * as Operator from "../client/Operator.ts"
 import * as Table from "../client/Table.ts"
 
 interface Answer {
   /** The URL of the node; `null` if no node knows it. */
   readonly endpoint: string | null
   /** The member at this URL, if it was found through another node. */
-  readonly member?: Store.NodeStatus["members"][number]
+  readonly member?: Admin.Member
   /** `null` if the node does not answer. */
-  readonly status: Store.NodeStatus | null
+  readonly status: Admin.Status | null
   /** Why it does not answer. */
   readonly problem?: string
 }
@@ -30,8 +31,8 @@ export const status = Command.make(
     endpoints: EndpointFlags.endpoints,
     clusterId: EndpointFlags.httpNodes.clusterId,
     timeoutMillis: Flags.millisAtLeast("timeout", 1).pipe(
-      Flag.withDescription(`How long to wait for each node; ${Store.statusMillis} by default`),
-      Flag.withDefault(Store.statusMillis)
+      Flag.withDescription(`How long to wait for each node; ${Operator.statusMillis} by default`),
+      Flag.withDefault(Operator.statusMillis)
     ),
     tls: EndpointFlags.httpNodes.tls,
     json: Flags.json(
@@ -55,9 +56,9 @@ export const status = Command.make(
         yield* Console.error(`effect-raft: ${status.nodeId} is unhealthy: ${describeHealth(status.health)}`)
     }
     const nodes = answers.flatMap(({ endpoint, status }) =>
-      status === null ? [] : [{ url: endpoint ?? "", status }]
+      status === null ? [] : [{ url: endpoint ?? "", clusterId: status.clusterId }]
     )
-    yield* Store.clusterOf(nodes, clusterId)
+    yield* Effect.mapError(Admin.clusterOf(nodes, clusterId), (error) => Operator.failureOf(error))
     if (answers.every(({ status }) => status === null)) {
       return yield* new CommandFailed({
         message: "no node answers at these endpoints; name other nodes with --endpoint",
@@ -75,13 +76,16 @@ export const status = Command.make(
 )
 
 const ask = (timeoutMillis: number) => (text: string) =>
-  Effect.flatMap(Store.endpointAt(text), answerOf(timeoutMillis))
+  Effect.mapError(answerAt(text, timeoutMillis), (error) => Operator.failureOf(error))
 
-const answerOf = (timeoutMillis: number) => (endpoint: Endpoint.KvEndpoint) =>
-  Store.statusOf(endpoint, timeoutMillis).pipe(
-    Effect.map((status): Answer => ({ endpoint: endpoint.url, status })),
-    Effect.catch(({ detail }) =>
-      Effect.succeed<Answer>({ endpoint: endpoint.url, status: null, problem: detail })
+const answerAt = (text: string, timeoutMillis: number) =>
+  Effect.flatMap(Endpoint.make(Admin.api, text), ({ request, url }) =>
+    Effect.match(
+      request<Admin.Status, never>(({ node }) => node.status({}), timeoutMillis, { preflight: false }),
+      {
+        onSuccess: (status): Answer => ({ endpoint: url, status }),
+        onFailure: ({ detail }): Answer => ({ endpoint: url, status: null, problem: detail })
+      }
     )
   )
 
@@ -95,7 +99,7 @@ const otherMembers = (answers: ReadonlyArray<Answer>) => {
   )
 }
 
-const askMember = (timeoutMillis: number) => (member: Store.NodeStatus["members"][number]) =>
+const askMember = (timeoutMillis: number) => (member: Admin.Member) =>
   member.http === null
     ? Effect.succeed<Answer>({
         endpoint: null,
@@ -106,8 +110,7 @@ const askMember = (timeoutMillis: number) => (member: Store.NodeStatus["members"
             ? "no node knows the URL of its HTTP API. Check that it was started"
             : `the URL of its HTTP API is not known, because the nodes refuse to connect: ${member.refusal}`
       })
-    : Endpoint.make(member.http).pipe(
-        Effect.flatMap(answerOf(timeoutMillis)),
+    : answerAt(member.http, timeoutMillis).pipe(
         Effect.catch(({ message }) =>
           Effect.succeed<Answer>({ endpoint: member.http, status: null, problem: message })
         ),

@@ -1,5 +1,5 @@
 /** `effect-raft txn`: applies a transaction. */
-import * as JsonTxn from "@effect-raft/kv/internal/http/JsonTxn"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"
@@ -18,12 +18,12 @@ export const txn = Command.make(
       try: () => new TextDecoder("utf-8", { fatal: true }).decode(bytes),
       catch: () => misuse("The transaction is not UTF-8 text, so keys and values would be changed")
     })
-    const txn = yield* Effect.mapError(JsonTxn.parse(text, "text"), (message) =>
+    const txn = yield* Effect.mapError(KvHttp.txnFromJson(text, "text"), (message) =>
       misuse(`The transaction is invalid: ${message}`)
     )
-    const outcome = yield* Store.use(input, (kv) => kv.txn(JsonTxn.toTxn(txn)))
+    const outcome = yield* Store.use(input, (kv) => kv.txn(txn))
     yield* Console.log(
-      JSON.stringify(JsonTxn.ofOutcome(outcome, "text"), undefined, input.json ? undefined : 2)
+      JSON.stringify(KvHttp.txnResultToJson(outcome, "text"), undefined, input.json ? undefined : 2)
     )
     if (!outcome.succeeded) return yield* fail("a comparison does not hold, so `else` was applied")
   })

@@ -1,6 +1,6 @@
 /** `effect-raft watch`: prints changes as they happen. */
-import * as JsonEntry from "@effect-raft/kv/internal/http/JsonEntry"
-import type { Changes } from "@effect-raft/kv/internal/Changes"
+import type { Changes } from "@effect-raft/kv/Kv"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
@@ -15,7 +15,7 @@ import * as Store from "../client/Store.ts"
 
 const linesOf = ({ changes, revision }: Changes, json: boolean): string =>
   json
-    ? JSON.stringify({ revision, changes: changes.map((change) => JsonEntry.ofChange(change, "text")) })
+    ? JSON.stringify({ revision, changes: changes.map((change) => KvHttp.changeToJson(change, "text")) })
     : changes.map((change) => `${revision}\t${EntryText.ofChange(change)}`).join("\n")
 
 export const watch = Command.make(

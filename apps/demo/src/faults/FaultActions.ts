@@ -2,7 +2,7 @@
  * What the buttons of the dashboard do to a cluster of `effect-raft up`.
  */
 import { NodeId } from "@effect-raft/core/Identity"
-import type { Fault, Link } from "@effect-raft/dashboard/internal/Contract"
+import type { Fault, Link } from "@effect-raft/dashboard/Dashboard"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
 import * as SubscriptionRef from "effect/SubscriptionRef"
@@ -84,26 +84,24 @@ export const make = (cluster: Cluster) => {
   })
 
   const join = ({ id, peer }: ClusterPlan.NodePlan) =>
-    Operator.atLeader(
+    Operator.use(
       { endpoints: plan.nodes.map(({ url }) => url), timeoutMillis: joinMillis, tls: TlsFlags.none },
-      (client) =>
-        client
+      (admin) =>
+        admin
           .changeMembership({
-            payload: {
-              _tag: "AddLearner",
-              nodeId: NodeId.make(id),
-              address: Host.formatHostPort(peer),
-              autoPromote: true
-            }
+            _tag: "AddLearner",
+            nodeId: NodeId.make(id),
+            address: Host.formatHostPort(peer),
+            autoPromote: true
           })
           .pipe(
             // By an earlier attempt, whose answer was lost.
             Effect.catchIf(
-              (error) => "reason" in error && error.reason === "AlreadyMember",
+              ({ reason }) => reason === "AlreadyMember",
               () => Effect.void
             )
           ),
-      { lookAt: "effect-raft member list" }
+      "effect-raft member list"
     )
 
   /** Ends when the fault has taken effect. */

@@ -3,9 +3,9 @@
  *
  * Only nodes that `effect-raft up` or `chaos` has started load this module. They read from standard input which messages to lose.
  */
-import { RaftTransport } from "@effect-raft/core/RaftTransport"
+import type { RaftTransport } from "@effect-raft/core/RaftTransport"
+import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
-import * as Report from "@effect-raft/dashboard/internal/Report"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
@@ -15,8 +15,8 @@ import * as Host from "effect/net/Host"
 import { type CommandFailed, misuse } from "../client/ExitCode.ts"
 
 export interface LinkGate {
-  /** The transport behind the gate. */
-  readonly transport: Layer.Layer<RaftTransport, never, RaftTransport>
+  /** Puts the gate in front of a transport. */
+  readonly mapTransport: (transport: RaftTransport["Service"]) => RaftTransport["Service"]
   /** The messages that have passed, for the dashboard. */
   readonly counts: Layer.Layer<never>
   /** Follows standard input, and ends with it. */
@@ -61,25 +61,20 @@ const open = (): LinkGate => {
     counted[tag] = (counted[tag] ?? 0) + 1
   }
   return {
-    transport: Layer.effect(
-      RaftTransport,
-      Effect.map(RaftTransport, (transport) =>
-        RaftTransport.of({
-          open: (options) =>
-            Effect.map(transport.open(options), (endpoint) => ({
-              ...endpoint,
-              send: (to, message) => {
-                // It is on its way, as far as the node can tell.
-                if (cut.has(to)) return true
-                const isSent = endpoint.send(to, message)
-                if (isSent && shown.has(message._tag)) count(to, message._tag)
-                return isSent
-              }
-            }))
-        })
-      )
-    ),
-    counts: Layer.succeed(Report.SentMessages, () => Object.fromEntries(sent)),
+    mapTransport: (transport) => ({
+      open: (options) =>
+        Effect.map(transport.open(options), (endpoint) => ({
+          ...endpoint,
+          send: (to, message) => {
+            // It is on its way, as far as the node can tell.
+            if (cut.has(to)) return true
+            const isSent = endpoint.send(to, message)
+            if (isSent && shown.has(message._tag)) count(to, message._tag)
+            return isSent
+          }
+        }))
+    }),
+    counts: Layer.succeed(Dashboard.SentMessages, () => Object.fromEntries(sent)),
     follow: Stdio.Stdio.use(({ stdin }) =>
       stdin.pipe(
         Stream.decodeText,

@@ -1,6 +1,6 @@
 /** The APIs of a node, as the fuzzer uses them. */
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
@@ -111,9 +111,10 @@ export const nativeClient = (places: ReadonlyArray<Place>, exactlyOnce: boolean)
 
 export const httpClient = (places: ReadonlyArray<Place>) =>
   build(
-    Layer.provide(Layer.fresh(Kv.layer), KvClient.layer({ endpoints: places.map(({ url }) => url) })).pipe(
-      Layer.provide(NodeHttpClient.layerNodeHttp)
-    )
+    Layer.provide(
+      Layer.fresh(Kv.layer),
+      KvHttp.layerClient({ endpoints: places.map(({ url }) => url) })
+    ).pipe(Layer.provide(NodeHttpClient.layerNodeHttp))
   )
 
 export const connect = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {

@@ -1,16 +1,14 @@
 /** A node of the key-value store with its data in a directory, and its HTTP API. It has no peers. */
-import { createServer } from "node:http"
 import * as Raft from "@effect-raft/core/internal/Raft"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvServer from "@effect-raft/kv/internal/http/KvServer"
-import type { KvCommand } from "@effect-raft/kv/KvMachine"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
+import { type KvCommand, KvMachine } from "@effect-raft/kv/KvMachine"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as HttpServer from "effect/http/HttpServer"
 import * as Fixture from "../../../../packages/kv/test/support/Fixture.ts"
 import * as Context from "effect/Context"
 
@@ -22,8 +20,9 @@ export const Raw = Context.Service<Fixture.Raft>("test/Raw")
 
 /** The node, with small files. It takes a snapshot after every 20 entries, and keeps 5 of them in its log. */
 export const layer = (directory: string) =>
-  KvServer.layer().pipe(
+  KvHttp.layer.pipe(
     Layer.provideMerge(Kv.layer),
+    Layer.provideMerge(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0" })),
     Layer.provideMerge(Layer.unwrap(Effect.map(Raw, (raft) => Fixture.layerOn(() => raft)))),
     Layer.provideMerge(
       Layer.effect(
@@ -36,8 +35,7 @@ export const layer = (directory: string) =>
       )
     ),
     Layer.provide(FileStorage.layer({ directory, segmentBytes: 4096 })),
-    Layer.provide(RaftTransport.layerMemory),
-    Layer.provideMerge(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: 0 }))
+    Layer.provide(RaftTransport.layerMemory)
   )
 
 export interface Answer {
@@ -46,9 +44,7 @@ export interface Answer {
   readonly body: unknown
 }
 
-const url = Effect.map(HttpServer.HttpServer, ({ address }) =>
-  "port" in address ? `http://127.0.0.1:${address.port}` : ""
-)
+const url = Effect.map(NodeHttp.Server, (server) => server.url)
 
 export const get = (path: string) =>
   Effect.flatMap(url, (base) => Effect.promise(() => fetch(base + path, { headers: { accept: "*/*" } })))

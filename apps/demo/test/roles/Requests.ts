@@ -6,15 +6,16 @@ import * as NodeFs from "node:fs"
 import * as NodeHttps from "node:https"
 import { RaftStorage, RaftTransport } from "@effect-raft/core"
 import type { ClientRequest } from "@effect-raft/core/RaftClientTransport"
-import { Kv } from "@effect-raft/kv/Kv"
+import * as Dashboard from "@effect-raft/dashboard/Dashboard"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as Admin from "@effect-raft/node/Admin"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import type { Files } from "@effect-raft/test-certificates/Authority"
 import * as ClientFrame from "@effect-raft/transport-tcp/internal/clients/ClientFrame"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as HttpRouter from "effect/http/HttpRouter"
-import * as Node from "../../src/node/Node.ts"
+import type * as HttpApi from "effect/http-api/HttpApi"
 
 export const certificateOf = ({ authorityFile, certificateFile, keyFile }: Files) => ({
   cert: NodeFs.readFileSync(certificateFile),
@@ -24,34 +25,29 @@ export const certificateOf = ({ authorityFile, certificateFile, keyFile }: Files
 
 // --- HTTP ------------------------------------------------------------------------------------------------
 
-/** The paths of all routes of a node, as they are given to its router. */
+/** The paths of all routes of a node: those of its APIs, and those that the dashboard adds. */
 const paths = Effect.gen(function* () {
-  const found = new Set<string>()
-  const router = yield* HttpRouter.make
-  const recording = HttpRouter.HttpRouter.of({
-    ...router,
-    add: (method, path, handler, options) => {
-      found.add(path)
-      return router.add(method, path, handler, options)
-    },
-    addAll: (routes) => {
-      for (const { path } of routes) found.add(path)
-      return router.addAll(routes)
-    }
-  })
-  const node = KvMachine.layer({ nodeId: "n1", members: { n1: "memory:1" } }).pipe(
-    Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
-  )
-  const options = { allowedHosts: [], httpUrl: "http://n1", tls: undefined }
-  yield* HttpRouter.toHttpEffect(
-    Node.routes(options, { stopping: Effect.never }).pipe(
-      Layer.provide(Layer.succeed(HttpRouter.HttpRouter, recording))
+  const found = [Admin.api, KvHttp.api].flatMap((api) =>
+    Object.values((api as unknown as HttpApi.Top).groups).flatMap(({ endpoints }) =>
+      Object.values(endpoints).map(({ path }) => path)
     )
-  ).pipe(
-    Effect.asVoid,
-    Effect.provide(Kv.layer.pipe(Layer.provideMerge(node), Layer.merge(NodeHttpServer.layerHttpServices)))
   )
-  return Array.from(found)
+  const recording = Layer.effect(
+    NodeHttp.Server,
+    Effect.map(NodeHttp.Server, (server) => ({
+      ...server,
+      addRoute: ({ path }) => Effect.sync(() => void found.push(path))
+    }))
+  )
+  yield* Layer.build(
+    Dashboard.layer.pipe(
+      Layer.provide(recording),
+      Layer.provide(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0" })),
+      Layer.provide(KvMachine.layer({ nodeId: "n1", members: { n1: "memory:1" } })),
+      Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
+    )
+  )
+  return [...found, "/docs", "/openapi.json"]
 }).pipe(Effect.scoped)
 
 const methods = ["GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE", "PATCH"] as const

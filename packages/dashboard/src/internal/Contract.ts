@@ -8,13 +8,19 @@
  * Keys are read and written with the routes of the key-value store, as in `/docs`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
-import { Health, Role } from "@effect-raft/core/internal/model/RaftStatus"
+import { Health, Role } from "@effect-raft/core/RaftNode"
 import * as Schema from "effect/Schema"
 
 const Id = Schema.String.annotate({ description: "The id of a node" })
 
 /** A connection between two nodes, in one direction: from the first to the second. */
 export const Link = Schema.Tuple([Id, Id])
+/**
+ * A connection from one node to another.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Link = typeof Link.Type
 
 /** A member of the cluster, or another node that the server knows. */
@@ -30,6 +36,8 @@ export type Member = typeof Member.Type
 /** The first event, which is sent again when members or their addresses have changed. */
 export const Hello = Schema.Struct({
   clusterName: Schema.String,
+  /** The name of the state machine. */
+  machine: Schema.String,
   /** `null` while it is not known. With another id, nothing that the page shows is true any more. */
   clusterId: Schema.NullOr(Schema.String),
   /** The node that serves the page; `null` if that is `effect-raft up`. */
@@ -82,11 +90,10 @@ export const Frame = Schema.Struct({
   atMillis: Schema.Natural,
   /** Sorted by id, as in `Hello`. */
   nodes: Schema.Array(NodeFrame),
-  /** The number of keys in the store. */
-  keys: Schema.Natural,
+  /** The number of keys in the store; `null` if the nodes do not serve it. */
+  keys: Schema.NullOr(Schema.Natural),
   /**
-   * The writes that were answered over HTTP, by duration: first those up to the first of `writeBoundsMillis`, last those above all bounds.
-   * Writes of other clients are not in here. The highest `commit` shows how many entries were written by all of them.
+   * The writes that leaders have applied, by commit latency: first those up to the first of `writeBoundsMillis`, last those above all bounds.
    */
   writes: Schema.Array(Schema.Natural),
   /**
@@ -116,6 +123,12 @@ export const Fault = Schema.TaggedUnion({
   /** Starts a new node, which becomes a voter as soon as it has caught up. */
   Add: {}
 })
+/**
+ * What a button of the page asks for: `Kill`, `Start`, `Pause`, `Continue`, `Cut`, `Heal` or `Add`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type Fault = typeof Fault.Type
 
 const noted = {

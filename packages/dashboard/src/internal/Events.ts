@@ -3,18 +3,14 @@
  *
  * A page that reads slowly gets the newest picture when it reads again, so it costs no memory. Each page has its own view of what it was sent.
  */
-import * as CertificateRole from "@effect-raft/core/CertificateRole"
-import * as Permissions from "@effect-raft/kv/internal/http/Permissions"
-import * as Routes from "@effect-raft/kv/internal/http/Routes"
-import * as WatchResponse from "@effect-raft/kv/internal/http/WatchResponse"
+import type * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as RcRef from "effect/RcRef"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import type { Headers } from "effect/http/Headers"
-import * as HttpRouter from "effect/http/HttpRouter"
+import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import { type Event, eventsPath, type Hello, type Note, type Refusal } from "./Contract.ts"
+import { type Event, type Hello, type Note, type Refusal } from "./Contract.ts"
 import type { Hub } from "./Hub.ts"
 
 /** The time between two frames while the cluster works. */
@@ -90,62 +86,24 @@ const tooMany = HttpServerResponse.jsonUnsafe(
   { status: 503, headers: { "retry-after": "10" } }
 )
 
-/** A page of another site cannot read the answer, but could use up the limit. */
-const foreign = HttpServerResponse.jsonUnsafe(
-  {
-    error: "CrossSiteRequest",
-    message: "A page of another site cannot follow this cluster. Send the request from a program",
-    outcome: "none"
-  } satisfies Refusal,
-  { status: 403 }
-)
-
-/** Counts the streams of one path. The request of a stream ends when its client has gone. */
-export const makeLimit = () => {
+/** Limits the open streams of one handler. The request of a stream ends when its client has gone. */
+export const limited = <E, R>(
+  stream: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>
+): Effect.Effect<HttpServerResponse.HttpServerResponse, E, R | Scope.Scope> => {
   let open = 0
-  return <E, R>(
-    headers: Headers,
-    stream: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>
-  ): Effect.Effect<HttpServerResponse.HttpServerResponse, E, R | Scope.Scope> =>
-    Effect.suspend(() => {
-      if (Routes.isCrossSite(headers)) return Effect.succeed(foreign)
-      if (open >= maxPages) return Effect.succeed(tooMany)
-      const place = Effect.acquireRelease(
-        Effect.sync(() => void (open += 1)),
-        () => Effect.sync(() => void (open -= 1))
-      )
-      return Effect.andThen(place, stream)
-    })
+  const place = Effect.acquireRelease(
+    Effect.sync(() => void (open += 1)),
+    () => Effect.sync(() => void (open -= 1))
+  )
+  return Effect.suspend(() => (open >= maxPages ? Effect.succeed(tooMany) : Effect.andThen(place, stream)))
 }
 
-/** A response that ends when its client has gone or the server stops. */
-export const respond = (
-  texts: Stream.Stream<string>,
-  contentType: string,
-  stopping: Effect.Effect<void>
-): HttpServerResponse.HttpServerResponse =>
-  WatchResponse.of(Stream.encodeText(Stream.interruptWhen(texts, stopping)), contentType)
-
-export interface Options {
-  /** Runs while a page is open. */
-  readonly hub: RcRef.RcRef<Hub>
-  readonly stopping: Effect.Effect<void>
-}
-
-export const layer = ({ hub, stopping }: Options) =>
-  HttpRouter.use(
-    Effect.fnUntraced(function* (router) {
-      const limit = makeLimit()
-      const roleOf = Permissions.roles(yield* CertificateRole.RoleOf)
-      yield* router.add("GET", eventsPath, (request) =>
-        limit(
-          request.headers,
-          Effect.map(RcRef.get(hub), (shown) => {
-            const last = Number(request.headers["last-event-id"])
-            const texts = textsFor(shown, Number.isFinite(last) ? last : 0, roleOf(request) ?? null)
-            return respond(texts, "text/event-stream", stopping)
-          })
-        )
-      )
+/** The handler of `GET /events`. The hub runs while a page is open. */
+export const make = (server: NodeHttp.Server["Service"], hub: RcRef.RcRef<Hub>) =>
+  limited(
+    Effect.zipWith(HttpServerRequest, RcRef.get(hub), (request, shown) => {
+      const last = Number(request.headers["last-event-id"])
+      const texts = textsFor(shown, Number.isFinite(last) ? last : 0, server.roleOf(request) ?? null)
+      return server.stream(Stream.encodeText(texts), "text/event-stream")
     })
   )

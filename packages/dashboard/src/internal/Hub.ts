@@ -2,14 +2,13 @@
  * The reports of all nodes as one picture of the cluster. It asks the nodes only while a page is open.
  */
 import type { Frame, Hello, Link, NodeFrame } from "./Contract.ts"
-import * as Metrics from "@effect-raft/kv/internal/http/Metrics"
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import type { Notes } from "./Notes.ts"
-import type { Report } from "./Report.ts"
+import { type Report, writeBoundsSeconds } from "./Report.ts"
 
 /** A node that can be asked. */
 export interface Source {
@@ -97,7 +96,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
     // The program that has started the nodes knows better, and its terminal shows it.
     return isNews && processes === undefined
       ? Effect.logInfo(
-          `The dashboard gets no report of ${id}: ${reason}. Nodes must reach each other's --http-url`
+          `The dashboard gets no report of ${id}: ${reason}. Nodes must reach each other's HTTP URLs`
         )
       : Effect.void
   }
@@ -147,15 +146,16 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
       hello: {
         ...about,
         clusterName: newest?.clusterName ?? "",
+        machine: newest?.machine ?? "",
         clusterId: newest?.clusterId ?? null,
         members: ids.map(
           (id) => members.find((member) => member.id === id) ?? { id, url: null, membership: "none" }
         ),
-        writeBoundsMillis: Metrics.boundsSeconds.map((seconds) => seconds * 1_000)
+        writeBoundsMillis: writeBoundsSeconds.map((seconds) => seconds * 1_000)
       },
       frame: {
         nodes: ids.map((id) => ({ ...(seen.get(id)?.report?.node ?? unseen(id)), state: stateOf(id) })),
-        keys: newest?.keys ?? 0,
+        keys: newest?.keys ?? null,
         writes: counts.writes(),
         links: counts.links(),
         cut: processes?.cut() ?? []
@@ -197,7 +197,7 @@ const unseen = (id: string): NodeFrame => ({
  * decrease, also when a node starts again.
  */
 const makeCounts = () => {
-  const writes: Array<number> = [...Metrics.boundsSeconds, Infinity].map(() => 0)
+  const writes: Array<number> = [...writeBoundsSeconds, Infinity].map(() => 0)
   const links = new Map<string, { readonly link: Link; readonly passed: Record<string, number> }>()
   const since = (before: number, now: number) => (now < before ? now : now - before)
   return {

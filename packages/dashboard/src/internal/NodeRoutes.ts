@@ -1,9 +1,10 @@
 /**
- * All routes of a node's dashboard. They are loaded with the first request.
+ * The handlers of a node's dashboard. They are loaded with the first request.
  */
-import * as AdminHandlers from "@effect-raft/kv/internal/http/AdminHandlers"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as ClusterHeader from "@effect-raft/kv/internal/http/ClusterHeader"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Admin from "@effect-raft/node/Admin"
+import * as Endpoint from "@effect-raft/node/Endpoint"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RcRef from "effect/RcRef"
@@ -11,6 +12,7 @@ import * as Stream from "effect/Stream"
 import * as HttpBody from "effect/http/HttpBody"
 import { HttpClient } from "effect/http/HttpClient"
 import * as HttpRouter from "effect/http/HttpRouter"
+import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { leaderPath, type Refusal } from "./Contract.ts"
 import * as Events from "./Events.ts"
@@ -18,78 +20,53 @@ import * as Hub from "./Hub.ts"
 import type { Notes } from "./Notes.ts"
 import * as Remote from "./Remote.ts"
 import * as Report from "./Report.ts"
+import { SentMessages } from "./SentMessages.ts"
 import * as Site from "./Site.ts"
 
-export interface Options {
-  readonly notes: Notes
-  /** The URL of this node's HTTP API. */
-  readonly url: string | null
-  /** For requests to other nodes. */
-  readonly client: Layer.Layer<HttpClient, unknown>
-  readonly stopping: Effect.Effect<void>
-}
+type Server = NodeHttp.Server["Service"]
 
-type Raft = (typeof KvMachine.Node)["Service"]
-
-export const layer = ({ client, notes, stopping, url }: Options) =>
-  Layer.unwrap(
-    Effect.gen(function* () {
-      const raft = yield* KvMachine.Node
-      const own = Events.observe(
-        Report.read({ raft, notes, url, sent: yield* Report.SentMessages }),
-        // Its time and its messages always change.
-        ({ keys, members, node, notes, writes }) => [keys, members, node, notes, writes]
-      )
-      // Not that of the pages: many open pages here must not make other nodes take this one for down.
-      const limit = Events.makeLimit()
-      const hub = yield* RcRef.make({
-        acquire: Effect.flatMap(Layer.build(Layer.orDie(client)), (connections) =>
-          Hub.make({
-            about: { servedBy: raft.nodeId, hasFaults: false, isReadOnly: false },
-            notes,
-            sources: Effect.provideContext(sourcesOf(raft, own, url), connections)
-          })
-        )
-      })
-      return Layer.mergeAll(
-        Site.layer(),
-        Events.layer({ hub, stopping }),
-        HttpRouter.add("GET", Report.reportsPath, ({ headers }) =>
-          limit(
-            headers,
-            Effect.sync(() =>
-              Events.respond(
-                Stream.map(own, (report) => `${JSON.stringify(report)}\n`),
-                "application/x-ndjson",
-                stopping
-              )
-            )
-          )
-        ),
-        atLeader({ raft, url, client, stopping })
-      )
-    })
+export const make = Effect.fnUntraced(function* (notes: Notes) {
+  const raft = yield* NodeHttp.Node
+  const server = yield* NodeHttp.Server
+  const own = Events.observe(
+    Report.read({ raft, notes, server, sent: yield* SentMessages }),
+    // Its time and its messages always change.
+    ({ keys, members, node, notes, writes }) => [keys, members, node, notes, writes]
   )
+  const hub = yield* RcRef.make({
+    acquire: Effect.flatMap(Layer.build(Layer.fresh(server.client)), (connections) =>
+      Hub.make({
+        about: { servedBy: raft.nodeId, hasFaults: false, isReadOnly: false },
+        notes,
+        sources: Effect.provideContext(sourcesOf(raft, own, server.url), connections)
+      })
+    )
+  })
+  const lines = Stream.encodeText(Stream.map(own, (report) => `${JSON.stringify(report)}\n`))
+  return {
+    ...(yield* Site.make()),
+    events: Events.make(server, hub),
+    // A limit of its own: many open pages here must not make other nodes take this one for down.
+    reports: Events.limited(Effect.sync(() => server.stream(lines, "application/x-ndjson"))),
+    leader: atLeader(raft, server)
+  }
+})
 
 /** A client that other clusters refuse, because the URL of a member may lead to one. */
-const ofOwnCluster = (raft: Raft) =>
+const ofOwnCluster = (raft: RaftNode.Any) =>
   Effect.zipWith(HttpClient, raft.status, (client, { clusterId }) =>
-    clusterId === null ? client : ClusterHeader.pinned(client, { clusterId })
+    clusterId === null ? client : Endpoint.pinned(client, { clusterId })
   )
 
 /** This node, and the members whose URL it knows. */
 const sourcesOf = (
-  raft: Raft,
+  raft: RaftNode.Any,
   own: Stream.Stream<Report.Report>,
-  ownUrl: string | null
+  ownUrl: string
 ): Effect.Effect<ReadonlyArray<Hub.Source>, never, HttpClient> =>
   Effect.gen(function* () {
     const client = yield* ofOwnCluster(raft)
-    const members = AdminHandlers.describeMembers(
-      raft,
-      yield* raft.status,
-      AdminHandlers.urlsKnownTo(raft, ownUrl)
-    )
+    const members = Admin.membersOf(raft, ownUrl, yield* raft.status)
     return [
       { id: raft.nodeId, url: null, reports: own },
       ...members
@@ -111,40 +88,35 @@ const operations: ReadonlyArray<string> = ["membership", "leadership"]
 /** An operation takes at most this time; the leader answers sooner. */
 const operationTimeout = "30 seconds"
 
-const atLeader = ({
-  client,
-  raft,
-  stopping,
-  url: ownUrl
-}: Omit<Options, "notes"> & { readonly raft: Raft }) =>
-  HttpRouter.add("POST", `${leaderPath}/:operation`, (request) =>
-    Effect.gen(function* () {
-      const { operation = "" } = yield* HttpRouter.params
-      if (!operations.includes(operation)) {
-        const message = `${leaderPath}/${operation} does not exist; there are ${operations.join(" and ")}`
-        const body = { error: "NoSuchPath", message, outcome: "none" } satisfies Refusal
-        return HttpServerResponse.jsonUnsafe(body, { status: 404 })
-      }
-      const { leader } = yield* raft.status
-      const url = leader === null ? null : AdminHandlers.urlsKnownTo(raft, ownUrl)(leader)
-      if (url === null) {
-        return Remote.unreachable(
-          leader === null
-            ? `${raft.nodeId} knows no leader`
-            : `${raft.nodeId} does not know the URL of ${leader}`,
-          "none"
-        )
-      }
-      const body = HttpBody.text(yield* request.text, "application/json")
-      // In the scope of the request, because the answer is read after this effect.
-      const connections = yield* Layer.build(Layer.orDie(client))
-      return yield* Remote.passOn(request, url, `/${operation}`, body, stopping).pipe(
-        Effect.timeoutOrElse({
-          duration: operationTimeout,
-          orElse: () => Effect.succeed(Remote.unreachable(`${leader} has not answered`, "unknown"))
-        }),
-        Effect.provideServiceEffect(HttpClient, ofOwnCluster(raft)),
-        Effect.provideContext(connections)
+const atLeader = (raft: RaftNode.Any, { client, stopping, url: ownUrl }: Server) =>
+  Effect.gen(function* () {
+    const request = yield* HttpServerRequest
+    const { operation = "" } = yield* HttpRouter.params
+    if (!operations.includes(operation)) {
+      const message = `${leaderPath}/${operation} does not exist; there are ${operations.join(" and ")}`
+      const body = { error: "NoSuchPath", message, outcome: "none" } satisfies Refusal
+      return HttpServerResponse.jsonUnsafe(body, { status: 404 })
+    }
+    const status = yield* raft.status
+    const { leader } = status
+    const url = Admin.membersOf(raft, ownUrl, status).find(({ id }) => id === leader)?.http ?? null
+    if (url === null) {
+      return Remote.unreachable(
+        leader === null
+          ? `${raft.nodeId} knows no leader`
+          : `${raft.nodeId} does not know the URL of ${leader}`,
+        "none"
       )
-    })
-  )
+    }
+    const body = HttpBody.text(yield* request.text, "application/json")
+    // In the scope of the request, because the answer is read after this effect.
+    const connections = yield* Layer.build(Layer.fresh(client))
+    return yield* Remote.passOn(request, url, `/${operation}`, body, stopping).pipe(
+      Effect.timeoutOrElse({
+        duration: operationTimeout,
+        orElse: () => Effect.succeed(Remote.unreachable(`${leader} has not answered`, "unknown"))
+      }),
+      Effect.provideServiceEffect(HttpClient, ofOwnCluster(raft)),
+      Effect.provideContext(connections)
+    )
+  })

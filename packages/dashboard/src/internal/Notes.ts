@@ -6,8 +6,7 @@
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as Membership from "@effect-raft/core/Membership"
-import type { RaftStatus } from "@effect-raft/core/internal/model/RaftStatus"
-import type { KvMachine } from "@effect-raft/kv/KvMachine"
+import type { Any, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { Note } from "./Contract.ts"
@@ -16,7 +15,7 @@ import type { Note } from "./Contract.ts"
 export type Event = Note extends infer Case ? (Case extends Note ? Omit<Case, "atMillis"> : never) : never
 
 export interface Notes {
-  /** The time for notes and frames. It goes on evenly when the wall clock is set. */
+  /** The time for notes and frames. It advances evenly when the wall clock is set. */
   readonly nowMillis: () => number
   /** Adds a note; by default of what happens now. */
   readonly add: (event: Event, atMillis?: number) => void
@@ -85,7 +84,7 @@ const isSameElection = (one: Note, other: Note): one is Extract<Note, { _tag: "E
 
 const textOf = ({ atMillis: _, ...event }: Note): string => JSON.stringify(event)
 
-type Node = Pick<(typeof KvMachine.Node)["Service"], "status" | "statusChanges">
+type Node = Pick<Any, "status" | "statusChanges">
 
 /** Notes elections and changes of the members, as this node sees them. Ends with the node. */
 export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError> =>
@@ -104,7 +103,7 @@ export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError>
         const silentMillis = wasLeader ? 0 : yield* silence(raft)
         silentSinceMillis ??= nowMillis - silentMillis
       } else {
-        // A node that starts does not know when the present leader was elected, unless it is the leader.
+        // A node that starts does not know when the current leader was elected, unless it is the leader.
         if (term !== ledTerm && (ledTerm !== undefined || role === "Leader")) {
           const withoutLeaderMillis = Math.round(nowMillis - (silentSinceMillis ?? nowMillis))
           notes.add({ _tag: "Elected", node: leader, term, withoutLeaderMillis })

@@ -1,8 +1,7 @@
 /**
  * Requests to other nodes, for a page that may only ask the server from which it came.
  */
-import * as ClusterHeader from "@effect-raft/kv/internal/http/ClusterHeader"
-import * as Preflight from "@effect-raft/kv/internal/http/Preflight"
+import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -32,14 +31,14 @@ export const reports = (url: string) =>
     Stream.mapEffect((line) => decodeReport(line))
   )
 
-/** The headers of the key-value store's API. All others belong to one connection, or to the server's own name. */
+/** The headers of the admin API and the store's routes. All others belong to one connection, or to the server's own name. */
 const requestHeaders = [
   "accept",
   "content-type",
   "if-match",
   "if-none-match",
   "last-event-id",
-  ClusterHeader.name
+  Endpoint.clusterHeader
 ]
 const responseHeaders = [
   "content-type",
@@ -48,7 +47,7 @@ const responseHeaders = [
   "lease",
   "retry-after",
   "version",
-  ClusterHeader.name
+  Endpoint.clusterHeader
 ]
 
 const pick = (
@@ -90,9 +89,9 @@ export const passOn = (
     Effect.raceFirst(Effect.map(ended, () => noAnswer("", outcome)))
   )
   if (isRead(method)) return send
-  return Effect.flatMap(HttpClient.HttpClient, (client) => Preflight.send(client, urlAt(node, ""))).pipe(
+  return Effect.flatMap(HttpClient.HttpClient, (client) => Endpoint.preflight(client, urlAt(node, ""))).pipe(
     // Longer than that of a client, because there is no second attempt.
-    Effect.timeout(3 * Preflight.timeoutMillis),
+    Effect.timeout("3 seconds"),
     Effect.matchEffect({
       onSuccess: () => send,
       onFailure: ({ message }) => Effect.succeed(noAnswer(`: ${message}`, "none"))

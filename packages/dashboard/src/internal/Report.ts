@@ -1,12 +1,12 @@
 /**
  * What a node tells about itself, to its own page and to the nodes whose pages show it too: `GET /reports`, one JSON text in each line.
  */
-import type { RaftError } from "@effect-raft/core/RaftError"
-import * as AdminHandlers from "@effect-raft/kv/internal/http/AdminHandlers"
-import * as Metrics from "@effect-raft/kv/internal/http/Metrics"
-import type { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as Context from "effect/Context"
+import * as RaftMetrics from "@effect-raft/core/RaftMetrics"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Admin from "@effect-raft/node/Admin"
+import type * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
+import type * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
 import * as Contract from "./Contract.ts"
 import type { Notes } from "./Notes.ts"
@@ -14,12 +14,13 @@ import type { Notes } from "./Notes.ts"
 /** Numbers of events are counted since the node started. */
 export const Report = Schema.Struct({
   clusterName: Schema.String,
+  machine: Schema.String,
   clusterId: Schema.optionalKey(Schema.NullOr(Schema.String)),
   /** The time of the report by the clock of `notes`, which differs from that of the other nodes. */
   atMillis: Schema.optionalKey(Schema.Natural),
   node: Contract.NodeFrame,
   members: Schema.Array(Contract.Member),
-  keys: Schema.Natural,
+  keys: Schema.NullOr(Schema.Natural),
   /** As `writes` in `Frame`. */
   writes: Schema.Array(Schema.Natural),
   /** The messages to each other node, by tag. */
@@ -31,28 +32,29 @@ export type Report = typeof Report.Type
 
 export const reportsPath = "/reports"
 
-/** The messages that this process has sent to each other node, by tag. Nodes of `effect-raft up` count them. */
-export const SentMessages = Context.Reference<() => Report["sent"]>(
-  "@effect-raft/dashboard/Report/SentMessages",
-  { defaultValue: () => () => ({}) }
-)
+/** The bounds of `writes`: those of `raft_proposal_duration_seconds`. */
+export const writeBoundsSeconds = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5]
 
 export interface Options {
-  readonly raft: (typeof KvMachine.Node)["Service"]
+  readonly raft: RaftNode.Any
   readonly notes: Notes
   readonly sent: () => Report["sent"]
-  /** The URL of this node's HTTP API. */
-  readonly url: string | null
+  readonly server: NodeHttp.Server["Service"]
 }
 
-/** Reads the report of this node. It costs a few microseconds. */
-export const read = ({ notes, raft, sent, url }: Options): Effect.Effect<Report> =>
+/** Reads the report of this node. */
+export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Report> =>
   Effect.gen(function* () {
     const status = yield* raft.status
     const log = yield* raft.log
-    const members = AdminHandlers.describeMembers(raft, status, AdminHandlers.urlsKnownTo(raft, url))
+    const members = Admin.membersOf(raft, server.url, status)
+    const metrics = (yield* server.metrics).filter(
+      ({ attributes }) =>
+        attributes?.["node"] === raft.nodeId && (attributes["group"] ?? raft.groupId) === raft.groupId
+    )
     return {
       clusterName: status.clusterName,
+      machine: raft.machineName,
       clusterId: status.clusterId,
       atMillis: notes.nowMillis(),
       node: {
@@ -70,12 +72,23 @@ export const read = ({ notes, raft, sent, url }: Options): Effect.Effect<Report>
         terms: log.terms.map(({ firstIndex, term }) => [term, firstIndex] as const)
       },
       members: members.map(({ http, id, membership }) => ({ id, url: http, membership })),
-      keys: yield* Effect.orElseSucceed(numberOfKeys(raft), () => 0),
-      writes: yield* Metrics.writesByDuration(raft.nodeId),
+      keys: server.hasRoute("GET", "/kv") ? keysIn(metrics) : null,
+      writes: writesIn(metrics),
       sent: sent(),
       notes: notes.newest()
     }
   })
 
-const numberOfKeys = (raft: (typeof KvMachine.Node)["Service"]): Effect.Effect<number, RaftError> =>
-  raft.read((view) => view.size, { consistency: "stale" })
+/** The store reports its size as a gauge, so this package does not depend on it. */
+const keysIn = (metrics: ReadonlyArray<Metric.Metric.Snapshot>): number => {
+  const gauge = metrics.find(({ id }) => id === "kv_keys")
+  return gauge?.type === "Gauge" ? Number(gauge.state.value) : 0
+}
+
+const writesIn = (metrics: ReadonlyArray<Metric.Metric.Snapshot>): ReadonlyArray<number> => {
+  const histogram = metrics.find(({ id }) => id === RaftMetrics.proposalSeconds.id)
+  if (histogram?.type !== "Histogram") return []
+  const { buckets, count } = histogram.state
+  const upTo = writeBoundsSeconds.map((bound) => buckets.findLast(([of]) => of <= bound)?.[1] ?? 0)
+  return [...upTo, count].map((total, at) => total - (upTo[at - 1] ?? 0))
+}

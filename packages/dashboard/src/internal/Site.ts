@@ -2,11 +2,14 @@
  * The files of the page. They are part of the published package; in a checkout they are built at the first request, in a process of its own.
  */
 import * as NodePath from "node:path"
+import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FileSystem from "effect/FileSystem"
+import * as Layer from "effect/Layer"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerRespondable from "effect/http/HttpServerRespondable"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as HttpStaticServer from "effect/http/HttpStaticServer"
@@ -50,28 +53,23 @@ const builtIn = Effect.gen(function* () {
     : yield* Effect.die(new Error(`The page of the dashboard could not be built:\n${output}`))
 })
 
-/** `GET /` and the files that the page loads. `directory` replaces the page. */
-export const layer = (directory: typeof builtIn = builtIn) =>
-  HttpRouter.use(
-    Effect.fnUntraced(function* (router) {
-      const context = yield* Effect.context<
-        Effect.Services<typeof builtIn> | Effect.Services<ReturnType<typeof HttpStaticServer.make>>
-      >()
-      const load = directory.pipe(
-        Effect.flatMap((root) => HttpStaticServer.make({ root, cacheControl: "no-cache" })),
-        Effect.provideContext(context),
-        Effect.orDie
-      )
-      // After a failure, the next request tries again.
-      const files = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
-      const file = Effect.flatten(files).pipe(
-        Effect.catch(HttpServerRespondable.toResponse),
-        Effect.map(HttpServerResponse.setHeaders(headers))
-      )
-      yield* router.add("GET", "/", file)
-      yield* router.add("GET", filesPath, file)
-    })
+/** The handler of `GET /` and of the files that the page loads. `directory` replaces the page. */
+export const make = Effect.fnUntraced(function* (directory: typeof builtIn = builtIn) {
+  const context = Context.add(
+    yield* Layer.build(NodeHttpServer.layerHttpServices),
+    Scope.Scope,
+    yield* Effect.scope
   )
-
-/** All files are in one directory. Other paths are no business of the page, so that it is not built for them. */
-export const filesPath = "/:file(^[\\w-]+\\.(?:css|js|woff2)$)"
+  const load = directory.pipe(
+    Effect.flatMap((root) => HttpStaticServer.make({ root, cacheControl: "no-cache" })),
+    Effect.provideContext(context),
+    Effect.orDie
+  )
+  // After a failure, the next request tries again.
+  const files = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
+  const file = Effect.flatten(files).pipe(
+    Effect.catch(HttpServerRespondable.toResponse),
+    Effect.map(HttpServerResponse.setHeaders(headers))
+  )
+  return { page: file, files: file }
+})

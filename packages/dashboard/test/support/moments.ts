@@ -12,6 +12,7 @@ const writeBoundsMillis = Array.from({ length: 14 }, (_, at) => 0.25 * 2 ** at)
 
 export const hello: Hello = {
   clusterName: "shop",
+  machine: "effect-raft/kv/KvMachine",
   clusterId: "5e",
   servedBy: null,
   hasFaults: true,

@@ -10,7 +10,7 @@ import * as Stream from "effect/Stream"
 import type { WatchRequest } from "../../src/internal/watch/WatchCodec.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 import { Kv } from "../../src/Kv.ts"
-import * as KvClient from "../../src/KvClient.ts"
+import * as KvHttp from "../../src/KvHttp.ts"
 
 const { internals } = KvMachine
 
@@ -75,8 +75,8 @@ export const typed = (cluster: Cluster<Tagged, Encoded, History<unknown>>) => ({
 })
 
 /** `Kv` through the HTTP API. */
-export const overHttp = (options: KvClient.Options) =>
-  Layer.fresh(Layer.provide(Kv.layer, KvClient.layer(options)))
+export const overHttp = (options: KvHttp.ClientOptions) =>
+  Layer.fresh(Layer.provide(Kv.layer, KvHttp.layerClient(options)))
 
 /** The service of a node below the methods. */
 export type Raft = ReturnType<Parameters<typeof internals.methodsAt>[0]>

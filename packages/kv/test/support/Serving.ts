@@ -1,14 +1,12 @@
 /** The HTTP API on a loopback port of its own. It uses a single copy of the machine. */
-import { createServer } from "node:http"
-import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
-import { assert } from "@effect/vitest"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as HttpServer from "effect/http/HttpServer"
 import { Kv } from "../../src/Kv.ts"
-import * as KvServer from "../../src/internal/http/KvServer.ts"
+import * as KvHttp from "../../src/KvHttp.ts"
+import { KvMachine } from "../../src/KvMachine.ts"
 import * as FakeRaft from "./FakeRaft.ts"
-import * as HttpProbe from "./HttpProbe.ts"
+import * as HttpProbe from "../../../node/test/support/HttpProbe.ts"
 
 export type Asking = (
   method: string,
@@ -30,16 +28,15 @@ export const serving = <A, E>(
 ) => {
   const raft = FakeRaft.make(nodeId, historyBytes)
   return Effect.gen(function* () {
-    const { address } = yield* HttpServer.HttpServer
-    const port = "port" in address ? address.port : assert.fail("no TCP address")
+    const { port } = yield* NodeHttp.Server
     const ask: Asking = (method, path, options) => HttpProbe.ask({ port, method, path, ...options })
     return yield* test({ ask, raft, port })
   }).pipe(
     Effect.provide(
-      KvServer.layer({ url: "http://self" }).pipe(
+      KvHttp.layer.pipe(
         Layer.provide(Kv.layer),
-        Layer.provide(raft.layer),
-        Layer.provideMerge(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: 0 }))
+        Layer.provideMerge(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0", url: "http://self" })),
+        Layer.provide(raft.layer)
       )
     )
   )
@@ -47,23 +44,3 @@ export const serving = <A, E>(
 
 /** A value with all bytes, which is not valid text. */
 export const everyByte = Uint8Array.from({ length: 256 }, (_, byte) => byte)
-
-/** The members of the cluster, as the API returns them. */
-export const members = [
-  {
-    id: "n1",
-    address: "127.0.0.1:7001",
-    membership: "voter",
-    http: "http://self",
-    clients: null,
-    refusal: null
-  },
-  {
-    id: "n2",
-    address: "127.0.0.1:7002",
-    membership: "voter",
-    http: "http://127.0.0.1:8002",
-    clients: "127.0.0.1:9002",
-    refusal: null
-  }
-]

@@ -4,7 +4,7 @@
  */
 import * as NodePath from "node:path"
 import * as NodeProcess from "@effect-raft/demo/cluster/NodeProcess"
-import { Status } from "@effect-raft/kv/internal/http/KvApi"
+import { Status } from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"

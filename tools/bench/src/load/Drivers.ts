@@ -2,7 +2,7 @@
  * One face for the clients of all systems that are measured: a put, and a read of a given kind.
  */
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvClient from "@effect-raft/kv/KvClient"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
@@ -60,7 +60,7 @@ const etcd = ({ clients, endpoints }: LoadSpec) =>
 
 const http = ({ endpoints }: LoadSpec) =>
   overKv(
-    KvClient.layer({ endpoints: endpoints.map((endpoint) => `http://${endpoint}`) }).pipe(
+    KvHttp.layerClient({ endpoints: endpoints.map((endpoint) => `http://${endpoint}`) }).pipe(
       Layer.provide(NodeHttpClient.layerUndici)
     )
   )

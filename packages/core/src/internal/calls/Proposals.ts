@@ -23,6 +23,7 @@ import type { ForwardOutcome } from "../model/RaftMessage.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
+import { Durations } from "./Durations.ts"
 import { PendingCalls, type TimedCalls } from "./PendingCalls.ts"
 
 /** An entry that a client can propose: a command, or a record of its session. */
@@ -151,6 +152,9 @@ export class AppendedProposals implements TimedCalls {
   /** The number of proposals that have ended: see `RaftMetrics.proposals`. */
   readonly outcomes = { applied: 0, none: 0, unknown: 0 }
 
+  /** See `RaftMetrics.proposalSeconds`. */
+  readonly durations = new Durations()
+
   get size(): number {
     return this.byIndex.size
   }
@@ -187,12 +191,13 @@ export class AppendedProposals implements TimedCalls {
    * Removes and returns the proposal of an entry that is being applied. If another leader's entry has replaced it, the
    * proposal fails with `OutcomeUnknown`, and the result is `undefined`.
    */
-  take(position: EntryId): PendingProposal | undefined {
+  take(position: EntryId, nowMillis: number): PendingProposal | undefined {
     if (this.byIndex.size === 0) return undefined
     const appended = this.byIndex.take(position.index)
     if (appended === undefined) return undefined
     if (appended.turn.term === position.term) {
       this.outcomes.applied += 1
+      this.durations.add((nowMillis - appended.turn.appendedMillis) / 1000)
       return appended.proposal
     }
     this.failUnknown(appended, steppedDown)

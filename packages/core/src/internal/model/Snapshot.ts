@@ -39,7 +39,9 @@ export const SnapshotMeta = Schema.Struct({
    */
   sessionBytes: Schema.optionalKey(Schema.Natural),
   /** The state machine's version as of that entry (see `node/MachineUpgrade`). Absent for version 0. */
-  machineVersion: Schema.optionalKey(Schema.Natural)
+  machineVersion: Schema.optionalKey(Schema.Natural),
+  /** For a snapshot that was restored from a backup: the name of its state machine. A node of another one refuses it. */
+  machine: Schema.optionalKey(Schema.String)
 })
 export type SnapshotMeta = typeof SnapshotMeta.Type
 

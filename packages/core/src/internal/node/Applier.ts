@@ -119,6 +119,7 @@ export class Applier<View> {
     const last = LogIndex.min(commitIndex, LogIndex.plus(first, maxBatchEntries - 1))
     const failures: Array<CommandFailed> = []
     const answers: Array<readonly [PendingProposal, Applied]> = []
+    const nowMillis = this.node.nowMillis()
     const isOver = TimeSlice.begin(this.node.nowMillis)
     try {
       batch: for (const block of RaftLog.blocksBetween(log, first, last)) {
@@ -127,7 +128,7 @@ export class Applier<View> {
           const entry = LogEntry.entryAt(block, index)
           const reply = this.replica.apply(entry)
           // For every entry, even a no-op: another leader's entry may have replaced that of a proposal.
-          const proposal = proposals.take(entry)
+          const proposal = proposals.take(entry, nowMillis)
           if (proposal !== undefined) answers.push([proposal, { index, term: entry.term, reply }])
           const failure = failureIn(entry, reply)
           if (failure !== undefined) failures.push(failure)

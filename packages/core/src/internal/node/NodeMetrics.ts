@@ -45,7 +45,7 @@ const countElections = Effect.fnUntraced(function* (node: RunningNode<unknown>, 
 })
 
 export interface Sources {
-  readonly proposals: Pick<AppendedProposals, "oldestMillis" | "outcomes">
+  readonly proposals: Pick<AppendedProposals, "durations" | "oldestMillis" | "outcomes">
   readonly connected: ReadonlySet<NodeId>
   readonly snapshotBytes: () => number
   /** The term with which the node has started. */
@@ -102,6 +102,11 @@ export const register = Effect.fnUntraced(function* (
     ...(["proposals", "reads", "forwarded"] as const).map((kind) =>
       gauge(Metric.withAttributes(RaftMetrics.waitingCalls, { kind }), () => node.waiting()[kind])
     ),
+    Metric.registerUnsafe(RaftMetrics.proposalSeconds, context, {
+      get: () => proposals.durations.state(),
+      update: constVoid,
+      modify: constVoid
+    }),
     gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds),
     gauge(RaftMetrics.snapshotBytes, snapshotBytes)
   ]

@@ -2,6 +2,7 @@
  * Recovers a node's state from its store at startup.
  */
 import * as Effect from "effect/Effect"
+import { InvalidOptions } from "../../RaftConfig.ts"
 import type { Action } from "../consensus/Action.ts"
 import * as ClusterCreation from "../consensus/ClusterCreation.ts"
 import * as FirstElection from "../consensus/FirstElection.ts"
@@ -87,6 +88,13 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
   for (const note of store.recovered.notes) yield* Effect.logWarning(note)
 
   const { base, blocks, committed, hardState } = store.recovered
+  const restored = store.recovered.snapshot?.machine
+  if (restored !== undefined && restored !== options.machine.name) {
+    const detail =
+      `the store of node ${owner.nodeId} was restored from a backup of the state machine ${restored}, but this node runs ` +
+      `${options.machine.name}. Start the application that made the backup, or restore another one`
+    return yield* new InvalidOptions({ option: "directory", detail })
+  }
   const snapshot = yield* ForcedRecovery.complete(store, options.machine)
   const firstRequestId = newRequestId()
   const readings = takeReadings()

@@ -21,6 +21,7 @@
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
+import type { InvalidOptions } from "../../RaftConfig.ts"
 import * as AtLeader from "../calls/AtLeader.ts"
 import { type Forwarder, isForwardingMessage } from "../calls/Forwarding.ts"
 import * as MessageCheck from "../consensus/MessageCheck.ts"
@@ -47,7 +48,7 @@ export const make = <Command, Reply, View>(
   options: Node.Options<Command, Reply, View>
 ): Effect.Effect<
   RunningNode<View>,
-  StorageError | TransportError | MachineFailure | ProgramTooOld,
+  InvalidOptions | StorageError | TransportError | MachineFailure | ProgramTooOld,
   RaftStorage | RaftTransport | Scope.Scope
 > =>
   NodeMetrics.withAttributes(

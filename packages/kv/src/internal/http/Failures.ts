@@ -2,10 +2,8 @@
  * The error responses of the HTTP API.
  */
 import type { Forbidden } from "@effect-raft/core/RaftError"
-import * as Effect from "effect/Effect"
-import * as HttpApiMiddleware from "effect/http-api/HttpApiMiddleware"
 import * as KvError from "../../KvError.ts"
-import * as ApiError from "./ApiError.ts"
+import type * as ApiError from "./ApiError.ts"
 
 /** The body of a 400. `part` is the invalid part of the request. */
 export const badRequest = (
@@ -35,7 +33,7 @@ export const ofRead = (
   error: KvError.KvError
 ): typeof ApiError.BadRequest.Type | typeof ApiError.Unavailable.Type =>
   error.reason._tag === "KeyInvalid" || error.reason._tag === "Refused"
-    ? badRequest(error.reason._tag === "KeyInvalid" ? "key" : "query", error.reason.detail)
+    ? badRequest(error.reason._tag === "KeyInvalid" ? "path" : "query", error.reason.detail)
     : unavailable(error)
 
 /** The response to a failed read of a range. */
@@ -45,11 +43,11 @@ export const ofRange = (error: KvError.KvError): ReturnType<typeof ofRead> | typ
     : ofRead(error)
 
 /** The response to a failed write. */
-export const ofWrite = (error: KvError.KvError): typeof ApiError.WriteFailure.Type => {
+export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
   const { reason } = error
   switch (reason._tag) {
     case "KeyInvalid":
-      return badRequest("key", reason.detail)
+      return badRequest("path", reason.detail)
     case "RevisionInvalid":
       return badRequest("headers", error.message)
     case "ConditionFailed":
@@ -107,25 +105,3 @@ export const unavailable = ({ message, reason }: KvError.KvError): typeof ApiErr
   outcome: "none",
   reason: reason._tag === "Unavailable" ? (reason.raft?._tag ?? "Unavailable") : reason._tag
 })
-
-/** Answers requests that do not match the schemas of the API with 400. */
-export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(
-  ApiError.RefuseBadRequests,
-  (error) => {
-    const message = error.cause.message.replaceAll(/\s*\n\s*/g, " ")
-    switch (error.kind) {
-      case "Params":
-        return Effect.fail(badRequest("key", message))
-      case "Query":
-        return Effect.fail(badRequest("query", message))
-      case "Headers":
-        return Effect.fail(badRequest("headers", message))
-      case "Payload":
-        return Effect.fail(badRequest("body", message))
-      // An answer that does not fit its own schema is a defect of this package, not of the client.
-      case "Body":
-      case "ResponseHeaders":
-        return Effect.fail(error)
-    }
-  }
-)

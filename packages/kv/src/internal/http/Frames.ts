@@ -1,5 +1,5 @@
 /**
- * The items of a watch in the body of a response, for `KvClient`. Each is behind its length (4 bytes, little-endian) and its kind (1 byte): 0 for
+ * The items of a watch in the body of a response, for `KvHttp.layerClient`. Each is behind its length (4 bytes, little-endian) and its kind (1 byte): 0 for
  * an item, 1 for the reason why the watch ends, and 2 without content, which only shows that the node still answers.
  */
 import * as Stream from "effect/Stream"

@@ -19,11 +19,22 @@ export const JsonEntry = Schema.Struct({
   version: Revision,
   lease: Schema.NullOr(Revision)
 }).annotate({ identifier: "Entry" })
+/**
+ * An entry as JSON.
+ *
+ * @category json
+ * @since 0.1.0
+ */
 export type JsonEntry = typeof JsonEntry.Type
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 
-/** Bytes as text; `undefined` if they are not UTF-8. */
+/**
+ * Bytes as text; `undefined` if they are not UTF-8.
+ *
+ * @category json
+ * @since 0.1.0
+ */
 export const textOf = (value: Uint8Array): string | undefined => {
   try {
     return decoder.decode(value)
@@ -38,12 +49,23 @@ const valueOf = (value: Uint8Array, values: Values) => {
   return values === "text" ? { base64: Base64.encode(value) } : { value: Base64.encode(value) }
 }
 
+/**
+ * An entry as JSON, with its value as `text` or `base64`.
+ *
+ * @category json
+ * @since 0.1.0
+ */
 export const of = ({ key, value, ...numbers }: Entry, values: Values): JsonEntry => ({
   key,
   ...valueOf(value, values),
   ...numbers
 })
 
-/** `{ "put": entry }` or `{ "delete": { "key": key } }`. */
+/**
+ * A change as JSON: `{ "put": entry }` or `{ "delete": { "key": key } }`.
+ *
+ * @category json
+ * @since 0.1.0
+ */
 export const ofChange = (change: Change, values: Values) =>
   change._tag === "Put" ? { put: of(change.entry, values) } : { delete: { key: change.key } }

@@ -220,6 +220,12 @@ export const Outcome = Schema.Struct({
 
 type AnyOutcome = Txn.TxnResult<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
 
+/**
+ * The result of a transaction as JSON, as `POST /txn` returns it.
+ *
+ * @category json
+ * @since 0.1.0
+ */
 export const ofOutcome = (
   { results, revision, succeeded }: AnyOutcome & { readonly revision: number },
   values: JsonEntry.Values

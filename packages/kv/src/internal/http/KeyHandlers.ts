@@ -2,14 +2,13 @@
  * The handlers of `/kv/{key}`. Bodies are read as bytes, whatever their content type is, up to the largest value allowed.
  */
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { Kv, type PutOptions } from "../../Kv.ts"
 import { KvMachine } from "../../KvMachine.ts"
-import * as KvLocal from "../KvLocal.ts"
+import * as Values from "./Values.ts"
 import type { Entry } from "../store/Entry.ts"
 import type * as ApiError from "./ApiError.ts"
 import * as Failures from "./Failures.ts"
@@ -17,7 +16,7 @@ import * as KvApi from "./KvApi.ts"
 import * as Metrics from "./Metrics.ts"
 import * as RequestBody from "./RequestBody.ts"
 
-const handlers = HttpApiBuilder.group(
+export const layer = HttpApiBuilder.group(
   KvApi.KvApi,
   "keys",
   Effect.fnUntraced(function* (handlers) {
@@ -26,7 +25,7 @@ const handlers = HttpApiBuilder.group(
     const { nodeId } = node
     return handlers
       .handle("get", ({ headers, params: { key }, query }) =>
-        KvLocal.get(node, key, query).pipe(
+        Values.get(node, key, query).pipe(
           Effect.mapError(Failures.ofRead),
           Effect.flatMap(
             Option.match({
@@ -64,9 +63,6 @@ const handlers = HttpApiBuilder.group(
       )
   })
 )
-
-/** The handlers, ready for `HttpApiBuilder.layer`. */
-export const layer = Layer.provide(handlers, Failures.layerBadRequests)
 
 const noValue = (key: string): typeof ApiError.NotFound.Type => ({
   error: "NotFound",

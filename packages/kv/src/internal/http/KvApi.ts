@@ -1,9 +1,7 @@
 /**
- * The declaration of the HTTP API. `KvServer`, the OpenAPI document, the page at `/docs` and the client (`Endpoint`) are made from it.
+ * The declaration of the HTTP API. The routes, their rules, the OpenAPI document and the client are made from it.
  */
-import { MembershipChange } from "@effect-raft/core/internal/model/Membership"
-import { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import { Health, Role } from "@effect-raft/core/internal/model/RaftStatus"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as HttpApi from "effect/http-api/HttpApi"
@@ -88,7 +86,9 @@ const put = HttpApiEndpoint.put("put", "/kv/:key", {
   payload: Bytes,
   success: HttpApiSchema.WithHeaders(Schema.Struct({ revision: Revision }), etag),
   error: ApiError.ofWrites
-}).annotate(OpenApi.Summary, "Write a value, optionally with a condition")
+})
+  .annotate(OpenApi.Summary, "Write a value, optionally with a condition")
+  .annotate(NodeHttp.Role, "writer")
 
 const get = HttpApiEndpoint.get("get", "/kv/:key", {
   params,
@@ -104,160 +104,27 @@ const remove = HttpApiEndpoint.delete("delete", "/kv/:key", {
   headers: { "if-match": conditionHeaders["if-match"] },
   success: Schema.Struct({ deleted: Schema.Boolean }),
   error: ApiError.ofWrites
-}).annotate(OpenApi.Summary, "Remove a key")
-
-/** One member of the cluster. */
-export const MemberStatus = Schema.Struct({
-  id: Schema.String,
-  /** Its address for other nodes. */
-  address: Schema.String,
-  /**
-   * A voter counts for the majority, a learner does not. While one set of voters replaces another, "joining" are voters only in the new
-   * set, and "leaving" only in the old one.
-   */
-  membership: Schema.Literals(["voter", "learner", "joining", "leaving"]),
-  /** The URL of its HTTP API, if known. */
-  http: Schema.NullOr(Schema.String),
-  /** Its address for native clients, if known. */
-  clients: Schema.NullOr(Schema.String),
-  /** Why it and this node refuse each other, if they do. */
-  refusal: Schema.NullOr(Schema.String)
 })
-
-/** The status of a node. */
-export const Status = Schema.Struct({
-  clusterName: Schema.String,
-  /** The cluster's random id; `null` while the node belongs to no cluster. */
-  clusterId: Schema.NullOr(Schema.String),
-  nodeId: Schema.String,
-  role: Role,
-  term: Schema.Natural,
-  leader: Schema.NullOr(Schema.String),
-  commitIndex: Schema.Natural,
-  appliedIndex: Schema.Natural,
-  lastIndex: Schema.Natural,
-  health: Health,
-  /** The version of the state machine that the cluster runs. It rises when all nodes have a newer program. */
-  machineVersion: Schema.Natural,
-  members: Schema.Array(MemberStatus)
-}).annotate({ identifier: "Status" })
-
-/** 200: the node knows a leader, is up to date, and its disk works. */
-export const Healthy = Schema.Struct({ status: Schema.tag("ok"), leader: Schema.String })
-
-/** 503: the check has failed. */
-export const Unhealthy = Schema.Struct({
-  status: Schema.tag("unavailable"),
-  leader: Schema.NullOr(Schema.String),
-  reason: Schema.String
-}).pipe(HttpApiSchema.status(503))
-
-/** The answers to probes, which need no certificate. So they say nothing about the cluster. */
-export const ProbeOk = Schema.Struct({ status: Schema.tag("ok") })
-export const ProbeFailed = Schema.Struct({ status: Schema.tag("unavailable") }).pipe(
-  HttpApiSchema.status(503)
-)
-
-/** The bytes of a backup (see `Backup` in the core). */
-export const backupContentType = "application/vnd.effect-raft.backup"
-
-const status = HttpApiEndpoint.get("status", "/status", { success: Status }).annotate(
-  OpenApi.Summary,
-  "The status of this node"
-)
-
-const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, error: Unhealthy }).annotate(
-  OpenApi.Summary,
-  "Whether this node knows a leader and is up to date, and its disk works. For load balancers"
-)
-
-const livez = HttpApiEndpoint.get("livez", "/livez", { success: ProbeOk, error: ProbeFailed }).annotate(
-  OpenApi.Summary,
-  "Whether this node runs. If not, restart it"
-)
-
-const readyz = HttpApiEndpoint.get("readyz", "/readyz", { success: ProbeOk, error: ProbeFailed }).annotate(
-  OpenApi.Summary,
-  "Whether this node is healthy and has applied everything that is committed"
-)
-
-const metrics = HttpApiEndpoint.get("metrics", "/metrics", {
-  success: Schema.String.pipe(
-    HttpApiSchema.asText({ contentType: "text/plain; version=0.0.4; charset=utf-8" })
-  )
-}).annotate(OpenApi.Summary, "Metrics for Prometheus")
-
-const backup = HttpApiEndpoint.get("backup", "/backup", {
-  success: HttpApiSchema.StreamUint8Array({ contentType: backupContentType }),
-  error: ApiError.Unavailable
-}).annotate(
-  OpenApi.Summary,
-  "A backup of all keys, values and revisions, for `effect-raft restore`. A node makes one at a time"
-)
-
-const operationErrors = [
-  ApiError.Forbidden,
-  ApiError.NotLeader,
-  ApiError.OperationRefused,
-  ApiError.Unavailable,
-  ApiError.OutcomeUnknown
-] as const
-
-/** The members of the cluster. */
-export const Members = Schema.Struct({ members: Schema.Array(MemberStatus) })
-
-const changeMembership = HttpApiEndpoint.post("changeMembership", "/membership", {
-  payload: MembershipChange,
-  success: Members,
-  error: operationErrors
-}).annotate(OpenApi.Summary, "Change the members of the cluster. Returns when the change is committed")
+  .annotate(OpenApi.Summary, "Remove a key")
+  .annotate(NodeHttp.Role, "writer")
 
 /** Reading and writing keys. */
-export class KeysGroup extends HttpApiGroup.make("keys")
+class KeysGroup extends HttpApiGroup.make("keys")
   .add(put, get, remove)
+  .annotate(NodeHttp.RestOfPath, true)
   .middleware(ApiError.RefuseBadRequests)
   // With a misspelt condition, a write must not be unconditional.
   .annotate(HttpApi.QueryParseOptions, { onExcessProperty: "error" }) {}
 
-/** The status of the node, and backups. */
-export class NodeGroup extends HttpApiGroup.make("node").add(
-  status,
-  health,
-  livez,
-  readyz,
-  metrics,
-  backup
-) {}
-
-const transferLeadership = HttpApiEndpoint.post("transferLeadership", "/leadership", {
-  payload: Schema.Struct({
-    to: Schema.optionalKey(
-      NodeId.annotate({ description: "The new leader; by default the voter with the longest log" })
-    )
-  }),
-  success: Schema.Struct({ leader: Schema.String }),
-  error: operationErrors
-}).annotate(OpenApi.Summary, "Transfer the leadership. Returns the new leader")
-
-/** Changes of the members and of the leader, for operators. */
-export class OperatorGroup extends HttpApiGroup.make("operator")
-  .add(changeMembership, transferLeadership)
-  .middleware(ApiError.RefuseBadRequests) {}
-
-/** The whole API. */
+/**
+ * The routes of the store: `/kv`, `/txn`, `/watch`, `/leases`, and `/machine` for `layerClient`.
+ *
+ * @category api
+ * @since 0.1.0
+ */
 export class KvApi extends HttpApi.make("effect-raft-kv")
-  .add(KeysGroup, RangeGroup, WatchGroup, LeaseGroup, NodeGroup, OperatorGroup, MachineGroup)
-  .annotateMerge(
-    OpenApi.annotations({
-      title: "effect-raft key-value store",
-      version: "1.0.0",
-      description:
-        "A linearizable key-value store. Every node answers every request. " +
-        "Keys are percent-encoded in the path; slashes need not be.",
-      // With a list of security schemes, even an empty one, the page at /docs shows a login.
-      transform: (spec) => ({
-        ...spec,
-        components: { schemas: (spec as OpenApi.OpenAPISpec).components.schemas }
-      })
-    })
+  .add(KeysGroup, RangeGroup, WatchGroup, LeaseGroup, MachineGroup)
+  .annotate(
+    OpenApi.Description,
+    "A linearizable key-value store. Every node answers every request. Keys are percent-encoded in the path; slashes need not be."
   ) {}

@@ -1,4 +1,5 @@
 /** The routes of leases. */
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Schema from "effect/Schema"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
@@ -20,7 +21,9 @@ const grant = HttpApiEndpoint.post("grant", "/leases", {
   }),
   success,
   error: ApiError.ofWrites
-}).annotate(OpenApi.Summary, "Grant a lease. Keys that are written with its id are deleted when it ends")
+})
+  .annotate(OpenApi.Summary, "Grant a lease. Keys that are written with its id are deleted when it ends")
+  .annotate(NodeHttp.Role, "writer")
 
 const list = HttpApiEndpoint.get("list", "/leases", {
   success: Schema.Struct({ leases: Schema.Array(Revision) }),
@@ -44,13 +47,17 @@ const renew = HttpApiEndpoint.put("renew", "/leases/:lease", {
   params,
   success,
   error: ApiError.ofWrites
-}).annotate(OpenApi.Summary, "Renew a lease: its time begins again")
+})
+  .annotate(OpenApi.Summary, "Renew a lease: its time begins again")
+  .annotate(NodeHttp.Role, "writer")
 
 const revoke = HttpApiEndpoint.delete("revoke", "/leases/:lease", {
   params,
   success,
   error: ApiError.ofWrites
-}).annotate(OpenApi.Summary, "End a lease, and delete its keys")
+})
+  .annotate(OpenApi.Summary, "End a lease, and delete its keys")
+  .annotate(NodeHttp.Role, "writer")
 
 /** Leases, with which keys end when their program does. */
 export class LeaseGroup extends HttpApiGroup.make("leases")

@@ -5,7 +5,6 @@
  * last command for leases, which is at most a second old (`LeaseExpiry`).
  */
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { Kv } from "../../Kv.ts"
 import { KvMachine } from "../../KvMachine.ts"
@@ -15,7 +14,7 @@ import * as Failures from "./Failures.ts"
 import { KvApi } from "./KvApi.ts"
 import * as Errors from "../Errors.ts"
 
-const handlers = HttpApiBuilder.group(
+export const layer = HttpApiBuilder.group(
   KvApi,
   "leases",
   Effect.fnUntraced(function* (handlers) {
@@ -47,6 +46,3 @@ const handlers = HttpApiBuilder.group(
     })
   })
 )
-
-/** The handlers, ready for `HttpApiBuilder.layer`. */
-export const layer = Layer.provide(handlers, Failures.layerBadRequests)

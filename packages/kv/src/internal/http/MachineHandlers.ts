@@ -1,6 +1,6 @@
 /** The handlers of the binary routes. */
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { KvMachine } from "../../KvMachine.ts"
@@ -13,36 +13,30 @@ import * as RequestBody from "./RequestBody.ts"
 import * as WatchResponse from "./WatchResponse.ts"
 import * as Errors from "../Errors.ts"
 
-const handlers = ({ stopping }: WatchResponse.Options) =>
-  HttpApiBuilder.group(
-    KvApi,
-    "machine",
-    Effect.fnUntraced(function* (handlers) {
-      const { channel, config, nodeId } = yield* KvMachine.Node
-      return handlers
-        .handleRaw("propose", ({ request }) =>
-          RequestBody.read(request, config.maxCommandBytes).pipe(
-            Effect.flatMap((bytes) =>
-              Effect.mapError(channel.propose(bytes), (error) => Failures.ofWrite(Errors.ofWrite(error)))
-            ),
-            Metrics.track(nodeId, "command")
-          )
+export const layer = HttpApiBuilder.group(
+  KvApi,
+  "machine",
+  Effect.fnUntraced(function* (handlers) {
+    const server = yield* NodeHttp.Server
+    const { channel, config, nodeId } = yield* KvMachine.Node
+    return handlers
+      .handleRaw("propose", ({ request }) =>
+        RequestBody.read(request, config.maxCommandBytes).pipe(
+          Effect.flatMap((bytes) =>
+            Effect.mapError(channel.propose(bytes), (error) => Failures.ofWrite(Errors.ofWrite(error)))
+          ),
+          Metrics.track(nodeId, "command")
         )
-        .handle("ask", ({ payload, query }) =>
-          channel.query(payload, query).pipe(
-            Effect.mapError((error) => Failures.ofRead(Errors.ofRead(error))),
-            Metrics.track(nodeId, "query")
-          )
+      )
+      .handle("ask", ({ payload, query }) =>
+        channel.query(payload, query).pipe(
+          Effect.mapError((error) => Failures.ofRead(Errors.ofRead(error))),
+          Metrics.track(nodeId, "query")
         )
-        .handle("subscribe", ({ payload }) => {
-          const items = Stream.map(channel.subscribe({ request: () => payload }), Frames.item)
-          return Effect.succeed(
-            WatchResponse.of(WatchResponse.bodyOf(items, Frames, stopping), MachineApi.contentType)
-          )
-        })
-    })
-  )
-
-/** The handlers, ready for `HttpApiBuilder.layer`. */
-export const layer = (options: WatchResponse.Options) =>
-  Layer.provide(handlers(options), Failures.layerBadRequests)
+      )
+      .handle("subscribe", ({ payload }) => {
+        const items = Stream.map(channel.subscribe({ request: () => payload }), Frames.item)
+        return Effect.succeed(server.stream(WatchResponse.bodyOf(items, Frames), MachineApi.contentType))
+      })
+  })
+)

@@ -2,10 +2,12 @@
  * The metrics of the key-value store: number, results and duration of operations over HTTP, and the size of the store. Every
  * series has the node's name, because a process can have several nodes. `RaftMetrics` has those of the node.
  */
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
-import type { KvState } from "../../KvMachine.ts"
+import { KvMachine, type KvState } from "../../KvMachine.ts"
 
 /** `command` and `query`: of an Effect client, see `MachineApi`. */
 export type Operation = "get" | "put" | "delete" | "txn" | "command" | "query"
@@ -16,7 +18,7 @@ const operationsTotal = Metric.counter("kv_operations_total", {
 })
 
 /** The bounds of the durations in seconds, in ascending order. */
-export const boundsSeconds: ReadonlyArray<number> = [
+const boundsSeconds: ReadonlyArray<number> = [
   0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5
 ]
 
@@ -39,21 +41,6 @@ export const track = (node: string, operation: Operation) => {
     )
 }
 
-/**
- * The number of writes that a node has answered, by duration: first those up to the first of {@link boundsSeconds}, last those above all bounds.
- */
-export const writesByDuration = (node: string): Effect.Effect<ReadonlyArray<number>> =>
-  Effect.map(
-    Effect.forEach(["put", "delete", "txn", "command"] as const, (operation) =>
-      Metric.value(Metric.withAttributes(operationSeconds, { node, operation }))
-    ),
-    (histograms) => {
-      const upTo = (at: number) =>
-        histograms.reduce((sum, { buckets, count }) => sum + (buckets[at]?.[1] ?? count), 0)
-      return [...boundsSeconds, Infinity].map((_, at) => upTo(at) - (at === 0 ? 0 : upTo(at - 1)))
-    }
-  )
-
 const gauges = {
   keys: Metric.gauge("kv_keys", { description: "Keys in the state machine of this node" }),
   bytes: Metric.gauge("kv_size_bytes", { description: "Size of all records, which counts toward the quota" }),
@@ -65,10 +52,20 @@ const gauges = {
 }
 
 /** Reads the gauges of the store from the view, and returns the effect that records them. */
-export const recordStore = (node: string, view: KvState): Effect.Effect<void> =>
+const recordStore = (node: string, view: KvState): Effect.Effect<void> =>
   Effect.forEach(
     Object.entries({ keys: view.size, ...view.usage() }),
     ([name, value]) =>
       Metric.update(Metric.withAttributes(gauges[name as keyof typeof gauges], { node }), value),
     { discard: true }
   )
+
+/** Samples the gauges for each request of `/metrics`. A node that has stopped keeps the last values. */
+export const layerGauges = Layer.effectDiscard(
+  Effect.gen(function* () {
+    const node = yield* KvMachine.Node
+    const server = yield* NodeHttp.Server
+    const sample = node.read((state) => recordStore(node.nodeId, state), { consistency: "stale" })
+    yield* server.onScrape(Effect.ignore(Effect.flatten(sample)))
+  })
+)

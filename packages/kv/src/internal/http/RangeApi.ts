@@ -1,4 +1,5 @@
 /** The routes of ranges and transactions. */
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Schema from "effect/Schema"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
@@ -50,25 +51,29 @@ const removeAll = HttpApiEndpoint.delete("removeAll", "/kv", {
   ),
   success: Schema.Struct({ deleted: Schema.Natural }),
   error: ApiError.ofWrites
-}).annotate(
-  OpenApi.Summary,
-  "Remove the keys of a range, and return their number. More than some thousand are removed in several steps"
-)
+})
+  .annotate(
+    OpenApi.Summary,
+    "Remove the keys of a range, and return their number. More than some thousand are removed in several steps"
+  )
+  .annotate(NodeHttp.Role, "writer")
 
 const txn = HttpApiEndpoint.post("txn", "/txn", {
   query: Parameters.values,
   payload: JsonTxn.schemas.base64,
   success: JsonTxn.Outcome,
   error: ApiError.ofWrites
-}).annotateMerge(
-  OpenApi.annotations({
-    summary: "Apply operations together, depending on comparisons",
-    description:
-      "If all comparisons in `if` hold, the operations in `then` are applied, otherwise those in `else`. A comparison names keys and one of `value`, " +
-      "`revision`, `createRevision`, `version` and `lease`, and a `relation`, which is `=` by default. A key that does not exist has 0 in all " +
-      'numbers. An operation is a `put`, `get`, `delete` or `txn`. A `delete` with an empty `prefix` or `from` needs `"all": true`. A transaction can write a key once, and has at most 128 operations.'
-  })
-)
+})
+  .annotateMerge(
+    OpenApi.annotations({
+      summary: "Apply operations together, depending on comparisons",
+      description:
+        "If all comparisons in `if` hold, the operations in `then` are applied, otherwise those in `else`. A comparison names keys and one of `value`, " +
+        "`revision`, `createRevision`, `version` and `lease`, and a `relation`, which is `=` by default. A key that does not exist has 0 in all " +
+        'numbers. An operation is a `put`, `get`, `delete` or `txn`. A `delete` with an empty `prefix` or `from` needs `"all": true`. A transaction can write a key once, and has at most 128 operations.'
+    })
+  )
+  .annotate(NodeHttp.Role, "writer")
 
 /** Several keys at once. */
 export class RangeGroup extends HttpApiGroup.make("ranges")

@@ -1,10 +1,10 @@
 /** The handlers of ranges and transactions. */
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { Kv } from "../../Kv.ts"
 import * as KvError from "../../KvError.ts"
-import { largeValueBytes, ReserveValueBytes } from "../KvLocal.ts"
+import { largeValueBytes } from "./Values.ts"
 import { KvMachine } from "../../KvMachine.ts"
 import type { Entry } from "../store/Entry.ts"
 import * as Failures from "./Failures.ts"
@@ -15,7 +15,7 @@ import * as Parameters from "./Parameters.ts"
 import * as RequestBody from "./RequestBody.ts"
 import * as Errors from "../Errors.ts"
 
-const handlers = HttpApiBuilder.group(
+export const layer = HttpApiBuilder.group(
   KvApi,
   "ranges",
   Effect.fnUntraced(function* (handlers) {
@@ -87,7 +87,7 @@ const shorten = (entry: Entry, maxBytes: number): Entry => {
 const reserve = (entries: ReadonlyArray<Entry>) => {
   const bytes = entries.reduce((total, { value }) => total + value.byteLength, 0)
   if (bytes <= largeValueBytes) return Effect.void
-  return Effect.flatMap(ReserveValueBytes, (reserveBytes) =>
+  return Effect.flatMap(NodeHttp.ReserveBytes, (reserveBytes) =>
     Effect.flatMap(reserveBytes(bytes), (isReserved) => (isReserved ? Effect.void : noMemory))
   )
 }
@@ -101,6 +101,3 @@ const noMemory = Effect.fail(
     )
   )
 )
-
-/** The handlers, ready for `HttpApiBuilder.layer`. */
-export const layer = Layer.provide(handlers, Failures.layerBadRequests)

@@ -4,7 +4,7 @@
  * One refusal may come from a wrong endpoint, or from a node that allows other host names. It is final when all endpoints have refused,
  * or when the others could not be reached until the timeout, as after the recovery of one node.
  */
-import { RequestFailed } from "./Endpoint.ts"
+import { RequestFailed } from "@effect-raft/node/Endpoint"
 
 /** Whether the node refuses the request itself, and would refuse it again. */
 export const isRefusal = (failure: unknown): boolean =>

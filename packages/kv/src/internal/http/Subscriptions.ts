@@ -6,16 +6,17 @@ import * as Misses from "@effect-raft/core/internal/model/Misses"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { RaftError, Unreachable } from "@effect-raft/core/RaftError"
 import type { Channel } from "@effect-raft/core/StateMachine"
+import type { Endpoint } from "@effect-raft/node/Endpoint"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import type { KvEndpoint } from "./Endpoint.ts"
 import * as Frames from "./Frames.ts"
+import type { KvApi } from "./KvApi.ts"
 import * as Refusals from "./Refusals.ts"
 
 export interface Options {
-  readonly endpoints: ReadonlyArray<KvEndpoint>
+  readonly endpoints: ReadonlyArray<Endpoint<typeof KvApi>>
   /** How long a node may take until its response begins. */
   readonly attemptTimeoutMillis: number
   /** How long to look for a node that serves the subscription. */
@@ -40,7 +41,7 @@ export const make = ({
     )
   )
 
-  const framesOf = ({ request, url }: KvEndpoint, payload: Uint8Array) =>
+  const framesOf = ({ request, url }: Endpoint<typeof KvApi>, payload: Uint8Array) =>
     Stream.unwrap(request(({ machine }) => machine.subscribe({ payload }), attemptTimeoutMillis)).pipe(
       Stream.timeoutOrElse({
         duration: silenceMillis,

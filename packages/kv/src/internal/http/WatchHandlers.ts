@@ -1,61 +1,56 @@
 /** The handler of `GET /watch`. */
-import { short } from "@effect-raft/core/internal/model/ClusterIdentity"
+import { short } from "@effect-raft/core/Identity"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { KvMachine } from "../../KvMachine.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as WatchCodec from "../watch/WatchCodec.ts"
-import * as Failures from "./Failures.ts"
 import { KvApi } from "./KvApi.ts"
 import * as Parameters from "./Parameters.ts"
 import * as WatchEvents from "./WatchEvents.ts"
 import * as WatchResponse from "./WatchResponse.ts"
 
-const handlers = ({ stopping }: WatchResponse.Options) =>
-  HttpApiBuilder.group(
-    KvApi,
-    "watches",
-    Effect.fnUntraced(function* (handlers) {
-      const machine = yield* KvMachine
-      const node = yield* KvMachine.Node
-      return handlers.handle("watch", ({ headers, query: { after, key, values = "base64", ...range } }) => {
-        const last = headers["last-event-id"] ?? after
-        // A browser does not connect again after an error status, so the reads are part of the stream.
-        const events = Effect.gen(function* () {
-          const current = yield* machine.Revision()
-          const { clusterId } = yield* node.status
-          const cluster = clusterId === null ? "" : short(clusterId)
-          const [revision = current, ofCluster = cluster] =
-            last === undefined ? [] : Parameters.positionOf(last)
-          const isForeign = ofCluster !== cluster || revision > current
-          const write = WatchEvents.writer(values, cluster)
-          const request: WatchCodec.WatchRequest = {
-            range: KeyRange.from(key ?? Parameters.rangeOf(range)),
-            after: isForeign ? current : revision,
-            entries: isForeign ? "First" : "IfCompacted",
-            previous: false
-          }
-          return machine
-            .Watch(() => request)
-            .pipe(
-              Stream.map((item) => write(WatchCodec.decode(item))),
-              Stream.takeWhile((text) => text !== undefined),
-              // A client keeps a foreign id until it has all of the reset.
-              Stream.prepend([WatchEvents.retry + (isForeign ? "" : WatchEvents.position(revision, cluster))])
-            )
-        })
-        const body = WatchResponse.bodyOf(
-          Stream.unwrap(events),
-          { alive: WatchEvents.comment(""), aliveMillis: WatchEvents.aliveMillis, end: WatchEvents.comment },
-          stopping
-        )
-        return Effect.succeed(WatchResponse.of(Stream.encodeText(body), "text/event-stream"))
+export const layer = HttpApiBuilder.group(
+  KvApi,
+  "watches",
+  Effect.fnUntraced(function* (handlers) {
+    const server = yield* NodeHttp.Server
+    const machine = yield* KvMachine
+    const node = yield* KvMachine.Node
+    return handlers.handle("watch", ({ headers, query: { after, key, values = "base64", ...range } }) => {
+      const last = headers["last-event-id"] ?? after
+      // A browser does not connect again after an error status, so the reads are part of the stream.
+      const events = Effect.gen(function* () {
+        const current = yield* machine.Revision()
+        const { clusterId } = yield* node.status
+        const cluster = clusterId === null ? "" : short(clusterId)
+        const [revision = current, ofCluster = cluster] =
+          last === undefined ? [] : Parameters.positionOf(last)
+        const isForeign = ofCluster !== cluster || revision > current
+        const write = WatchEvents.writer(values, cluster)
+        const request: WatchCodec.WatchRequest = {
+          range: KeyRange.from(key ?? Parameters.rangeOf(range)),
+          after: isForeign ? current : revision,
+          entries: isForeign ? "First" : "IfCompacted",
+          previous: false
+        }
+        return machine
+          .Watch(() => request)
+          .pipe(
+            Stream.map((item) => write(WatchCodec.decode(item))),
+            Stream.takeWhile((text) => text !== undefined),
+            // A client keeps a foreign id until it has all of the reset.
+            Stream.prepend([WatchEvents.retry + (isForeign ? "" : WatchEvents.position(revision, cluster))])
+          )
       })
+      const body = WatchResponse.bodyOf(Stream.unwrap(events), {
+        alive: WatchEvents.comment(""),
+        aliveMillis: WatchEvents.aliveMillis,
+        end: WatchEvents.comment
+      })
+      return Effect.succeed(server.stream(Stream.encodeText(body), "text/event-stream"))
     })
-  )
-
-/** The handlers, ready for `HttpApiBuilder.layer`. */
-export const layer = (options: WatchResponse.Options) =>
-  Layer.provide(handlers(options), Failures.layerBadRequests)
+  })
+)

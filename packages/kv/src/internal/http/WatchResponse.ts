@@ -5,12 +5,6 @@
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import * as HttpServerResponse from "effect/http/HttpServerResponse"
-
-export interface Options {
-  /** Ends when the server begins to stop. It would otherwise wait for watches, which have no end. */
-  readonly stopping: Effect.Effect<void>
-}
 
 /**
  * Adds the reason at the end, and signs of life. The first one is sent at once, because a client gets the headers of the response with the first
@@ -22,8 +16,7 @@ export const bodyOf = <A>(
     alive,
     aliveMillis,
     end
-  }: { readonly alive: A; readonly aliveMillis: number; readonly end: (reason: string) => A },
-  stopping: Effect.Effect<void>
+  }: { readonly alive: A; readonly aliveMillis: number; readonly end: (reason: string) => A }
 ): Stream.Stream<A> => {
   const pulse = Stream.unwrap(Effect.as(Effect.sleep("1 second"), Stream.tick(aliveMillis))).pipe(
     Stream.map(() => alive)
@@ -31,14 +24,6 @@ export const bodyOf = <A>(
   return items.pipe(
     Stream.catch(({ message }) => Stream.succeed(end(message))),
     Stream.merge(pulse, { haltStrategy: "left" }),
-    Stream.interruptWhen(stopping),
     Stream.prepend([alive])
   )
 }
-
-export const of = (body: Stream.Stream<Uint8Array>, contentType: string) =>
-  HttpServerResponse.stream(body, {
-    contentType,
-    // The second one is for nginx, which would otherwise collect events before it sends them.
-    headers: { "cache-control": "no-store", "x-accel-buffering": "no" }
-  })

@@ -129,7 +129,8 @@ export const make = ({
     if (refusal !== undefined)
       return Effect.succeed(HttpServerResponse.jsonUnsafe(refusal.body, { status: refusal.status }))
     if (found === undefined && isStarting()) return Effect.succeed(starting)
-    const forbidden = Permissions.refusalOf(request, roleOf(request), rules.role)
+    // A request without a route changes nothing.
+    const forbidden = Permissions.refusalOf(request, roleOf(request), found?.role ?? "reader")
     if (forbidden !== undefined) return Effect.succeed(forbidden)
     if (path === undefined) return Effect.succeed(notUtf8("path", raw))
     const query = url.slice(raw.length)

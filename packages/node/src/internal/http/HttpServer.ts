@@ -73,7 +73,11 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   const say = (message: string) => void warnNow(warn(message))
   const cannotListen = (detail: string) =>
     new TransportError({
-      reason: new ListenFailed({ connectionsFrom: "clients", address: Host.formatHostPort(listen), detail })
+      reason: new ListenFailed({
+        connectionsFrom: "HTTP clients",
+        address: Host.formatHostPort(listen),
+        detail
+      })
     })
   const settings = {
     keepAliveTimeout: keepAliveTimeoutMillis,
@@ -103,7 +107,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     Effect.mapError(({ cause }: ServeError) => {
       const detail =
         (cause as NodeJS.ErrnoException).code === "EADDRINUSE" ? "the port is in use" : String(cause)
-      return cannotListen(`${detail} (HTTP)`)
+      return cannotListen(detail)
     })
   )
   const roleOf = yield* CertificateRole.RoleOf

@@ -4,14 +4,13 @@ import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import type * as FakeRaft from "./support/FakeRaft.ts"
-import type * as HttpProbe from "./support/HttpProbe.ts"
-import * as Serving from "./support/Serving.ts"
+import type * as HttpProbe from "../support/HttpProbe.ts"
+import * as Serving from "../support/FakeNode.ts"
 
 const serving = <A, E>(
   test: (context: {
     readonly change: (body: unknown) => Effect.Effect<HttpProbe.Answer>
-    readonly raft: FakeRaft.FakeRaft
+    readonly raft: Serving.FakeNode
   }) => Effect.Effect<A, E>
 ) =>
   Serving.serving(({ ask, raft }) =>

@@ -1,7 +1,7 @@
 /** What a client may ask for over HTTPS, by the role of its certificate. */
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { assert, it, onTestFinished, vi } from "vitest"
-import * as Permissions from "../src/internal/http/Permissions.ts"
+import * as Permissions from "../../src/internal/http/Permissions.ts"
 
 const validToDate = new Date(Date.now() + 24 * 3_600_000)
 const certificate = (subject: string) => ({
@@ -21,18 +21,24 @@ const request = (headers: Readonly<Record<string, string>>) => {
   return { method: "GET", headers, source: { socket } } as unknown as HttpServerRequest
 }
 
+/** Checks requests to a route for readers. */
+const check = () => {
+  const roleOf = Permissions.roles(({ subject }) => (subject === "reader" ? "reader" : "node"))
+  return (request: HttpServerRequest) => Permissions.refusalOf(request, roleOf(request), "reader")
+}
+
 it("a reader may read, but not open a WebSocket, over which it could send anything", () => {
-  const refusal = Permissions.make(({ subject }) => (subject === "reader" ? "reader" : "node"))
-  assert.isUndefined(refusal(request({}), "/kv/key"))
-  assert.isUndefined(refusal(request({ upgrade: "h2c" }), "/kv/key"))
-  assert.strictEqual(refusal(request({ upgrade: "WebSocket" }), "/kv/key")?.status, 403)
+  const refusal = check()
+  assert.isUndefined(refusal(request({})))
+  assert.isUndefined(refusal(request({ upgrade: "h2c" })))
+  assert.strictEqual(refusal(request({ upgrade: "WebSocket" }))?.status, 403)
 })
 
 it("an open connection loses its role when its certificate expires", () => {
-  const refusal = Permissions.make(({ subject }) => (subject === "reader" ? "reader" : "node"))
+  const refusal = check()
   const onOneConnection = request({})
-  assert.isUndefined(refusal(onOneConnection, "/kv/key"))
+  assert.isUndefined(refusal(onOneConnection))
   const now = vi.spyOn(Date, "now").mockReturnValue(validToDate.getTime() + 1)
   onTestFinished(() => now.mockRestore())
-  assert.strictEqual(refusal(onOneConnection, "/kv/key")?.status, 403)
+  assert.strictEqual(refusal(onOneConnection)?.status, 403)
 })

@@ -10,21 +10,24 @@
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as RaftError from "@effect-raft/core/RaftError"
 import type { Channel } from "@effect-raft/core/StateMachine"
+import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
-import type { HttpClient } from "effect/http/HttpClient"
-import { KvMachine } from "./KvMachine.ts"
-import type * as ApiError from "./internal/http/ApiError.ts"
-import * as Endpoint from "./internal/http/Endpoint.ts"
-import * as Refusals from "./internal/http/Refusals.ts"
-import * as Subscriptions from "./internal/http/Subscriptions.ts"
+import type * as ApiError from "./ApiError.ts"
+import { KvApi } from "./KvApi.ts"
+import * as Refusals from "./Refusals.ts"
+import * as Subscriptions from "./Subscriptions.ts"
 
-/** The options of a client. */
-export interface Options {
+/**
+ * The options of a client.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ClientOptions {
   /** URLs of the nodes' HTTP APIs, such as `http://127.0.0.1:7101`. */
   readonly endpoints: ReadonlyArray<string>
   /**
@@ -38,18 +41,16 @@ export interface Options {
   readonly attemptTimeout?: Duration.Input | undefined
 }
 
-/** `KvMachine` on the nodes at `endpoints`. Provide it to `Kv.layer`. */
-export const layer = (options: Options): Layer.Layer<KvMachine, Endpoint.EndpointsInvalid, HttpClient> =>
-  Layer.effect(KvMachine, Effect.map(make(options), KvMachine.fromChannel))
-
 /** When a node has left a call unanswered for this time, later calls go to another node. Less than the second after which `Lease` stops. */
 const silentMillis = 900
 
-const make = Effect.fnUntraced(function* (options: Options) {
+export const make = Effect.fnUntraced(function* (options: ClientOptions) {
   const attemptTimeoutMillis = Duration.toMillis(options.attemptTimeout ?? "5 seconds")
   const timeoutMillis = Duration.toMillis(options.timeout ?? "10 seconds")
   const pin = { clusterId: options.clusterId }
-  const endpoints = yield* Effect.forEach(options.endpoints, (url) => Endpoint.make(url, pin))
+  const endpoints = yield* Effect.forEach(options.endpoints, (url) =>
+    Effect.map(Endpoint.make(KvApi, url, pin), explained)
+  )
   if (endpoints.length === 0) return yield* new Endpoint.EndpointsInvalid({ detail: "there is none" })
   let current = 0
   /** When the first call was sent to the current node since its last answer. */
@@ -67,7 +68,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
   /** Calls one node after the other until one answers or the time is up. */
   const request = <A, E extends Declared>(
     isWrite: boolean,
-    call: (api: Endpoint.Api) => Effect.Effect<A, E | Endpoint.Undeclared>
+    call: (api: Endpoint.Client<typeof KvApi>) => Effect.Effect<A, E | Endpoint.Undeclared>
   ) =>
     Effect.clockWith((clock) => {
       const startedMillis = Monotonic.millisOf(clock)
@@ -135,6 +136,21 @@ const make = Effect.fnUntraced(function* (options: Options) {
   } satisfies Channel
 })
 
+/** A node of another state machine has only the admin API. */
+const explained = ({ request, url }: Endpoint.Endpoint<typeof KvApi>): Endpoint.Endpoint<typeof KvApi> => ({
+  url,
+  request: (call, timeout) =>
+    Effect.mapError(request(call, timeout), (failure) =>
+      failure instanceof Endpoint.RequestFailed && failure.status === 404
+        ? new Endpoint.RequestFailed({
+            url,
+            kind: "Refused",
+            detail: `it does not serve the key-value store (${failure.detail})`
+          })
+        : failure
+    )
+})
+
 /** From 5 ms to half a second, each different, so that clients that failed together do not return together. */
 const pauses = Schedule.exponential(5).pipe(
   Schedule.modifyDelay(({ duration }) => Effect.succeed(Duration.min(duration, Duration.millis(500)))),
@@ -142,7 +158,7 @@ const pauses = Schedule.exponential(5).pipe(
 )
 
 /** The failures that the API declares. */
-type Declared = typeof ApiError.WriteFailure.Type | typeof ApiError.NotFound.Type
+type Declared = ApiError.WriteFailure
 type Failure = Declared | Endpoint.RequestFailed
 
 /** Whether another node may succeed. */

@@ -1,8 +1,9 @@
 /** Which requests a node refuses, because a page of another site may have made a browser send them. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Routes from "../src/internal/http/Routes.ts"
-import { serving } from "./support/Serving.ts"
+import * as Guard from "../../src/internal/http/Guard.ts"
+import * as Rules from "../../src/internal/http/Rules.ts"
+import { serving } from "../support/FakeNode.ts"
 
 const json = { "content-type": "application/json" }
 const own = ["db-1.internal", "kv.example"]
@@ -63,10 +64,8 @@ const cases: ReadonlyArray<
 
 describe("a request is accepted or refused", () => {
   it.each(cases)("%s: %s %o answers %i", (_, method, headers, status) => {
-    const refusal = Routes.refusalOf(
-      { method, headers, accepts: method === "POST" ? "application/json" : undefined },
-      own
-    )
+    const rules = { ...Rules.defaultsOf(method), contentTypes: method === "POST" ? ["application/json"] : [] }
+    const refusal = Guard.refusalOf(headers, rules, own)
     assert.strictEqual(refusal?.status ?? 200, status)
   })
 })
@@ -89,34 +88,17 @@ describe("a node", () => {
     )
   )
 
-  it.live("accepts a body only with its content type, at each path that accepts POST", () =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        const { paths } = (yield* ask("GET", "/openapi.json")).json as { paths: Record<string, object> }
-        const posts = Object.keys(paths).filter((path) => "post" in paths[path]!)
-        assert.isNotEmpty(posts)
-        for (const path of posts) {
-          const answer = yield* ask("POST", path, { body: removeN2 })
-          assert.strictEqual(answer.status, 415, path)
-          assert.match(answer.text, /send the header .*Content-Type: application\/(json|octet-stream)/)
-        }
-        assert.deepStrictEqual(raft.changes, [])
-      })
-    )
-  )
-
   it.live("checks a path also when it is spelled in another way", () =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
-        const body = JSON.stringify({ then: [{ put: { key: "a", value: "1" } }] })
-        const statuses = yield* Effect.forEach(["/%74xn", "/txn/", "/txn;a"], (path) =>
+        const statuses = yield* Effect.forEach(["/%6Dembership", "/membership/", "/membership;a"], (path) =>
           Effect.map(
-            ask("POST", path, { body, headers: { "content-type": "text/plain" } }),
+            ask("POST", path, { body: removeN2, headers: { "content-type": "text/plain" } }),
             ({ status }) => status
           )
         )
         assert.deepStrictEqual(statuses, [415, 404, 404])
-        assert.deepStrictEqual(raft.commands, [])
+        assert.deepStrictEqual(raft.changes, [])
       })
     )
   )
@@ -136,7 +118,7 @@ describe("a node", () => {
     serving(({ ask }) =>
       Effect.gen(function* () {
         assert.strictEqual((yield* ask("GET", "/status", { headers: { host: "self" } })).status, 200)
-        const rebound = yield* ask("GET", "/kv/a", { headers: { host: "evil.example" } })
+        const rebound = yield* ask("GET", "/status", { headers: { host: "evil.example" } })
         assert.strictEqual(rebound.status, 403)
         assert.include(rebound.text, "--allowed-host")
       })

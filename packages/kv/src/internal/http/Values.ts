@@ -1,23 +1,15 @@
 /** Reads a value for a request to this node, with a bound on the memory of all copies. */
 import type { Consistency } from "@effect-raft/core/StateMachine"
-import * as Context from "effect/Context"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as KvError from "../KvError.ts"
-import type { KvMachine } from "../KvMachine.ts"
-import * as Errors from "./Errors.ts"
-import type { Entry } from "./store/Entry.ts"
+import * as KvError from "../../KvError.ts"
+import type { KvMachine } from "../../KvMachine.ts"
+import * as Errors from "../Errors.ts"
+import type { Entry } from "../store/Entry.ts"
+import * as KvKey from "../store/KvKey.ts"
 
 type Node = (typeof KvMachine.Node)["Service"]
-
-/**
- * Reserves memory for a large value before it is copied. Succeeds with `false` if there is none. A server provides it to
- * the requests of its clients, which could otherwise ask for any number of copies.
- */
-export const ReserveValueBytes = Context.Reference<(bytes: number) => Effect.Effect<boolean>>(
-  "@effect-raft/kv/ReserveValueBytes",
-  { defaultValue: () => () => Effect.succeed(true) }
-)
 
 /** Smaller values are copied at once. */
 export const largeValueBytes = 16 * 1024
@@ -26,8 +18,10 @@ export const get = (
   node: Node,
   key: string,
   options: { readonly consistency?: Consistency }
-): Effect.Effect<Option.Option<Entry>, KvError.KvError> =>
-  Effect.matchEffect(
+): Effect.Effect<Option.Option<Entry>, KvError.KvError> => {
+  const detail = KvKey.problemWith(key)
+  if (detail !== undefined) return Errors.fail(new KvError.KeyInvalid({ detail }))
+  return Effect.matchEffect(
     node.read((state) => {
       const stored = state.get(key)
       if (stored === undefined) return Option.none()
@@ -38,10 +32,11 @@ export const get = (
       onFailure: (error) => Effect.fail(Errors.ofRead(error))
     }
   )
+}
 
 /** Copies a value of about this size from the current state, which is at least as recent as that of the read before. */
 const getLarge = Effect.fnUntraced(function* (node: Node, key: string, bytes: number) {
-  const reserve = yield* ReserveValueBytes
+  const reserve = yield* NodeHttp.ReserveBytes
   if (!(yield* reserve(bytes)))
     return yield* Errors.fail(
       new KvError.Unavailable({ detail: "this node has no memory for the value now" })

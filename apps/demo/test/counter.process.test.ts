@@ -1,0 +1,150 @@
+/** The README's counter on three processes, operated with the `effect-raft` command through a follower. */
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import * as Admin from "@effect-raft/node/Admin"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import { Counter } from "../examples/Counter.ts"
+import * as Ports from "../src/cluster/Ports.ts"
+import * as Command from "./Command.ts"
+import * as Http from "./Http.ts"
+import * as InProcess from "./InProcess.ts"
+import * as Serving from "./Serving.ts"
+
+const demo = NodePath.resolve(import.meta.dirname, "..")
+
+/** A copy of the example that has free ports instead of 7001 and so on. */
+const install = Effect.gen(function* () {
+  const directory = yield* Command.temporaryDirectory
+  const base = yield* Ports.freeBase((from) =>
+    [0, 100, 200].flatMap((kind) => [1, 2, 3, 4].map((n) => from + kind + n))
+  )
+  NodeFs.symlinkSync(NodePath.join(demo, "node_modules"), NodePath.join(directory, "node_modules"))
+  NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{"type":"module"}')
+  for (const file of ["readme-node.ts", "Counter.ts"]) {
+    const text = NodeFs.readFileSync(NodePath.join(demo, "examples", file), "utf8")
+    const moved = text.replaceAll(/\b7(\d{3})\b/g, (_, port) => String(base + Number(port)))
+    NodeFs.writeFileSync(NodePath.join(directory, file), moved)
+  }
+  const address = (port: number) => `127.0.0.1:${base + port}`
+  const url = (n: number) => `http://${address(100 + n)}`
+  return {
+    directory,
+    address,
+    url,
+    start: (n: number) =>
+      Command.start([`${n}`], "", {
+        program: NodePath.join(directory, "readme-node.ts"),
+        shell: 'cd "$DIRECTORY" && exec "$@"',
+        env: { DIRECTORY: directory }
+      }),
+    untilReady: (n: number) =>
+      Command.until(
+        Effect.match(Http.request("GET", `${url(n)}/readyz`), {
+          onFailure: () => false,
+          onSuccess: ({ status }) => status === 200
+        })
+      ),
+    increment: (by: number) =>
+      Effect.provide(
+        Counter.use((counter) => counter.Increment({ by })),
+        NodeRaft.layerClient(Counter, { endpoints: [201, 202, 203].map(address), timeout: "60 seconds" })
+      )
+  }
+})
+
+const founders = [1, 2, 3]
+
+Command.scenario("status, member add, transfer, backup and restore work on the counter", () =>
+  Effect.gen(function* () {
+    const { address, directory, increment, start, untilReady, url } = yield* install
+    const nodes = yield* Effect.forEach(founders, start)
+    yield* Effect.forEach(founders, untilReady)
+    expect(yield* increment(5)).toBe(5)
+
+    const admin = yield* Admin.make({ endpoints: founders.map(url) })
+    const { leader, machine } = yield* admin.status
+    expect(machine).toBe("app/Counter")
+    const follower = founders.find((n) => `n${n}` !== leader)!
+    const run = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", url(follower)])
+    const outputOf = (...args: ReadonlyArray<string>) =>
+      Effect.map(run(...args), ({ outputLines }) => outputLines.join("\n"))
+
+    const status = yield* outputOf("status")
+    for (const n of founders) expect(status).toMatch(new RegExp(`^${url(n)} +n${n} +voter`, "m"))
+    expect((yield* Http.request("GET", `${url(follower)}/metrics`)).text).toMatch(
+      /^raft_has_leader\{.*\} 1$/m
+    )
+
+    for (const command of [
+      ["get", "a"],
+      ["put", "a", "1"],
+      ["watch", "a"]
+    ]) {
+      const { code, errorLines } = yield* run(...command)
+      expect([code, errorLines.join()]).toEqual([
+        2,
+        expect.stringContaining("does not serve the key-value store")
+      ])
+    }
+
+    nodes.push(yield* start(4))
+    expect(yield* outputOf("member", "add", `n4=${address(4)}`)).toContain("n4 is a voter")
+    expect(yield* outputOf("transfer", "--to", "n4")).toBe("n4 is the leader")
+
+    const file = NodePath.join(directory, "monday.backup")
+    expect(yield* outputOf("backup", file)).toContain("machine app/Counter")
+    expect(yield* increment(100)).toBe(105)
+
+    nodes[3]!.kill("SIGTERM")
+    expect(yield* nodes[3]!.ended).toBe(0)
+    for (const node of nodes) node.kill("SIGINT")
+    expect(yield* Effect.forEach(nodes, ({ ended }) => ended)).toEqual([0, 0, 0, 0])
+
+    const data = NodePath.join(directory, "data")
+    const inspected = yield* InProcess.run(["inspect", NodePath.join(data, "n1")])
+    expect(inspected.outputLines.join("\n")).toContain("n1")
+    NodeFs.rmSync(data, { recursive: true })
+    const members = founders.flatMap((n) => ["--member", `n${n}=${address(n)}`])
+    const now = `${Date.now()}000`
+    for (const n of founders) {
+      const node = ["--directory", NodePath.join(data, `n${n}`), "--node-id", `n${n}`]
+      yield* InProcess.run(["restore", file, ...node, ...members, "--continue-after", now])
+    }
+
+    const [store] = yield* Serving.places(1)
+    const wrong = [
+      "--node-id",
+      "n1",
+      "--listen",
+      address(1),
+      "--http",
+      `127.0.0.1:${store!.httpPort}`,
+      ...members
+    ]
+    const refused = yield* InProcess.run(["serve", "--directory", NodePath.join(data, "n1"), ...wrong])
+    expect([refused.code, refused.errorLines.join()]).toEqual([
+      1,
+      expect.stringContaining(
+        "a backup of the state machine app/Counter, but this node runs effect-raft/kv/KvMachine"
+      )
+    ])
+
+    const restored = yield* Effect.forEach(founders, start)
+    yield* Effect.forEach(founders, untilReady)
+    expect(yield* increment(1)).toBe(6)
+
+    // A majority is lost for good.
+    yield* Effect.repeat(Effect.zip(admin.status, Admin.statusOf(url(1))), {
+      until: ([first, own]) => own.appliedIndex >= first.commitIndex
+    })
+    for (const node of restored) node.kill("SIGKILL")
+    yield* Effect.forEach(restored, ({ ended }) => ended)
+    yield* InProcess.run(["recover", "--directory", NodePath.join(data, "n1"), "--force"])
+    yield* start(1)
+    yield* untilReady(1)
+    expect(yield* increment(1)).toBe(7)
+  }).pipe(Effect.provide(FetchHttpClient.layer))
+)

@@ -1,0 +1,171 @@
+/**
+ * The page in a process that has started the nodes. All that the page asks of a node goes through this server, because a
+ * page may only ask the server from which it came.
+ */
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
+import * as ByteSize from "effect/ByteSize"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as RcRef from "effect/RcRef"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as HttpBody from "effect/http/HttpBody"
+import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
+import { HttpServerError } from "effect/http/HttpServerError"
+import * as HttpServerRequest from "effect/http/HttpServerRequest"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import { Fault, type Link, type Refusal } from "./Contract.ts"
+import * as Events from "./Events.ts"
+import * as Hub from "./Hub.ts"
+import * as Notes from "./Notes.ts"
+import * as Remote from "./Remote.ts"
+import * as Routes from "./Routes.ts"
+import * as Site from "./Site.ts"
+
+/**
+ * What only the process knows that has started the nodes.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface GatewayOptions {
+  /** The nodes with the URLs of their HTTP APIs, without TLS. It is called every second. */
+  readonly nodes: () => ReadonlyArray<{ readonly id: string; readonly url: string }>
+  /** The state of a node's process; `undefined` if it runs. */
+  readonly stateOf: (id: string) => "starting" | "paused" | "down" | undefined
+  /** The links on which all messages are lost. */
+  readonly cut: () => ReadonlyArray<Link>
+  /** Does what a button of the page asks for. Without it, the page has no such buttons and can change nothing. */
+  readonly cause?: ((fault: Fault) => Effect.Effect<unknown, { readonly message: string }>) | undefined
+}
+
+/** A client that asks for one key after the other does not connect to all nodes each time. */
+const idleTimeToLive = "10 seconds"
+
+export const start = Effect.fnUntraced(function* ({ cause, cut, nodes, stateOf }: GatewayOptions) {
+  const server = yield* NodeHttp.Server
+  const notes = yield* Notes.make
+  const isReadOnly = cause === undefined
+  const hub = yield* RcRef.make({
+    idleTimeToLive,
+    acquire: Hub.make({
+      about: { servedBy: null, hasFaults: !isReadOnly, isReadOnly },
+      notes,
+      processes: { stateOf, cut },
+      sources: Effect.sync(() =>
+        nodes().map(({ id, url }) => ({
+          id,
+          url,
+          reports: Stream.provide(Remote.reports(url), FetchHttpClient.layer)
+        }))
+      )
+    })
+  })
+  const { files, page } = yield* Site.make()
+  yield* Routes.add("page", page)
+  yield* Routes.add("files", files)
+  yield* Routes.add("events", Events.make(server, hub))
+  if (!isReadOnly) yield* Routes.add("faults", onFault(cause, notes, yield* Effect.scope))
+  yield* Routes.add("others", passOn({ nodes, hub, stopping: server.stopping, isReadOnly }))
+})
+
+const refuse = (status: number, refusal: Refusal) => HttpServerResponse.jsonUnsafe(refusal, { status })
+
+const onFault = (cause: NonNullable<GatewayOptions["cause"]>, notes: Notes.Notes, scope: Scope.Scope) =>
+  HttpServerRequest.schemaBodyJson(Fault).pipe(
+    Effect.matchEffect({
+      onFailure: (error) => {
+        const message = error._tag === "SchemaError" ? error.message : "The body is not JSON, or too large"
+        return Effect.succeed(refuse(400, { error: "BadRequest", message, outcome: "none" }))
+      },
+      onSuccess: (fault) => {
+        // A node that is added takes seconds to join, and what happens meanwhile is a consequence of the fault.
+        const atMillis = notes.nowMillis()
+        return cause(fault).pipe(
+          Effect.tap(() => Effect.sync(() => notes.add({ _tag: "Fault", fault }, atMillis))),
+          Effect.annotateLogs({ fiber: `fault ${fault._tag}` }),
+          // It continues when the page has gone: a node that was added only in part could not be added again.
+          Effect.forkIn(scope),
+          Effect.flatMap(Fiber.join),
+          Effect.match({
+            onFailure: ({ message }) =>
+              refuse(409, {
+                error: "Refused",
+                message,
+                outcome: fault._tag === "Add" ? "unknown" : "none"
+              }),
+            onSuccess: () => HttpServerResponse.empty()
+          })
+        )
+      }
+    })
+  )
+
+const readOnly = refuse(403, {
+  error: "ReadOnly",
+  message: "Nothing can be changed here: any other write would look like a wrong result",
+  outcome: "none"
+})
+
+/** The largest body that a node accepts, in bytes. */
+const maxBodyBytes = 1024 * 1024
+
+const tooLarge = refuse(413, {
+  error: "BodyTooLarge",
+  message: `The body has more than ${maxBodyBytes} bytes, the largest size allowed here`,
+  outcome: "none"
+})
+
+const isBodyTooLarge = (error: unknown): boolean =>
+  error instanceof HttpServerError &&
+  error.reason._tag === "RequestParseError" &&
+  error.reason.reason === "BodyTooLarge"
+
+/**
+ * Everything else is for the nodes. The leader answers, because a node that is cut off could not. It can have ended a moment ago, so a
+ * request that changes nothing is then sent to the others. A paused node does not answer either, but keeps its connections.
+ */
+const passOn = (options: {
+  readonly nodes: GatewayOptions["nodes"]
+  readonly hub: RcRef.RcRef<Hub.Hub>
+  readonly stopping: Effect.Effect<void>
+  readonly isReadOnly: boolean
+}) =>
+  Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) =>
+    Effect.gen(function* () {
+      const isRead = Remote.isRead(request.method)
+      if (options.isReadOnly && !isRead) return readOnly
+      const { picture } = yield* RcRef.get(options.hub)
+      const nodesUp = () => picture().frame.nodes.filter(({ state }) => state === "up")
+      const up = nodesUp()
+      const leaders = up.filter(({ role }) => role === "Leader").toSorted((a, b) => b.term - a.term)
+      const ids = new Set([...leaders, ...up].map(({ id }) => id))
+      const plans = Array.from(ids).flatMap((id) => options.nodes().find((node) => node.id === id) ?? [])
+      const lost = (id: string) =>
+        Effect.sync(() => nodesUp().every((node) => node.id !== id)).pipe(
+          Effect.repeat({ until: (isLost) => isLost, schedule: Schedule.spaced("1 second") }),
+          Effect.asVoid
+        )
+      const bytes = yield* Effect.provideService(
+        request.arrayBuffer,
+        HttpIncomingMessage.MaxBodySize,
+        ByteSize.bytes(maxBodyBytes)
+      )
+      const body =
+        bytes.byteLength === 0
+          ? HttpBody.empty
+          : HttpBody.uint8Array(new Uint8Array(bytes), request.headers["content-type"])
+      let answer = Remote.unreachable("No node answers. Start one", "none")
+      for (const { id, url } of isRead ? plans : plans.slice(0, 1)) {
+        const ended = Effect.raceFirst(options.stopping, lost(id))
+        answer = yield* Remote.passOn(request, url, request.url, body, ended)
+        if (answer.status !== Remote.unreachableStatus) break
+      }
+      return answer
+    }).pipe(
+      Effect.catchIf(isBodyTooLarge, () => Effect.succeed(tooLarge)),
+      Effect.provide(FetchHttpClient.layer)
+    )
+  )

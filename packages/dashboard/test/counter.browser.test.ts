@@ -1,0 +1,52 @@
+/** The dashboard on three nodes of a state machine that is not the key-value store. */
+import { mkdtemp, rm } from "node:fs/promises"
+import { tmpdir } from "node:os"
+import * as path from "node:path"
+import { NodeRaft } from "@effect-raft/node"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as ManagedRuntime from "effect/ManagedRuntime"
+import * as Schedule from "effect/Schedule"
+import { assert } from "vitest"
+import { Counter } from "../../../apps/demo/examples/Counter.ts"
+import * as Ports from "../../../apps/demo/src/cluster/Ports.ts"
+import * as Dashboard from "../src/Dashboard.ts"
+import { checkAccess, it } from "./browser/Browser.ts"
+
+it("the page of a counter names it, shows its nodes and writes, and has no keys", async ({
+  onTestFinished,
+  open
+}) => {
+  const directory = await mkdtemp(path.join(tmpdir(), "effect-raft-dashboard-"))
+  const base = await Effect.runPromise(
+    Ports.freeBase((from) => [1, 2, 3, 101, 102, 103].map((n) => from + n))
+  )
+  const address = (port: number) => `127.0.0.1:${base + port}`
+  const members = { n1: address(1), n2: address(2), n3: address(3) }
+  // On a busy machine a leader is sometimes late.
+  const config = { electionTimeout: "3 seconds" } as const
+  const nodes = [1, 2, 3].map((n) => {
+    const options = { nodeId: `n${n}`, members, config, directory: path.join(directory, `n${n}`) }
+    const node = NodeRaft.layer(Counter, { ...options, http: address(100 + n) })
+    return ManagedRuntime.make(Layer.provideMerge(Dashboard.layer, node))
+  })
+  onTestFinished(async () => {
+    await Promise.all(nodes.map((node) => node.dispose()))
+    await rm(directory, { recursive: true })
+  })
+  await Promise.all(nodes.map((node) => node.context()))
+  const increment = Effect.ignore(Counter.use((counter) => counter.Increment({ by: 1 })))
+  nodes[0]!.runFork(Effect.repeat(increment, Schedule.spaced("20 millis")))
+
+  const page = await open(`http://${address(102)}/`)
+  await page.getByText("app/Counter, cluster effect-raft, seen from n2").waitFor()
+  await page.getByRole("heading", { level: 1, name: /^n\d leads/ }).waitFor()
+  const figure = (name: string) => page.locator("dl > div", { hasText: name }).locator("dd")
+  await figure("writes a second")
+    .filter({ hasText: /^[1-9]/ })
+    .waitFor()
+  await figure("p99 commit latency").filter({ hasText: /\d/ }).waitFor()
+  assert.strictEqual(await page.getByText(/\bkeys?\b/i).count(), 0)
+  await checkAccess(page)
+  await page.close()
+})

@@ -1,0 +1,98 @@
+/** The HTTP server on a node whose status and errors the test selects. Its members are `n1` and `n2`. */
+import { ClusterId, NodeId } from "@effect-raft/core/Identity"
+import * as Membership from "@effect-raft/core/Membership"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as NodeHttp from "../../src/NodeHttp.ts"
+import * as HttpProbe from "./HttpProbe.ts"
+import { layerNode } from "./Serving.ts"
+import { Total } from "./Total.ts"
+
+export interface FakeNode {
+  /** The error of every call from now on, if any. */
+  failWith: RaftError | undefined
+  leader: NodeId | null
+  health: RaftNode.Health
+  /** The consistencies of the reads. */
+  readonly reads: Array<string>
+  /** The requested membership changes. */
+  readonly changes: Array<Membership.MembershipChange>
+  readonly stop: (error: RaftError) => Effect.Effect<void>
+}
+
+export interface Serving {
+  readonly ask: (
+    method: string,
+    path: string,
+    options?: Omit<HttpProbe.Question, "port" | "method" | "path">
+  ) => Effect.Effect<HttpProbe.Answer>
+  readonly raft: FakeNode
+  readonly port: number
+}
+
+const membership = Membership.ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" })
+
+/** The members, as the API returns them. */
+export const members = [
+  {
+    id: "n1",
+    address: "127.0.0.1:7001",
+    membership: "voter",
+    http: "http://self",
+    clients: null,
+    refusal: null
+  },
+  {
+    ...{ id: "n2", address: "127.0.0.1:7002", membership: "voter" },
+    ...{ http: "http://127.0.0.1:8002", clients: "127.0.0.1:9002", refusal: null }
+  }
+]
+
+/** Runs a test with its own server. */
+export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, name = "n1") => {
+  const nodeId = NodeId.make(name)
+  const failure = Deferred.makeUnsafe<never, RaftError>()
+  const raft: FakeNode = {
+    failWith: undefined,
+    leader: nodeId,
+    health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
+    reads: [],
+    changes: [],
+    stop: (error) => Effect.asVoid(Deferred.fail(failure, error))
+  }
+  const orFail = <B>(effect: Effect.Effect<B, RaftError>, record?: () => void) =>
+    Effect.suspend(() => {
+      record?.()
+      return raft.failWith === undefined ? effect : Effect.fail(raft.failWith)
+    })
+  const node = Effect.map(
+    // The read waits for the election.
+    Effect.tap(Total.Node, ({ read }) => Effect.orDie(read(() => undefined))),
+    (real): RaftNode.Any => ({
+      ...real,
+      nodeId,
+      status: Effect.map(real.status, (status) => ({
+        ...status,
+        ...{ clusterId: ClusterId.make("c".repeat(32)), nodeId, membership },
+        ...{ leader: raft.leader, health: raft.health }
+      })),
+      attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002" } : {}),
+      clientAddressOf: (id) => (id === "n2" ? "127.0.0.1:9002" : undefined),
+      read: (f, options) =>
+        orFail(real.read(f), () => raft.reads.push(options?.consistency ?? "linearizable")),
+      changeMembership: (change) => orFail(Effect.succeed(membership), () => raft.changes.push(change)),
+      backup: orFail(real.backup),
+      failure: Deferred.await(failure)
+    })
+  )
+  return NodeHttp.Server.use(({ port }) =>
+    test({ ask: (method, path, options) => HttpProbe.ask({ port, method, path, ...options }), raft, port })
+  ).pipe(
+    Effect.provide(
+      Layer.provide(NodeHttp.layer(node, { listen: "127.0.0.1:0", url: "http://self" }), layerNode)
+    )
+  )
+}
