@@ -88,9 +88,27 @@ export interface Class<Self, Name extends string, State, Command, Methods> exten
   readonly Node: Context.Service<RaftNode.Of<Self>, RaftNode.RaftNode<State, Command>>
   /** @internal For `@effect-raft/testing`; not covered by semantic versioning. */
   readonly internals: MachineLayers.Internals<Methods>
-  /** Only a type: a command as a value, `{ _tag, ...payload }`. */
-  readonly "~Command": Command
+  /** Only for {@link StateOf} and {@link CommandOf}; absent at run time. */
+  readonly "~types": { readonly state: State; readonly command: Command }
 }
+
+/**
+ * The state of a state machine: `StateOf<typeof Counter>`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type StateOf<Machine extends { readonly "~types": { readonly state: unknown } }> =
+  Machine["~types"]["state"]
+
+/**
+ * A command of a state machine as a value, `{ _tag, ...payload }`: `CommandOf<typeof Counter>`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type CommandOf<Machine extends { readonly "~types": { readonly command: unknown } }> =
+  Machine["~types"]["command"]
 
 /**
  * Defines a state machine by its state, commands and queries. Each of them becomes a typed method of the service.
@@ -135,11 +153,15 @@ export const Service =
     CA,
     CE,
     const CO extends {
-      readonly [K in keyof CO]: D.ApplyResult<D.StateOf<S>, D.Success<D.At<CA, K>>, D.Failure<D.At<CE, K>>>
+      readonly [K in keyof CO]: D.ApplyResult<D.StateOf<S>, D.Success<D.At<CA, K>>, D.Failure<D.At<CE, K>>> &
+        D.KnownFields<S, CO[K]>
     },
     QP,
     QA,
-    const QO extends { readonly [K in keyof QO]: D.Success<D.At<QA, K>> },
+    QE,
+    const QO extends {
+      readonly [K in keyof QO]: D.ReadResult<D.Success<D.At<QA, K>>, D.Failure<D.At<QE, K>>>
+    },
     SP,
     SA,
     const SO extends { readonly [K in keyof SO]: D.Cursor<D.Success<D.At<SA, K>>> }
@@ -153,13 +175,13 @@ export const Service =
       readonly state: S
       /** For a Structure a function, because every node needs its own. */
       readonly initial: D.InitialOf<S>
-      /** Replicated through the log. `apply` returns the next `state` with the `success`, or an `error`. */
+      /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */
       readonly commands: D.Payloads<CP> &
         D.Successes<CA> &
         D.Errors<CE> &
         D.Appliers<D.StateOf<S>, CP, CA, CO>
-      /** Answered from the state of one node, without a log entry. */
-      readonly queries?: D.Payloads<QP> & D.Successes<QA> & D.Readers<D.StateOf<S>, QP, QA, QO>
+      /** Answered from the state of one node, without a log entry. `read` returns the answer, or `{ error }`. */
+      readonly queries?: D.Payloads<QP> & D.Successes<QA> & D.Errors<QE> & D.Readers<D.StateOf<S>, QP, QA, QO>
       /** For a Structure: items that one node sends to a subscriber as it applies commands, such as a watch. */
       readonly streams?: D.Payloads<SP> & D.Successes<SA> & D.Openers<D.StateOf<S>, SP, SA, SO>
       /** The highest version that this binary supports. Default: the highest `since` of a command. */
@@ -174,9 +196,11 @@ export const Service =
     Self,
     Name,
     D.StateOf<S>,
-    D.CommandOf<CP>,
-    D.Methods<CP, CA, CE, QP, QA, SP, SA> &
-      (S extends D.PlainSchema ? StateMethods<D.StateOf<S>, D.CommandOf<CP>> : unknown)
+    D.CommandOf<CO, CP>,
+    D.CommandMethods<CO, CP, CA, CE> &
+      D.QueryMethods<QO, QP, QA, QE> &
+      D.StreamMethods<SO, SP, SA> &
+      (S extends D.PlainSchema ? StateMethods<D.StateOf<S>, D.CommandOf<CO, CP>> : unknown)
   > =>
     // The code below works with schemas and does not know their types.
     MachineLayers.make(name, definition as unknown as AnyDefinition) as never

@@ -40,7 +40,7 @@ const define = <Self>(historyBytes: number) =>
     initial: () => new KvState(historyBytes),
     commands: {
       Put: {
-        payload: KeyCommand.Put.fields,
+        payload: KeyCommand.Put,
         success: Revision,
         error: Schema.Union([
           KvError.ConditionFailed,
@@ -53,17 +53,15 @@ const define = <Self>(historyBytes: number) =>
       },
       /** Returns whether the key existed. */
       Delete: {
-        payload: KeyCommand.Delete.fields,
+        payload: KeyCommand.Delete,
         success: Schema.Boolean,
         error: KvError.ConditionFailed,
         apply: (state, remove, { index }) => resultOf(state, KeyCommand.remove(state.store, remove, index))
       },
       Txn: {
-        payload: TxnCommand.fields,
+        payload: TxnCommand,
         success: TxnDone,
         error: TxnApply.TxnError,
-        // The fields alone lack the checks of the whole transaction.
-        codecs: { payload: BinaryCodec.fromSchema(TxnCommand) },
         apply: (state, txn, { index }) => resultOf(state, TxnApply.apply(state.store, txn, index))
       },
       /** Deletes nothing, also if the store is larger. */
@@ -173,4 +171,4 @@ export class KvMachine extends define<KvMachine>(8 * mebibyte) {
  * @category models
  * @since 0.1.0
  */
-export type KvCommand = (typeof KvMachine)["~Command"]
+export type KvCommand = StateMachine.CommandOf<typeof KvMachine>

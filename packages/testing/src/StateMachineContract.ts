@@ -8,7 +8,7 @@
  * @since 0.1.0
  */
 import type { Class } from "@effect-raft/core/StateMachine"
-import type { Tagged } from "@effect-raft/core/unstable"
+import { payloadOf, type Tagged } from "@effect-raft/core/unstable"
 import type * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
 import * as MachineContract from "./internal/contracts/MachineContract.ts"
@@ -68,8 +68,11 @@ export const commands = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
   options?: { readonly maxLength?: number }
 ): Arbitrary.Arbitrary<Array<Command>> => {
-  const each = Object.entries(machine.internals.commands).map(([tag, { payload }]) =>
-    Schema.TaggedStruct(tag, payload ?? {})
+  const each = Object.entries(machine.internals.commands).map(([tag, schemas]) =>
+    // The checks of the payload do not look at the tag.
+    payloadOf(schemas).mapFields((fields) => ({ _tag: Schema.tag(tag), ...fields }), {
+      unsafePreserveChecks: true
+    })
   )
   return MachineContract.commands(Schema.Union(each) as unknown as Schema.Codec<Command, unknown>, options)
 }

@@ -1,4 +1,5 @@
 /** Each command and query of the state machine behind Effect's cluster and persistence. */
+import type * as StateMachine from "@effect-raft/core/StateMachine"
 import type { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 
 const first = "10.0.0.1:7301"
@@ -17,7 +18,7 @@ const sent = {
 const limits = { maxBytes: 1_000_000_000, keepFinishedMillis: 1_000_000_000 }
 const final = { sequence: null, body: '{"_tag":"Success","value":5}', isSuspended: false }
 
-export const commands: ReadonlyArray<(typeof ClusterMachine)["~Command"]> = [
+export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachine>> = [
   { _tag: "RegisterRunner", address: first, runner: '{"weight":1}', isHealthy: true, ttlMillis },
   {
     _tag: "RegisterRunner",

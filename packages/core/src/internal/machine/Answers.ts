@@ -8,6 +8,7 @@ import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import { fromReason, InvalidQuery, messageOf, type RaftError } from "../../RaftError.ts"
 import type { Subscribe } from "../client/Subscriptions.ts"
+import type { Exit } from "./Codecs.ts"
 import type { History } from "./History.ts"
 import type { Implementation, Tagged } from "./Implementation.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
@@ -17,7 +18,7 @@ export const fromNode = (
   implementation: Implementation,
   query: Tagged,
   read: <A>(f: (history: History<unknown>) => A) => Effect.Effect<A, RaftError>
-): Stream.Stream<unknown, RaftError> =>
+): Stream.Stream<Exit, RaftError> =>
   Stream.suspend(() => {
     let last: Uint8Array | undefined
     const look = read((history) =>
@@ -26,7 +27,7 @@ export const fromNode = (
         catch: (cause) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
       })
     ).pipe(Effect.flatMap((result) => Effect.fromResult(result)))
-    const pull: Effect.Effect<unknown, RaftError> = Effect.flatMap(look, ({ answer, next }) => {
+    const pull: Effect.Effect<Exit, RaftError> = Effect.flatMap(look, ({ answer, next }) => {
       if (last !== undefined && Bytes.Equivalence(last, answer)) return Effect.andThen(next, pull)
       last = answer
       return Effect.succeed(implementation.decodeAnswer(query._tag, answer))
@@ -39,7 +40,7 @@ export const fromClient = (
   implementation: Implementation,
   query: Tagged,
   client: { readonly subscribe: Subscribe }
-): Stream.Stream<unknown, RaftError> =>
+): Stream.Stream<Exit, RaftError> =>
   Stream.suspend(() => {
     const encoded = implementation.machine.queries!.query.encode(query)
     let after = -1

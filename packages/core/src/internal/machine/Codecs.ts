@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import { ByteSlab } from "../model/ByteSlab.ts"
 import * as StateDigest from "../model/StateDigest.ts"
-import type { MethodCodecs, PlainSchema } from "./Definition.ts"
+import type { AnyStruct, MethodCodecs, PlainSchema } from "./Definition.ts"
 
 /** A command or query as a value. */
 export interface Tagged {
@@ -16,11 +16,18 @@ export interface Tagged {
 
 /** What the definition of a method says about its values. */
 export interface AnySchemas {
-  readonly payload?: Schema.Struct.Fields
+  readonly payload?: Schema.Struct.Fields | AnyStruct
   readonly success?: PlainSchema
   readonly error?: PlainSchema
   readonly codecs?: MethodCodecs<object, unknown>
 }
+
+export const payloadOf = ({ payload = {} }: AnySchemas) =>
+  (Schema.isSchema(payload)
+    ? payload
+    : Schema.Struct(payload as Schema.Struct.Fields)) as unknown as Schema.Struct<
+    Record<string, Schema.Codec<unknown>>
+  >
 
 const noValue: BinaryCodec.BinaryCodec<unknown> = { encode: () => new Uint8Array(0), decode: () => undefined }
 
@@ -29,6 +36,45 @@ export const ofSchema = (schema: PlainSchema | undefined): BinaryCodec.BinaryCod
 
 export const ofSuccess = ({ codecs, success }: AnySchemas): BinaryCodec.BinaryCodec<unknown> =>
   codecs?.success ?? ofSchema(success)
+
+/** A success or an error of a method. */
+export interface Exit {
+  readonly isError: boolean
+  readonly value: unknown
+}
+
+/** A byte that says whether the success or the error follows, and then that. */
+export const ofExit = (schemas: AnySchemas): BinaryCodec.BinaryCodec<Exit> => {
+  const [success, error] = [ofSuccess(schemas), ofSchema(schemas.error)]
+  return {
+    encode: ({ isError, value }) => {
+      const body = (isError ? error : success).encode(value)
+      const bytes = new Uint8Array(1 + body.byteLength)
+      bytes[0] = isError ? 1 : 0
+      bytes.set(body, 1)
+      return bytes
+    },
+    decode: (bytes) => {
+      const isError = bytes[0] === 1
+      return { isError, value: (isError ? error : success).decode(bytes.subarray(1)) }
+    }
+  }
+}
+
+/** Encodes what `read` returns, or an item of a stream. Without an `error`, that needs no byte and no copy. */
+export const ofAnswer = (schemas: AnySchemas) => {
+  if (schemas.error === undefined) {
+    const { decode, encode } = ofSuccess(schemas)
+    return { encode, decode: (bytes: Uint8Array): Exit => ({ isError: false, value: decode(bytes) }) }
+  }
+  const { decode, encode } = ofExit(schemas)
+  const isFailure = Schema.is(Schema.Struct({ error: schemas.error as Schema.Codec<unknown> }))
+  return {
+    encode: (value: unknown) =>
+      encode(isFailure(value) ? { isError: true, value: value.error } : { isError: false, value }),
+    decode
+  }
+}
 
 const idBytes = 4
 
@@ -42,10 +88,10 @@ export const ofMethods = (
   kind: string,
   methods: Readonly<Record<string, AnySchemas>>
 ): BinaryCodec.BinaryCodec<Tagged> => {
-  const all = Object.entries(methods).map(([tag, { codecs, payload = {} }]) => ({
+  const all = Object.entries(methods).map(([tag, schemas]) => ({
     tag,
     id: idOf(tag),
-    codec: codecs?.payload ?? (ofSchema(Schema.Struct(payload) as never) as BinaryCodec.BinaryCodec<object>)
+    codec: schemas.codecs?.payload ?? (ofSchema(payloadOf(schemas)) as BinaryCodec.BinaryCodec<object>)
   }))
   const byTag = new Map(all.map((method) => [method.tag, method]))
   const byId = new Map(all.map((method) => [method.id, method]))

@@ -79,9 +79,18 @@ export type InitialOf<S> = S extends PlainSchema ? S["Type"] : () => StateOf<S>
 
 // --- the types of a command or query ------------------------------------------------------------------
 
+/** A `Schema.Struct`, with its checks. */
+export type AnyStruct = Schema.Top & { readonly fields: Schema.Struct.Fields }
+
 /** The schema with the name `K`, or `unknown` if it was left out. */
 export type At<Schemas, K> = K extends keyof Schemas ? Schemas[K] : unknown
-export type Payload<P> = unknown extends P ? {} : P extends Schema.Struct.Fields ? Schema.Struct.Type<P> : {}
+export type Payload<P> = unknown extends P
+  ? {}
+  : P extends AnyStruct
+    ? P["Type"]
+    : P extends Schema.Struct.Fields
+      ? Schema.Struct.Type<P>
+      : {}
 export type Success<S> = unknown extends S ? void : S extends Schema.Top ? S["Type"] : void
 export type Failure<S> = unknown extends S ? never : S extends Schema.Top ? S["Type"] : never
 
@@ -93,13 +102,33 @@ export type Failure<S> = unknown extends S ? never : S extends Schema.Top ? S["T
  */
 export type ApplyResult<State, A, E> =
   | ([A] extends [void]
-      ? { readonly state: State; readonly error?: undefined }
+      ? { readonly state: State; readonly success?: A; readonly error?: undefined }
       : { readonly state: State; readonly success: A; readonly error?: undefined })
   | ([E] extends [never] ? never : { readonly error: E; readonly state?: undefined })
 
+/** The result of `read`: the answer, or an error. */
+export type ReadResult<A, E> = A | ([E] extends [never] ? never : { readonly error: E })
+
+/** The compiler does not look for excess properties in a result, so a misspelled field after a spread would pass. */
+export type KnownFields<S, Result> = S extends { readonly fields: infer Fields }
+  ? {
+      readonly state?:
+        | {
+            readonly [
+              K in Exclude<FieldsOf<Result>, keyof Fields | keyof StateOf<S>>
+            ]?: "a field that the state lacks"
+          }
+        | undefined
+    }
+  : unknown
+
+type FieldsOf<Result> = Result extends { readonly state: infer State } ? keyof State : never
+
 // The definition is inferred from one record for each kind of schema, and one for the handlers.
 
-export type Payloads<P> = { readonly [K in keyof P]: { readonly payload?: P[K] & Schema.Struct.Fields } }
+export type Payloads<P> = {
+  readonly [K in keyof P]: { readonly payload?: P[K] & (Schema.Struct.Fields | AnyStruct) }
+}
 export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
 export type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
 export type Appliers<State, P, A, Out> = {
@@ -130,9 +159,9 @@ export type Openers<State, P, A, Out> = {
 type CodecsAt<P, A, K> = NoInfer<MethodCodecs<Payload<At<P, K>>, Success<At<A, K>>>>
 
 /** A command as a value. */
-export type CommandOf<P> = {
-  readonly [K in keyof P]: Simplify<{ readonly _tag: K } & Payload<P[K]>>
-}[keyof P]
+export type CommandOf<Out, P> = {
+  readonly [K in keyof Out]: Simplify<{ readonly _tag: K } & Payload<At<P, K>>>
+}[keyof Out]
 
 type Simplify<T> = { [K in keyof T]: T[K] } & {}
 
@@ -198,22 +227,28 @@ export interface StreamOptions<Item> {
 }
 
 /** Fields with a constructor default can be left out. The caller computes them, so they may be random. */
-type Input<P> = unknown extends P ? {} : P extends Schema.Struct.Fields ? Schema.Struct.MakeIn<P> : {}
+type Input<P> = unknown extends P
+  ? {}
+  : P extends AnyStruct
+    ? P["~type.make.in"]
+    : P extends Schema.Struct.Fields
+      ? Schema.Struct.MakeIn<P>
+      : {}
 
 type Method<P, A, E, Options> =
   {} extends Input<P>
     ? (payload?: Input<P>, options?: Options) => Effect.Effect<A, E | RaftError>
     : (payload: Input<P>, options?: Options) => Effect.Effect<A, E | RaftError>
 
-type Followed<P, A> = {
+type Followed<P, A, E> = {
   /**
    * The answer of one node, which may be behind the leader, and then each new one. Answers that are replaced quickly may
-   * be left out. A remote client continues at another node; in a node, the stream fails when the node stops
+   * be left out, and the query's `error` ends the stream. A remote client continues at another node; in a node, the stream fails when the node stops
    * or is not up to date (see `RaftNode.outdated`).
    */
   readonly changes: {} extends Input<P>
-    ? (payload?: Input<P>) => Stream.Stream<A, RaftError>
-    : (payload: Input<P>) => Stream.Stream<A, RaftError>
+    ? (payload?: Input<P>) => Stream.Stream<A, E | RaftError>
+    : (payload: Input<P>) => Stream.Stream<A, E | RaftError>
 }
 
 /**
@@ -222,11 +257,15 @@ type Followed<P, A> = {
  */
 type StreamMethod<P, A> = (payload: () => Input<P>, options?: StreamOptions<A>) => Stream.Stream<A, RaftError>
 
-export type Methods<CP, CA, CE, QP, QA, SP, SA> = {
-  readonly [K in keyof SP]: StreamMethod<SP[K], Success<At<SA, K>>>
-} & {
-  readonly [K in keyof CP]: Method<CP[K], Success<At<CA, K>>, Failure<At<CE, K>>, CommandOptions>
-} & {
-  readonly [K in keyof QP]: Method<QP[K], Success<At<QA, K>>, never, QueryOptions> &
-    Followed<QP[K], Success<At<QA, K>>>
+// The names come from the handlers: a method that has nothing but a handler is missing in the records of schemas.
+
+export type CommandMethods<Out, P, A, E> = {
+  readonly [K in keyof Out]: Method<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>, CommandOptions>
+}
+export type QueryMethods<Out, P, A, E> = {
+  readonly [K in keyof Out]: Method<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>, QueryOptions> &
+    Followed<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>>
+}
+export type StreamMethods<Out, P, A> = {
+  readonly [K in keyof Out]: StreamMethod<At<P, K>, Success<At<A, K>>>
 }

@@ -5,7 +5,6 @@
  * command and therefore the schema, so a reply that comes from another process or through a session stays encoded until
  * `resultOf` decodes it.
  */
-import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import { type ApplyMeta, type RemoteMachine, type Subscription, verified } from "../model/Machine.ts"
 import * as Codecs from "./Codecs.ts"
@@ -48,7 +47,7 @@ interface AnyCommand extends AnySchemas {
   ) => { readonly state?: unknown; readonly success?: unknown; readonly error?: unknown }
 }
 
-interface AnyQuery extends Omit<AnySchemas, "error"> {
+interface AnyQuery extends AnySchemas {
   readonly read: (state: unknown, payload: object) => unknown
 }
 
@@ -74,7 +73,7 @@ export interface Implementation {
   /** The encoded answer to a query. */
   readonly answer: (state: unknown, query: Tagged) => Uint8Array
   /** Decodes the answer to a query, or an item of a stream. */
-  readonly decodeAnswer: (tag: string, bytes: Uint8Array) => unknown
+  readonly decodeAnswer: (tag: string, bytes: Uint8Array) => Codecs.Exit
   /** The request that subscribes to a stream of the definition. */
   readonly streamRequest: (stream: Tagged) => Uint8Array
   readonly openStream: (state: unknown, payload: Uint8Array, onReady: () => void) => Subscription
@@ -92,12 +91,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   checkDefinition(name, definition)
   const version = Math.max(definition.version ?? 0, ...Object.values(commands).map(({ since }) => since ?? 0))
   const command = verified(Codecs.ofMethods(name, "command", commands))
-  const replies = new Map(
-    Object.entries(commands).map(([tag, schemas]) => [
-      tag,
-      { success: Codecs.ofSuccess(schemas), error: Codecs.ofSchema(schemas.error) }
-    ])
-  )
+  const replies = new Map(Object.entries(commands).map(([tag, schemas]) => [tag, Codecs.ofExit(schemas)]))
   const upgrade: ReplayedMachine<unknown, Tagged>["upgrade"] = (state, versions) =>
     definition.upgrade?.(state, versions) ?? state
 
@@ -109,9 +103,10 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   }
 
   const answers = new Map(
-    Object.entries({ ...queries, ...streams }).map(([tag, schemas]) => [tag, Codecs.ofSuccess(schemas)])
+    Object.entries({ ...queries, ...streams }).map(([tag, schemas]) => [tag, Codecs.ofAnswer(schemas)])
   )
-  answers.set(stateQuery, Codecs.ofSchema(Instance.isSchema(form) ? form : undefined))
+  answers.set(stateQuery, Codecs.ofAnswer(Instance.isSchema(form) ? { success: form } : {}))
+  const stateCodec = Codecs.ofSchema(Instance.isSchema(form) ? form : undefined)
   const query = Codecs.ofMethods(name, "query", { ...queries, [stateQuery]: {} })
   const stream = Codecs.ofMethods(name, "stream", streams)
   const read = (state: unknown, { _tag: tag, ...payload }: Tagged) =>
@@ -141,29 +136,21 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
       upgrade,
       apply: (state, given, meta) => apply(state, given, meta).state
     },
-    resultOf: (tag, reply) => {
-      if (!(reply instanceof Uint8Array)) return reply
-      const isError = reply[0] === 1
-      const codec = replies.get(tag)![isError ? "error" : "success"]
-      return { tag, isError, value: codec.decode(reply.subarray(1)) }
+    resultOf: (tag, reply) =>
+      reply instanceof Uint8Array ? { tag, ...replies.get(tag)!.decode(reply) } : reply,
+    payloadMaker: (tag) => {
+      const schema = Codecs.payloadOf({ ...commands, ...queries, ...streams }[tag]!)
+      return (payload = {}) => schema.make(payload as never)
     },
-    payloadMaker: (tag) => makerOf({ ...commands, ...queries, ...streams }[tag]?.payload ?? {}),
     decodeAnswer: (tag, bytes) => answers.get(tag)!.decode(bytes),
-    decodeUpdate: (bytes) => RemoteStreams.decodeUpdate(bytes, answers.get(stateQuery)!),
+    decodeUpdate: (bytes) => RemoteStreams.decodeUpdate(bytes, stateCodec),
     machine: {
       name,
       version,
       command,
       sinceVersion: ({ _tag }) => commands[_tag]?.since ?? 0,
       reply: {
-        encode: (reply) => {
-          if (reply instanceof Uint8Array) return reply
-          const body = replies.get(reply.tag)![reply.isError ? "error" : "success"].encode(reply.value)
-          const bytes = new Uint8Array(1 + body.byteLength)
-          bytes[0] = reply.isError ? 1 : 0
-          bytes.set(body, 1)
-          return bytes
-        },
+        encode: (reply) => (reply instanceof Uint8Array ? reply : replies.get(reply.tag)!.encode(reply)),
         decode: (bytes) => bytes.slice()
       },
       queries: { query, answer: BinaryCodec.bytes },
@@ -181,25 +168,20 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
 
 const checkDefinition = (name: string, { commands, queries, state, streams }: AnyDefinition): void => {
   const methods = [commands, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
-  for (const [tag, { payload = {} }] of methods) {
+  for (const [tag, schemas] of methods) {
     if (reservedNames.includes(tag))
       throw new Error(
         `${name}: every machine has a method "${tag}"; use another name for the command or query`
       )
     if (methods.filter(([other]) => other === tag).length > 1)
       throw new Error(`${name}: "${tag}" names more than one command, query or stream; use two names`)
-    if ("_tag" in payload)
+    if ("_tag" in Codecs.payloadOf(schemas).fields)
       throw new Error(`${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it`)
   }
   if (streams !== undefined && Instance.isSchema(state))
     throw new Error(
       `${name}: streams need a Structure as the state; with a Schema, use changes() of the machine or of a query`
     )
-}
-
-const makerOf = (fields: Schema.Struct.Fields) => {
-  const schema = Schema.Struct(fields)
-  return (payload: object = {}): object => schema.make(payload as never)
 }
 
 /** V8 has this property; elsewhere it has no effect. */

@@ -9,6 +9,7 @@ import { fromReason, messageOf, OutcomeUnknown, type RaftError } from "../../Raf
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "./Answers.ts"
 import { type Channel, invalidQuery, tryCommand, tryQuery } from "./Channel.ts"
+import type { Exit } from "./Codecs.ts"
 import type { History } from "./History.ts"
 import type { CommandOptions, QueryOptions, StreamOptions } from "./Definition.ts"
 import type { Change } from "./StateReplay.ts"
@@ -19,10 +20,10 @@ import * as MethodSpans from "./MethodSpans.ts"
 /** How the methods reach the state machine. */
 export interface Access {
   readonly propose: (command: Tagged, options: CommandOptions | undefined) => Effect.Effect<Reply, RaftError>
-  readonly query: (query: Tagged, options: QueryOptions | undefined) => Effect.Effect<unknown, RaftError>
+  readonly query: (query: Tagged, options: QueryOptions | undefined) => Effect.Effect<Exit, RaftError>
   readonly changes: (after: number | undefined) => Stream.Stream<Change<unknown, Tagged>, RaftError>
   /** The answer to a query, and then each new one. */
-  readonly answers: (query: Tagged) => Stream.Stream<unknown, RaftError>
+  readonly answers: (query: Tagged) => Stream.Stream<Exit, RaftError>
   readonly subscribe: Channel["subscribe"]
   /** For the spans of methods. */
   readonly attributes: () => MethodSpans.Attributes
@@ -38,7 +39,12 @@ export const make = (
   const methods: Record<string, unknown> = {
     state: (options?: QueryOptions) =>
       Effect.withFiber((fiber) =>
-        MethodSpans.query(fiber, stateSpan, attributes, query({ _tag: Implementation.stateQuery }, options))
+        MethodSpans.query(
+          fiber,
+          stateSpan,
+          attributes,
+          Effect.flatMap(query({ _tag: Implementation.stateQuery }, options), toEffect)
+        )
       ),
     changes: (options?: { readonly after?: number | undefined }) => changes(options?.after)
   }
@@ -46,8 +52,7 @@ export const make = (
     const makeCommand = makerOf(implementation, tag, tryCommand)
     const toResult = (reply: Reply): Effect.Effect<unknown, unknown> => {
       try {
-        const { isError, value } = implementation.resultOf(tag, reply)
-        return isError ? Effect.fail(value) : Effect.succeed(value)
+        return toEffect(implementation.resultOf(tag, reply))
       } catch (cause) {
         const detail = `the reply to ${tag} does not match this client's Schema: ${messageOf(cause)}`
         return Effect.fail(fromReason(new OutcomeUnknown({ detail })))
@@ -72,16 +77,17 @@ export const make = (
           fiber,
           span,
           attributes,
-          Effect.flatMap(makeQuery(payload), (asked) => query(asked, options))
+          Effect.flatMap(makeQuery(payload), (asked) => Effect.flatMap(query(asked, options), toEffect))
         )
       )
     methods[tag] = Object.assign(ask, {
-      changes: (payload?: object) => Stream.unwrap(Effect.map(makeQuery(payload), answers))
+      changes: (payload?: object) =>
+        Stream.mapEffect(Stream.unwrap(Effect.map(makeQuery(payload), answers)), toEffect)
     })
   }
   for (const tag of Object.keys(streams)) {
     const makePayload = implementation.payloadMaker(tag)
-    const decode = (item: Uint8Array) => implementation.decodeAnswer(tag, item)
+    const decode = (item: Uint8Array) => implementation.decodeAnswer(tag, item).value
     methods[tag] = (payload: () => object, { isMiss }: StreamOptions<unknown> = {}) => {
       const request = () => implementation.streamRequest({ _tag: tag, ...makePayload(payload()) })
       const items = subscribe({ request, isMiss: isMiss && ((item) => isMiss(decode(item))) })
@@ -91,6 +97,9 @@ export const make = (
   }
   return methods
 }
+
+const toEffect = ({ isError, value }: Exit): Effect.Effect<unknown, unknown> =>
+  isError ? Effect.fail(value) : Effect.succeed(value)
 
 /**
  * Queries for a copy of the state machine in this process. Query and answer pass through their codecs as if they came
@@ -123,7 +132,7 @@ export const localQueries = (
   return {
     query: (query, options) =>
       query._tag === Implementation.stateQuery
-        ? read(({ state }) => state, options)
+        ? read(({ state }): Exit => ({ isError: false, value: state }), options)
         : asDecoded(query).pipe(
             Effect.flatMap((decoded) => read(({ state }) => answer(state, decoded), options)),
             Effect.flatMap((result) => Effect.fromResult(result))

@@ -1,4 +1,4 @@
-/** Thirteen mistakes in a definition or a call. The test beside it compares what the compiler says. */
+/** Mistakes in a definition or a call. The test beside it compares what the compiler says. */
 import { Effect, Schema } from "effect"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { Bank } from "../Bank.ts"
@@ -16,6 +16,12 @@ define("unknown field", { state, initial, commands: { Add: { payload, apply: (n,
 define("wrong state", { state, initial, commands: { Add: { payload, apply: () => ({ state: "x" }) } } })
 define("wrong answer", { state, initial, commands: {}, queries: { Total: { success, read: (n) => String(n) } } })
 define("wrong initial state", { state, initial: "0", commands: {} })
+define("bare state", { state, initial, commands: { Add: { apply: (n) => n + 1 } } })
+define("an effect", { state, initial, commands: { Add: { apply: (n) => Effect.succeed({ state: n }) } } })
+define("undeclared reply", { state, initial, commands: { Add: { apply: (n) => ({ state: n, success: n }) } } })
+define("misspelt field", { state: Schema.Struct({ status: Schema.String }), initial: { status: "" }, commands: { Close: { apply: (s) => ({ state: { ...s, staus: "closed" } }) } } })
+define("list of errors", { state, initial, commands: { Add: { error: [Poor], apply: (n) => ({ state: n }) } } })
+define("error of a query", { state, initial, commands: {}, queries: { Total: { success, read: (n) => ({ error: new Poor({ balance: n }) }) } } })
 
 export const program = Effect.gen(function* () {
   const bank = yield* Bank
