@@ -22,6 +22,7 @@ const published: typeof fetch = (input) => {
     clusterName: "effect-raft",
     clusterId: null,
     machineVersion: 0,
+    machine: "test/Machine",
     health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
     term: 1,
     leader: "n2",

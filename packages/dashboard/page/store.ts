@@ -1,5 +1,5 @@
 /** The keys: a list that follows the store, and one key with its earlier values. */
-import type { JsonEntry } from "@effect-raft/kv/internal/http/JsonEntry"
+import type { JsonEntry } from "@effect-raft/kv/KvHttp"
 import type * as JsonTxn from "@effect-raft/kv/internal/http/JsonTxn"
 import { batch, computed, effect, signal } from "@preact/signals"
 import { commitOf, knownLeaderOf } from "./frames.ts"

@@ -1,11 +1,14 @@
 /** `NodeRaft.launch` ends the program when its node has failed, so that the process can be started again. */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
+import { layerNode } from "./support/Serving.ts"
 import { Total } from "./support/Total.ts"
 
 it.live("a program ends with the reason when its node can no longer write", () =>
@@ -23,5 +26,28 @@ it.live("a program ends with the reason when its node can no longer write", () =
     ).pipe(Layer.provideMerge(NodeRaft.layer(Total, { nodeId: "n1", members: { n1 }, directory })))
     const { message } = yield* Effect.flip(NodeRaft.launch(Total, app))
     assert.match(message, /its storage failed: .*store\.lock was removed while the node ran/)
+  })
+)
+
+it.live("a node that is stopped hands over its leadership before the application's layers are released", () =>
+  Effect.gen(function* () {
+    const steps: Array<string> = []
+    const step = (name: string) => Effect.sync(() => void steps.push(name))
+    const running = yield* Deferred.make<void>()
+    const observed = Layer.effect(
+      Total.Node,
+      Effect.acquireRelease(
+        Effect.map(Total.Node, (node) => ({
+          ...node,
+          failure: Effect.andThen(Deferred.succeed(running, undefined), node.failure),
+          transferLeadership: () => Effect.as(step("transfer"), "n2")
+        })),
+        () => step("release")
+      )
+    )
+    const app = yield* Effect.forkChild(NodeRaft.launch(Total, Layer.provide(observed, layerNode)))
+    yield* Deferred.await(running)
+    yield* Fiber.interrupt(app)
+    assert.deepStrictEqual(steps, ["transfer", "release"])
   })
 )

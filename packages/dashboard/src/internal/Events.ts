@@ -10,11 +10,11 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import { type Event, type Hello, type Note, type Refusal } from "./Contract.ts"
+import type { Event, Hello, Note, Refusal } from "./Contract.ts"
 import type { Hub } from "./Hub.ts"
 
 /** The time between two frames while the cluster works. */
-export const frameMillis = 200
+const frameMillis = 200
 
 /** If nothing changes, every fifth frame is sent. */
 const framesAtRest = 5

@@ -28,7 +28,7 @@ const policy = [
   ...["require-trusted-types-for 'script'", "trusted-types 'none'"]
 ].join("; ")
 
-export const headers = {
+const headers = {
   "content-security-policy": policy,
   "cross-origin-opener-policy": "same-origin",
   "cross-origin-resource-policy": "same-origin",

@@ -8,19 +8,13 @@ import * as Schema from "effect/Schema"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import { Revision } from "../store/Entry.ts"
 
-export {
-  BadRequest,
-  Forbidden,
-  OutcomeUnknown,
-  RefuseBadRequests,
-  Unavailable
-} from "@effect-raft/node/NodeHttp"
+export { BadRequest, Forbidden, RefuseBadRequests, Unavailable } from "@effect-raft/node/NodeHttp"
 
 /** 404: the key does not exist. */
 export const NotFound = apiError(404, "NotFound", "The key does not exist.", { key: Schema.String })
 
 /** 412: the condition of a write does not hold. `revision` is that of the current value. */
-export const ConditionFailed = apiError(
+const ConditionFailed = apiError(
   412,
   "ConditionFailed",
   "The condition of the write does not hold; nothing was changed.",
@@ -48,7 +42,7 @@ export const LeaseNotFound = apiError(
 )
 
 /** 413: a limit of the store is reached. */
-export const LimitReached = Schema.Struct({
+const LimitReached = Schema.Struct({
   error: Schema.Literals([
     "LeaseFull",
     "TooManyLeases",

@@ -20,7 +20,7 @@ export const valueTooLarge = (sizeBytes: number, limitBytes: number): typeof Api
 })
 
 /** The body of a 403. */
-export const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbidden.Type => ({
+const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbidden.Type => ({
   error: "Forbidden",
   message,
   outcome: "none",
