@@ -53,6 +53,9 @@ describe("a node with --trace", () => {
           "Committed",
           "Applied",
           "Proposed",
+          // A new leader confirms its leadership before it expires leases.
+          "ReadsRequested",
+          "ReadsConfirmed",
           // Before the node stops it tries to transfer the leadership, but there is no other node.
           "TransferRequested",
           "TransferRefused",
