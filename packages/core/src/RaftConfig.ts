@@ -134,6 +134,11 @@ export interface RaftConfig {
    * minutes.
    */
   readonly consistencyCheckInterval?: Duration.Input | undefined
+  /**
+   * The group does not switch to a higher version of its state machine while a member has this setting, so a new binary
+   * can still be rolled back. It has no effect after the switch. Default: no limit.
+   */
+  readonly maxMachineVersion?: number | undefined
   /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. Default: 4,096. */
   readonly maxSessions?: number | undefined
   /**

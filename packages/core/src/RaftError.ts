@@ -354,7 +354,7 @@ export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("Ve
   current: Schema.Natural
 }) {
   override get message() {
-    return `The command needs version ${this.needed} of the state machine, but the group runs version ${this.current}. It switches when every member has the new binary and the upgrade succeeds; the leader logs an upgrade that fails`
+    return `The call needs version ${this.needed} of the state machine, but the group runs version ${this.current}. It switches when every member has the new binary, none has a lower maxMachineVersion, and the migration succeeds; the leader logs a migration that fails`
   }
 }
 
@@ -378,6 +378,22 @@ export class ProgramTooOld extends Schema.TaggedError<ProgramTooOld>()("ProgramT
 }
 
 /**
+ * The node did not start, because the Schemas of its state machine are not those with which its data was written.
+ * Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()("IncompatibleSchema", {
+  version: Schema.Natural,
+  detail: Schema.String
+}) {
+  override get message() {
+    return `The Schemas of version ${this.version} of the state machine differ from those of the stored data: ${this.detail}. The data is intact. Undo the change, and make it in a new version, with previous and migrate`
+  }
+}
+
+/**
  * The node stopped because its state differs from that of a majority.
  *
  * @category errors
@@ -390,7 +406,7 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
   others: Schema.Array(NodeId)
 }) {
   override get message() {
-    return `At index ${this.index} the state of this node differs from the state of ${this.others.join(", ")}, a majority. Remove the node from the cluster, empty its directory and add it again. If the program was changed, check that it applies old commands as before`
+    return `At index ${this.index} the state of this node differs from the state of ${this.others.join(", ")}, a majority. If a handler was changed, start the previous binary, and make the change in a new version of the state machine. Otherwise remove the node from the cluster and add it again as a new member`
   }
 }
 

@@ -11,7 +11,7 @@ import type * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
 import type { BackupHeader } from "./Backup.ts"
 import type { InvalidOptions, RaftConfig } from "./RaftConfig.ts"
-import type { MachineFailure, ProgramTooOld, RaftError } from "./RaftError.ts"
+import type { IncompatibleSchema, MachineFailure, ProgramTooOld, RaftError } from "./RaftError.ts"
 import type { LogSummary } from "./internal/LogSummary.ts"
 import type { Channel } from "./internal/machine/Channel.ts"
 import type { QueryOptions } from "./internal/machine/Definition.ts"
@@ -69,7 +69,13 @@ export interface Options {
  * @category errors
  * @since 0.1.0
  */
-export type StartError = InvalidOptions | StorageError | TransportError | MachineFailure | ProgramTooOld
+export type StartError =
+  | InvalidOptions
+  | StorageError
+  | TransportError
+  | MachineFailure
+  | ProgramTooOld
+  | IncompatibleSchema
 
 /**
  * Stands for `Counter.Node` in the requirements of an effect, as `RaftNode.Of<Counter>`.
@@ -158,7 +164,8 @@ export interface RaftNode<State, Command> {
 
   /**
    * The committed commands from a log index on, in order, and then each new one: `applyCh` in the labs. Fails with
-   * `Compacted` if the log no longer has the next one, and like `outdated`.
+   * `Compacted` if the log no longer has the next one, and like `outdated`. A command whose Schemas have changed
+   * since its version has that version in its tag, such as "Hold@0".
    */
   readonly committed: (options: { readonly from: number }) => Stream.Stream<Committed<Command>, RaftError>
 

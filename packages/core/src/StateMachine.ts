@@ -53,7 +53,8 @@ export interface StateMethods<State, Command> {
   /**
    * The state now, and then after each change, in order. With `after`, the index of the last change that was seen, the
    * stream resumes from there, also at another node or client. Where changes are missing, {@link Change.command} is
-   * absent. In a node, the stream fails when the node stops or is not up to date: see `RaftNode.outdated`.
+   * absent. In a node, the stream fails when the node stops or is not up to date: see `RaftNode.outdated`. In a
+   * client it fails with `InvalidQuery` when the group switches to a version that the client lacks.
    */
   readonly changes: (options?: {
     readonly after?: number | undefined
@@ -116,6 +117,9 @@ export type CommandOf<Machine extends { readonly "~types": { readonly command: u
  * `name` appears in errors, metrics and backups. Clients and peers refuse a node with another one. Throws if two methods
  * have the same name, or one is named `state` or `changes`.
  *
+ * Once a cluster has data, change the state, the commands or their handlers only in a new version, which names this class
+ * as `previous`. A node whose Schemas differ from those of its data fails to start with `IncompatibleSchema`.
+ *
  * @example
  * ```ts
  * import { Effect, Schema } from "effect"
@@ -164,7 +168,8 @@ export const Service =
     },
     SP,
     SA,
-    const SO extends { readonly [K in keyof SO]: D.Cursor<D.Success<D.At<SA, K>>> }
+    const SO extends { readonly [K in keyof SO]: D.Cursor<D.Success<D.At<SA, K>>> },
+    Previous extends D.Previous | undefined = undefined
   >(
     name: Name,
     definition: {
@@ -173,8 +178,11 @@ export const Service =
        * another node, so handlers must not depend on it.
        */
       readonly state: S
-      /** For a Structure a function, because every node needs its own. */
-      readonly initial: D.InitialOf<S>
+      /**
+       * The class of the version before this one, unchanged. Needs `migrate` instead of `initial`. A node runs its handlers
+       * and Schemas until every member supports this version; see the guide "Rolling upgrade".
+       */
+      readonly previous?: Previous
       /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */
       readonly commands: D.Payloads<CP> &
         D.Successes<CA> &
@@ -184,14 +192,7 @@ export const Service =
       readonly queries?: D.Payloads<QP> & D.Successes<QA> & D.Errors<QE> & D.Readers<D.StateOf<S>, QP, QA, QO>
       /** For a Structure: items that one node sends to a subscriber as it applies commands, such as a watch. */
       readonly streams?: D.Payloads<SP> & D.Successes<SA> & D.Openers<D.StateOf<S>, SP, SA, SO>
-      /** The highest version that this binary supports. Default: the highest `since` of a command. */
-      readonly version?: number
-      /** Converts the state when the group changes to a newer version. Default: the state stays the same. */
-      readonly upgrade?: (
-        state: D.StateOf<S>,
-        versions: { readonly from: number; readonly to: number }
-      ) => D.StateOf<S>
-    }
+    } & NoInfer<D.Origin<S, Previous>>
   ): Class<
     Self,
     Name,

@@ -57,8 +57,8 @@ export interface Options<Machine> {
   readonly disk?: FaultyDisk | undefined
   /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
   readonly trace?: boolean | undefined
-  /** The version of the state machine that a node runs from its next start, to test a rolling upgrade. */
-  readonly machineOf?: ((nodeId: string) => Machine) | undefined
+  /** An earlier version of the state machine, which the nodes run until {@link Cluster.deploy}. */
+  readonly startWith?: Machine | undefined
 }
 
 /**
@@ -89,6 +89,8 @@ export interface Cluster<State, Command, Methods> {
   readonly stop: (nodeId: string) => Effect.Effect<void>
   /** `stop`, and then `start`. */
   readonly restart: (nodeId: string) => Effect.Effect<void, StartError>
+  /** Restarts a node with another version of the state machine, as in a rolling upgrade or a rollback. */
+  readonly deploy: (nodeId: string, machine: Version) => Effect.Effect<void, StartError>
   /** A power failure: writes that were not fsynced are lost, unless `fate` is "Kept". */
   readonly kill: (nodeId: string, fate?: Fate) => Effect.Effect<void>
   /** Like `kill`, and the disk is empty at the next `start`. */
@@ -138,6 +140,11 @@ export interface Cluster<State, Command, Methods> {
   readonly traceEvents: () => ReadonlyArray<TraceEvent>
 }
 
+type Version<Name extends string = string> = Pick<
+  Class<unknown, Name, unknown, unknown, unknown>,
+  "internals" | "key"
+>
+
 interface Within {
   /** The call fails with `NotReached` after this much virtual time. Default: 10 seconds. */
   readonly within?: Duration.Input
@@ -175,16 +182,17 @@ interface Within {
  */
 export const make = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
-  options: Options<Pick<Class<unknown, Name, unknown, unknown, unknown>, "internals" | "key">> = {}
+  options: Options<Version<NoInfer<Name>>> = {}
 ): Effect.Effect<Cluster<State, Command, Methods>, StartError, Scope.Scope> =>
   Effect.gen(function* () {
-    const { disk, machineOf, seed = "1", size = 3, spares = 0, trace = true } = options
+    const { disk, seed = "1", size = 3, spares = 0, startWith = machine, trace = true } = options
+    const deployed = new Map<string, Version>()
     const config = yield* toConfig(options.config)
     const settings = { size, spares, seed, trace, config, network: LinkFaults.resolve(options.network ?? {}) }
     const cluster = yield* MachineCluster.make(
       machine,
       disk === undefined ? settings : { ...settings, disk },
-      machineOf
+      (nodeId) => deployed.get(nodeId) ?? startWith
     )
     const { network, nodeIds } = cluster
 
@@ -207,6 +215,11 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       start: (nodeId) => cluster.start(known(nodeId)),
       stop: (nodeId) => cluster.stop(known(nodeId)),
       restart: (nodeId) => cluster.restart(known(nodeId)),
+      deploy: (nodeId, version) =>
+        Effect.suspend(() => {
+          deployed.set(known(nodeId), version)
+          return cluster.restart(nodeId)
+        }),
       kill: (nodeId, fate) => cluster.kill(known(nodeId), fate),
       wipe: (nodeId) => cluster.wipe(known(nodeId)),
       partition: (...groups) => Effect.sync(() => network.partition(groups.map((group) => group.map(known)))),

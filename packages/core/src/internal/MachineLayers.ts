@@ -48,6 +48,7 @@ export interface Internals<Methods> {
     options?: ExactlyOnce
   ) => Effect.Effect<Methods, never, Scope.Scope>
   readonly nodeOf: (raft: UntypedRaft) => RaftNode.RaftNode<unknown, Tagged>
+  readonly implementation: Implementation.Implementation
   readonly resultOf: Implementation.Implementation["resultOf"]
   readonly commands: Readonly<Record<string, AnySchemas>>
   readonly schemas: Readonly<Record<string, AnySchemas>>
@@ -88,6 +89,7 @@ export const make = (name: string, definition: Implementation.AnyDefinition) => 
     machine: implementation.machine,
     methodsAt: (raft, options = {}) => Effect.map(accessAt(implementation, raft, options), methodsOf),
     nodeOf: (raft) => nodeOf(implementation, raft, raft.propose),
+    implementation,
     resultOf: implementation.resultOf,
     commands: definition.commands,
     schemas: { ...definition.commands, ...definition.queries }
@@ -182,7 +184,7 @@ const accessAt = (
 }
 
 const nodeOf = (
-  { machine }: Implementation.Implementation,
+  { machine, stateOf }: Implementation.Implementation,
   raft: UntypedRaft,
   propose: Methods.Access["propose"]
 ): RaftNode.RaftNode<unknown, Tagged> => ({
@@ -199,7 +201,7 @@ const nodeOf = (
   log: raft.log,
   attributesOf: raft.attributesOf,
   clientAddressOf: (nodeId) => raft.attributesOf(nodeId)[clientAttribute],
-  read: (f, options?: QueryOptions) => raft.read((history) => f(history.state), options),
+  read: (f, options?: QueryOptions) => raft.read((history) => f(stateOf(history.current)), options),
   submit: raft.submit,
   committed: ({ from }) => raft.committed({ from: from as LogIndex }),
   changeMembership: raft.changeMembership,

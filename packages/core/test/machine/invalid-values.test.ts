@@ -110,11 +110,16 @@ describe("a state machine", () => {
   )
 })
 
-class Versions extends StateMachine.Service<Versions>()("test/Versions", {
+class First extends StateMachine.Service<First>()("test/Versions", {
   state: Schema.String,
   initial: "old",
-  version: 1,
-  upgrade: () => "new",
+  commands: {}
+}) {}
+
+class Versions extends StateMachine.Service<Versions>()("test/Versions", {
+  state: Schema.String,
+  previous: First,
+  migrate: () => "new",
   commands: {
     Append: { apply: (text) => ({ state: `${text}!` }) },
     Fail: {

@@ -42,6 +42,8 @@ describe("a mistake in a definition or a call", () => {
       ["misspelt field", /is not assignable to type '"a field that the state lacks"'/],
       ["list of errors", /^Type '.*typeof Poor.*' is not assignable/],
       ["error of a query", /^Type '\{ readonly error: Poor; \}' is not assignable to type 'number'/],
+      ["incomplete migration", /^Property 'count' is missing in type '\{ total: number; \}'/],
+      ["no migration", /^Argument of type '\{ previous: /],
       ["bank.Withdraw", /^Property 'Withdraw' does not exist/],
       ['bank.Deposit({ to: "a" })', /^Property 'amount' is missing in type '\{ to: string; \}'/],
       ['amount: "1"', /^Type 'string' is not assignable to type 'number'/],

@@ -187,13 +187,19 @@ describe("the service of a state machine", () => {
   )
 
   it("streams the answer again when an upgrade has changed the state", () => {
-    class Stock extends StateMachine.Service<Stock>()("test/Stock", {
+    const queries = { Count: { success: Schema.Int, read: (count: number) => count } }
+    class Before extends StateMachine.Service<Before>()("test/Stock", {
       state: Schema.Int,
       initial: -5,
-      commands: { Add: { apply: (count) => ({ state: count + 1 }) } },
-      queries: { Count: { success: Schema.Int, read: (count) => count } },
-      version: 1,
-      upgrade: (count) => Math.max(0, count)
+      commands: {},
+      queries
+    }) {}
+    class Stock extends StateMachine.Service<Stock>()("test/Stock", {
+      previous: Before,
+      migrate: (count) => Math.max(0, count),
+      state: Schema.Int,
+      commands: {},
+      queries
     }) {}
     const { machine } = Stock.internals
     const instance = machine.make()

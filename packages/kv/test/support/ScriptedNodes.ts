@@ -64,7 +64,7 @@ export const binary = (bytes: Uint8Array): Response =>
 
 /** The reply to a command, or its error. */
 export const reply = (tag: string, value: unknown): Response =>
-  binary(Fixture.machine.reply.encode({ tag, value, isError: value instanceof Error }))
+  binary(Fixture.machine.reply.encode({ version: 0, tag, value, isError: value instanceof Error }))
 
 export const written = (): Response => reply("Put", 7)
 export const atRevision = (revision: number): Response =>

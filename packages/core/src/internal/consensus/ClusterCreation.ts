@@ -44,6 +44,14 @@ export const refusalOf = (one: PeerIdentity, other: PeerIdentity): Refusal | und
     return refuse(
       `node ${one.nodeId} runs the state machine ${one.introduction.machineName}, but node ${other.nodeId} runs ${other.introduction.machineName}. Start all members of a group with the same state machine, or check their groupId and addresses`
     )
+  const theirs = other.introduction.signatureHashes ?? []
+  const version = (one.introduction.signatureHashes ?? []).findIndex(
+    (hash, at) => hash !== (theirs[at] ?? hash)
+  )
+  if (version !== -1)
+    return refuse(
+      `node ${one.nodeId} and node ${other.nodeId} have different Schemas for version ${version} of the state machine. Start the changed node with the previous binary, and make the change in a new version`
+    )
   if (one.introduction.cluster === null && other.introduction.cluster === null)
     return betweenFounders(one, other)
   if (one.introduction.cluster === null) return toMember(one, other)

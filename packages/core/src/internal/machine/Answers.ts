@@ -23,7 +23,7 @@ export const fromNode = (
     let last: Uint8Array | undefined
     const look = read((history) =>
       Result.try({
-        try: () => ({ next: history.next, answer: implementation.answer(history.state, query) }),
+        try: () => ({ next: history.next, answer: implementation.answer(history.current, query) }),
         catch: (cause) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
       })
     ).pipe(Effect.flatMap((result) => Effect.fromResult(result)))

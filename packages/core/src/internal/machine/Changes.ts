@@ -19,7 +19,7 @@ export const fromNode = (
   read: <A>(f: (history: History<unknown>) => A) => Effect.Effect<A, RaftError>
 ): Stream.Stream<Change<unknown, Tagged>, RaftError> =>
   Stream.suspend(() => {
-    const replay = new StateReplay(implementation.replayed, after)
+    const replay = new StateReplay(implementation, after)
     const look = Effect.clockWith((clock) =>
       read((history) => {
         const update = history.since(replay.position)
@@ -45,8 +45,8 @@ export const fromClient = (
   client: { readonly subscribe: Subscribe }
 ): Stream.Stream<Change<unknown, Tagged>, RaftError> =>
   Stream.suspend(() => {
-    const replay = new StateReplay(implementation.replayed, after)
-    const { version } = implementation.replayed
+    const replay = new StateReplay(implementation, after)
+    const { version } = implementation
     return client
       .subscribe({
         request: () => RemoteStreams.request.encode({ _tag: "Changes", ...replay.position, version })

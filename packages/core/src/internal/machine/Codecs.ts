@@ -1,7 +1,8 @@
 /**
  * The binary form of commands, queries and requests for streams: four bytes that name the method, and then its payload.
  *
- * The four bytes are a hash of the name, so they stay the same when methods are added, removed or reordered.
+ * The four bytes are a hash of the name, so they stay the same when methods are added, removed or reordered. A method
+ * that a later version of the machine added or changed is preceded by a marker and the number of that version.
  */
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../BinaryCodec.ts"
@@ -76,27 +77,59 @@ export const ofAnswer = (schemas: AnySchemas) => {
   }
 }
 
-const idBytes = 4
+/** A method with the Schemas that it has in the versions from `since` to `until`. */
+export interface Variant {
+  readonly name: string
+  readonly since: number
+  readonly until: number
+  readonly schemas: AnySchemas
+}
 
-const idOf = (tag: string): number => StateDigest.ofBytes(new TextEncoder().encode(tag)) >>> 0
+/** What a method of a version that this binary lacks is decoded to. */
+export interface Newer extends Tagged {
+  readonly since: number
+}
+
+export const isNewer = (method: Tagged): method is Newer => method._tag === "~Newer"
+
+const idOf = (name: string): number => StateDigest.ofBytes(new TextEncoder().encode(name)) >>> 0
+
+const marker = idOf("~Newer")
+
+const wordAt = (bytes: Uint8Array, at: number): number =>
+  (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
+
+const headerOf = ({ name, since }: Variant): Uint8Array =>
+  Uint8Array.from(
+    (since === 0 ? [idOf(name)] : [marker, since, idOf(name)]).flatMap((word) => [
+      word,
+      word >>> 8,
+      word >>> 16,
+      word >>> 24
+    ])
+  )
 
 const slab = new ByteSlab()
 
-/** The codec of all methods of one kind. Throws if two names have the same hash. */
+/** The codec of all methods of one kind, by their tags, up to `version`. Throws if two names have the same hash. */
 export const ofMethods = (
   machine: string,
   kind: string,
-  methods: Readonly<Record<string, AnySchemas>>
+  version: number,
+  variants: ReadonlyMap<string, Variant>
 ): BinaryCodec.BinaryCodec<Tagged> => {
-  const all = Object.entries(methods).map(([tag, schemas]) => ({
+  const all = Array.from(variants, ([tag, variant]) => ({
     tag,
-    id: idOf(tag),
-    codec: schemas.codecs?.payload ?? (ofSchema(payloadOf(schemas)) as BinaryCodec.BinaryCodec<object>)
+    id: variant.since * 2 ** 32 + idOf(variant.name),
+    header: headerOf(variant),
+    codec:
+      variant.schemas.codecs?.payload ??
+      (ofSchema(payloadOf(variant.schemas)) as BinaryCodec.BinaryCodec<object>)
   }))
   const byTag = new Map(all.map((method) => [method.tag, method]))
   const byId = new Map(all.map((method) => [method.id, method]))
   for (const { id, tag } of all) {
-    const other = byId.get(id)!.tag
+    const other = id === marker ? "~Newer" : byId.get(id)!.tag
     if (other !== tag) throw new Error(`${machine}: "${tag}" and "${other}" have the same hash; rename one`)
   }
   const unknown = (what: string) =>
@@ -105,18 +138,22 @@ export const ofMethods = (
     encode: (value) => {
       const method = byTag.get(value._tag)
       if (method === undefined) throw unknown(`"${value._tag}"`)
-      const payload = method.codec.encode(value)
-      const bytes = slab.take(idBytes + payload.byteLength)
-      for (let at = 0; at < idBytes; at++) bytes[at] = method.id >>> (8 * at)
-      bytes.set(payload, idBytes)
+      const { codec, header } = method
+      const payload = codec.encode(value)
+      const bytes = slab.take(header.byteLength + payload.byteLength)
+      bytes.set(header)
+      bytes.set(payload, header.byteLength)
       return bytes
     },
     decode: (bytes) => {
-      if (bytes.byteLength < idBytes) throw unknown(`${bytes.byteLength} bytes are too few for a name`)
-      const id = (bytes[0]! | (bytes[1]! << 8) | (bytes[2]! << 16) | (bytes[3]! << 24)) >>> 0
-      const method = byId.get(id)
+      const headerBytes = wordAt(bytes, 0) === marker ? 12 : 4
+      if (bytes.byteLength < headerBytes) throw unknown(`${bytes.byteLength} bytes are too few for a name`)
+      const since = headerBytes === 4 ? 0 : wordAt(bytes, 4)
+      if (since > version) return { _tag: "~Newer", since }
+      const id = wordAt(bytes, headerBytes - 4)
+      const method = byId.get(since * 2 ** 32 + id)
       if (method === undefined) throw unknown(`hash ${id.toString(16)}`)
-      return { _tag: method.tag, ...method.codec.decode(bytes.subarray(idBytes)) }
+      return { _tag: method.tag, ...method.codec.decode(bytes.subarray(headerBytes)) }
     }
   }
 }

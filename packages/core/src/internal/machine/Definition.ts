@@ -77,6 +77,26 @@ export type StateOf<S> = S extends PlainSchema ? S["Type"] : S extends Structure
 /** A value; for a {@link Structure} a function, because every node needs its own. */
 export type InitialOf<S> = S extends PlainSchema ? S["Type"] : () => StateOf<S>
 
+/** An earlier version of a state machine: its class. */
+export interface Previous {
+  readonly "~types": { readonly state: unknown }
+}
+
+/** Where the state of a version comes from. */
+export type Origin<S, P> = [P] extends [Previous]
+  ? {
+      /**
+       * Converts the previous version's state when the group switches to this version, and until then for reads that only
+       * this version has. Must be deterministic, and must not modify its argument; the result may share parts with it. The
+       * open cursors of a Structure continue only if it shares what they use.
+       */
+      readonly migrate: (previous: P["~types"]["state"]) => StateOf<S>
+    }
+  : {
+      /** Only in the first version. For a Structure a function, because every node needs its own. */
+      readonly initial: InitialOf<S>
+    }
+
 // --- the types of a command or query ------------------------------------------------------------------
 
 /** A `Schema.Struct`, with its checks. */
@@ -133,8 +153,6 @@ export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] 
 export type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
 export type Appliers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
-    /** The version of the state machine that introduced this command. Default: 0. */
-    readonly since?: number
     readonly codecs?: CodecsAt<P, A, K>
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: ApplyMeta) => Out[K]
   }

@@ -49,7 +49,8 @@ const maxCommands = 1024
 const maxBytes = 512 * 1024
 
 export class History<State> {
-  private current: StateAt<State>
+  /** Replaced at each change. Its state is in the form of the group's version; see `Implementation.stateOf`. */
+  current: StateAt<State>
   private segments: ReadonlyArray<Segment<State>>
   private readonly listeners = new Set<() => void>()
   private changed: Deferred.Deferred<void> | undefined

@@ -4,24 +4,36 @@
  * A reply begins with a byte that says whether the success or the error of the command follows. Only the caller knows the
  * command and therefore the schema, so a reply that comes from another process or through a session stays encoded until
  * `resultOf` decodes it.
+ *
+ * Each version has its own implementation, which contains those of the earlier ones. While the group runs an earlier
+ * version, that one gets the bytes, so the node does exactly what the earlier binary does.
  */
+import { VersionNotActive } from "../../RaftError.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
-import { type ApplyMeta, type RemoteMachine, type Subscription, verified } from "../model/Machine.ts"
+import * as SchemaSignature from "./SchemaSignature.ts"
+import * as Variants from "./Variants.ts"
+import {
+  type ApplyMeta,
+  CommandDefect,
+  type RemoteMachine,
+  type Subscription,
+  verified
+} from "../model/Machine.ts"
+import type * as Signature from "../model/Signature.ts"
 import * as Codecs from "./Codecs.ts"
 import type { AnySchemas, Tagged } from "./Codecs.ts"
 import type { Cursor, PlainSchema, Structure } from "./Definition.ts"
-import type { History, Update } from "./History.ts"
+import type { History, StateAt, Update } from "./History.ts"
 import * as Instance from "./Instance.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
-import type { ReplayedMachine } from "./StateReplay.ts"
 
 export type { Tagged }
 
 /** The result of a command. */
-export interface CommandResult {
+export interface CommandResult extends Codecs.Exit {
   readonly tag: string
-  readonly isError: boolean
-  readonly value: unknown
+  /** The version whose handler returned it, and whose Schemas encode it. */
+  readonly version: number
 }
 
 /** A result, or the encoded one, which comes from another process or through a session. */
@@ -30,16 +42,15 @@ export type Reply = CommandResult | Uint8Array
 /** A definition without its types. */
 export interface AnyDefinition {
   readonly state: PlainSchema | Structure<unknown>
-  readonly initial: unknown
-  readonly version?: number
+  readonly initial?: unknown
+  readonly previous?: { readonly internals: { readonly implementation: Implementation } }
+  readonly migrate?: (previous: unknown) => unknown
   readonly commands: Readonly<Record<string, AnyCommand>>
   readonly queries?: Readonly<Record<string, AnyQuery>>
-  readonly upgrade?: (state: unknown, versions: { readonly from: number; readonly to: number }) => unknown
   readonly streams?: Readonly<Record<string, AnyStream>>
 }
 
 interface AnyCommand extends AnySchemas {
-  readonly since?: number
   readonly apply: (
     state: unknown,
     payload: object,
@@ -58,9 +69,14 @@ interface AnyStream extends Omit<AnySchemas, "error"> {
 /** What nodes and clients need (`machine`), and what the methods of the service need. */
 export interface Implementation {
   readonly machine: RemoteMachine<Tagged, Reply, History<unknown>, Tagged, Uint8Array>
-  /** For subscribers to `changes`, which apply the commands to a copy of the state themselves. */
-  readonly replayed: ReplayedMachine<unknown, Tagged>
-  /** Applies a command, as every node does. */
+  readonly definition: AnyDefinition
+  readonly version: number
+  readonly variants: Readonly<Record<"command" | "query" | "stream", Variants.Variants>>
+  /** The implementation of this version or an earlier one. Throws for a later one. */
+  readonly at: (version: number) => Implementation
+  /** A state of this version or an earlier one, migrated to this version. */
+  readonly stateOf: (at: StateAt<unknown>) => unknown
+  /** Applies a command, as every node does, to a state of the version `meta.machineVersion`. */
   readonly apply: (
     state: unknown,
     command: Tagged,
@@ -71,12 +87,12 @@ export interface Implementation {
   /** Makes payloads of a command or query: adds the constructor defaults. Throws if a payload is invalid. */
   readonly payloadMaker: (tag: string) => (payload: object | undefined) => object
   /** The encoded answer to a query. */
-  readonly answer: (state: unknown, query: Tagged) => Uint8Array
+  readonly answer: (at: StateAt<unknown>, query: Tagged) => Uint8Array
   /** Decodes the answer to a query, or an item of a stream. */
   readonly decodeAnswer: (tag: string, bytes: Uint8Array) => Codecs.Exit
   /** The request that subscribes to a stream of the definition. */
   readonly streamRequest: (stream: Tagged) => Uint8Array
-  readonly openStream: (state: unknown, payload: Uint8Array, onReady: () => void) => Subscription
+  readonly openStream: (at: StateAt<unknown>, payload: Uint8Array, onReady: () => void) => Subscription
   /** Decodes an item of the subscription for `changes`. */
   readonly decodeUpdate: (bytes: Uint8Array) => Update<unknown>
 }
@@ -87,86 +103,161 @@ export const stateQuery = "~State"
 const reservedNames = ["state", "changes"]
 
 export const make = (name: string, definition: AnyDefinition): Implementation => {
-  const { commands, queries = {}, state: form, streams = {} } = definition
+  const { commands, migrate, queries = {}, state: form, streams = {} } = definition
   checkDefinition(name, definition)
-  const version = Math.max(definition.version ?? 0, ...Object.values(commands).map(({ since }) => since ?? 0))
-  const command = verified(Codecs.ofMethods(name, "command", commands))
-  const replies = new Map(Object.entries(commands).map(([tag, schemas]) => [tag, Codecs.ofExit(schemas)]))
-  const upgrade: ReplayedMachine<unknown, Tagged>["upgrade"] = (state, versions) =>
-    definition.upgrade?.(state, versions) ?? state
+  const previous = definition.previous?.internals.implementation
+  const version = previous === undefined ? 0 : previous.version + 1
+  const stateSchema = Instance.isSchema(form) ? form : undefined
+  const variants = {
+    command: Variants.next(previous?.variants.command, version, commands),
+    query: Variants.next(previous?.variants.query, version, {
+      ...queries,
+      [stateQuery]: stateSchema === undefined ? {} : { success: stateSchema }
+    }),
+    stream: Variants.next(previous?.variants.stream, version, streams)
+  }
+  const codecs = {
+    command: Codecs.ofMethods(name, "command", version, variants.command),
+    query: Codecs.ofMethods(name, "query", version, variants.query),
+    stream: Codecs.ofMethods(name, "stream", version, variants.stream)
+  }
+  const replies = new Map(Array.from(variants.command, ([tag, { schemas }]) => [tag, Codecs.ofExit(schemas)]))
+  const answers = new Map(
+    [...variants.query, ...variants.stream].map(([tag, { schemas }]) => [tag, Codecs.ofAnswer(schemas)])
+  )
 
-  const apply: Implementation["apply"] = (state, { _tag: tag, ...payload }, meta) => {
-    const outcome = withoutStackTraces(() => commands[tag]!.apply(state, payload, meta))
-    return outcome.error === undefined
-      ? { state: outcome.state, result: { tag, isError: false, value: outcome.success } }
-      : { state, result: { tag, isError: true, value: outcome.error } }
+  const at: Implementation["at"] = (asked) => {
+    if (asked > version)
+      throw new Error(
+        `the group runs version ${asked} of ${name}, but this client supports only versions up to ${version}; upgrade it`
+      )
+    return asked === version ? implementation : previous!.at(asked)
   }
 
-  const answers = new Map(
-    Object.entries({ ...queries, ...streams }).map(([tag, schemas]) => [tag, Codecs.ofAnswer(schemas)])
-  )
-  answers.set(stateQuery, Codecs.ofAnswer(Instance.isSchema(form) ? { success: form } : {}))
-  const stateCodec = Codecs.ofSchema(Instance.isSchema(form) ? form : undefined)
-  const query = Codecs.ofMethods(name, "query", { ...queries, [stateQuery]: {} })
-  const stream = Codecs.ofMethods(name, "stream", streams)
-  const read = (state: unknown, { _tag: tag, ...payload }: Tagged) =>
-    tag === stateQuery ? state : queries[tag]!.read(state, payload)
-  const answer: Implementation["answer"] = (state, asked) =>
-    answers.get(asked._tag)!.encode(read(state, asked))
+  /** Many reads see the same state. */
+  const migrated = new WeakMap<StateAt<unknown>, unknown>()
+  const stateOf: Implementation["stateOf"] = (given) => {
+    if (at(given.version) === implementation) return given.state
+    if (!migrated.has(given)) migrated.set(given, migrate!(previous!.stateOf(given)))
+    return migrated.get(given)
+  }
 
+  /** What an earlier client has sent, as a method of this version. Throws if its Schema does not accept the payload. */
+  const current = (kind: keyof typeof codecs, method: Tagged): Tagged => {
+    if (Codecs.isNewer(method)) throw new VersionNotActive({ needed: method.since, current: version })
+    const { name: tag, until } = variants[kind].get(method._tag)!
+    if (until === version) return method
+    try {
+      return codecs[kind].decode(codecs[kind].encode({ ...method, _tag: tag }))
+    } catch (cause) {
+      // Sessions keep this message, so it must be the same in every binary.
+      const message = `version ${version} of ${name} does not accept the ${kind} ${tag} of version ${until}; upgrade the client`
+      throw new CommandDefect(new Error(message, { cause }))
+    }
+  }
+
+  const apply: Implementation["apply"] = (state, command, meta) => {
+    if (meta.machineVersion < version) {
+      const active = at(meta.machineVersion)
+      return active.apply(state, active.machine.command.decode(codecs.command.encode(command)), meta)
+    }
+    const tag = command._tag
+    const { _tag: handler, ...payload } = current("command", command)
+    const outcome = withoutStackTraces(() => commands[handler]!.apply(state, payload, meta))
+    return outcome.error === undefined
+      ? { state: outcome.state, result: { tag, version, isError: false, value: outcome.success } }
+      : { state, result: { tag, version, isError: true, value: outcome.error } }
+  }
+
+  const encodeReply = (reply: Reply): Uint8Array => {
+    if (reply instanceof Uint8Array) return reply
+    const by = at(reply.version)
+    return by === implementation ? replies.get(reply.tag)!.encode(reply) : by.machine.reply.encode(reply)
+  }
+
+  const answer: Implementation["answer"] = (given, asked) => {
+    const active = at(given.version)
+    const since = variants.query.get(asked._tag)?.since ?? Infinity
+    // Only a query that the active version lacks needs the migration, which may be expensive.
+    if (active !== implementation && since <= active.version && asked._tag !== stateQuery)
+      return active.answer(given, active.machine.queries!.query.decode(codecs.query.encode(asked)))
+    const { _tag: handler, ...payload } = current("query", asked)
+    const state = stateOf(given)
+    return answers
+      .get(asked._tag)!
+      .encode(handler === stateQuery ? state : queries[handler]!.read(state, payload))
+  }
+
+  const openStream: Implementation["openStream"] = (given, bytes, onReady) => {
+    if (given.version < version) return at(given.version).openStream(given, bytes, onReady)
+    const asked = codecs.stream.decode(bytes)
+    const { _tag: handler, ...payload } = current("stream", asked)
+    const cursor = streams[handler]!.open(given.state, payload, onReady)
+    const { encode } = answers.get(asked._tag)!
+    return {
+      next: () => {
+        const item = cursor.next()
+        return item === undefined ? undefined : encode(item)
+      },
+      close: () => cursor.close()
+    }
+  }
+
+  let signatures: ReadonlyArray<Signature.Signature> | undefined
   const implementation: Implementation = {
+    definition,
+    version,
+    variants,
+    at,
+    stateOf,
     apply,
-    streamRequest: (asked) => RemoteStreams.request.encode({ _tag: "Stream", payload: stream.encode(asked) }),
-    openStream: (state, bytes, onReady) => {
-      const { _tag: tag, ...payload } = stream.decode(bytes)
-      const cursor = streams[tag]!.open(state, payload, onReady)
-      const { encode } = answers.get(tag)!
-      return {
-        next: () => {
-          const item = cursor.next()
-          return item === undefined ? undefined : encode(item)
-        },
-        close: () => cursor.close()
-      }
-    },
     answer,
-    replayed: {
-      version,
-      decode: command.decode,
-      upgrade,
-      apply: (state, given, meta) => apply(state, given, meta).state
-    },
+    openStream,
+    streamRequest: (asked) =>
+      RemoteStreams.request.encode({ _tag: "Stream", payload: codecs.stream.encode(asked) }),
     resultOf: (tag, reply) =>
-      reply instanceof Uint8Array ? { tag, ...replies.get(tag)!.decode(reply) } : reply,
+      reply instanceof Uint8Array || reply.version !== version
+        ? { tag, version, ...replies.get(tag)!.decode(encodeReply(reply)) }
+        : reply,
     payloadMaker: (tag) => {
       const schema = Codecs.payloadOf({ ...commands, ...queries, ...streams }[tag]!)
       return (payload = {}) => schema.make(payload as never)
     },
     decodeAnswer: (tag, bytes) => answers.get(tag)!.decode(bytes),
-    decodeUpdate: (bytes) => RemoteStreams.decodeUpdate(bytes, stateCodec),
+    decodeUpdate: (bytes) => RemoteStreams.decodeUpdate(bytes, (of) => Instance.codecOf(at(of))),
     machine: {
       name,
       version,
-      command,
-      sinceVersion: ({ _tag }) => commands[_tag]?.since ?? 0,
-      reply: {
-        encode: (reply) => (reply instanceof Uint8Array ? reply : replies.get(reply.tag)!.encode(reply)),
-        decode: (bytes) => bytes.slice()
-      },
-      queries: { query, answer: BinaryCodec.bytes },
-      ask: (history, bytes) => answer(history.state, query.decode(bytes)),
-      make: () =>
-        Instance.make(
-          implementation,
-          form,
-          Instance.isSchema(form) ? definition.initial : (definition.initial as () => unknown)()
-        )
+      signatures: () =>
+        (signatures ??= [...(previous?.machine.signatures!() ?? []), signatureOf(definition)]),
+      command: verified(codecs.command),
+      sinceVersion: (command) =>
+        Codecs.isNewer(command) ? command.since : (variants.command.get(command._tag)?.since ?? 0),
+      reply: { encode: encodeReply, decode: (bytes) => bytes.slice() },
+      queries: { query: codecs.query, answer: BinaryCodec.bytes },
+      ask: (history, bytes) => answer(history.current, codecs.query.decode(bytes)),
+      make: () => Instance.make(implementation)
     }
   }
   return implementation
 }
 
-const checkDefinition = (name: string, { commands, queries, state, streams }: AnyDefinition): void => {
+/** Queries and streams are not replicated, so they may change within a version. */
+const signatureOf = ({ commands, state }: AnyDefinition): Signature.Signature =>
+  Object.entries(commands).reduce(
+    (signature, [tag, schemas]) => Object.assign(signature, Variants.signatureOf(`commands.${tag}`, schemas)),
+    Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: "Structure" }
+  )
+
+const checkDefinition = (
+  name: string,
+  { commands, migrate, previous, queries, state, streams }: AnyDefinition
+): void => {
+  const previousName = previous?.internals.implementation.machine.name ?? name
+  if (previousName !== name)
+    throw new Error(`${name}: the previous version is named ${previousName}; all versions need the same name`)
+  if ((previous === undefined) !== (migrate === undefined))
+    throw new Error(`${name}: give both previous and migrate, or neither`)
   const methods = [commands, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
     if (reservedNames.includes(tag))

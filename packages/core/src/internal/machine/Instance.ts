@@ -3,12 +3,14 @@
  * structure.
  */
 import * as Bytes from "effect/Bytes"
+import { memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../BinaryCodec.ts"
-import { type Instance, type Subscription, verified } from "../model/Machine.ts"
+import { type Instance, type Restoration, type Subscription, verified } from "../model/Machine.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import type { Tagged } from "./Codecs.ts"
-import type { PlainSchema, Structure } from "./Definition.ts"
-import { History } from "./History.ts"
+import type { PlainSchema, Structure, StructureRestoration } from "./Definition.ts"
+import { History, type StateAt } from "./History.ts"
 import type { Implementation, Reply } from "./Implementation.ts"
 import { attempt } from "./Reducer.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
@@ -19,90 +21,91 @@ type Running = Instance<Tagged, Reply, History<unknown>>
 export const isSchema = (state: PlainSchema | Structure<unknown>): state is PlainSchema =>
   Schema.isSchema(state)
 
-export const make = (
-  implementation: Implementation,
-  form: PlainSchema | Structure<unknown>,
-  initial: unknown
-): Running => {
-  const history = new History<unknown>(initial)
-  const codec = isSchema(form) ? verified(BinaryCodec.fromSchema(form)) : undefined
+/** The codec of a version's state. Throws if that is a Structure. */
+export const codecOf: (implementation: Implementation) => BinaryCodec.BinaryCodec<unknown> = memoize(
+  ({ definition: { state } }) => {
+    if (!isSchema(state)) throw new Error("the state has no Schema")
+    return verified(BinaryCodec.fromSchema(state))
+  }
+)
+
+/** The snapshots and digests of a version's state. */
+const structureOf = memoize(({ definition: { state } }: Implementation): Structure<unknown> => {
+  if (!isSchema(state)) return state
+  const { decoder, digest, encode } = StateCodec.make(state)
+  return { snapshot: encode, restore: decoder, digest }
+})
+
+/** Every group begins with version 0. */
+export const make = (implementation: Implementation): Running => {
+  const { apply, at, machine } = implementation
+  const { initial, state: firstForm } = at(0).definition
+  const history = new History<unknown>(isSchema(firstForm) ? initial : (initial as () => unknown)())
+
   return {
-    ...(isSchema(form)
-      ? ofValue(implementation, history, StateCodec.make(form))
-      : ofStructure(implementation, history, form)),
+    apply: (command, meta, bytes) => {
+      if (!isSchema(at(history.version).definition.state)) {
+        const { result, state } = apply(history.state, command, meta)
+        if (!result.isError) history.mutate(state, meta)
+        return result
+      }
+      const { result, state } = attempt(() => apply(history.state, command, meta), command._tag)
+      if (state !== history.state) history.change(state, meta, bytes ?? machine.command.encode(command))
+      return result
+    },
+    snapshot: () => structureOf(at(history.version)).snapshot(history.state),
+    digest: () => {
+      const { digest, snapshot } = structureOf(at(history.version))
+      return digest?.(history.state) ?? StateDigest.ofPieces(snapshot(history.state))
+    },
+    restore: (origin) => {
+      const version = at(origin.version)
+      const {
+        definition: { state: form }
+      } = version
+      const restoring: StructureRestoration<unknown> & Pick<Restoration, "step"> =
+        structureOf(version).restore(origin)
+      return {
+        add: (piece) => restoring.add(piece),
+        ...(restoring.step && { step: restoring.step }),
+        finish: () =>
+          history.replace({
+            ...origin,
+            state: restoring.finish(isSchema(form) ? undefined : version.stateOf(history.current))
+          })
+      }
+    },
     view: () => history,
-    upgrade: (from, to) => history.upgrade(implementation.replayed.upgrade(history.state, { from, to }), to),
-    subscribe: subscriptionsOf(implementation, history, codec)
+    upgrade: (_from, to) => history.upgrade(at(to).stateOf(history.current), to),
+    subscribe: subscriptionsOf(implementation, history)
   }
 }
 
-type OfState = Pick<Running, "apply" | "digest" | "restore" | "snapshot">
-
-const ofValue = (
-  { apply, machine }: Implementation,
-  history: History<unknown>,
-  codec: StateCodec.StateCodec<unknown>
-): OfState => ({
-  apply: (command, meta, bytes) => {
-    const { result, state } = attempt(() => apply(history.state, command, meta), command._tag)
-    if (state !== history.state) history.change(state, meta, bytes ?? machine.command.encode(command))
-    return result
-  },
-  snapshot: () => codec.encode(history.state),
-  digest: () => codec.digest(history.state),
-  restore: (origin) => {
-    const decoder = codec.decoder()
-    return { ...decoder, finish: () => history.replace({ ...origin, state: decoder.finish() }) }
-  }
-})
-
-const ofStructure = (
-  { apply }: Implementation,
-  history: History<unknown>,
-  { digest, restore, snapshot }: Structure<unknown>
-): OfState => ({
-  apply: (command, meta) => {
-    const { result, state } = apply(history.state, command, meta)
-    if (!result.isError) history.mutate(state, meta)
-    return result
-  },
-  snapshot: () => snapshot(history.state),
-  ...(digest !== undefined && { digest: () => digest(history.state) }),
-  restore: (origin) => {
-    const restoring = restore(origin)
-    return {
-      add: (piece) => restoring.add(piece),
-      finish: () => history.replace({ ...origin, state: restoring.finish(history.state) })
-    }
-  }
-})
-
-const subscriptionsOf = (
-  { answer, machine, openStream }: Implementation,
-  history: History<unknown>,
-  codec: BinaryCodec.BinaryCodec<unknown> | undefined
-) => {
-  let latest: { query: Uint8Array; index: number; version: number; answer: Uint8Array } | undefined
+const subscriptionsOf = ({ answer, at, machine, openStream }: Implementation, history: History<unknown>) => {
+  let latest: { query: Uint8Array; of: StateAt<unknown>; answer: Uint8Array } | undefined
   /** Most streams have the same query, so its answer is computed once. */
   const answerNow = (bytes: Uint8Array, asked: Tagged): Uint8Array => {
-    const { index, state, version } = history
-    if (latest?.index !== index || latest.version !== version || !Bytes.Equivalence(latest.query, bytes))
-      latest = { query: bytes, index, version, answer: answer(state, asked) }
+    const { current } = history
+    if (latest?.of !== current || !Bytes.Equivalence(latest.query, bytes))
+      latest = { query: bytes, of: current, answer: answer(current, asked) }
     return latest.answer
   }
   return (bytes: Uint8Array, onReady: () => void): Subscription => {
     const request = RemoteStreams.request.decode(bytes)
     switch (request._tag) {
       case "Stream":
-        return openStream(history.state, request.payload, onReady)
+        return openStream(history.current, request.payload, onReady)
       case "Answers": {
         const asked = machine.queries!.query.decode(request.query)
         const next = RemoteStreams.openAnswers(history, () => answerNow(request.query, asked), request.after)
         return { next, close: history.onChange(onReady) }
       }
-      case "Changes":
-        if (codec === undefined) throw new Error("the state has no Schema, so it has no stream of changes")
-        return { next: RemoteStreams.openChanges(history, codec, request), close: history.onChange(onReady) }
+      case "Changes": {
+        if (!isSchema(at(history.version).definition.state))
+          throw new Error("the state has no Schema, so it has no stream of changes")
+        const next = RemoteStreams.openChanges(history, (version) => codecOf(at(version)), request)
+        return { next, close: history.onChange(onReady) }
+      }
     }
   }
 }

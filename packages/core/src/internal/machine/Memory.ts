@@ -32,7 +32,7 @@ export const make = Effect.fnUntraced(function* (implementation: Implementation)
     return replica.apply({ ...entry, timestampMillis, index: last, term: Term.next(Term.zero) })
   }
   const read = <A>(f: (history: History<unknown>) => A) => Effect.sync(() => f(replica.view()))
-  const { version } = implementation.replayed
+  const { version } = implementation
   if (version > 0) apply({ kind: "Upgrade", payload: UpgradeEntry.toPayload(version) })
   return {
     propose: Effect.fnUntraced(function* (command) {

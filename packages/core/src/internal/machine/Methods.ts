@@ -4,13 +4,14 @@
  */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { fromReason, messageOf, OutcomeUnknown, type RaftError } from "../../RaftError.ts"
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "./Answers.ts"
 import { type Channel, invalidQuery, tryCommand, tryQuery } from "./Channel.ts"
 import type { Exit } from "./Codecs.ts"
-import type { History } from "./History.ts"
+import type { History, StateAt } from "./History.ts"
 import type { CommandOptions, QueryOptions, StreamOptions } from "./Definition.ts"
 import type { Change } from "./StateReplay.ts"
 import * as Implementation from "./Implementation.ts"
@@ -58,11 +59,12 @@ export const make = (
         return Effect.fail(fromReason(new OutcomeUnknown({ detail })))
       }
     }
+    const send = implementation.variants.command.get(tag)!.since === 0 ? propose : untilActive(propose)
     const span = spanName(tag)
     methods[tag] = (payload?: object, options?: CommandOptions) =>
       Effect.withFiber((fiber) => {
         const call = makeCommand(payload).pipe(
-          Effect.flatMap((command) => propose(command, options)),
+          Effect.flatMap((command) => send(command, options)),
           Effect.flatMap(toResult)
         )
         return MethodSpans.command(fiber, span, attributes, call)
@@ -98,6 +100,19 @@ export const make = (
   return methods
 }
 
+/** A new cluster begins with version 0 and switches right after its first election, so a command waits briefly for that. */
+const untilActive =
+  (propose: Access["propose"]): Access["propose"] =>
+  (command, options) =>
+    Effect.retry(
+      Effect.suspend(() => propose(command, options)),
+      {
+        while: ({ reason }) => reason._tag === "VersionNotActive",
+        schedule: Schedule.spaced("100 millis"),
+        times: 20
+      }
+    )
+
 const toEffect = ({ isError, value }: Exit): Effect.Effect<unknown, unknown> =>
   isError ? Effect.fail(value) : Effect.succeed(value)
 
@@ -124,7 +139,7 @@ export const localQueries = (
             )
           : tryQuery(() => codec.decode(bytes))
     )
-  const answer = (state: unknown, query: Tagged) =>
+  const answer = (state: StateAt<unknown>, query: Tagged) =>
     Result.try({
       try: () => implementation.decodeAnswer(query._tag, implementation.answer(state, query)),
       catch: invalidQuery
@@ -132,9 +147,9 @@ export const localQueries = (
   return {
     query: (query, options) =>
       query._tag === Implementation.stateQuery
-        ? read(({ state }): Exit => ({ isError: false, value: state }), options)
+        ? read(({ current }): Exit => ({ isError: false, value: implementation.stateOf(current) }), options)
         : asDecoded(query).pipe(
-            Effect.flatMap((decoded) => read(({ state }) => answer(state, decoded), options)),
+            Effect.flatMap((decoded) => read(({ current }) => answer(current, decoded), options)),
             Effect.flatMap((result) => Effect.fromResult(result))
           ),
     answers: (query) =>

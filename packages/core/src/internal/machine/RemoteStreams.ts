@@ -48,45 +48,49 @@ const update = BinaryCodec.fromSchema(
   })
 )
 
-export const decodeUpdate = (bytes: Uint8Array, state: BinaryCodec.BinaryCodec<unknown>): Update<unknown> => {
+/** The codec of the state in a version. */
+type CodecAt = (version: number) => BinaryCodec.BinaryCodec<unknown>
+
+export const decodeUpdate = (bytes: Uint8Array, codecAt: CodecAt): Update<unknown> => {
   const { commands, from } = update.decode(bytes)
-  return from === undefined ? { commands } : { commands, from: { ...from, state: state.decode(from.state) } }
+  return from === undefined
+    ? { commands }
+    : { commands, from: { ...from, state: codecAt(from.version).decode(from.state) } }
 }
 
 /** Serves `changes` of the state to a remote client. */
 export const openChanges = (
   history: History<unknown>,
-  codec: BinaryCodec.BinaryCodec<unknown>,
+  codecAt: CodecAt,
   { version, ...start }: typeof ChangesRequest.Type
 ): Subscription["next"] => {
   let position: Position = start
-  const take = (): Update<unknown> => {
-    // An older client cannot decode the commands of a newer version, so it gets only states.
-    if (history.version <= version) return history.since(position)
-    return history.index > position.after ? { from: here(history), commands: [] } : { commands: [] }
-  }
   return () => {
-    const found = take()
+    if (history.version > version)
+      throw new Error(
+        `the group runs version ${history.version} of the state machine, but this client supports only versions up to ${version}; upgrade it`
+      )
+    const found = history.since(position)
     if (found.from === undefined && found.commands.length === 0) return undefined
     position = { after: history.index, hasState: true }
-    return encodeOnce(found, codec)
+    return encodeOnce(found, codecAt)
   }
 }
-
-const here = <State>({ index, state, version }: History<State>) => ({ index, state, version })
 
 /** Most subscribers get the same update. */
 const encodings = new WeakMap<Update<unknown>, Uint8Array>()
 
-const encodeOnce = (found: Update<unknown>, codec: BinaryCodec.BinaryCodec<unknown>): Uint8Array => {
+const encodeOnce = (found: Update<unknown>, codecAt: CodecAt): Uint8Array => {
   let bytes = encodings.get(found)
-  if (bytes === undefined) encodings.set(found, (bytes = encode(found, codec)))
+  if (bytes === undefined) encodings.set(found, (bytes = encode(found, codecAt)))
   return bytes
 }
 
-const encode = ({ commands, from }: Update<unknown>, codec: BinaryCodec.BinaryCodec<unknown>): Uint8Array =>
+const encode = ({ commands, from }: Update<unknown>, codecAt: CodecAt): Uint8Array =>
   update.encode(
-    from === undefined ? { commands } : { commands, from: { ...from, state: codec.encode(from.state) } }
+    from === undefined
+      ? { commands }
+      : { commands, from: { ...from, state: codecAt(from.version).encode(from.state) } }
   )
 
 // --- the answers to a query ---------------------------------------------------------------------------

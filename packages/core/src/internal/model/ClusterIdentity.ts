@@ -11,6 +11,7 @@ import * as Schema from "effect/Schema"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership, PeerAddress } from "./Membership.ts"
 import { NodeId } from "./NodeId.ts"
+import { Signature } from "./Signature.ts"
 import { Term } from "./Term.ts"
 
 const isId = Schema.isPattern(/^[0-9a-f]{32}$/, { description: "32 hexadecimal digits" })
@@ -53,7 +54,9 @@ export type StoredCluster = typeof StoredCluster.Type
 export const StoredIdentity = Schema.Struct({
   storeId: StoreId,
   /** `null` while the node belongs to no cluster. */
-  cluster: Schema.NullOr(StoredCluster)
+  cluster: Schema.NullOr(StoredCluster),
+  /** The Schemas of each version of the state machine with which the node last ran. */
+  signatures: Schema.optionalKey(Schema.Array(Signature))
 })
 export type StoredIdentity = typeof StoredIdentity.Type
 
@@ -66,6 +69,8 @@ export const Introduction = Schema.Struct({
   location: Schema.String,
   /** The name of the state machine that this node runs. */
   machineName: Schema.String,
+  /** A hash of the Schemas of each of its versions. */
+  signatureHashes: Schema.optionalKey(Schema.Array(Schema.Natural)),
   cluster: Schema.NullOr(Schema.Struct({ id: ClusterId, isCreated: Schema.Boolean })),
   /** The founding members that this node expects, sorted by id; empty if it joins an existing cluster. */
   founders: Schema.Array(NodeId),

@@ -6,6 +6,7 @@ import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 import { LogIndex } from "./LogIndex.ts"
+import type { Signature } from "./Signature.ts"
 import type * as StateDigest from "./StateDigest.ts"
 import type { Term } from "./Term.ts"
 
@@ -32,10 +33,7 @@ export interface ApplyMeta {
    */
   readonly uptimeMillis: number
 
-  /**
-   * The group's current version of the state machine, 0 at first. A program that has changed how it applies a command
-   * must apply it in the old way until the group has changed to the new version.
-   */
+  /** The version of the state machine that the group runs: 0 for the first, and one more for each `previous`. */
   readonly machineVersion: number
 }
 
@@ -211,6 +209,8 @@ export interface Machine<Command, Reply, View> {
   readonly reply: BinaryCodec<Reply>
   /** The highest version that this program supports, together with all lower ones. Default: 0. */
   readonly version?: number
+  /** The Schemas of each version, which must never change. Absent: they are not checked. */
+  readonly signatures?: () => ReadonlyArray<Signature>
   /**
    * The version that introduced a command; default: 0. Until the group runs this version, the command is refused,
    * because older programs cannot decode it.

@@ -46,6 +46,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     requestTimeoutMillis: positive(3000),
     sessionTimeoutMillis: positive(60_000),
     consistencyCheckIntervalMillis: positive(600_000),
+    maxMachineVersion: natural(Number.MAX_SAFE_INTEGER),
     maxSessions: positive(4096),
     maxSessionReplies: positive(4096),
     maxSessionReplyBytes: positive(64 * 1024)

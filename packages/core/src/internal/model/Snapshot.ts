@@ -40,6 +40,8 @@ export const SnapshotMeta = Schema.Struct({
   sessionBytes: Schema.optionalKey(Schema.Natural),
   /** The state machine's version as of that entry (see `node/MachineUpgrade`). Absent for version 0. */
   machineVersion: Schema.optionalKey(Schema.Natural),
+  /** The hash of that version's Schemas, so that a backup is not read with other ones. */
+  signatureHash: Schema.optionalKey(Schema.Natural),
   /** For a snapshot that was restored from a backup: the name of its state machine. A node of another one refuses it. */
   machine: Schema.optionalKey(Schema.String)
 })

@@ -58,6 +58,7 @@ export interface Options {
   /** Where this process is reached, for messages. */
   readonly location: string
   readonly machineName: string
+  readonly signatureHashes?: ReadonlyArray<number> | undefined
   /** The initial membership of a new cluster. */
   readonly membership: Membership.Membership
   /** The address of this node, if it was configured. */
@@ -165,6 +166,7 @@ const introductionTo = (options: Options, { identity, newcomers }: Known, peer: 
     runId: options.runId,
     location: options.location,
     machineName: options.machineName,
+    ...(options.signatureHashes && { signatureHashes: options.signatureHashes }),
     cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
     founders: ClusterCreation.foundersOf(options.membership),
     restoredFrom: identity.cluster?.isCreated === true ? null : originOf(state.snapshot),

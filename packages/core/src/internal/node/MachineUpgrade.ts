@@ -11,6 +11,7 @@ import * as Result from "effect/Result"
 import { messageOf } from "../../RaftError.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { Machine } from "../model/Machine.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { MachineSnapshot } from "../model/Snapshot.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
 import * as Replica from "./Replica.ts"
@@ -24,7 +25,7 @@ export const run = Effect.fnUntraced(function* <Command, Reply, View>(
   node: RunningNode<View>,
   machine: Machine<Command, Reply, View>
 ) {
-  const supported = machine.version ?? 0
+  const supported = highestOf(machine, node.state().config)
   while (node.machineVersion() < supported) {
     const state = node.state()
     // With a timeout, because a peer may restart with a newer binary, which changes nothing in the status.
@@ -48,7 +49,7 @@ export const run = Effect.fnUntraced(function* <Command, Reply, View>(
 })
 
 /**
- * Upgrades a copy of the state, and encodes the result. An `upgrade` that throws after its entry is committed would stop
+ * Upgrades a copy of the state, and encodes the result. A migration that throws after its entry is committed would stop
  * every node, and the previous binary could no longer read the log.
  */
 const rehearse = Effect.fnUntraced(function* <Command, Reply, View>(
@@ -81,18 +82,22 @@ const rehearse = Effect.fnUntraced(function* <Command, Reply, View>(
 })
 
 const describeFailure = (from: number, to: number, cause: unknown): string =>
-  `The group stays at version ${from} of its state machine, because the upgrade to version ${to} failed on a copy of ` +
-  `the state: ${messageOf(cause)}. Nothing was changed. Deploy a binary with a correct upgrade, or the previous one`
+  `The group stays at version ${from} of its state machine, because the migration to version ${to} failed on a copy of ` +
+  `the state: ${messageOf(cause)}. Nothing was changed. Deploy a binary with a correct migration, or the previous one`
 
 /** The transport attribute that contains the highest version that a node supports. */
 const attribute = "machineVersion"
 
 /** The attributes by which a node announces the highest version that it supports. */
-export const attributesOf = ({
-  version = 0
-}: {
-  readonly version?: number | undefined
-}): Record<string, string> => (version === 0 ? {} : { [attribute]: `${version}` })
+export const attributesOf = (machine: Versioned, config: ResolvedConfig): Record<string, string> => {
+  const version = highestOf(machine, config)
+  return version === 0 ? {} : { [attribute]: `${version}` }
+}
+
+type Versioned = Pick<Machine<unknown, unknown, unknown>, "version">
+
+const highestOf = ({ version = 0 }: Versioned, config: ResolvedConfig): number =>
+  Math.min(version, config.maxMachineVersion)
 
 /** The version in a peer's attributes; 0 while it has not connected. */
 const ofAttributes = (attributes: Readonly<Record<string, string>>): number => {

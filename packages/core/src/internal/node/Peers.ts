@@ -16,6 +16,7 @@ import {
   TransportError,
   type TransportHandler
 } from "../ports/RaftTransport.ts"
+import * as Signature from "../model/Signature.ts"
 import * as CatchUpLog from "./CatchUpLog.ts"
 import * as DroppedMessages from "./DroppedMessages.ts"
 import * as Handshakes from "./Handshakes.ts"
@@ -66,6 +67,7 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
     runId: node.runId,
     location: [address ?? "an unknown address", ...Object.values(attributes)].join(", ").slice(0, 100),
     machineName: machine.name,
+    signatureHashes: machine.signatures?.().map(Signature.hashOf),
     membership: node.recovered.founders,
     address,
     state: node.state,
@@ -101,7 +103,7 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
   }
   const endpoint = yield* (yield* RaftTransport).open({
     ...node.owner,
-    attributes: { ...attributes, ...MachineUpgrade.attributesOf(machine) },
+    attributes: { ...attributes, ...MachineUpgrade.attributesOf(machine, node.config) },
     peers: directory.peers(),
     handler
   })

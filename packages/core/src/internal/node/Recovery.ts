@@ -13,6 +13,7 @@ import type { Machine } from "../model/Machine.ts"
 import { type Membership, allMembers } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { Signature } from "../model/Signature.ts"
 import {
   isUsed,
   type StoreOwner,
@@ -22,6 +23,7 @@ import {
   RaftStorage
 } from "../ports/RaftStorage.ts"
 import * as ForcedRecovery from "./ForcedRecovery.ts"
+import * as SchemaCheck from "./SchemaCheck.ts"
 
 export interface Options<Command, Reply, View> {
   readonly machine: Machine<Command, Reply, View>
@@ -37,13 +39,19 @@ export interface Options<Command, Reply, View> {
  * The identity of the store. It is durable before the node sends any message. A node that is the only member creates
  * its cluster immediately.
  */
-const identityOf = Effect.fnUntraced(function* (store: LogStore, founders: Membership, self: NodeId) {
+const identityOf = Effect.fnUntraced(function* (
+  store: LogStore,
+  founders: Membership,
+  self: NodeId,
+  signatures: ReadonlyArray<Signature>
+) {
   if (store.recovered.identity === undefined && isUsed(store.recovered)) return yield* withoutIdentity(self)
   const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
   const creation = { self, identity: stored, membership: founders, introductions: new Map() }
   const cluster = stored.cluster ?? ClusterCreation.next(creation) ?? null
-  const identity = { ...stored, cluster }
-  if (store.recovered.identity === undefined || cluster !== stored.cluster)
+  const changed = SchemaCheck.toStore(stored.signatures, signatures)
+  const identity = { ...stored, cluster, ...(changed && { signatures: changed }) }
+  if (store.recovered.identity === undefined || cluster !== stored.cluster || changed !== undefined)
     yield* store.saveIdentity(identity)
   return identity
 })
@@ -95,6 +103,9 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
       `${options.machine.name}. Start the application that made the backup, or restore another one`
     return yield* new InvalidOptions({ option: "directory", detail })
   }
+  const signatures = options.machine.signatures?.() ?? []
+  const incompatible = SchemaCheck.problemWith(store.recovered, signatures)
+  if (incompatible !== undefined) return yield* incompatible
   const snapshot = yield* ForcedRecovery.complete(store, options.machine)
   const firstRequestId = newRequestId()
   const readings = takeReadings()
@@ -112,7 +123,7 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
     hasCluster: false
   })
   const founders = initial.membership
-  const identity = yield* identityOf(store, founders, owner.nodeId)
+  const identity = yield* identityOf(store, founders, owner.nodeId, signatures)
   const actions: Array<Action> = []
   const emit = (action: Action) => void actions.push(action)
   const found = identity.cluster ? ClusterCreation.withCluster(initial, identity.cluster, emit) : initial

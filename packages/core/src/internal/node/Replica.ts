@@ -15,6 +15,7 @@ import {
   type Subscribe
 } from "../model/Machine.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
+import * as Signature from "../model/Signature.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as Term from "../model/Term.ts"
@@ -122,6 +123,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
         uptimeMillis: last.uptimeMillis,
         sessionBytes: section?.byteLength ?? 0,
         machineVersion: version,
+        signatureHash: machine.signatures?.().map(Signature.hashOf)[version],
         pieces: section === undefined ? pieces : prepend(section, pieces)
       }
     },

@@ -26,7 +26,12 @@ import * as AtLeader from "../calls/AtLeader.ts"
 import { type Forwarder, isForwardingMessage } from "../calls/Forwarding.ts"
 import * as MessageCheck from "../consensus/MessageCheck.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
-import { fromReason, type MachineFailure, type ProgramTooOld } from "../../RaftError.ts"
+import {
+  fromReason,
+  type IncompatibleSchema,
+  type MachineFailure,
+  type ProgramTooOld
+} from "../../RaftError.ts"
 import type { RaftStorage, StorageError } from "../ports/RaftStorage.ts"
 import type { RaftTransport, TransportError } from "../ports/RaftTransport.ts"
 import * as Actor from "./Actor.ts"
@@ -48,7 +53,7 @@ export const make = <Command, Reply, View>(
   options: Node.Options<Command, Reply, View>
 ): Effect.Effect<
   RunningNode<View>,
-  InvalidOptions | StorageError | TransportError | MachineFailure | ProgramTooOld,
+  InvalidOptions | StorageError | TransportError | MachineFailure | ProgramTooOld | IncompatibleSchema,
   RaftStorage | RaftTransport | Scope.Scope
 > =>
   NodeMetrics.withAttributes(

@@ -222,7 +222,7 @@ export const metaOf = (
   number: number,
   configurations: Configurations.Configurations,
   { index, term, timestampMillis }: AppliedEntry,
-  { machineVersion, sessionBytes, termStartMillis, uptimeMillis }: ReplicaSnapshot
+  { machineVersion, sessionBytes, signatureHash, termStartMillis, uptimeMillis }: ReplicaSnapshot
 ): SnapshotMeta => ({
   id: `${nodeId}-${index}-${number.toString(36)}`,
   lastIndex: index,
@@ -232,7 +232,8 @@ export const metaOf = (
   ...(uptimeMillis === 0 ? undefined : { uptimeMillis }),
   membership: Configurations.at(configurations, index),
   ...(sessionBytes === 0 ? undefined : { sessionBytes }),
-  ...(machineVersion === 0 ? undefined : { machineVersion })
+  ...(machineVersion === 0 ? undefined : { machineVersion }),
+  ...(signatureHash === undefined ? undefined : { signatureHash })
 })
 
 /** A snapshot of the state machine and the sessions, which later entries do not change. */
@@ -244,5 +245,6 @@ export interface ReplicaSnapshot {
   /** The number of bytes at the beginning that contain the sessions. */
   readonly sessionBytes: number
   readonly machineVersion: number
+  readonly signatureHash?: number | undefined
   readonly pieces: Iterable<Uint8Array>
 }

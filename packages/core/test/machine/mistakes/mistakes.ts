@@ -22,6 +22,9 @@ define("undeclared reply", { state, initial, commands: { Add: { apply: (n) => ({
 define("misspelt field", { state: Schema.Struct({ status: Schema.String }), initial: { status: "" }, commands: { Close: { apply: (s) => ({ state: { ...s, staus: "closed" } }) } } })
 define("list of errors", { state, initial, commands: { Add: { error: [Poor], apply: (n) => ({ state: n }) } } })
 define("error of a query", { state, initial, commands: {}, queries: { Total: { success, read: (n) => ({ error: new Poor({ balance: n }) }) } } })
+const First = define("versions", { state, initial, commands: {} })
+define("versions", { previous: First, state: Schema.Struct({ total: state, count: state }), migrate: (total) => ({ total }), commands: {} }) // incomplete migration
+define("versions", { previous: First, state, commands: {} }) // no migration
 
 export const program = Effect.gen(function* () {
   const bank = yield* Bank

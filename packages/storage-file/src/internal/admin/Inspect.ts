@@ -68,7 +68,7 @@ const scanAll = Effect.fnUntraced(function* (directory: ReadableDirectory, names
     directory: directory.path,
     lastOpenedBy: yield* ownerOf(directory, names),
     owner,
-    ids: ids.found ?? null,
+    ids: ids.found === undefined ? null : { storeId: ids.found.storeId, cluster: ids.found.cluster },
     log: log.found === undefined ? null : summaryOf(log.found.state),
     segments: segments.map((look) => look.report),
     snapshots: snapshots.map((look) => look.report),

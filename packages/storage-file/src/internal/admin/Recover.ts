@@ -94,7 +94,7 @@ export const recover = (
     const plan = yield* planOf(store.recovered, owner, options)
     // First, so that the previous members refuse this node from now on. If the log were written first and this failed, the node could lead
     // alone, beside a majority of the others.
-    yield* store.saveIdentity(yield* anotherCluster(plan))
+    yield* store.saveIdentity({ ...store.recovered.identity, ...(yield* anotherCluster(plan)) })
     yield* write(store, plan)
     return plan
   }).pipe(Effect.scoped)

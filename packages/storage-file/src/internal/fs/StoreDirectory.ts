@@ -99,8 +99,8 @@ export const read = Effect.fnUntraced(function* (directory: ReadableDirectory) {
     const reason = new UnsupportedFormat({ location, found, supported: formatVersion })
     return yield* new StorageError({ reason })
   }
-  const { cluster, storeId } = yield* orDamaged(decode(text))
-  return { cluster, storeId } satisfies StoredIdentity
+  const { formatVersion: _, ...identity } = yield* orDamaged(decode(text))
+  return identity satisfies StoredIdentity
 })
 
 /** Stores the identity durably. */

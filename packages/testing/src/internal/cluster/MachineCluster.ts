@@ -6,7 +6,15 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
-import { type History, NodeState, type Raft, type Reply, type Tagged } from "@effect-raft/core/unstable"
+import {
+  type History,
+  type Machine,
+  NodeState,
+  type Raft,
+  type Reply,
+  type Tagged
+} from "@effect-raft/core/unstable"
+import { fromReason, type RaftError, VersionNotActive } from "@effect-raft/core/RaftError"
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import type { Class } from "@effect-raft/core/StateMachine"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -39,11 +47,15 @@ export const make = <Self, Name extends string, State, Command, Methods>(
   Effect.gen(function* () {
     const { internals } = machine
     const cluster = yield* TestCluster.make(internals, options, (nodeId) => programOf(nodeId).internals)
+    const raftOf = (nodeId: NodeId) =>
+      programOf(nodeId) === machine
+        ? cluster.raft(nodeId)
+        : refusingNewer(cluster.raft(nodeId), internals.machine)
     /** An isolated node does not know the leader of the newest term. */
     const serving = () => {
       const running = cluster.nodeIds.filter(cluster.isUp)
       const newestFirst = running.toSorted((a, b) => termOfLeader(b) - termOfLeader(a))
-      return cluster.raft(newestFirst[0] ?? cluster.nodeIds[0]!)
+      return raftOf(newestFirst[0] ?? cluster.nodeIds[0]!)
     }
     const termOfLeader = (nodeId: NodeId): number => {
       const state = cluster.state(nodeId)
@@ -56,20 +68,49 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     const client = yield* Scope.provide(internals.methodsAt(serving), scope)
     const each = new Map<NodeId, Methods>()
     for (const nodeId of cluster.nodeIds) {
-      const methods = internals.methodsAt(() => cluster.raft(nodeId), { exactlyOnce: false })
+      const methods = internals.methodsAt(() => raftOf(nodeId), { exactlyOnce: false })
       each.set(nodeId, driven(cluster, yield* Scope.provide(methods, scope)))
     }
     return {
       ...cluster,
       client: driven(cluster, client),
       at: (nodeId) => each.get(nodeId)!,
-      node: (nodeId) => internals.nodeOf(cluster.raft(nodeId)) as unknown as RaftNode<State, Command>,
+      node: (nodeId) =>
+        ({
+          ...internals.nodeOf(raftOf(nodeId)),
+          channel: programOf(nodeId).internals.nodeOf(cluster.raft(nodeId)).channel
+        }) as unknown as RaftNode<State, Command>,
       stateOf: (nodeId) =>
         Effect.runSync(
-          cluster.raft(nodeId).read((history) => history.state as State, { consistency: "stale" })
+          cluster.raft(nodeId).read((history) => internals.implementation.stateOf(history.current) as State, {
+            consistency: "stale"
+          })
         )
     }
   })
+
+type LowRaft = ReturnType<Low["raft"]>
+
+/** A node of an earlier version cannot encode newer commands. It refuses them as it does those of a remote client. */
+const refusingNewer = (
+  raft: LowRaft,
+  { sinceVersion }: Machine<Tagged, Reply, History<unknown>>
+): LowRaft => {
+  const ifActive = <A>(command: Tagged, call: Effect.Effect<A, RaftError>) =>
+    Effect.flatMap(raft.status, ({ machineVersion: current }) => {
+      const needed = sinceVersion?.(command) ?? 0
+      return needed > current ? Effect.fail(fromReason(new VersionNotActive({ needed, current }))) : call
+    })
+  return {
+    ...raft,
+    proposeAt: (command) => ifActive(command, raft.proposeAt(command)),
+    submit: (command) => ifActive(command, raft.submit(command)),
+    sessions: {
+      ...raft.sessions,
+      propose: (request) => ifActive(request.command, raft.sessions.propose(request))
+    }
+  }
+}
 
 /** Longer than a session retries a command. */
 const within = { within: "1 minute" } as const

@@ -1,0 +1,46 @@
+/**
+ * The forms that the methods of a state machine have had in its versions.
+ *
+ * A method stays the same from one version to the next if its name and the signatures of its Schemas do. Otherwise the next
+ * version has a new variant, and keeps the earlier one for the clients that still send it.
+ */
+import * as Signature from "../model/Signature.ts"
+import { type AnySchemas, payloadOf, type Variant } from "./Codecs.ts"
+import * as SchemaSignature from "./SchemaSignature.ts"
+
+/** By `_tag`: the name for a current variant, and "name@since" for an earlier one. */
+export type Variants = ReadonlyMap<string, Variant>
+
+/** The variants of one kind of method in `version`, after those of the version before it. */
+export const next = (
+  previous: Variants | undefined,
+  version: number,
+  methods: Readonly<Record<string, AnySchemas>>
+): Variants => {
+  const variants = new Map<string, Variant>()
+  for (const [name, schemas] of Object.entries(methods)) {
+    const before = previous?.get(name)
+    const isSame =
+      before !== undefined &&
+      Signature.difference(signatureOf(name, before.schemas), signatureOf(name, schemas)) === undefined
+    variants.set(name, { name, schemas, since: isSame ? before.since : version, until: version })
+  }
+  for (const variant of previous?.values() ?? [])
+    if (variants.get(variant.name)?.since !== variant.since)
+      variants.set(`${variant.name}@${variant.since}`, variant)
+  return variants
+}
+
+export const signatureOf = (path: string, schemas: AnySchemas): Signature.Signature => ({
+  [path]: [
+    "a method",
+    ...Object.keys(schemas.codecs ?? {})
+      .toSorted()
+      .map((part) => `with a ${part} codec`)
+  ].join(" "),
+  ...SchemaSignature.of({
+    [`${path}.payload`]: payloadOf(schemas),
+    [`${path}.success`]: schemas.success,
+    [`${path}.error`]: schemas.error
+  })
+})

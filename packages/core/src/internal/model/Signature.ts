@@ -1,0 +1,29 @@
+/**
+ * The Schemas of one version of a state machine as data, so that a node can compare its own with those of its stored
+ * data and of its peers. machine/SchemaSignature derives it.
+ */
+import * as Schema from "effect/Schema"
+import * as StateDigest from "./StateDigest.ts"
+
+/** The type of each part by its path, such as `{ "state": "Struct", "state.total": "Number isInt" }`. */
+export const Signature = Schema.Record(Schema.String, Schema.String)
+export type Signature = typeof Signature.Type
+
+/** The first part that differs, with its two types. */
+export const difference = (before: Signature, after: Signature) => {
+  const path = [...Object.keys(after), ...Object.keys(before)].find((each) => before[each] !== after[each])
+  return path === undefined ? undefined : { path, before: before[path], after: after[path] }
+}
+
+const hashes = new WeakMap<Signature, number>()
+
+/** For messages, which have no room for a whole signature. */
+export const hashOf = (signature: Signature): number => {
+  let hash = hashes.get(signature)
+  if (hash === undefined) {
+    const lines = Object.entries(signature).map(([path, type]) => `${path}: ${type}`)
+    hash = StateDigest.ofBytes(new TextEncoder().encode(lines.toSorted().join("\n"))) >>> 0
+    hashes.set(signature, hash)
+  }
+  return hash
+}

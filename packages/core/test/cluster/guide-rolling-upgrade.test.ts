@@ -1,0 +1,69 @@
+/** The examples of docs/guides/rolling-upgrade.md. Its code blocks are copied from this file, and the last test compares them. */
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import { readFileSync } from "node:fs"
+
+// guide: versions
+class CounterV0 extends StateMachine.Service<CounterV0>()("app/Counter", {
+  state: Schema.Struct({ total: Schema.Int }),
+  initial: { total: 0 },
+  commands: {
+    Add: { payload: { by: Schema.Int }, apply: ({ total }, { by }) => ({ state: { total: total + by } }) }
+  }
+}) {}
+
+class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+  previous: CounterV0,
+  state: Schema.Struct({ total: Schema.Int, resets: Schema.Int }),
+  migrate: ({ total }) => ({ total, resets: 0 }),
+  commands: {
+    Add: {
+      payload: { by: Schema.Int },
+      apply: (state, { by }) => ({ state: { ...state, total: state.total + by } })
+    },
+    Reset: { apply: ({ resets }) => ({ state: { total: 0, resets: resets + 1 } }) }
+  }
+}) {}
+// guide: end
+
+// guide: test
+it.effect("a rolling upgrade keeps the total", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Counter, { startWith: CounterV0 })
+    for (const nodeId of cluster.nodeIds) {
+      yield* cluster.client.Add({ by: 1 })
+      yield* cluster.deploy(nodeId, Counter)
+    }
+    assert.deepStrictEqual(yield* cluster.client.state(), { total: 3, resets: 0 })
+    yield* cluster.client.Reset()
+    assert.deepStrictEqual(yield* cluster.client.state(), { total: 0, resets: 1 })
+  })
+)
+// guide: end
+
+const guide = readFileSync(new URL("../../../../docs/guides/rolling-upgrade.md", import.meta.url), "utf8")
+
+it.effect("the guide has the message for a field that is added without a new version", () =>
+  Effect.gen(function* () {
+    class Changed extends StateMachine.Service<Changed>()("app/Counter", {
+      state: Schema.Struct({ total: Schema.Int, resets: Schema.Int }),
+      initial: { total: 0, resets: 0 },
+      commands: {}
+    }) {}
+    const cluster = yield* RaftTest.make(CounterV0)
+    yield* cluster.client.Add({ by: 1 })
+    const { message } = yield* Effect.flip(cluster.deploy("n1", Changed))
+    assert.include(guide.replaceAll("\n", " "), message)
+  })
+)
+
+it("the code blocks of the guide are those of this file", () => {
+  const file = readFileSync(new URL(import.meta.url), "utf8")
+  assert.deepStrictEqual(
+    Array.from(guide.matchAll(/^```ts\n([^]*?)^```/gm), ([, code]) => code),
+    Array.from(file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm), ([, code]) => code)
+  )
+})

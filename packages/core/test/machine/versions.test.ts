@@ -1,0 +1,240 @@
+/** Versions of a `StateMachine` side by side. cluster/machine-version.test.ts has the rules for the switch itself. */
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import type { RaftNode } from "../../src/RaftNode.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
+
+class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
+
+class V0 extends StateMachine.Service<V0>()("test/Versions", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Add: {
+      payload: { by: Schema.Int },
+      success: Schema.Int,
+      error: Negative,
+      apply: (total, { by }) =>
+        by < 0 ? { error: new Negative() } : { state: total + by, success: total + by }
+    },
+    Set: { payload: { to: Schema.Int }, apply: (_, { to }) => ({ state: to }) },
+    Clear: { apply: () => ({ state: 0 }) }
+  },
+  queries: { Total: { success: Schema.Int, read: (total) => total } }
+}) {}
+
+let migrations = 0
+
+/** `Add` has a new handler, `Set` a new field, `Clear` is gone and `Note` is new. */
+class V1 extends StateMachine.Service<V1>()("test/Versions", {
+  previous: V0,
+  state: Schema.Struct({ total: Schema.Int, note: Schema.String }),
+  migrate: (total) => {
+    migrations += 1
+    return { total, note: "migrated" }
+  },
+  commands: {
+    Add: {
+      payload: { by: Schema.Int },
+      success: Schema.Int,
+      error: Negative,
+      apply: ({ total }, { by }) => ({ state: { total: total + by, note: "added" }, success: total + by })
+    },
+    Set: {
+      payload: { to: Schema.Int, note: Schema.optionalKey(Schema.String) },
+      apply: (_, { note = "set", to }) => ({ state: { total: to, note } })
+    },
+    Note: { payload: { note: Schema.String }, apply: (state, { note }) => ({ state: { ...state, note } }) }
+  },
+  queries: {
+    Total: { success: Schema.Int, read: ({ total }) => total },
+    LastNote: { success: Schema.String, read: ({ note }) => note }
+  }
+}) {}
+
+class V2 extends StateMachine.Service<V2>()("test/Versions", {
+  previous: V1,
+  state: Schema.Array(Schema.String),
+  migrate: ({ note, total }) => [`${total}`, note],
+  commands: { Push: { apply: (lines) => ({ state: [...lines, "pushed"] }) } }
+}) {}
+
+const held = { maxMachineVersion: 0 }
+
+const versionOf = (node: Pick<RaftNode<unknown, unknown>, "status">) =>
+  Effect.map(node.status, ({ machineVersion }) => machineVersion)
+
+describe("before the switch", () => {
+  it.effect("a new binary runs the previous handlers, and presents the migrated state", () =>
+    Effect.gen(function* () {
+      const { client, node } = yield* RaftTest.make(V1, { size: 1, config: held })
+      assert.strictEqual(yield* client.Add({ by: 2 }), 2)
+      assert.instanceOf(yield* Effect.flip(client.Add({ by: -1 })), Negative)
+      migrations = 0
+      assert.strictEqual(yield* client.Total(), 2)
+      assert.strictEqual(migrations, 0)
+      assert.strictEqual(yield* client.LastNote(), "migrated")
+      assert.deepStrictEqual(yield* client.state(), { total: 2, note: "migrated" })
+      assert.strictEqual(yield* node("n1").read(({ note }) => note, { consistency: "stale" }), "migrated")
+      assert.strictEqual(migrations, 1)
+    })
+  )
+
+  for (const startWith of [V0, V1])
+    it.effect(`new and changed commands are refused by ${startWith.name}, also from a remote client`, () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(V1, { size: 1, config: held, startWith })
+        const remote = V1.fromChannel(cluster.node("n1").channel)
+        for (const call of [
+          cluster.client.Note({ note: "" }),
+          cluster.at("n1").Set({ to: 1 }),
+          cluster.drive(remote.Set({ to: 1 }))
+        ])
+          assert.deepInclude(
+            yield* Effect.map(Effect.flip(call), (error) =>
+              error._tag === "RaftError" ? error.reason : error
+            ),
+            {
+              _tag: "VersionNotActive",
+              needed: 1,
+              current: 0
+            }
+          )
+        assert.strictEqual(yield* cluster.drive(remote.Add({ by: 1 })), 1)
+      })
+    )
+
+  it.effect("mixed binaries agree on digests and exchange snapshots, and all can be rolled back", () =>
+    Effect.gen(function* () {
+      const config = {
+        ...held,
+        consistencyCheckInterval: "200 millis",
+        snapshotEveryEntries: 5,
+        snapshotTrailingEntries: 0
+      } as const
+      const cluster = yield* RaftTest.make(V1, { config, startWith: V0 })
+      const write = Effect.replicateEffect(
+        Effect.andThen(cluster.client.Add({ by: 1 }), cluster.advance("50 millis")),
+        12
+      )
+      for (const machine of [V1, V0])
+        for (const nodeId of cluster.nodeIds) {
+          yield* cluster.stop(nodeId)
+          yield* write
+          yield* cluster.deploy(nodeId, machine)
+          yield* cluster.advance("1 second")
+        }
+      for (const nodeId of cluster.nodeIds) {
+        assert.deepStrictEqual(cluster.stateOf(nodeId), { total: 72, note: "migrated" })
+        assert.strictEqual(yield* versionOf(cluster.node(nodeId)), 0)
+      }
+      assert.include(cluster.trace().join("\n"), "InstallSnapshot")
+    })
+  )
+})
+
+describe("after the switch", () => {
+  it.effect("a new cluster accepts the newest commands from its first call", () =>
+    Effect.gen(function* () {
+      const { client } = yield* RaftTest.make(V2)
+      yield* client.Push()
+      assert.deepStrictEqual(yield* client.state(), ["0", "migrated", "pushed"])
+    })
+  )
+
+  it.effect("a binary skips a version, and replays a log from before the switch", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(V2, { size: 1, startWith: V0 })
+      yield* cluster.drive(V0.fromChannel(cluster.node("n1").channel).Add({ by: 7 }))
+      yield* cluster.deploy("n1", V2)
+      yield* cluster.client.Push()
+      yield* cluster.restart("n1")
+      assert.deepStrictEqual(yield* cluster.client.state(), ["7", "migrated", "pushed"])
+    })
+  )
+
+  it.effect("an old client's commands go to the new handlers if these accept the payload", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(V1, { size: 1 })
+      yield* cluster.client.Note({ note: "" })
+      const old = V0.fromChannel(cluster.node("n1").channel)
+      yield* cluster.drive(old.Set({ to: 5 }))
+      assert.deepStrictEqual(cluster.stateOf("n1"), { total: 5, note: "set" })
+      assert.strictEqual(yield* cluster.drive(old.Add({ by: -1 })), 4)
+      assert.strictEqual(yield* cluster.drive(old.Total()), 4)
+      const error = yield* Effect.flip(cluster.drive(old.Clear()))
+      assert.propertyVal(error, "outcome", "none")
+      assert.include(error.message, "does not accept the command Clear of version 0; upgrade the client")
+      const { message } = yield* Effect.flip(cluster.drive(Stream.runDrain(old.changes())))
+      assert.include(message, "this client supports only versions up to 0; upgrade it")
+    })
+  )
+
+  it.effect("changes() from before the switch has migrated states, and the commands that still exist", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(V1, { size: 1, startWith: V0 })
+      yield* cluster.drive(V0.fromChannel(cluster.node("n1").channel).Set({ to: 1 }))
+      yield* cluster.client.Add({ by: 1 })
+      yield* cluster.deploy("n1", V1)
+      yield* cluster.client.Note({ note: "new" })
+      for (const { changes } of [cluster.client, V1.fromChannel(cluster.node("n1").channel)]) {
+        const following = yield* Effect.forkChild(Stream.runCollect(Stream.take(changes({ after: 0 }), 3)))
+        assert.deepStrictEqual(
+          (yield* cluster.drive(Fiber.join(following))).map(({ command, state }) => [command?._tag, state]),
+          [
+            [undefined, { total: 1, note: "migrated" }],
+            ["Add", { total: 2, note: "migrated" }],
+            ["Note", { total: 2, note: "new" }]
+          ]
+        )
+      }
+    })
+  )
+})
+
+it.effect("a Structure is migrated, and restored from a snapshot of either version", () =>
+  Effect.gen(function* () {
+    const structure = <State>(): StateMachine.Structure<State> => ({
+      snapshot: (state) => [new TextEncoder().encode(JSON.stringify(state))],
+      restore: () => {
+        let text = ""
+        return {
+          add: (piece) => void (text += new TextDecoder().decode(piece)),
+          finish: () => JSON.parse(text) as State
+        }
+      }
+    })
+    class Old extends StateMachine.Service<Old>()("test/Structure", {
+      state: structure<Array<number>>(),
+      initial: () => [],
+      commands: { Push: { success: Schema.Int, apply: (state) => ({ state, success: state.push(0) }) } }
+    }) {}
+    class New extends StateMachine.Service<New>()("test/Structure", {
+      previous: Old,
+      state: structure<{ count: number }>(),
+      migrate: ({ length }) => ({ count: length }),
+      commands: { Push: { success: Schema.Int, apply: (state) => ({ state, success: ++state.count }) } }
+    }) {}
+    const config = { snapshotEveryEntries: 2, snapshotTrailingEntries: 0 }
+    const cluster = yield* RaftTest.make(New, { size: 1, config, startWith: Old })
+    for (const count of [4, 8, 12]) {
+      yield* Effect.replicateEffect(cluster.client.Push(), 4)
+      assert.deepStrictEqual(cluster.stateOf("n1"), { count })
+      yield* cluster.deploy("n1", New)
+      yield* cluster.advance("1 second")
+    }
+    assert.strictEqual(yield* versionOf(cluster.node("n1")), 1)
+  })
+)
+
+it("a version with another name than the previous one is refused", () => {
+  const definition = { previous: V0, state: Schema.Int, migrate: () => 0, commands: {} }
+  assert.throws(
+    () => StateMachine.Service<never>()("test/Other", definition),
+    /all versions need the same name/
+  )
+})

@@ -1,0 +1,128 @@
+/** A rolling upgrade of a state machine on three processes, as docs/guides/rolling-upgrade.md describes it. */
+import { assert, it } from "@effect/vitest"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as HashSet from "effect/HashSet"
+import * as Layer from "effect/Layer"
+import * as Schedule from "effect/Schedule"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import { type ChildProcess, spawn } from "node:child_process"
+import { once } from "node:events"
+import { join } from "node:path"
+import * as Admin from "../../src/Admin.ts"
+import * as NodeRaft from "../../src/NodeRaft.ts"
+import { addresses, temporaryDirectory } from "../support/Places.ts"
+import { Seats, SeatsV0 } from "./Seats.ts"
+
+const nodeIds = ["n1", "n2", "n3"] as const
+type Id = (typeof nodeIds)[number]
+
+const config = {
+  consistencyCheckInterval: 100,
+  snapshotEveryEntries: 10,
+  snapshotAtLeastBytes: 1,
+  snapshotTrailingEntries: 0
+}
+
+const makeCluster = Effect.gen(function* () {
+  const root = yield* temporaryDirectory
+  const [members, clients, http] = yield* Effect.all([addresses, addresses, addresses])
+  const running = new Map<Id, ChildProcess>()
+  let output = ""
+  const stop = (nodeId: Id) =>
+    Effect.promise(async () => {
+      const child = running.get(nodeId)
+      if (child?.kill() === true) await once(child, "exit")
+    })
+  yield* Effect.addFinalizer(() => Effect.forEach(nodeIds, stop, { concurrency: 3 }))
+
+  const metric = (nodeId: Id, name: string) =>
+    Effect.tryPromise(async () => {
+      const text = await (await fetch(`http://${http[nodeId]}/metrics`)).text()
+      return Number(new RegExp(`^${name}.* (\\d+)$`, "m").exec(text)?.[1] ?? 0)
+    })
+  const until = <E>(what: string, holds: Effect.Effect<boolean, E>) =>
+    Effect.orElseSucceed(holds, () => false).pipe(
+      Effect.repeat({ until: (isSo) => isSo, schedule: Schedule.spaced("50 millis") }),
+      Effect.timeoutOrElse({
+        duration: "1 minute",
+        orElse: () => Effect.die(`not reached: ${what}\n${output}`)
+      })
+    )
+  const deploy = Effect.fnUntraced(function* (nodeId: Id, version: 0 | 1) {
+    yield* stop(nodeId)
+    const options = {
+      nodeId,
+      members,
+      directory: join(root, nodeId),
+      clients: clients[nodeId],
+      http: http[nodeId],
+      config
+    }
+    const child = spawn(process.execPath, [
+      join(import.meta.dirname, "node.ts"),
+      `${version}`,
+      JSON.stringify(options)
+    ])
+    for (const stream of [child.stdout, child.stderr])
+      stream.on("data", (chunk: Buffer) => (output += chunk.toString()))
+    running.set(nodeId, child)
+    yield* until(
+      `${nodeId} is ready`,
+      Effect.tryPromise(async () => (await fetch(`http://${http[nodeId]}/readyz`)).ok)
+    )
+  })
+  const urls = Object.values(http).map((address) => `http://${address}`)
+  const admin = yield* Effect.provide(Admin.make({ endpoints: urls }), FetchHttpClient.layer)
+  return { admin, deploy, endpoints: Object.values(clients), metric, output: () => output, stop, until }
+})
+
+it.live(
+  "a field and a command are added node by node, with mixed versions and a rollback before the switch",
+  () =>
+    Effect.gen(function* () {
+      const { admin, deploy, endpoints, metric, output, stop, until } = yield* makeCluster
+      yield* Effect.forEach(nodeIds, (nodeId) => deploy(nodeId, 0), { concurrency: 3 })
+      const old = Context.get(yield* Layer.build(NodeRaft.layerClient(SeatsV0, { endpoints })), SeatsV0)
+      const current = Context.get(yield* Layer.build(NodeRaft.layerClient(Seats, { endpoints })), Seats)
+      let sold = 0
+      /** Through clients of both versions, across at least three digests and two snapshots. */
+      const sell = Effect.replicateEffect(
+        Effect.delay(
+          Effect.suspend(() => (sold % 2 === 0 ? old : current).Sell({ seat: sold++ })),
+          "15 millis"
+        ),
+        24
+      )
+      const catchUpBySnapshot = Effect.fnUntraced(function* (nodeId: Id, version: 0 | 1) {
+        yield* stop(nodeId)
+        yield* sell
+        yield* deploy(nodeId, version)
+        yield* until(
+          `${nodeId} installs a snapshot`,
+          Effect.map(metric(nodeId, "raft_snapshots_installed_total"), (count) => count > 0)
+        )
+        yield* sell
+      })
+
+      // An old leader sends a snapshot to a new binary, which then leads and sends one to an old binary.
+      yield* catchUpBySnapshot("n3", 1)
+      yield* admin.transferLeadership({ to: "n3" })
+      yield* catchUpBySnapshot("n2", 0)
+      assert.strictEqual((yield* Effect.flip(current.Refund({ seat: 0 }))).reason._tag, "VersionNotActive")
+
+      // The rollback reads the snapshots that the new binary has written.
+      yield* deploy("n3", 0)
+      yield* sell
+
+      for (const nodeId of nodeIds) yield* deploy(nodeId, 1)
+      yield* Effect.retry(current.Refund({ seat: 0 }), {
+        while: ({ reason }) => reason._tag === "VersionNotActive",
+        times: 10
+      })
+      yield* sell
+      const state = yield* current.state()
+      assert.deepStrictEqual([HashSet.size(state.sold), state.refunds], [sold - 1, 1])
+      assert.notMatch(output(), /differs from the state/)
+    })
+)
