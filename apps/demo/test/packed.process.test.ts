@@ -124,6 +124,8 @@ scenario(
         })
       const dashboard = yield* startThere("readme-dashboard.ts")
       const page = yield* Http.request("GET", `http://${address(101)}/`).pipe(
+        // 503 until the page is added.
+        Effect.filterOrFail(({ status }) => status !== 503),
         Effect.retry({ schedule: Schedule.spaced(100), times: 1_000 })
       )
       expect(page.text).toContain("<title>")

@@ -9,7 +9,7 @@ import * as path from "node:path"
 import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
 import type { JsonEntry } from "@effect-raft/kv/internal/http/JsonEntry"
 
-const site = path.resolve(import.meta.dirname, "../../dist/page")
+const site = path.resolve(import.meta.dirname, "../../dist/internal/page")
 
 const types: Readonly<Record<string, string>> = {
   ".html": "text/html",
