@@ -48,7 +48,10 @@ export { ofBytes as digestOf } from "./internal/model/StateDigest.ts"
  * @since 0.1.0
  */
 export interface StateMethods<State, Command> {
-  /** The whole state. Linearizable by default. Remote clients receive all of it; define queries for large states. */
+  /**
+   * The whole state. Linearizable by default. A remote client receives a large one in pieces, from a node that is up to
+   * date; a query for the part that it needs is much faster.
+   */
   readonly state: (options?: D.QueryOptions) => Effect.Effect<State, RaftError>
   /**
    * The state now, and then after each change, in order. With `after`, the index of the last change that was seen, the

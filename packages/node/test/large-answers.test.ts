@@ -53,21 +53,27 @@ it.live("an answer above the limit fails, and other calls on the connection succ
   Effect.gen(function* () {
     const texts = yield* start
     assert.strictEqual(yield* texts.Count(), 1)
-    const [state, change, reply, count] = yield* Effect.all(
-      [
-        Effect.flip(texts.state()),
-        Effect.flip(Stream.runHead(texts.changes())),
-        Effect.flip(texts.CountAndGet()),
-        texts.Count()
-      ],
-      { concurrency: "unbounded" }
+    const [{ outcome, reason }, count] = yield* Effect.all(
+      [Effect.flip(texts.CountAndGet()), texts.Count()],
+      {
+        concurrency: "unbounded"
+      }
     )
-    for (const { reason } of [state, change, reply]) {
-      assert.strictEqual(reason._tag, "AnswerTooLarge")
-      if (reason._tag === "AnswerTooLarge") assert.isAbove(reason.bytes, 2 * maxAnswerBytes)
-    }
-    assert.deepStrictEqual([state.outcome, change.outcome, reply.outcome], ["none", "none", "unknown"])
+    assert.strictEqual(reason._tag, "AnswerTooLarge")
+    if (reason._tag === "AnswerTooLarge") assert.isAbove(reason.bytes, 2 * maxAnswerBytes)
+    assert.strictEqual(outcome, "unknown")
     assert.strictEqual(count, 3, "the command with the large reply was applied")
+  }).pipe(Effect.scoped)
+)
+
+it.live("a state above the limit arrives in pieces", () =>
+  Effect.gen(function* () {
+    const texts = yield* start
+    yield* texts.Count()
+    const { count, text } = yield* texts.state()
+    assert.deepStrictEqual([count, text.length], [1, 2 * maxAnswerBytes])
+    const [change] = yield* Stream.runCollect(Stream.take(texts.changes(), 1))
+    assert.isTrue(change?.state.text === text)
   }).pipe(Effect.scoped)
 )
 

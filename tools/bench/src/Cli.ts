@@ -21,6 +21,7 @@ import { simulation } from "./scenarios/Simulation.ts"
 import { failover } from "./scenarios/Failover.ts"
 import { groups } from "./scenarios/Groups.ts"
 import { idle } from "./scenarios/Idle.ts"
+import { largeState } from "./scenarios/LargeState.ts"
 import { memory } from "./scenarios/Memory.ts"
 import { restart } from "./scenarios/Restart.ts"
 import { runners } from "./scenarios/Runners.ts"
@@ -46,8 +47,8 @@ const benchmarks: ReadonlyArray<Scenario> = [
   simulation
 ]
 
-/** The fault runs need strace or root, so they run only when they are named. */
-const scenarios = [...benchmarks, diskErrors, fullDisk]
+/** The fault runs need strace or root, and `large-state` takes minutes, so they run only when they are named. */
+const scenarios = [...benchmarks, diskErrors, fullDisk, largeState]
 
 const flags = {
   names: Argument.Literals(

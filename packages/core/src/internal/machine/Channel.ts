@@ -7,7 +7,7 @@ import { fromReason, InvalidCommand, InvalidQuery, messageOf, type RaftError } f
 import * as Answers from "./Answers.ts"
 import * as Changes from "./Changes.ts"
 import type { CommandOptions, QueryOptions } from "./Definition.ts"
-import type { Implementation } from "./Implementation.ts"
+import { type Implementation, stateQuery } from "./Implementation.ts"
 import type { Access } from "./Methods.ts"
 
 /**
@@ -61,7 +61,14 @@ export const toAccess = (
     query: (query, options) =>
       tryQuery(() => queries!.query.encode(query)).pipe(
         Effect.flatMap((bytes) => channel.query(bytes, options)),
-        Effect.flatMap((answer) => tryQuery(() => implementation.decodeAnswer(query._tag, answer)))
+        Effect.flatMap((answer) =>
+          query._tag === stateQuery
+            ? // A decoder throws if this client has another Schema.
+              Effect.catchDefect(Changes.stateFromClient(implementation, answer, channel), (cause) =>
+                Effect.fail(invalidQuery(cause))
+              )
+            : tryQuery(() => implementation.decodeAnswer(query._tag, answer))
+        )
       ),
     changes: (after) => Changes.fromClient(implementation, after, channel),
     answers: (query) => Answers.fromClient(implementation, query, channel),

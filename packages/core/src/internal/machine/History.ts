@@ -53,6 +53,8 @@ export class History<State> {
   current: StateAt<State>
   private segments: ReadonlyArray<Segment<State>>
   private readonly listeners = new Set<() => void>()
+  private readonly waiting = new Set<{ readonly index: number; readonly listener: () => void }>()
+  private lastEntry = 0
   private changed: Deferred.Deferred<void> | undefined
   private latest:
     | { readonly after: number; readonly index: number; readonly update: Update<State> }
@@ -73,6 +75,26 @@ export class History<State> {
 
   get version(): number {
     return this.current.version
+  }
+
+  /** The index of the last entry, whether or not it has changed the state. */
+  get appliedIndex(): number {
+    return Math.max(this.lastEntry, this.index)
+  }
+
+  /** The entry at `index` is being applied. */
+  reach(index: number): void {
+    this.lastEntry = index
+    if (this.waiting.size === 0) return
+    for (const waiter of this.waiting)
+      if (waiter.index <= index && this.waiting.delete(waiter)) waiter.listener()
+  }
+
+  /** Calls `listener` when the entry at `index` is reached, unless the returned function was called. */
+  onReached(index: number, listener: () => void): () => void {
+    const waiter = { index, listener }
+    this.waiting.add(waiter)
+    return () => void this.waiting.delete(waiter)
   }
 
   /** A command has changed the state. `bytes` may be a view, and is copied. */
@@ -102,6 +124,7 @@ export class History<State> {
   replace(restored: StateAt<State>): void {
     this.current = restored
     this.segments = [begin(restored)]
+    this.reach(restored.index)
     this.notify()
   }
 

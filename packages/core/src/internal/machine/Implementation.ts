@@ -23,9 +23,11 @@ import type * as Signature from "../model/Signature.ts"
 import * as Codecs from "./Codecs.ts"
 import type { AnySchemas, Tagged } from "./Codecs.ts"
 import type { Cursor, PlainSchema, Structure } from "./Definition.ts"
-import type { History, StateAt, Update } from "./History.ts"
+import type { History, StateAt } from "./History.ts"
 import * as Instance from "./Instance.ts"
+import * as RemoteState from "./RemoteState.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
+import * as StateCodec from "./StateCodec.ts"
 
 export type { Tagged }
 
@@ -93,27 +95,25 @@ export interface Implementation {
   /** The request that subscribes to a stream of the definition. */
   readonly streamRequest: (stream: Tagged) => Uint8Array
   readonly openStream: (at: StateAt<unknown>, payload: Uint8Array, onReady: () => void) => Subscription
-  /** Decodes an item of the subscription for `changes`. */
-  readonly decodeUpdate: (bytes: Uint8Array) => Update<unknown>
+  /** Throws if the state has no Schema. */
+  readonly stateCodec: RemoteState.CodecOf
 }
 
 /** The query for the whole state, which every machine with a Schema has. */
 export const stateQuery = "~State"
 
+const lastHandler: { name: string | undefined } = { name: undefined }
+
 const reservedNames = ["state", "changes"]
 
 export const make = (name: string, definition: AnyDefinition): Implementation => {
-  const { commands, migrate, queries = {}, state: form, streams = {} } = definition
+  const { commands, migrate, queries = {}, streams = {} } = definition
   checkDefinition(name, definition)
   const previous = definition.previous?.internals.implementation
   const version = previous === undefined ? 0 : previous.version + 1
-  const stateSchema = Instance.isSchema(form) ? form : undefined
   const variants = {
     command: Variants.next(previous?.variants.command, version, commands),
-    query: Variants.next(previous?.variants.query, version, {
-      ...queries,
-      [stateQuery]: stateSchema === undefined ? {} : { success: stateSchema }
-    }),
+    query: Variants.next(previous?.variants.query, version, { ...queries, [stateQuery]: {} }),
     stream: Variants.next(previous?.variants.stream, version, streams)
   }
   const codecs = {
@@ -163,6 +163,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
     }
     const tag = command._tag
     const { _tag: handler, ...payload } = current("command", command)
+    lastHandler.name = handler
     const outcome = withoutStackTraces(() => commands[handler]!.apply(state, payload, meta))
     return outcome.error === undefined
       ? { state: outcome.state, result: { tag, version, isError: false, value: outcome.success } }
@@ -179,13 +180,12 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
     const active = at(given.version)
     const since = variants.query.get(asked._tag)?.since ?? Infinity
     // Only a query that the active version lacks needs the migration, which may be expensive.
-    if (active !== implementation && since <= active.version && asked._tag !== stateQuery)
+    if (active !== implementation && since <= active.version)
       return active.answer(given, active.machine.queries!.query.decode(codecs.query.encode(asked)))
     const { _tag: handler, ...payload } = current("query", asked)
     const state = stateOf(given)
-    return answers
-      .get(asked._tag)!
-      .encode(handler === stateQuery ? state : queries[handler]!.read(state, payload))
+    lastHandler.name = handler
+    return answers.get(asked._tag)!.encode(queries[handler]!.read(state, payload))
   }
 
   const openStream: Implementation["openStream"] = (given, bytes, onReady) => {
@@ -196,6 +196,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
     const { encode } = answers.get(asked._tag)!
     return {
       next: () => {
+        lastHandler.name = handler
         const item = cursor.next()
         return item === undefined ? undefined : encode(item)
       },
@@ -224,7 +225,12 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
       return (payload = {}) => schema.make(payload as never)
     },
     decodeAnswer: (tag, bytes) => answers.get(tag)!.decode(bytes),
-    decodeUpdate: (bytes) => RemoteStreams.decodeUpdate(bytes, (of) => Instance.codecOf(at(of))),
+    stateCodec: (of) => {
+      const { state } = at(of).definition
+      if (!Instance.isSchema(state))
+        throw new Error("the state has no Schema, so it cannot be sent to a client")
+      return StateCodec.make(state)
+    },
     machine: {
       name,
       version,
@@ -235,7 +241,13 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
         Codecs.isNewer(command) ? command.since : (variants.command.get(command._tag)?.since ?? 0),
       reply: { encode: encodeReply, decode: (bytes) => bytes.slice() },
       queries: { query: codecs.query, answer: BinaryCodec.bytes },
-      ask: (history, bytes) => answer(history.current, codecs.query.decode(bytes)),
+      lastHandler,
+      ask: (history, bytes) => {
+        const asked = codecs.query.decode(bytes)
+        return asked._tag === stateQuery
+          ? RemoteState.firstItem(history, implementation.stateCodec)
+          : answer(history.current, asked)
+      },
       make: () => Instance.make(implementation)
     }
   }

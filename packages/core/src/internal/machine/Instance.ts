@@ -5,14 +5,14 @@
 import * as Bytes from "effect/Bytes"
 import { memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
-import * as BinaryCodec from "../../BinaryCodec.ts"
-import { type Instance, type Restoration, type Subscription, verified } from "../model/Machine.ts"
+import type { Instance, Restoration, Subscription } from "../model/Machine.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import type { Tagged } from "./Codecs.ts"
 import type { PlainSchema, Structure, StructureRestoration } from "./Definition.ts"
 import { History, type StateAt } from "./History.ts"
 import type { Implementation, Reply } from "./Implementation.ts"
 import { attempt } from "./Reducer.ts"
+import * as RemoteState from "./RemoteState.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 import * as StateCodec from "./StateCodec.ts"
 
@@ -20,14 +20,6 @@ type Running = Instance<Tagged, Reply, History<unknown>>
 
 export const isSchema = (state: PlainSchema | Structure<unknown>): state is PlainSchema =>
   Schema.isSchema(state)
-
-/** The codec of a version's state. Throws if that is a Structure. */
-export const codecOf: (implementation: Implementation) => BinaryCodec.BinaryCodec<unknown> = memoize(
-  ({ definition: { state } }) => {
-    if (!isSchema(state)) throw new Error("the state has no Schema")
-    return verified(BinaryCodec.fromSchema(state))
-  }
-)
 
 /** The snapshots and digests of a version's state. */
 const structureOf = memoize(({ definition: { state } }: Implementation): Structure<unknown> => {
@@ -76,12 +68,16 @@ export const make = (implementation: Implementation): Running => {
       }
     },
     view: () => history,
+    onEntry: (index) => history.reach(index),
     upgrade: (_from, to) => history.upgrade(at(to).stateOf(history.current), to),
     subscribe: subscriptionsOf(implementation, history)
   }
 }
 
-const subscriptionsOf = ({ answer, at, machine, openStream }: Implementation, history: History<unknown>) => {
+const subscriptionsOf = (
+  { answer, machine, openStream, stateCodec }: Implementation,
+  history: History<unknown>
+) => {
   let latest: { query: Uint8Array; of: StateAt<unknown>; answer: Uint8Array } | undefined
   /** Most streams have the same query, so its answer is computed once. */
   const answerNow = (bytes: Uint8Array, asked: Tagged): Uint8Array => {
@@ -100,12 +96,10 @@ const subscriptionsOf = ({ answer, at, machine, openStream }: Implementation, hi
         const next = RemoteStreams.openAnswers(history, () => answerNow(request.query, asked), request.after)
         return { next, close: history.onChange(onReady) }
       }
-      case "Changes": {
-        if (!isSchema(at(history.version).definition.state))
-          throw new Error("the state has no Schema, so it has no stream of changes")
-        const next = RemoteStreams.openChanges(history, (version) => codecOf(at(version)), request)
-        return { next, close: history.onChange(onReady) }
-      }
+      case "Changes":
+        return RemoteState.openChanges(history, stateCodec, request, onReady)
+      case "State":
+        return RemoteState.openState(history, stateCodec, request.index, onReady)
     }
   }
 }

@@ -1,14 +1,11 @@
 /**
- * The streams of a state machine for remote clients: what a client requests, the encoding of the items, and how a node
- * produces them. A client whose connection is lost sends its request again, to any node.
+ * The streams of a state machine for remote clients: what a client requests, and the answers to a query; the state is in
+ * `RemoteState`. A client whose connection is lost sends its request again, to any node.
  */
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
-import { LogIndex } from "../model/LogIndex.ts"
 import type { Subscription } from "../model/Machine.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
-import { Term } from "../model/Term.ts"
-import type { History, Update, Position } from "./History.ts"
 
 /** The changes of the state, after the client's position. `version` is the highest one that the client supports. */
 const ChangesRequest = Schema.TaggedStruct("Changes", {
@@ -17,81 +14,18 @@ const ChangesRequest = Schema.TaggedStruct("Changes", {
   version: Schema.Natural
 })
 
+/** One state, which includes the entry at `index`. */
+const StateRequest = Schema.TaggedStruct("State", { index: Schema.Natural })
+
 /** The answers to a query. `after` is the index of the state that the last answer is from; -1 for none. */
 const AnswersRequest = Schema.TaggedStruct("Answers", { after: Schema.Int, query: Schema.Uint8Array })
 
 /** A stream that the machine defines itself. */
 const StreamRequest = Schema.TaggedStruct("Stream", { payload: Schema.Uint8Array })
 
-export const request = BinaryCodec.fromSchema(Schema.Union([ChangesRequest, AnswersRequest, StreamRequest]))
-
-// --- the changes of the state -------------------------------------------------------------------------
-
-const update = BinaryCodec.fromSchema(
-  Schema.Struct({
-    from: Schema.optionalKey(
-      Schema.Struct({ index: Schema.Natural, version: Schema.Natural, state: Schema.Uint8Array })
-    ),
-    commands: Schema.Array(
-      Schema.Struct({
-        meta: Schema.Struct({
-          index: LogIndex,
-          term: Term,
-          timestampMillis: Schema.Finite,
-          termStartMillis: Schema.Finite,
-          uptimeMillis: Schema.Finite,
-          machineVersion: Schema.Natural
-        }),
-        bytes: Schema.Uint8Array
-      })
-    )
-  })
+export const request = BinaryCodec.fromSchema(
+  Schema.Union([ChangesRequest, StateRequest, AnswersRequest, StreamRequest])
 )
-
-/** The codec of the state in a version. */
-type CodecAt = (version: number) => BinaryCodec.BinaryCodec<unknown>
-
-export const decodeUpdate = (bytes: Uint8Array, codecAt: CodecAt): Update<unknown> => {
-  const { commands, from } = update.decode(bytes)
-  return from === undefined
-    ? { commands }
-    : { commands, from: { ...from, state: codecAt(from.version).decode(from.state) } }
-}
-
-/** Serves `changes` of the state to a remote client. */
-export const openChanges = (
-  history: History<unknown>,
-  codecAt: CodecAt,
-  { version, ...start }: typeof ChangesRequest.Type
-): Subscription["next"] => {
-  let position: Position = start
-  return () => {
-    if (history.version > version)
-      throw new Error(
-        `the group runs version ${history.version} of the state machine, but this client supports only versions up to ${version}; upgrade it`
-      )
-    const found = history.since(position)
-    if (found.from === undefined && found.commands.length === 0) return undefined
-    position = { after: history.index, hasState: true }
-    return encodeOnce(found, codecAt)
-  }
-}
-
-/** Most subscribers get the same update. */
-const encodings = new WeakMap<Update<unknown>, Uint8Array>()
-
-const encodeOnce = (found: Update<unknown>, codecAt: CodecAt): Uint8Array => {
-  let bytes = encodings.get(found)
-  if (bytes === undefined) encodings.set(found, (bytes = encode(found, codecAt)))
-  return bytes
-}
-
-const encode = ({ commands, from }: Update<unknown>, codecAt: CodecAt): Uint8Array =>
-  update.encode(
-    from === undefined
-      ? { commands }
-      : { commands, from: { ...from, state: codecAt(from.version).encode(from.state) } }
-  )
 
 // --- the answers to a query ---------------------------------------------------------------------------
 

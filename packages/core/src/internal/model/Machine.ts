@@ -90,6 +90,9 @@ export interface Instance<Command, Reply, View> {
    */
   readonly apply: (command: Command, meta: ApplyMeta, bytes?: Uint8Array) => Reply
 
+  /** Called before each entry is applied, also before one without a command. */
+  readonly onEntry?: (index: LogIndex) => void
+
   /** The current state for reads, which must neither modify nor keep it. */
   readonly view: () => View
 
@@ -217,6 +220,8 @@ export interface Machine<Command, Reply, View> {
    */
   readonly sinceVersion?: (command: Command) => number
   readonly make: () => Instance<Command, Reply, View>
+  /** The machine writes the name of each handler here before it calls it, for the warning about a slow one. */
+  readonly lastHandler?: { name: string | undefined }
   /** Answers an encoded query; throws if it is invalid. Absent if the state machine supports no queries. */
   readonly ask?: ((view: View, query: Uint8Array) => Uint8Array) | undefined
 }

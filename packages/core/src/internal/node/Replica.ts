@@ -99,6 +99,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
       const meta = metaOf(entry)
       sessions.passTime(last, meta)
       last = meta
+      instance.onEntry?.(entry.index)
       switch (entry.kind) {
         case "Command":
           return applyCommand(entry.payload, meta)

@@ -45,6 +45,7 @@ import * as NodeMetrics from "./NodeMetrics.ts"
 import * as PeerDirectory from "./PeerDirectory.ts"
 import * as Peers from "./Peers.ts"
 import type { RunningNode } from "./RunningNode.ts"
+import * as SlowSteps from "./SlowSteps.ts"
 import * as Snapshots from "./Snapshots.ts"
 import * as Supervisor from "./Supervisor.ts"
 
@@ -71,9 +72,15 @@ const start = Effect.fnUntraced(function* <Command, Reply, View>(
   options: Node.Options<Command, Reply, View>,
   supervisor: Supervisor.Supervisor
 ) {
-  const { machine } = options
   const { fork } = supervisor
   const node = yield* Node.make(options, supervisor)
+  const time = SlowSteps.timer({
+    machine: options.machine,
+    electionTimeoutMillis: node.config.electionTimeoutMillis,
+    nowMillis: node.nowMillis,
+    warn: (message) => supervisor.runFork(Effect.logWarning(message))
+  })
+  const machine = SlowSteps.timed(options.machine, time)
   const applier = Applier.make(node, machine)
   const peers = yield* Peers.open(node, options)
   const calls = yield* Calls.make(node, machine, peers, applier)
@@ -120,7 +127,9 @@ const start = Effect.fnUntraced(function* <Command, Reply, View>(
       Effect.flatten(
         slices.run(() => {
           const reason = supervisor.stopped()
-          return reason === undefined ? Effect.succeed(look(applier.view())) : Effect.fail(reason)
+          return reason === undefined
+            ? Effect.succeed(time("a read", () => look(applier.view())))
+            : Effect.fail(reason)
         })
       ),
     subscribe: applier.subscribe,

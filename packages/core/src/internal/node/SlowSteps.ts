@@ -1,0 +1,89 @@
+/**
+ * Warns when a handler of the state machine, or a step of a snapshot, restore or digest, blocks the event loop for a fifth
+ * of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks cause elections.
+ */
+import type { Instance, Machine, Restoration } from "../model/Machine.ts"
+
+/** The least time between two warnings about the same step. */
+const quietMillis = 60_000
+
+/** Runs `step`. The warning has the name of the handler that it has called, or else `name`. */
+export type Timer = <A>(name: string, step: () => A) => A
+
+export const timer = (options: {
+  readonly machine: Pick<Machine<never, never, unknown>, "lastHandler" | "name">
+  readonly electionTimeoutMillis: number
+  readonly nowMillis: () => number
+  readonly warn: (message: string) => void
+}): Timer => {
+  const { electionTimeoutMillis, machine, nowMillis } = options
+  const { lastHandler = { name: undefined } } = machine
+  const warnedAtMillis = new Map<string, number>()
+  const report = (name: string, millis: number): void => {
+    if (nowMillis() - (warnedAtMillis.get(name) ?? -Infinity) < quietMillis) return
+    warnedAtMillis.set(name, nowMillis())
+    options.warn(
+      `${machine.name}: ${name} blocked the event loop for ${Math.round(millis)} ms. Blocks near the election timeout ` +
+        `(${electionTimeoutMillis} ms) cause elections: do less work in it, or raise electionTimeout`
+    )
+  }
+  return (name, step) => {
+    lastHandler.name = undefined
+    const beganMillis = nowMillis()
+    try {
+      return step()
+    } finally {
+      const millis = nowMillis() - beganMillis
+      if (5 * millis >= electionTimeoutMillis) report(lastHandler.name ?? name, millis)
+    }
+  }
+}
+
+/** The machine, with every call into its copies timed. */
+export const timed = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  time: Timer
+): Machine<Command, Reply, View> => ({ ...machine, make: () => timedInstance(machine.make(), time) })
+
+const timedInstance = <Command, Reply, View>(
+  instance: Instance<Command, Reply, View>,
+  time: Timer
+): Instance<Command, Reply, View> => {
+  const { apply, digest, restore, snapshot, subscribe, upgrade } = instance
+  return {
+    ...instance,
+    apply: (command, meta, bytes) => time("a command", () => apply(command, meta, bytes)),
+    upgrade: (from, to) => time(`the upgrade to version ${to}`, () => upgrade?.(from, to)),
+    snapshot: () => timedPieces(time("a snapshot step", snapshot), time),
+    restore: (origin) => timedRestoration(restore(origin), time),
+    ...(digest && {
+      digest: () => {
+        const steps = time("a digest step", digest)
+        return () => time("a digest step", steps)
+      }
+    }),
+    ...(subscribe && {
+      subscribe: (request, onReady) => {
+        const subscription = time("a stream", () => subscribe(request, onReady))
+        const next = () => subscription.next()
+        return { next: () => time("a stream", next), close: () => subscription.close() }
+      }
+    })
+  }
+}
+
+const timedPieces = (pieces: Iterable<Uint8Array>, time: Timer): Iterable<Uint8Array> => ({
+  [Symbol.iterator]: () => {
+    const iterator = pieces[Symbol.iterator]()
+    return {
+      next: () => time("a snapshot step", () => iterator.next()),
+      return: () => iterator.return?.() ?? { done: true, value: undefined }
+    }
+  }
+})
+
+const timedRestoration = (restoration: Restoration, time: Timer): Restoration => ({
+  add: (piece) => time("a restore step", () => restoration.add(piece)),
+  step: () => time("a restore step", () => restoration.step?.() ?? false),
+  finish: () => time("a restore step", () => restoration.finish())
+})

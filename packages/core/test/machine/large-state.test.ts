@@ -1,0 +1,171 @@
+/** A large state in nodes and remote clients. Work is counted: each check of a value takes 1/100 ms of the node's clock. */
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { assert, it } from "@effect/vitest"
+import { Clock, Effect, Fiber, HashMap, Layer, Logger, Schema, Stream } from "effect"
+import * as RaftStorage from "../../src/RaftStorage.ts"
+import * as RaftTransport from "../../src/RaftTransport.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
+import * as RemoteState from "../../src/internal/machine/RemoteState.ts"
+import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
+import { stepUnits } from "../../src/internal/machine/StateShape.ts"
+
+const size = 4 * stepUnits
+
+let work = 0
+const spend = <A>(millis: number, result: A): A => {
+  work += 100 * millis
+  return result
+}
+
+class Big extends StateMachine.Service<Big>()("test/Big", {
+  state: Schema.HashMap(Schema.Int, Schema.Int.check(Schema.makeFilter(() => void work++))),
+  initial: HashMap.empty(),
+  commands: {
+    Fill: {
+      payload: { count: Schema.Int },
+      apply: (_, { count }) => ({
+        state: HashMap.fromIterable(Array.from({ length: count }, (_, n) => [n, n]))
+      })
+    },
+    Set: {
+      payload: { key: Schema.Int },
+      apply: (state, { key }) => ({ state: HashMap.set(state, key, -1) })
+    },
+    Wait: { payload: { millis: Schema.Int }, apply: (state, { millis }) => spend(millis, { state }) }
+  },
+  queries: { Size: { success: Schema.Int, read: (state) => spend(200, HashMap.size(state)) } }
+}) {}
+
+const withWork = (clock: Clock.Clock): Clock.Clock =>
+  Object.assign(Object.create(clock) as Clock.Clock, {
+    monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(work) * 10_000n
+  })
+
+const oneNode = Big.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false }).pipe(
+  Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
+)
+
+/** Runs `effect`, and fails if one turn of the event loop does the work of more than a few steps. */
+const inSmallTurns = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {
+  const [began, fiber] = [work, yield* Effect.forkChild(effect)]
+  while (fiber.pollUnsafe() === undefined) {
+    const before = work
+    yield* Effect.yieldNow
+    assert.isBelow(work - before, size)
+  }
+  const result = yield* Fiber.join(fiber)
+  assert.isAtLeast(work - began, size)
+  return result
+})
+
+it.live("neither the node nor the client blocks for state() and changes()", () =>
+  Effect.gen(function* () {
+    const client = Big.fromChannel((yield* Big.Node).channel)
+    yield* client.Fill({ count: size })
+    assert.strictEqual(HashMap.size(yield* inSmallTurns(client.state())), size)
+    const [first] = yield* inSmallTurns(Stream.runCollect(Stream.take(client.changes(), 1)))
+    assert.strictEqual(HashMap.size(first!.state), size)
+  }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWork))
+)
+
+it.effect("a snapshot is taken, sent and restored, and the digests agree", () =>
+  Effect.gen(function* () {
+    const config = {
+      snapshotEveryEntries: 5,
+      snapshotTrailingEntries: 0,
+      consistencyCheckInterval: "1 second"
+    } as const
+    const cluster = yield* RaftTest.make(Big, { size: 3, seed: "1", config })
+    yield* cluster.stop("n3")
+    yield* cluster.client.Fill({ count: stepUnits })
+    for (let key = 0; key < 8; key++) yield* cluster.client.Set({ key })
+    yield* cluster.advance("1 second")
+    yield* cluster.start("n3")
+    yield* cluster.advance("2 seconds")
+    yield* cluster.client.Set({ key: -1 })
+    yield* cluster.advance("1 second")
+    assert.strictEqual(HashMap.size(yield* cluster.at("n3").state({ consistency: "stale" })), stepUnits + 1)
+  })
+)
+
+it.live("a client whose connection breaks within a state gets a whole one from the next node", () =>
+  Effect.gen(function* () {
+    const [big, { channel }] = [yield* Big, yield* Big.Node]
+    yield* big.Fill({ count: size })
+    const subscribe: typeof channel.subscribe = (options) =>
+      Stream.concat(
+        Stream.take(channel.subscribe(options), 2),
+        Stream.unwrap(Effect.as(big.Fill({ count: stepUnits }), channel.subscribe(options)))
+      )
+    const [first] = yield* Stream.runCollect(
+      Stream.take(Big.fromChannel({ ...channel, subscribe }).changes(), 1)
+    )
+    assert.strictEqual(HashMap.size(first!.state), stepUnits)
+  }).pipe(Effect.provide(oneNode))
+)
+
+const { machine } = Big.internals
+
+const startCopy = () => {
+  const instance = machine.make()
+  let index = 0
+  const apply = (command: object) => {
+    const meta = { term: 1, timestampMillis: 0, termStartMillis: 0, uptimeMillis: 0, machineVersion: 0 }
+    instance.apply(command as never, { ...meta, index: ++index } as never)
+  }
+  apply({ _tag: "Fill", count: stepUnits })
+  return { apply, instance }
+}
+
+const drain = (next: () => Uint8Array | undefined) => {
+  const items = []
+  for (let bytes = next(); bytes !== undefined; bytes = next()) items.push(RemoteState.item.decode(bytes))
+  return items
+}
+
+it("commands that are applied while a state is sent follow it, also when the history has dropped them", () => {
+  const { apply, instance } = startCopy()
+  const request = RemoteStreams.request.encode({ _tag: "Changes", after: -1, hasState: false, version: 0 })
+  const { next } = instance.subscribe!(request, () => {})
+  assert.isDefined(next())
+  for (let key = 0; key < 2500; key++) apply({ _tag: "Set", key })
+  const items = drain(next)
+  assert.isFalse(items.some(({ piece }) => piece?.isFirst))
+  assert.deepStrictEqual(
+    items.flatMap(({ commands }) => commands.map(({ meta }): number => meta.index)),
+    Array.from({ length: 2500 }, (_, n) => n + 2)
+  )
+})
+
+it("a node that is behind sends the state when it has reached the entry, also one without a change", () => {
+  const { instance } = startCopy()
+  let isReady = false
+  const request = RemoteStreams.request.encode({ _tag: "State", index: 2 })
+  const { next } = instance.subscribe!(request, () => (isReady = true))
+  assert.isUndefined(next())
+  instance.onEntry!(2 as never)
+  assert.isTrue(isReady)
+  assert.isTrue(drain(next).at(-1)?.piece?.isLast)
+})
+
+it.live("a handler that blocks for a fifth of the election timeout is logged by name, once a minute", () => {
+  const warnings: Array<string> = []
+  const logger = Logger.make(({ logLevel, message }) => logLevel === "Warn" && warnings.push(String(message)))
+  return Effect.gen(function* () {
+    const big = yield* Big
+    for (const millis of [0, 100, 100]) yield* big.Wait({ millis })
+    yield* big.Size()
+    work += 100 * 60_000
+    yield* big.Wait({ millis: 100 })
+    yield* Effect.yieldNow
+    assert.deepStrictEqual(
+      warnings.flatMap(
+        (warning) => /^test.Big: (\w+) blocked the event loop for \d{3,} ms/.exec(warning)?.slice(1) ?? []
+      ),
+      ["Wait", "Size", "Wait"]
+    )
+  }).pipe(
+    Effect.provide(Layer.provide(oneNode, Logger.layer([logger]))),
+    Effect.updateService(Clock.Clock, withWork)
+  )
+})
