@@ -84,7 +84,10 @@ export interface Class<Self, Name extends string, State, Command, Methods> exten
   ) => Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError, RaftTransport | RaftStorage>
   /** Connects to a cluster over the transport that it is provided with. `NodeRaft.layerClient` provides TCP. */
   readonly layerClient: (options: ClientOptions) => Layer.Layer<Self, InvalidOptions, RaftClientTransport>
-  /** The state machine alone, without a cluster, for tests of code that uses it. Works with any clock. */
+  /**
+   * The state machine alone, without a cluster, for tests of code that uses it. Works with any clock. A call dies if its
+   * handler reads a clock, takes a random number, mutates the state or returns one that the Schema refuses.
+   */
   readonly layerMemory: Layer.Layer<Self>
   /** The methods over a protocol of your own; see {@link Channel}. */
   readonly fromChannel: (channel: Channel) => Methods

@@ -42,7 +42,7 @@ export { addToSummary, emptySummary, type Summary } from "./internal/simulation/
  * @category models
  * @since 0.1.0
  */
-export interface Options<Machine> {
+export interface Options<Machine, State> {
   /** The number of members, with the ids n1, n2, … Default: 3. */
   readonly size?: number | undefined
   /** The number of further nodes, which wait to be added at the address `memory:<id>`. Default: 0. */
@@ -57,6 +57,8 @@ export interface Options<Machine> {
   readonly disk?: FaultyDisk | undefined
   /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
   readonly trace?: boolean | undefined
+  /** Checked on every node after every command. The test fails if it returns `false` or throws. */
+  readonly invariant?: ((state: State) => boolean | void) | undefined
   /** An earlier version of the state machine, which the nodes run until {@link Cluster.deploy}. */
   readonly startWith?: Machine | undefined
 }
@@ -151,8 +153,10 @@ interface Within {
 }
 
 /**
- * Starts a cluster that runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. If a safety
- * property is violated, or two nodes give different replies, the current call dies with the seed and the last events.
+ * Starts a cluster that runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. The current call
+ * dies, with the seed and the last events, if a safety property or the `invariant` is violated, if two nodes differ, or if
+ * a handler reads a clock, takes a random number, mutates the state or returns one that its Schema refuses. When the scope
+ * closes, the states of all nodes are compared.
  *
  * @example
  * ```ts
@@ -182,13 +186,21 @@ interface Within {
  */
 export const make = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
-  options: Options<Version<NoInfer<Name>>> = {}
+  options: Options<Version<NoInfer<Name>>, NoInfer<State>> = {}
 ): Effect.Effect<Cluster<State, Command, Methods>, StartError, Scope.Scope> =>
   Effect.gen(function* () {
-    const { disk, seed = "1", size = 3, spares = 0, startWith = machine, trace = true } = options
+    const { disk, invariant, seed = "1", size = 3, spares = 0, startWith = machine, trace = true } = options
     const deployed = new Map<string, Version>()
     const config = yield* toConfig(options.config)
-    const settings = { size, spares, seed, trace, config, network: LinkFaults.resolve(options.network ?? {}) }
+    const settings = {
+      invariant,
+      size,
+      spares,
+      seed,
+      trace,
+      config,
+      network: LinkFaults.resolve(options.network ?? {})
+    }
     const cluster = yield* MachineCluster.make(
       machine,
       disk === undefined ? settings : { ...settings, disk },

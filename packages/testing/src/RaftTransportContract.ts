@@ -220,6 +220,29 @@ const requirements: ReadonlyArray<Requirement> = [
     })
   },
   {
+    // Founders learn each other's identity from introductions, so without them no cluster is ever created.
+    name: "peers receive each other's introductions before any message, and again after reintroduce",
+    test: Effect.fnUntraced(function* (site) {
+      const { a: one, b: other } = yield* pair(site)
+      for (const [from, to] of [
+        [one, other],
+        [other, one]
+      ] as const) {
+        yield* expect(
+          to.introductionOf(from.id) === `${from.id} to ${to.id}, number 0`,
+          `${to.id} got a message of ${from.id}, but onIntroduced did not get what its introduce had returned`
+        )
+        yield* from.changeIntroduction
+        yield* send(from, to.id, numbered(1))
+        yield* to.receive(from.id)
+        yield* expect(
+          to.introductionOf(from.id) === `${from.id} to ${to.id}, number 1`,
+          `${to.id} got a message that ${from.id} sent after reintroduce, but not the new introduction`
+        )
+      }
+    })
+  },
+  {
     name: "nodes of another cluster or group are not reached",
     test: Effect.fnUntraced(function* (site) {
       const elsewhere: ReadonlyArray<Partial<EndpointOptions>> = [

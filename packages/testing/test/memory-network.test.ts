@@ -56,6 +56,19 @@ describe("MemoryTransport", () => {
   const network = Effect.map(MemoryTransport.make, (transport) => Effect.succeed({ transport, address: "" }))
   for (const { name, run } of RaftTransportContract.cases(network)) it.effect(name, () => run)
 
+  it.effect("without introductions, with which it could not form a cluster, fails the contract", () =>
+    Effect.gen(function* () {
+      const without = Effect.map(MemoryTransport.make, ({ open }) => {
+        const transport: { readonly open: typeof open } = {
+          open: ({ handler: { onIntroduced: _, ...handler }, ...options }) => open({ ...options, handler })
+        }
+        return Effect.succeed({ transport, address: "" })
+      })
+      const all = Effect.forEach(RaftTransportContract.cases(without), ({ run }) => run)
+      assert.include((yield* Effect.flip(all)).message, "onIntroduced did not get")
+    })
+  )
+
   it.effect("delivers a message immediately, and reports when it cannot", () =>
     Effect.gen(function* () {
       const transport = yield* MemoryTransport.make

@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as StateMachine from "../../src/StateMachine.ts"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 
 interface List {
   readonly next: List | null
@@ -82,11 +83,12 @@ describe("a state machine", () => {
   it.effect("writes no snapshot that it could not read, and keeps its log instead", () =>
     Effect.gen(function* () {
       const config = { snapshotEveryEntries: 100, snapshotTrailingEntries: 0 }
-      const cluster = yield* RaftTest.make(Values, { size: 1, seed: "1", config })
-      for (let i = 0; i < 600; i++) yield* cluster.client.Nest()
-      yield* cluster.client.Add()
+      // Without the checks of `RaftTest`, which would report the command.
+      const cluster = yield* TestCluster.make(Values.internals, { size: 1, seed: "1", config })
+      for (let i = 0; i < 600; i++) yield* cluster.propose({ _tag: "Nest" })
+      yield* cluster.propose({ _tag: "Add" })
       yield* cluster.restart(cluster.nodeIds[0]!)
-      assert.strictEqual((yield* cluster.client.state()).count, 1)
+      assert.deepInclude(yield* cluster.read(({ state }) => state), { count: 1 })
     })
   )
 

@@ -73,6 +73,8 @@ export interface Implementation {
   readonly machine: RemoteMachine<Tagged, Reply, History<unknown>, Tagged, Uint8Array>
   readonly definition: AnyDefinition
   readonly version: number
+  /** Whether the state has a Schema in all versions. */
+  readonly isImmutable: boolean
   readonly variants: Readonly<Record<"command" | "query" | "stream", Variants.Variants>>
   /** The implementation of this version or an earlier one. Throws for a later one. */
   readonly at: (version: number) => Implementation
@@ -208,6 +210,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   const implementation: Implementation = {
     definition,
     version,
+    isImmutable: stateSchema !== undefined && previous?.isImmutable !== false,
     variants,
     at,
     stateOf,

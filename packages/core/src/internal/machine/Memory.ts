@@ -15,21 +15,31 @@ import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as Replica from "../node/Replica.ts"
 import * as Changes from "./Changes.ts"
 import { tryCommand, tryQuery } from "./Channel.ts"
+import * as HandlerChecks from "./HandlerChecks.ts"
 import type { History } from "./History.ts"
 import type { Implementation, Reply } from "./Implementation.ts"
 import { type Access, localQueries } from "./Methods.ts"
 
-/** Creates the replica, with the default limits of a node. Tokens have no effect. */
+/** Creates the replica, with the default limits of a node. Tokens have no effect. A mistake of a handler is a defect. */
 export const make = Effect.fnUntraced(function* (implementation: Implementation): Effect.fn.Return<Access> {
-  const { command: codec, reply: replyCodec } = implementation.machine
-  const replica = Replica.make(implementation.machine)
+  const { machine } = implementation
+  const { command: codec, reply: replyCodec } = machine
+  const mistakes: Array<string> = []
+  const checks = {
+    machineName: machine.name,
+    isImmutable: implementation.isImmutable,
+    onMistake: (message: string) => void mistakes.push(message)
+  }
+  const replica = Replica.make({ ...machine, make: () => HandlerChecks.around(machine.make(), checks) })
   const { maxCommandBytes: maxBytes } = ResolvedConfig.make({})
   let last = LogIndex.zero
   // A clock may be set back, but not the log's time.
   let timestampMillis = (yield* DateTime.now).epochMilliseconds
   const apply = (entry: Pick<LogEntry, "kind" | "payload">) => {
     last = LogIndex.plus(last, 1)
-    return replica.apply({ ...entry, timestampMillis, index: last, term: Term.next(Term.zero) })
+    const result = replica.apply({ ...entry, timestampMillis, index: last, term: Term.next(Term.zero) })
+    if (mistakes.length > 0) throw new Error(mistakes.splice(0)[0])
+    return result
   }
   const read = <A>(f: (history: History<unknown>) => A) => Effect.sync(() => f(replica.view()))
   const { version } = implementation

@@ -19,6 +19,7 @@ import type { RaftNode } from "@effect-raft/core/RaftNode"
 import type { Class } from "@effect-raft/core/StateMachine"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as TestCluster from "./TestCluster.ts"
+import * as MachineChecks from "../invariants/MachineChecks.ts"
 
 type Low = TestCluster.Cluster<Tagged, Reply, History<unknown>>
 
@@ -40,13 +41,14 @@ export interface MachineCluster<State, Command, Methods> extends Omit<Low, "prop
 /** Starts a cluster that runs until the scope closes; see `TestCluster.make`. */
 export const make = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
-  options: TestCluster.Options,
+  options: TestCluster.Options & Pick<MachineChecks.Options<State>, "invariant">,
   programOf: (nodeId: NodeId) => Pick<Class<unknown, Name, unknown, unknown, unknown>, "internals"> = () =>
     machine
 ): Effect.Effect<MachineCluster<State, Command, Methods>, Raft.RaftStartError, Scope.Scope> =>
   Effect.gen(function* () {
     const { internals } = machine
-    const cluster = yield* TestCluster.make(internals, options, (nodeId) => programOf(nodeId).internals)
+    const program = MachineChecks.make(internals, { invariant: options.invariant, mustNotThrow: false })
+    const cluster = yield* TestCluster.make(program, options, (nodeId) => programOf(nodeId).internals)
     const raftOf = (nodeId: NodeId) =>
       programOf(nodeId) === machine
         ? cluster.raft(nodeId)
@@ -63,7 +65,11 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     }
     // Closing a session takes time, which passes only if the test advances it.
     const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
-      Effect.ignore(cluster.drive(Scope.close(opened, Exit.void)))
+      Effect.gen(function* () {
+        const closing = yield* Effect.forkChild(Scope.close(opened, Exit.void), { startImmediately: true })
+        // Also after a violation, which each step reports, and which the cluster reports when it closes.
+        while (closing.pollUnsafe() === undefined) yield* Effect.exit(cluster.advance(5))
+      })
     )
     const client = yield* Scope.provide(internals.methodsAt(serving), scope)
     const each = new Map<NodeId, Methods>()

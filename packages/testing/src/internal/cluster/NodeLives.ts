@@ -17,7 +17,7 @@ import type { NodeId } from "@effect-raft/core/Identity"
 
 export interface Options<Command, Reply, View> {
   /** The version of the state machine that a node uses from its next start. */
-  readonly programOf: (nodeId: NodeId) => { readonly machine: Machine<Command, Reply, View> }
+  readonly machineOf: (nodeId: NodeId) => Machine<Command, Reply, View>
   readonly nodeIds: ReadonlyArray<NodeId>
   /** Called at each start. */
   readonly optionsOf: (nodeId: NodeId) => Raft.Options
@@ -40,7 +40,7 @@ export interface NodeLives<Command, Reply, View> {
 export const make = <Command, Reply, View>(
   options: Options<Command, Reply, View>
 ): NodeLives<Command, Reply, View> => {
-  const { clockOf, environment, nodeIds, optionsOf, programOf, seed } = options
+  const { clockOf, environment, nodeIds, optionsOf, machineOf, seed } = options
   const running = new Map<NodeId, Scope.Closeable>()
   const starting = new Set<NodeId>()
   const starts = new Map<NodeId, number>()
@@ -59,7 +59,7 @@ export const make = <Command, Reply, View>(
       const count = (starts.get(nodeId) ?? 0) + 1
       starts.set(nodeId, count)
       const nodeScope = yield* Scope.make()
-      const node = Layer.effect(Handle, Raft.make(programOf(nodeId).machine, optionsOf(nodeId)))
+      const node = Layer.effect(Handle, Raft.make(machineOf(nodeId), optionsOf(nodeId)))
       const context = yield* Layer.buildWithScope(
         Layer.fresh(Layer.provide(node, environment)),
         nodeScope

@@ -46,6 +46,7 @@ import * as MemoryNetwork from "../network/MemoryNetwork.ts"
 import * as NodeLives from "./NodeLives.ts"
 import { NodeObserver } from "./NodeObserver.ts"
 import { TraceLog } from "./TraceLog.ts"
+import type { Instance } from "@effect-raft/core/unstable"
 
 /**
  * An awaited condition did not hold in time.
@@ -59,6 +60,19 @@ export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
 }) {
   override get message() {
     return `${this.what}: not within ${this.withinMillis} ms`
+  }
+}
+
+/** A state machine, and the checks of it that each cluster makes anew. */
+export interface Program<Command, Reply, View> {
+  readonly machine: Machine<Command, Reply, View>
+  readonly checks?: (violate: (violation: Violation) => void) => {
+    readonly around: (
+      instance: Instance<Command, Reply, View>,
+      nodeId: NodeId
+    ) => Instance<Command, Reply, View>
+    /** Called when the test ends, after the running nodes have had time to catch up. */
+    readonly atEnd: () => void
   }
 }
 
@@ -175,7 +189,7 @@ export interface Cluster<Command, Reply, View> {
  * uses from its next start; all versions have the same name.
  */
 export const make = <Command, Reply, View>(
-  machine: { readonly machine: Machine<Command, Reply, View> },
+  machine: Program<Command, Reply, View>,
   options: Options,
   programOf: (nodeId: NodeId) => { readonly machine: Machine<Command, Reply, View> } = () => machine
 ): Effect.Effect<Cluster<Command, Reply, View>, Raft.RaftStartError, Scope.Scope> =>
@@ -217,6 +231,7 @@ export const make = <Command, Reply, View>(
     const compare = Divergence.tracerOf(machine.machine, (found) =>
       invariants.violate(new Violation("Divergence", found.nodeId, found.message))
     )
+    const checks = machine.checks?.((violation) => invariants.violate(violation))
     const observer = new NodeObserver()
 
     // --- nodes ------------------------------------------------------------------------------------
@@ -233,7 +248,12 @@ export const make = <Command, Reply, View>(
     }
 
     const { close, handleOf, isRunning, isStarting, start } = NodeLives.make({
-      programOf,
+      machineOf: (nodeId) => {
+        const running = programOf(nodeId).machine
+        return checks === undefined
+          ? running
+          : { ...running, make: () => checks.around(running.make(), nodeId) }
+      },
       nodeIds,
       optionsOf: (nodeId) => ({
         nodeId,
@@ -353,11 +373,19 @@ export const make = <Command, Reply, View>(
       )
     }
     if (options.startDown !== true) yield* Effect.forEach(nodeIds, start, { discard: true })
-    yield* Effect.addFinalizer(() =>
-      Effect.andThen(
-        Effect.forEach(nodeIds, (nodeId) => close(nodeId, powerLost), { discard: true }),
-        check
-      )
+    /** Followers learn of the last commit with the next heartbeat. One that is cut off is compared as far as it got. */
+    const compareStates = Effect.gen(function* () {
+      const lags = () => new Set(up().map((nodeId) => observer.appliedIndexOf(nodeId))).size > 1
+      const heartbeatMillis = options.config?.heartbeatIntervalMillis ?? 100
+      for (let waits = 0; waits < 3 && lags(); waits++) yield* advance(heartbeatMillis)
+      checks?.atEnd()
+    })
+    yield* Effect.addFinalizer((exit) =>
+      Effect.gen(function* () {
+        if (checks !== undefined && Exit.isSuccess(exit)) yield* compareStates
+        yield* Effect.forEach(nodeIds, (nodeId) => close(nodeId, powerLost), { discard: true })
+        yield* check
+      })
     )
 
     return {

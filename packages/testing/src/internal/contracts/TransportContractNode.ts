@@ -65,6 +65,10 @@ export interface Node extends Endpoint {
   readonly finds: (peer: NodeId) => Effect.Effect<void>
   /** Waits until the peer is reported lost. */
   readonly loses: (peer: NodeId) => Effect.Effect<void>
+  /** The last introduction that has arrived from `from`. */
+  readonly introductionOf: (from: NodeId) => string | undefined
+  /** Makes another introduction, and asks the transport to send it. */
+  readonly changeIntroduction: Effect.Effect<void>
   readonly close: Effect.Effect<void>
 }
 
@@ -84,6 +88,8 @@ export const open = Effect.fnUntraced(function* (
   const finds = yield* Queue.dropping<NodeId>(maxInbox)
   const losses = yield* Queue.dropping<NodeId>(maxInbox)
   const senders = new Set<NodeId>()
+  const introductions = new Map<NodeId, string>()
+  let changes = 0
   const endpoint = yield* site.transport
     .open({
       clusterName: ClusterName.make("contract"),
@@ -95,6 +101,8 @@ export const open = Effect.fnUntraced(function* (
           senders.add(from)
           if (!isProbe(message)) Queue.offerUnsafe(inbox, { from, message })
         },
+        introduce: (peer) => `${id} to ${peer}, number ${changes}`,
+        onIntroduced: (peer, introduction) => void introductions.set(peer, introduction),
         onPeerFound: (peer) => Queue.offerUnsafe(finds, peer),
         onPeerLost: (peer) => Queue.offerUnsafe(losses, peer)
       },
@@ -114,6 +122,11 @@ export const open = Effect.fnUntraced(function* (
     hasReceivedFrom: (from) => senders.has(from),
     finds: (peer) => untilTaken(finds, peer),
     loses: (peer) => untilTaken(losses, peer),
+    introductionOf: (from) => introductions.get(from),
+    changeIntroduction: Effect.suspend(() => {
+      changes += 1
+      return endpoint.reintroduce
+    }),
     close: Scope.close(scope, Exit.void)
   }
   return node

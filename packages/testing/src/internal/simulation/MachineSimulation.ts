@@ -12,6 +12,7 @@ import type { Dice } from "../network/LinkFaults.ts"
 import * as Simulate from "./Simulate.ts"
 import type * as Simulation from "./Simulation.ts"
 import type * as Untyped from "./Workload.ts"
+import * as MachineChecks from "../invariants/MachineChecks.ts"
 
 /**
  * A linearizable read of the state. `label` tells the `check` of a workload what was read.
@@ -83,6 +84,8 @@ export type Streams<Methods> = {
 export interface Workload<State, Command, Methods = unknown> {
   /** Returns the next command, or a function that reads the state. The checks find more if the commands differ. */
   readonly next: (turn: Turn<State, Command>) => Command | Read<State>
+  /** Checked on every node after every command. The run fails if it returns `false` or throws. */
+  readonly invariant?: (state: State) => boolean | void
   /** Checks all calls at the end of a run. Returns a description of an error, or `undefined`. */
   readonly check?: (history: ReadonlyArray<Call<State, Command>>) => string | undefined
   /**
@@ -171,7 +174,8 @@ export class SimulationFailed extends Error {
 
 /**
  * Runs the machine in whole clusters under random faults, once for each seed, on virtual time. It checks Raft's safety
- * properties, that all nodes give the same replies, that no acknowledged command is lost or applied twice, and the
+ * properties, the handlers as `make` does and that none throws,
+ * that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, and the
  * workload's own checks. Dies with `SimulationFailed` at the first failure; the same seed fails on every machine.
  *
  * @example
@@ -197,9 +201,9 @@ export const simulate = <Self, Name extends string, State, Command, Methods>(
   workload: NoInfer<Workload<State, Command, Methods>>,
   options: NoInfer<SimulateOptions<State, Command>> = {}
 ): Effect.Effect<Simulate.Summary> => {
-  const { toReport, untyped } = adapt(machine, workload)
+  const { program, toReport, untyped } = adapt(machine, workload)
   const { onRun, runs = 100, seed = 1 } = options
-  return Simulate.simulate(machine.internals, untyped, {
+  return Simulate.simulate(program, untyped, {
     ...toNumbers(options),
     seed,
     runs,
@@ -225,8 +229,8 @@ export const simulateSeed = <Self, Name extends string, State, Command, Methods>
   seed: number,
   options: RunOptions = {}
 ): Report<State, Command> => {
-  const { toReport, untyped } = adapt(machine, workload)
-  return toReport(seed, Simulate.runSeed(machine.internals, untyped, seed, toNumbers(options)))
+  const { program, toReport, untyped } = adapt(machine, workload)
+  return toReport(seed, Simulate.runSeed(program, untyped, seed, toNumbers(options)))
 }
 
 const toNumbers = (options: RunOptions) => ({
@@ -249,7 +253,7 @@ type UntypedReport = Simulation.Report<Tagged, View>
 
 const adapt = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
-  { check, next, subscribers }: Workload<State, Command, Methods>
+  { check, invariant, next, subscribers }: Workload<State, Command, Methods>
 ) => {
   const reads = new WeakMap<object, Read<State>>()
 
@@ -303,7 +307,11 @@ const adapt = <Self, Name extends string, State, Command, Methods>(
     history: history.map(toCall)
   })
 
-  return { untyped, toReport }
+  return {
+    program: MachineChecks.make(machine.internals, { invariant, mustNotThrow: true }),
+    untyped,
+    toReport
+  }
 }
 
 const onlyStreams = () => Effect.die(new Error("the subscribers of a simulation may only follow streams"))

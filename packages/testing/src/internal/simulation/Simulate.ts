@@ -5,13 +5,13 @@
  * seed gives the same failure on every machine.
  */
 import * as Effect from "effect/Effect"
-import type { Machine } from "@effect-raft/core/unstable"
 import * as Coverage from "./Coverage.ts"
 import * as DrawPlan from "./DrawPlan.ts"
 import type * as Plan from "./Plan.ts"
 import * as Simulation from "./Simulation.ts"
 import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
 import type { Workload } from "./Workload.ts"
+import type { Program } from "../cluster/TestCluster.ts"
 
 export interface Options<Command, View> extends DrawPlan.Bounds, Simulation.RunOptions {
   /** The first seed; later runs use the following numbers. Default: 1. */
@@ -66,7 +66,7 @@ export class SimulationFailed extends Error {
 
 /** Runs one seed after the other. Dies with {@link SimulationFailed} at the first failure. */
 export const simulate = <Command, Reply, View>(
-  machine: { readonly machine: Machine<Command, Reply, View> },
+  machine: Program<Command, Reply, View>,
   workload: Workload<Command, View>,
   options: Options<Command, View> = {}
 ): Effect.Effect<Summary> =>
@@ -87,7 +87,7 @@ export const simulate = <Command, Reply, View>(
 
 /** Runs one seed. */
 export const runSeed = <Command, Reply, View>(
-  machine: { readonly machine: Machine<Command, Reply, View> },
+  machine: Program<Command, Reply, View>,
   workload: Workload<Command, View>,
   seed: number,
   options: DrawPlan.Bounds & Simulation.RunOptions
@@ -128,7 +128,7 @@ export const addToSummary = (
 })
 
 const explain = <Command, Reply, View>(
-  machine: { readonly machine: Machine<Command, Reply, View> },
+  machine: Program<Command, Reply, View>,
   workload: Workload<Command, View>,
   options: Options<Command, View>,
   seed: number,

@@ -14,7 +14,7 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
 import type * as Scope from "effect/Scope"
-import { type Machine, RaftTrace } from "@effect-raft/core/unstable"
+import { RaftTrace } from "@effect-raft/core/unstable"
 import * as Membership from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { TraceEvent } from "@effect-raft/core/RaftTrace"
@@ -36,6 +36,7 @@ import * as SessionClients from "./SessionClients.ts"
 import * as Subscribers from "./Subscribers.ts"
 import * as VirtualRuntime from "./VirtualRuntime.ts"
 import type { Answer, Completed, Request, Workload } from "./Workload.ts"
+import type { Program } from "../cluster/TestCluster.ts"
 
 /** A property did not hold in a run. */
 export class Failed extends Error {
@@ -85,7 +86,7 @@ const recoveryMillis = 20_000
 
 /** Runs a plan to its end, in one synchronous call. */
 export const run = <Command, Reply, View>(
-  machine: { readonly machine: Machine<Command, Reply, View> },
+  machine: Program<Command, Reply, View>,
   workload: Workload<Command, View>,
   plan: Plan.Plan,
   options: RunOptions = {},
@@ -139,7 +140,7 @@ interface RunState<Command, View> {
 
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
 const simulate = <Command, Reply, View>(
-  machine: { readonly machine: Machine<Command, Reply, View> },
+  machine: Program<Command, Reply, View>,
   workload: Workload<Command, View>,
   plan: Plan.Plan,
   notes: RunState<Command, View>,

@@ -1,0 +1,86 @@
+/**
+ * Finds the mistakes of handlers that would let replicas diverge or fail to snapshot in production, at the command that
+ * makes them. Test layers run their machine with these checks; real nodes do not.
+ */
+import * as Bytes from "effect/Bytes"
+import { messageOf } from "../../RaftError.ts"
+import type { ApplyMeta, Instance } from "../model/Machine.ts"
+import type { Tagged } from "./Codecs.ts"
+import * as Nondeterminism from "./Nondeterminism.ts"
+
+export interface Options {
+  readonly machineName: string
+  /** Whether the state is an immutable value with a Schema. */
+  readonly isImmutable: boolean
+  readonly onMistake: (message: string) => void
+  /** Called after each command whose state was checked in full. */
+  readonly onChecked?: (command: Tagged, meta: ApplyMeta) => void
+}
+
+const alternatives: Record<Nondeterminism.Source["kind"], string> = {
+  time: "Use meta.timestampMillis, the third argument of apply",
+  randomness: "Let the caller put the random value into the payload"
+}
+
+/**
+ * Checking a state means encoding it. Above this size only every second, fourth, … command is checked, so that the cost
+ * per command stays the same.
+ */
+const fullCheckBytes = 16 * 1024
+
+/** The instance, with the checks around its handlers. */
+export const around = <Reply, View>(
+  instance: Instance<Tagged, Reply, View>,
+  { isImmutable, machineName, onChecked, onMistake }: Options
+): Instance<Tagged, Reply, View> => {
+  const deterministic = <A>(handler: string, handle: () => A): A => {
+    const sources: Array<Nondeterminism.Source> = []
+    try {
+      return Nondeterminism.observe(handle, sources)
+    } finally {
+      const [source] = sources
+      if (source !== undefined)
+        onMistake(
+          `${machineName}: ${handler} called ${source.name}(), which differs between nodes. ${alternatives[source.kind]}`
+        )
+    }
+  }
+
+  const bytesOf = (pieces: Iterable<Uint8Array>, problem: string): Uint8Array | undefined => {
+    try {
+      return Bytes.concat(Array.from(pieces))
+    } catch (cause) {
+      onMistake(`${machineName}: ${problem}: ${messageOf(cause).replaceAll(/\s+/g, " ")}`)
+      return undefined
+    }
+  }
+
+  let stride = 1
+  const apply: typeof instance.apply = (command, meta, bytes) => {
+    const handler = `the handler of ${command._tag}`
+    const run = () => deterministic(handler, () => instance.apply(command, meta, bytes))
+    if (!isImmutable || meta.index % stride !== 0) return run()
+    const before = bytesOf(instance.snapshot(), `the Schema refuses the state before ${command._tag}`)
+    // A snapshot is encoded when it is read, so this one will show what has become of the previous state.
+    const previous = instance.snapshot()
+    try {
+      return run()
+    } finally {
+      const mutated = `${handler} changed its state in place. Return a new one, and leave the argument as it is`
+      const again = before && bytesOf(previous, mutated)
+      if (again !== undefined && !Bytes.Equivalence(before!, again)) onMistake(`${machineName}: ${mutated}`)
+      const after = bytesOf(instance.snapshot(), `${handler} returned a state that its Schema refuses`)
+      stride = 2 ** Math.max(0, Math.ceil(Math.log2((after?.byteLength ?? 0) / fullCheckBytes)))
+      onChecked?.(command, meta)
+    }
+  }
+
+  const { upgrade } = instance
+  return {
+    ...instance,
+    apply,
+    ...(upgrade !== undefined && {
+      upgrade: (from, to) => deterministic(`the migration to version ${to}`, () => upgrade(from, to))
+    })
+  }
+}

@@ -1,0 +1,94 @@
+/**
+ * Notices when a handler reads a clock or takes a random number. For test layers only: it replaces global functions while
+ * the handler runs. They return their usual results, so a handler cannot hide the mistake in a `catch`.
+ */
+
+/** What the running handler has used; `undefined` while none runs. */
+let used: Array<Source> | undefined
+
+export interface Source {
+  readonly name: string
+  readonly kind: "time" | "randomness"
+}
+
+type Callable = (...args: Array<unknown>) => unknown
+
+interface Trap {
+  readonly owner: Record<string, unknown>
+  readonly key: string
+  readonly source: Source
+}
+
+const noting = (original: Callable, source: Source): Callable =>
+  new Proxy(original, {
+    apply: (target, self, args: Array<unknown>) => {
+      used?.push(source)
+      return Reflect.apply(target, self, args)
+    },
+    construct: (target, args, newTarget) => {
+      // `new Date(millis)` is deterministic.
+      if (args.length === 0) used?.push(source)
+      return Reflect.construct(target, args, newTarget) as object
+    }
+  })
+
+const trapsOf = (owner: unknown, prefix: string, kind: Source["kind"], keys: ReadonlyArray<string>) =>
+  keys.flatMap((key): ReadonlyArray<Trap> => {
+    const record = owner as Trap["owner"] | undefined
+    return typeof record?.[key] === "function"
+      ? [{ owner: record, key, source: { name: prefix + key, kind } }]
+      : []
+  })
+
+const globals = globalThis as {
+  readonly performance?: object
+  readonly crypto?: object
+  readonly process?: { readonly getBuiltinModule?: (name: string) => unknown }
+}
+
+const prototypeOf = (value: object | undefined): unknown => value && Object.getPrototypeOf(value)
+
+let areNodeFunctionsTrapped = false
+
+/**
+ * A named import of `node:crypto` sees a replacement only after all built-in modules were synchronized, which is too slow
+ * for each command. So these stay replaced.
+ */
+const trapNodeFunctions = (): void => {
+  areNodeFunctionsTrapped = true
+  const builtin = globals.process?.getBuiltinModule
+  if (builtin === undefined) return
+  const keys = ["randomBytes", "randomFillSync", "randomInt", "randomUUID"]
+  for (const { key, owner, source } of trapsOf(builtin("crypto"), "crypto.", "randomness", keys))
+    owner[key] = noting(owner[key] as Callable, source)
+  ;(builtin("module") as { readonly syncBuiltinESMExports?: () => void }).syncBuiltinESMExports?.()
+}
+
+const proxies = new WeakMap<Callable, Callable>()
+
+/** Runs a handler, and adds what it has used to `sources`, also if it throws. */
+export const observe = <A>(handle: () => A, sources: Array<Source>): A => {
+  if (!areNodeFunctionsTrapped) trapNodeFunctions()
+  // Looked up each time, because a test may have installed fake timers.
+  const traps = [
+    ...trapsOf(Date, "Date.", "time", ["now"]),
+    ...trapsOf(globalThis, "new ", "time", ["Date"]),
+    ...trapsOf(prototypeOf(globals.performance), "performance.", "time", ["now"]),
+    ...trapsOf(Math, "Math.", "randomness", ["random"]),
+    ...trapsOf(prototypeOf(globals.crypto), "crypto.", "randomness", ["getRandomValues", "randomUUID"])
+  ]
+  const originals = traps.map(({ key, owner, source }) => {
+    const original = owner[key] as Callable
+    if (!proxies.has(original)) proxies.set(original, noting(original, source))
+    owner[key] = proxies.get(original)
+    return original
+  })
+  const outer = used
+  used = sources
+  try {
+    return handle()
+  } finally {
+    used = outer
+    traps.forEach(({ key, owner }, at) => (owner[key] = originals[at]))
+  }
+}

@@ -1,0 +1,173 @@
+/**
+ * The checks of a `StateMachine` in a test cluster: the mistakes of its handlers, the test's own invariant, and that all
+ * nodes have the same state after the same command.
+ */
+import { messageOf } from "@effect-raft/core/RaftError"
+import type { ApplyMeta, Class } from "@effect-raft/core/StateMachine"
+import {
+  HandlerChecks,
+  type History,
+  type Instance,
+  type Reply,
+  StateDigest,
+  type Tagged
+} from "@effect-raft/core/unstable"
+import type { Program } from "../cluster/TestCluster.ts"
+import * as Difference from "./Difference.ts"
+import { Violation } from "./Invariant.ts"
+
+type Internals = Class<unknown, string, unknown, unknown, unknown>["internals"]
+type Running = Instance<Tagged, Reply, History<unknown>>
+
+export interface Options<State> {
+  readonly invariant?: ((state: State) => boolean | void) | undefined
+  /** Whether a handler that throws fails the test. Otherwise only its call fails. */
+  readonly mustNotThrow: boolean
+}
+
+/** A mistake of the state machine, not of Raft. Its message needs no name of a property. */
+class MachineViolation extends Violation {
+  constructor(property: "Divergence" | "Handler" | "Invariant", nodeId: string, message: string) {
+    super(property, nodeId, message)
+    this.message = message
+  }
+}
+
+/** The state of one node after a command. */
+interface Seen {
+  readonly nodeId: string
+  readonly state: unknown
+}
+
+/** The states after so many commands are kept for nodes that apply them later. */
+const maxKept = 1024
+
+/** The machine with its checks, for `TestCluster.make`. */
+export const make = <State>(
+  internals: Internals,
+  { invariant, mustNotThrow }: Options<State>
+): Program<Tagged, Reply, History<unknown>> => ({
+  machine: internals.machine,
+  checks: (violate) => {
+    const { isImmutable, stateOf } = internals.implementation
+    const { name } = internals.machine
+    const first = new Map<string, Seen>()
+    /** The last command of each node. */
+    const latest = new Map<
+      string,
+      { readonly instance: Running; readonly command: Tagged; readonly index: number }
+    >()
+
+    const after = (command: Tagged, index: number) => `after ${Difference.show(command)} at index ${index}`
+
+    const diverged = (nodeId: string, where: string, what: string) =>
+      violate(
+        new MachineViolation(
+          "Divergence",
+          nodeId,
+          `${name} diverged ${where}: ${what}. apply must depend on nothing but state, payload and meta`
+        )
+      )
+
+    const compare = (one: Seen, other: Seen, where: () => string): void => {
+      const found = Difference.find(one.state, other.state)
+      if (found === undefined) return
+      const { path, values } = found
+      diverged(
+        other.nodeId,
+        where(),
+        `${path} is ${values[0]} on ${one.nodeId} and ${values[1]} on ${other.nodeId}`
+      )
+    }
+
+    const compareWithFirst = (seen: Seen, command: Tagged, { index, term }: ApplyMeta): void => {
+      const key = `${index}/${term}`
+      const earlier = first.get(key)
+      if (earlier !== undefined) return compare(earlier, seen, () => after(command, index))
+      first.set(key, seen)
+      if (first.size > maxKept) first.delete(first.keys().next().value!)
+    }
+
+    const checkInvariant = (nodeId: string, state: State, where: () => string): void => {
+      const broken = (detail: string) =>
+        violate(
+          new MachineViolation(
+            "Invariant",
+            nodeId,
+            `The invariant of ${name} does not hold ${where()}: ${detail}`
+          )
+        )
+      try {
+        if (invariant?.(state) === false) broken(`the state is ${Difference.show(state)}`)
+      } catch (cause) {
+        broken(messageOf(cause))
+      }
+    }
+
+    return {
+      around: (instance, nodeId) => {
+        const onMistake = (message: string) => violate(new MachineViolation("Handler", nodeId, message))
+        const checked = HandlerChecks.around(instance, {
+          machineName: name,
+          isImmutable,
+          onMistake,
+          onChecked: (command, meta) =>
+            compareWithFirst({ nodeId, state: instance.view().state }, command, meta)
+        })
+        return {
+          ...checked,
+          apply: (command, meta, bytes) => {
+            latest.set(nodeId, { instance, command, index: meta.index })
+            try {
+              const reply = checked.apply(command, meta, bytes)
+              if (invariant !== undefined)
+                checkInvariant(nodeId, stateOf(instance.view().current) as State, () =>
+                  after(command, meta.index)
+                )
+              return reply
+            } catch (cause) {
+              if (mustNotThrow && isImmutable)
+                onMistake(
+                  `${name}: the handler threw on ${Difference.show(command)}: ${messageOf(cause)}. Return { error } instead`
+                )
+              throw cause
+            }
+          },
+          restore: (origin) => {
+            const restoration = checked.restore(origin)
+            return {
+              add: restoration.add,
+              finish: () => {
+                restoration.finish()
+                latest.delete(nodeId)
+              }
+            }
+          }
+        }
+      },
+      atEnd: () => {
+        const byPosition = Map.groupBy(
+          latest,
+          ([, { index, instance }]) => `${index}/${instance.view().version}`
+        )
+        for (const [head, ...others] of byPosition.values()) {
+          const [firstId, { command, index, instance }] = head!
+          const where = () => `${after(command, index)}, or earlier`
+          const seenAt = (nodeId: string, running: Running) => ({
+            nodeId,
+            state: isImmutable ? running.view().state : { digest: digestOf(running) }
+          })
+          for (const [nodeId, other] of others)
+            compare(seenAt(firstId, instance), seenAt(nodeId, other.instance), where)
+        }
+      }
+    }
+  }
+})
+
+const digestOf = (instance: Running): number => {
+  const step = instance.digest?.() ?? StateDigest.ofPieces(instance.snapshot())
+  let digest = step()
+  while (digest === undefined) digest = step()
+  return digest
+}
