@@ -210,7 +210,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   const implementation: Implementation = {
     definition,
     version,
-    isImmutable: stateSchema !== undefined && previous?.isImmutable !== false,
+    isImmutable: Instance.isSchema(definition.state) && previous?.isImmutable !== false,
     variants,
     at,
     stateOf,
