@@ -238,3 +238,9 @@ it("a version with another name than the previous one is refused", () => {
     /all versions need the same name/
   )
 })
+
+it("a command names the version that gave it its Schemas, in a format that logs contain", () => {
+  const headerOf = (command: StateMachine.CommandOf<typeof V1>, bytes: number) =>
+    Buffer.from(V1.internals.machine.command.encode(command)).toString("hex", 0, bytes)
+  assert.deepStrictEqual([headerOf({ _tag: "Add", by: 1 }, 4), headerOf({ _tag: "Set", to: 1 }, 12)], ["14aac39d", "1e4521d401000000a39eb128"])
+})
