@@ -55,7 +55,8 @@ export const cases = <Self, Name extends string, State, Command, Methods>(
 ): ReadonlyArray<ContractCase<Command>> =>
   MachineContract.cases.map(({ check, name }) => ({
     name,
-    check: (commands) => check(machine.internals.machine, commands as ReadonlyArray<Tagged>)
+    check: (commands) =>
+      check(MachineContract.newest(machine.internals.machine), commands as ReadonlyArray<Tagged>)
   }))
 
 /**

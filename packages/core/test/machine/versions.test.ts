@@ -1,5 +1,6 @@
 /** Versions of a `StateMachine` side by side. cluster/machine-version.test.ts has the rules for the switch itself. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -231,6 +232,20 @@ it.effect("a Structure is migrated, and restored from a snapshot of either versi
   })
 )
 
+it("the contract checks the newest version", () => {
+  for (const { check } of StateMachineContract.cases(V2)) check([{ _tag: "Push" }, { _tag: "Push" }])
+})
+
+it("a simulation runs the newest version", () => {
+  const firstLine = (lines: ReadonlyArray<string>) => lines[0]
+  const next = ({ last }: { readonly last?: { readonly input: unknown } | undefined }) =>
+    last?.input === firstLine ? ({ _tag: "Push" } as const) : firstLine
+  const { failure, history } = RaftTest.simulateSeed(V2, { next }, 1, { duration: "2 seconds" })
+  assert.isUndefined(failure)
+  const answers = history.flatMap(({ outcome }) => (outcome._tag === "Ok" ? [outcome.output.value] : []))
+  assert.sameMembers([...new Set(answers)], ["0", undefined])
+})
+
 it("a version with another name than the previous one is refused", () => {
   const definition = { previous: V0, state: Schema.Int, migrate: () => 0, commands: {} }
   assert.throws(
@@ -242,5 +257,8 @@ it("a version with another name than the previous one is refused", () => {
 it("a command names the version that gave it its Schemas, in a format that logs contain", () => {
   const headerOf = (command: StateMachine.CommandOf<typeof V1>, bytes: number) =>
     Buffer.from(V1.internals.machine.command.encode(command)).toString("hex", 0, bytes)
-  assert.deepStrictEqual([headerOf({ _tag: "Add", by: 1 }, 4), headerOf({ _tag: "Set", to: 1 }, 12)], ["14aac39d", "1e4521d401000000a39eb128"])
+  assert.deepStrictEqual(
+    [headerOf({ _tag: "Add", by: 1 }, 4), headerOf({ _tag: "Set", to: 1 }, 12)],
+    ["14aac39d", "1e4521d401000000a39eb128"]
+  )
 })

@@ -46,6 +46,23 @@ export const metaAt = (position: number): ApplyMeta => ({
   machineVersion: 0
 })
 
+/** A machine whose copies have switched to its newest version, to which the commands belong. */
+export const newest = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>
+): Machine<Command, Reply, View> => ({
+  ...machine,
+  make: () => {
+    const { version = 0 } = machine
+    const instance = machine.make()
+    instance.upgrade?.(0, version)
+    return {
+      ...instance,
+      apply: (command, meta, bytes) => instance.apply(command, { ...meta, machineVersion: version }, bytes),
+      restore: (origin) => instance.restore({ ...origin, version })
+    }
+  }
+})
+
 /** All requirements. */
 export const cases: ReadonlyArray<Case> = [
   {

@@ -283,7 +283,7 @@ const adapt = <Self, Name extends string, State, Command, Methods>(
       const request = next({ ...turn, last: last && toCall(last) })
       if (typeof request !== "function") return { _tag: "Propose", command: request as Tagged }
       const read = request as Read<State>
-      const query = ({ state }: View) => read(state as State)
+      const query = ({ current }: View) => read(machine.internals.implementation.stateOf(current) as State)
       reads.set(query, read)
       return { _tag: "Read", query }
     },
