@@ -106,6 +106,7 @@ describe("before the switch", () => {
             }
           )
         assert.strictEqual(yield* cluster.drive(remote.Add({ by: 1 })), 1)
+        assert.deepStrictEqual(yield* cluster.drive(remote.state()), { total: 1, note: "migrated" })
       })
     )
 
@@ -240,7 +241,11 @@ it("a simulation runs the newest version", () => {
   const firstLine = (lines: ReadonlyArray<string>) => lines[0]
   const next = ({ last }: { readonly last?: { readonly input: unknown } | undefined }) =>
     last?.input === firstLine ? ({ _tag: "Push" } as const) : firstLine
-  const { failure, history } = RaftTest.simulateSeed(V2, { next }, 1, { duration: "2 seconds" })
+  const { failure, history } = RaftTest.simulateSeed(V2, { next }, 1, {
+    duration: "3 seconds",
+    faults: "none",
+    size: 3
+  })
   assert.isUndefined(failure)
   const answers = history.flatMap(({ outcome }) => (outcome._tag === "Ok" ? [outcome.output.value] : []))
   assert.sameMembers([...new Set(answers)], ["0", undefined])

@@ -24,9 +24,7 @@ export interface AnySchemas {
 }
 
 export const payloadOf = ({ payload = {} }: AnySchemas) =>
-  (Schema.isSchema(payload)
-    ? payload
-    : Schema.Struct(payload as Schema.Struct.Fields)) as unknown as Schema.Struct<
+  (Schema.isSchema(payload) ? payload : Schema.Struct(payload)) as unknown as Schema.Struct<
     Record<string, Schema.Codec<unknown>>
   >
 

@@ -39,7 +39,7 @@ const nameOf = (ast: SchemaAST.AST): string => {
       return typeof ast.literal === "string" ? JSON.stringify(ast.literal) : String(ast.literal)
     case "Enum":
       return `Enum(${ast.enums
-        .map(([, value]) => value)
+        .map(([, value]) => `${value}`)
         .toSorted()
         .join(", ")})`
     case "Objects":
