@@ -28,6 +28,8 @@ const makeCluster = Effect.gen(function* () {
   const root = yield* temporaryDirectory
   const [members, clients, http] = yield* Effect.all([addresses, addresses, addresses])
   const running = new Map<Id, ChildProcess>()
+  // Most of the time of a start goes into compiling.
+  const env = { ...process.env, NODE_COMPILE_CACHE: join(root, "cache") }
   let output = ""
   const stop = (nodeId: Id) =>
     Effect.promise(async () => {
@@ -59,11 +61,11 @@ const makeCluster = Effect.gen(function* () {
       http: http[nodeId],
       config
     }
-    const child = spawn(process.execPath, [
-      join(import.meta.dirname, "node.ts"),
-      `${version}`,
-      JSON.stringify(options)
-    ])
+    const child = spawn(
+      process.execPath,
+      [join(import.meta.dirname, "node.ts"), `${version}`, JSON.stringify(options)],
+      { env }
+    )
     for (const stream of [child.stdout, child.stderr])
       stream.on("data", (chunk: Buffer) => (output += chunk.toString()))
     running.set(nodeId, child)
