@@ -84,7 +84,7 @@ it.live(
   () =>
     Effect.gen(function* () {
       const { admin, deploy, endpoints, metric, output, stop, until } = yield* makeCluster
-      yield* Effect.forEach(nodeIds, (nodeId) => deploy(nodeId, 0), { concurrency: 3 })
+      yield* Effect.forEach(nodeIds, (nodeId) => deploy(nodeId, nodeId === "n2" ? 1 : 0), { concurrency: 3 })
       const old = Context.get(yield* Layer.build(NodeRaft.layerClient(SeatsV0, { endpoints })), SeatsV0)
       const current = Context.get(yield* Layer.build(NodeRaft.layerClient(Seats, { endpoints })), Seats)
       let sold = 0
@@ -107,17 +107,17 @@ it.live(
         yield* sell
       })
 
-      // An old leader sends a snapshot to a new binary, which then leads and sends one to an old binary.
+      // An old leader sends a snapshot to a node that was upgraded.
+      yield* admin.transferLeadership({ to: "n1" })
       yield* catchUpBySnapshot("n3", 1)
-      yield* admin.transferLeadership({ to: "n3" })
-      yield* catchUpBySnapshot("n2", 0)
       assert.strictEqual((yield* Effect.flip(current.Refund({ seat: 0 }))).reason._tag, "VersionNotActive")
 
-      // The rollback reads the snapshots that the new binary has written.
-      yield* deploy("n3", 0)
-      yield* sell
+      // A node that is rolled back reads what the new binary has written, and gets a snapshot from a new leader.
+      yield* admin.transferLeadership({ to: "n3" })
+      yield* catchUpBySnapshot("n2", 0)
 
-      for (const nodeId of nodeIds) yield* deploy(nodeId, 1)
+      yield* deploy("n2", 1)
+      yield* deploy("n1", 1)
       yield* Effect.retry(current.Refund({ seat: 0 }), {
         while: ({ reason }) => reason._tag === "VersionNotActive",
         times: 10
