@@ -211,8 +211,9 @@ const nodeOf = (
     const { meta, pieces } = yield* raft.snapshot
     const takenAtMillis = yield* Clock.currentTimeMillis
     const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis, snapshot: meta }
-    // One piece at a time, because all of them together are as large as the state.
-    const bytes = Backup.encode(header, Stream.fromIterable(pieces, { chunkSize: 1 }))
+    // One piece at a time, because all of them together are as large as the state, and take long to encode.
+    const inTurns = Stream.tap(Stream.fromIterable(pieces, { chunkSize: 1 }), () => Effect.yieldNow)
+    const bytes = Backup.encode(header, inTurns)
     return { header, bytes: Stream.provide(bytes, Digest.layerWebCrypto) }
   }),
   outdated: raft.outdated,

@@ -18,7 +18,7 @@ const spend = <A>(millis: number, result: A): A => {
 }
 
 class Big extends StateMachine.Service<Big>()("test/Big", {
-  state: Schema.HashMap(Schema.Int, Schema.Int.check(Schema.makeFilter(() => void work++))),
+  state: Schema.HashMap(Schema.Int, Schema.Int.check(Schema.makeFilter(() => ++work > 0))),
   initial: HashMap.empty(),
   commands: {
     Fill: {
@@ -58,13 +58,14 @@ const inSmallTurns = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect
   return result
 })
 
-it.live("neither the node nor the client blocks for state() and changes()", () =>
+it.live("neither the node nor the client blocks for state(), changes() or a backup", () =>
   Effect.gen(function* () {
     const client = Big.fromChannel((yield* Big.Node).channel)
     yield* client.Fill({ count: size })
     assert.strictEqual(HashMap.size(yield* inSmallTurns(client.state())), size)
     const [first] = yield* inSmallTurns(Stream.runCollect(Stream.take(client.changes(), 1)))
     assert.strictEqual(HashMap.size(first!.state), size)
+    yield* inSmallTurns(Stream.runDrain((yield* (yield* Big.Node).backup).bytes))
   }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWork))
 )
 

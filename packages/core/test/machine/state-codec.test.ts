@@ -78,7 +78,7 @@ describe("generated states", () => {
 
 describe("a large state is worked on in small steps", () => {
   let work = 0
-  const Counted = Schema.Int.check(Schema.makeFilter(() => void work++))
+  const Counted = Schema.Int.check(Schema.makeFilter(() => ++work > 0))
   const numbers = times(3 * stepUnits, (n) => n)
   const map = HashMap.fromIterable(numbers.entries())
   const Numbers = Schema.HashMap(Schema.Int, Counted)
@@ -93,7 +93,7 @@ describe("a large state is worked on in small steps", () => {
   })
 
   const check = <A, E>(name: string, schema: Schema.Codec<A, E>, state: A) =>
-    it(name, () => {
+    it(`in this container: ${name}`, () => {
       const codec = StateCodec.make(schema)
       const [pieces, decoder] = [codec.encode(state)[Symbol.iterator](), codec.decoder()]
       const expectSmall = (step: () => boolean) => {
@@ -105,9 +105,9 @@ describe("a large state is worked on in small steps", () => {
         }
       }
       expectSmall(() => {
-        const { done, value } = pieces.next()
-        if (done !== true) decoder.add(value)
-        return done !== true
+        const next = pieces.next()
+        if (next.done !== true) decoder.add(next.value)
+        return next.done !== true
       })
       expectSmall(decoder.step)
       work = 0

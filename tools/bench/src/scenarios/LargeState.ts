@@ -95,7 +95,9 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
   const probe = (member: Member.Member) =>
     Effect.tap(member.probe, (figures) => Effect.sync(() => note(figures)))
   const probeAll = Effect.forEach(members, probe)
-  const term = Math.max(...(yield* probeAll).map((figures) => figures["term"] ?? 0))
+  /** Reported at the end, so that all phases are measured. */
+  const problems: Array<string> = []
+  let term = Math.max(...(yield* probeAll).map((figures) => figures["term"] ?? 0))
 
   const write = Effect.fnUntraced(function* (from: number, count: number) {
     const users = Array.from({ length: count }, (_, n) => `user-${from + n}@example.org`)
@@ -124,8 +126,9 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
       clientBlockCpuMillis: clientBlocks().blockCpuMillis
     })
     yield* bench.report({ subject: "effect-raft", case: { what }, round: 1, figures: worst })
-    if (worst["term"] !== term) return yield* fail(`There was an election during: ${what}`)
-    if (worst["differences"] !== 0) return yield* fail(`The digests differed during: ${what}`)
+    if (worst["term"]! > term) problems.push(`There was an election during: ${what}`)
+    term = Math.max(term, worst["term"] ?? 0)
+    if (worst["differences"] !== 0) problems.push(`The digests have differed after: ${what}`)
     worst = {}
   })
 
@@ -179,7 +182,8 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
     Effect.flatMap(seats.state(), (state) => expectSize(HashMap.size(state)))
   )
   const warnings = members.flatMap(
-    ({ logFile }) => NodeFs.readFileSync(logFile, "utf8").match(/\S+ \S+ blocked.*? ms/g) ?? []
+    ({ logFile }) => NodeFs.readFileSync(logFile, "utf8").match(/(?<=Seats: ).* blocked.*? ms(?=\. )/g) ?? []
   )
+  if (problems.length > 0) return yield* fail([...problems, ...warnings].join("\n"))
   return [`${size} entries: no election and no failed call.`, ...warnings].join("\n")
 })

@@ -102,7 +102,7 @@ const transformed = (ast: AST.AST, encoding: AST.Encoding): Transformed => {
   const last = encoding.at(-1)!
   const link = new AST.Link(Schema.optionalKey(Schema.Unknown).ast, last.transformation)
   // Effect has no public function that replaces a link.
-  const shallow = Object.assign(Object.create(Object.getPrototypeOf(ast)), ast, {
+  const shallow = Object.assign(Object.create(Reflect.getPrototypeOf(ast)) as object, ast, {
     encoding: [...encoding.slice(0, -1), link]
   })
   // In a Struct, because a transformation may omit its key.
@@ -318,7 +318,7 @@ export const unitsOf = (root: unknown): number => {
 }
 
 const childrenOf = (value: object): Iterable<unknown> => {
-  if (Array.isArray(value)) return value
+  if (Array.isArray(value)) return value as Array<unknown>
   // Other iterables, such as an Option, are iterable only for `yield*`.
   const isCollection =
     Symbol.iterator in value &&

@@ -66,7 +66,7 @@ const timedInstance = <Command, Reply, View>(
       subscribe: (request, onReady) => {
         const subscription = time("a stream", () => subscribe(request, onReady))
         const next = () => subscription.next()
-        return { next: () => time("a stream", next), close: () => subscription.close() }
+        return { next: () => time("an item of a stream", next), close: () => subscription.close() }
       }
     })
   }
