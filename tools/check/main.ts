@@ -11,6 +11,7 @@ const checks: ReadonlyArray<{ readonly name: string; readonly command: string }>
   { name: "types", command: "tsc -b" },
   { name: "lint", command: "oxlint --type-aware --deny-warnings" },
   { name: "effect diagnostics", command: "node tools/check/effect-diagnostics.ts" },
+  { name: "unused", command: "knip --no-config-hints" },
   { name: "examples", command: "node tools/check/examples.ts" },
   { name: "links", command: "node tools/check/links.ts" },
   { name: "packages", command: "node tools/check/packages.ts" },

@@ -1,8 +1,9 @@
 /**
- * Packs each library and lints its tarball with publint. It needs the output of `tsc -b`. The package of the command
+ * Packs each library and lints its tarball with publint, and checks that it exports exactly the files directly in `src`.
+ * It needs the output of `tsc -b`. The package of the command
  * has only a bundle, which `packed.process.test.ts` runs.
  */
-import { globSync } from "node:fs"
+import { globSync, readFileSync } from "node:fs"
 import * as path from "node:path"
 import { publint } from "publint"
 import { formatMessage } from "publint/utils"
@@ -12,7 +13,29 @@ const root = path.resolve(import.meta.dirname, "../..")
 const lint = async (manifest: string): Promise<ReadonlyArray<string>> => {
   const pkgDir = path.join(root, path.dirname(manifest))
   const { messages, pkg } = await publint({ pkgDir, pack: "pnpm", level: "warning" })
-  return messages.map((message) => `${manifest}: ${formatMessage(message, pkg) ?? message.code}`)
+  const problems = messages.map((message) => formatMessage(message, pkg) ?? message.code)
+  return [...problems, ...exportProblems(pkgDir)].map((problem) => `${manifest}: ${problem}`)
+}
+
+interface Manifest {
+  readonly publishConfig: { readonly exports: object }
+}
+
+const exportProblems = (directory: string): ReadonlyArray<string> => {
+  const { publishConfig } = JSON.parse(readFileSync(path.join(directory, "package.json"), "utf8")) as Manifest
+  const listed = new Set(Object.keys(publishConfig.exports))
+  const files = globSync("*.ts", { cwd: path.join(directory, "src") })
+  const modules = new Set(
+    files.map((file) => (file === "index.ts" ? "." : `./${path.basename(file, ".ts")}`))
+  )
+  return [
+    ...Array.from(modules)
+      .filter((name) => !listed.has(name))
+      .map((name) => `add ${name} to both lists of exports, or move it to src/internal`),
+    ...Array.from(listed)
+      .filter((name) => !modules.has(name))
+      .map((name) => `publishConfig.exports has ${name}, which is not a file directly in src`)
+  ]
 }
 
 const manifests = globSync("packages/*/package.json", { cwd: root }).toSorted()

@@ -66,8 +66,9 @@ scenario(
       for (const scope of ["@effect", "@types"])
         NodeFs.mkdirSync(NodePath.join(modules, scope), { recursive: true })
       NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{ "type": "module" }')
+      NodeFs.mkdirSync(NodePath.join(directory, "test"))
       const there = (line: string) => shell(directory, line, { HOME: home })
-      for (const library of ["effect", "@effect/platform-node", "@types/node"]) {
+      for (const library of ["effect", "@effect/platform-node", "@effect/vitest", "@types/node", "vitest"]) {
         const installed = NodePath.resolve(import.meta.dirname, "../node_modules", library)
         NodeFs.symlinkSync(NodeFs.realpathSync(installed), NodePath.join(modules, library))
       }
@@ -100,14 +101,29 @@ scenario(
       const address = (port: number) => `127.0.0.1:${base + port}`
       for (const [file, text] of places.flatMap((place) => programsIn(NodePath.join(place, "README.md"))))
         NodeFs.writeFileSync(
-          NodePath.join(directory, file),
+          NodePath.join(directory, file.endsWith(".test.ts") ? "test" : "", file),
           text.replaceAll(/\b7(\d{3})\b/g, (_, port) => String(base + Number(port)))
         )
-      const imports = [...names.filter((name) => name !== undefined), "testing"]
+      const libraries = places
+        .filter((place) => place.includes("@effect-raft"))
+        .map(
+          (place) =>
+            JSON.parse(NodeFs.readFileSync(NodePath.join(place, "package.json"), "utf8")) as {
+              name: string
+              exports: object
+            }
+        )
+      const imports = libraries.flatMap(({ exports, name }) =>
+        Object.keys(exports).map((module) => name + module.slice(1))
+      )
       NodeFs.writeFileSync(
         NodePath.join(directory, "all.ts"),
-        imports.map((name, at) => `export * as m${at} from "@effect-raft/${name}"\n`).join("")
+        imports.map((module, at) => `export * as m${at} from "${module}"\n`).join("")
       )
+      yield* there("node all.ts")
+      const internal = `node -e 'import("@effect-raft/core/internal/Raft").catch(({ code }) => console.log(code))'`
+      expect(yield* there(internal)).toBe("ERR_PACKAGE_PATH_NOT_EXPORTED\n")
+      expect(yield* there("node node_modules/vitest/vitest.mjs run")).toMatch(/1 passed/)
       yield* there(`${typeCheck} --module nodenext`)
       yield* there(`${typeCheck} --module preserve --moduleResolution bundler`)
 

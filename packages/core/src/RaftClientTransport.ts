@@ -27,3 +27,4 @@ export {
 } from "./internal/ports/RaftClientTransport.ts"
 export { layer as layerMemory } from "./internal/memory/MemoryClientTransport.ts"
 export { traceParentBytes } from "./internal/model/Spans.ts"
+export { make as trackMisses } from "./internal/model/Misses.ts"

@@ -44,7 +44,7 @@ const pattern = /^raft:\/\/([^/]+)(?:\/([A-Za-z0-9][A-Za-z0-9._-]{0,63}))?\/?$/
 export const is = (text: string): boolean => parse(text) !== undefined
 
 /** Its parts; `undefined` for any other text. */
-export const parse = (text: string): { readonly address: string; readonly cluster: string } | undefined => {
+const parse = (text: string): { readonly address: string; readonly cluster: string } | undefined => {
   const [, address = "", cluster = "effect-raft"] = pattern.exec(text) ?? []
   return Result.isFailure(Host.hostPortFromString(address)) ? undefined : { address, cluster }
 }

@@ -25,7 +25,7 @@ const coloured: Colours = {
   down: (text) => paint("31", text)
 }
 
-export const none: Colours = {
+const none: Colours = {
   ofTerm: (_, text) => text,
   ofRole: (_, role) => role,
   down: (text) => text

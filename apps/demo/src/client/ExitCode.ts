@@ -11,7 +11,7 @@ import * as Schema from "effect/Schema"
 import * as CliError from "effect/cli/CliError"
 
 /** Done. */
-export const ok = 0
+const ok = 0
 /** The key does not exist, the condition of a `cas` did not hold, a check of the demo failed, or a node failed. */
 export const failed = 1
 /** A flag, a key or a value is invalid, or the nodes refuse this client. A retry does not help. */
@@ -34,7 +34,7 @@ export const ofLock = {
   notFound: 127
 } as const
 /** Ended by Ctrl-C before it was done. */
-export const interrupted = 130
+const interrupted = 130
 /** The reader of standard output has ended (`| head`). It is the code of a program that SIGPIPE has ended. */
 export const readerGone = 141
 

@@ -61,7 +61,7 @@ const ofDirectory = Effect.fnUntraced(function* (path: string, group: GroupId, j
 })
 
 /** The report as text. */
-export const of = (report: InspectionReport): string =>
+const of = (report: InspectionReport): string =>
   [
     ...about(report),
     ...section(

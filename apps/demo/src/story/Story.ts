@@ -175,7 +175,7 @@ export interface Narrator {
   readonly broken: () => ReadonlyArray<string>
 }
 
-export const make: Effect.Effect<Narrator> = Effect.gen(function* () {
+const make: Effect.Effect<Narrator> = Effect.gen(function* () {
   const beganMillis = yield* Monotonic.currentMillis
   const broken: Array<string> = []
   const say = Effect.fnUntraced(function* (headline: string, text: string) {
@@ -193,4 +193,4 @@ export const make: Effect.Effect<Narrator> = Effect.gen(function* () {
 })
 
 /** "0.71 s". */
-export const seconds = (millis: number): string => `${(millis / 1000).toFixed(2)} s`
+const seconds = (millis: number): string => `${(millis / 1000).toFixed(2)} s`

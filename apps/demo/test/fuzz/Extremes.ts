@@ -27,7 +27,7 @@ export type Operation =
 export const times = <A>(count: number, make: (at: number) => A): Array<A> =>
   Array.from({ length: count }, (_, at) => make(at))
 
-export const largeKey = (at: number) => `large/${at}`
+const largeKey = (at: number) => `large/${at}`
 export const allLargeKeys = times(largeKeys, largeKey)
 export const smallKey = (at: number) => `small/${String(at).padStart(5, "0")}`
 

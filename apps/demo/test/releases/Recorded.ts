@@ -11,7 +11,7 @@ export const toHex = (bytes: Uint8Array): string => Buffer.from(bytes).toString(
 export const fromHex = (hex: string): Uint8Array => Uint8Array.from(Buffer.from(hex, "hex"))
 
 /** A value as it is after it was written to a file and read. */
-export const toJson = (value: unknown): unknown =>
+const toJson = (value: unknown): unknown =>
   JSON.parse(
     JSON.stringify(value, (_key, part: unknown) => (part instanceof Uint8Array ? toHex(part) : part))
   )

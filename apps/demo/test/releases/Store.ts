@@ -62,7 +62,7 @@ export const answersTo = (paths: ReadonlyArray<string>) =>
   ).pipe(Effect.map((answers): Readonly<Record<string, Answer>> => Object.fromEntries(answers)))
 
 /** A command that a client has sent in a session, and sends again. */
-export const repeatable: KvCommand = {
+const repeatable: KvCommand = {
   _tag: "Put",
   key: "once",
   value: new TextEncoder().encode("only"),

@@ -17,7 +17,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as HttpApi from "effect/http-api/HttpApi"
 
-export const certificateOf = ({ authorityFile, certificateFile, keyFile }: Files) => ({
+const certificateOf = ({ authorityFile, certificateFile, keyFile }: Files) => ({
   cert: NodeFs.readFileSync(certificateFile),
   key: NodeFs.readFileSync(keyFile),
   ca: NodeFs.readFileSync(authorityFile)

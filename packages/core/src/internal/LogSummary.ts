@@ -17,7 +17,7 @@ export interface LogSummary {
 }
 
 /** The summary has no more terms, so that its cost does not depend on the log. */
-export const maxTerms = 8
+const maxTerms = 8
 
 /** Summarizes the log of a node. */
 export const of = ({ durability, log }: Pick<NodeState.NodeState, "durability" | "log">): LogSummary => {

@@ -37,7 +37,7 @@ export type { Committed } from "./node/CommittedCommands.ts"
 export type { EntryId } from "./model/LogEntry.ts"
 export type { Waiting } from "./node/RunningNode.ts"
 export type { Options } from "./RaftOptions.ts"
-export { Health, RaftStatus, Role } from "./model/RaftStatus.ts"
+export { RaftStatus } from "./model/RaftStatus.ts"
 
 export type { Consistency }
 

@@ -35,7 +35,7 @@ import * as Shared from "./client/Shared.ts"
 import type { SessionId, SessionLimits } from "./model/SessionId.ts"
 import type { Applied, SessionOperations } from "./sessions/SessionOperations.ts"
 
-export type { Applied, Opened, Request, SessionOperations } from "./sessions/SessionOperations.ts"
+export type { Applied, SessionOperations } from "./sessions/SessionOperations.ts"
 
 /** An open session. Several fibers may use it at the same time. */
 export interface Session<Command, Reply> {

@@ -17,7 +17,7 @@ import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 
-export class Turns extends StateMachine.Service<Turns>()("test/Turns", {
+class Turns extends StateMachine.Service<Turns>()("test/Turns", {
   state: Schema.Struct({
     /** The token of each turn, and the term in which it was applied. */
     turns: Schema.Array(Schema.Struct({ token: Schema.Int, term: Schema.Int })),

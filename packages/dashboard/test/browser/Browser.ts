@@ -17,7 +17,7 @@ declare module "vitest" {
   }
 }
 
-export const desktop = { width: 1440, height: 900 }
+const desktop = { width: 1440, height: 900 }
 export const phone = { width: 390, height: 844 }
 
 /** What a page must look good in. */

@@ -6,10 +6,10 @@ import { Entry, Key } from "./store/Entry.ts"
 const StateRevision = Schema.Natural
 
 /** A key was written. `previous` is the entry before, if it was requested; it is also absent if the key is new. */
-export const Put = Schema.TaggedStruct("Put", { entry: Entry, previous: Schema.optionalKey(Entry) })
+const Put = Schema.TaggedStruct("Put", { entry: Entry, previous: Schema.optionalKey(Entry) })
 
 /** A key was deleted. `previous` is the deleted entry, if it was requested. */
-export const Delete = Schema.TaggedStruct("Delete", { key: Key, previous: Schema.optionalKey(Entry) })
+const Delete = Schema.TaggedStruct("Delete", { key: Key, previous: Schema.optionalKey(Entry) })
 
 /** One change of one key. */
 export const Change = Schema.Union([Put, Delete])

@@ -73,7 +73,7 @@ export const unavailable = (): Response =>
   json(503, { error: "Unavailable", message: "no leader", outcome: "none", reason: "NoLeader" })
 export const unknown = (): Response =>
   json(504, { error: "OutcomeUnknown", message: "lost", outcome: "unknown", index: 9, term: 2 })
-export const entry = {
+const entry = {
   key: "a",
   value: new TextEncoder().encode("value"),
   revision: 7,

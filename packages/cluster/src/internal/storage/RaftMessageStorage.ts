@@ -275,4 +275,4 @@ export const layerWith = (
   ).pipe(Layer.provide([Snowflake.layerGenerator, LocalRunner.layer]))
 
 /** As {@link layerWith}, with the defaults. */
-export const layer: Layer.Layer<MessageStorage.MessageStorage, never, ClusterMachine> = layerWith({})
+const layer: Layer.Layer<MessageStorage.MessageStorage, never, ClusterMachine> = layerWith({})

@@ -215,7 +215,7 @@ const toSource = <E>(pull: Pull.Pull<ReadonlyArray<Uint8Array>, E>): Source<E> =
 }
 
 /** The first bytes are not those of a backup. */
-export class NotABackup extends Schema.TaggedError<NotABackup>()("NotABackup", {}) {
+class NotABackup extends Schema.TaggedError<NotABackup>()("NotABackup", {}) {
   override get message() {
     return "this is not a backup of effect-raft"
   }
@@ -232,14 +232,14 @@ export class NewerBackup extends Schema.TaggedError<NewerBackup>()("NewerBackup"
 }
 
 /** The backup is incomplete: only a part was copied, or the node that sent it stopped. */
-export class CutOff extends Schema.TaggedError<CutOff>()("CutOff", { atByte: Schema.Natural }) {
+class CutOff extends Schema.TaggedError<CutOff>()("CutOff", { atByte: Schema.Natural }) {
   override get message() {
     return `it is incomplete: it ends at byte ${this.atByte}. Use another backup`
   }
 }
 
 /** The bytes have changed since they were written. */
-export class Damaged extends Schema.TaggedError<Damaged>()("Damaged", {
+class Damaged extends Schema.TaggedError<Damaged>()("Damaged", {
   /** The beginning of the damaged part. */
   atByte: Schema.Natural,
   detail: Schema.String

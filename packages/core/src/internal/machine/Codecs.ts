@@ -30,10 +30,10 @@ export const payloadOf = ({ payload = {} }: AnySchemas) =>
 
 const noValue: BinaryCodec.BinaryCodec<unknown> = { encode: () => new Uint8Array(0), decode: () => undefined }
 
-export const ofSchema = (schema: PlainSchema | undefined): BinaryCodec.BinaryCodec<unknown> =>
+const ofSchema = (schema: PlainSchema | undefined): BinaryCodec.BinaryCodec<unknown> =>
   schema === undefined ? noValue : BinaryCodec.fromSchema(schema)
 
-export const ofSuccess = ({ codecs, success }: AnySchemas): BinaryCodec.BinaryCodec<unknown> =>
+const ofSuccess = ({ codecs, success }: AnySchemas): BinaryCodec.BinaryCodec<unknown> =>
   codecs?.success ?? ofSchema(success)
 
 /** A success or an error of a method. */

@@ -5,7 +5,13 @@
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 
-/** The operators for the attempts of one subscription, which has so many `endpoints`. */
+/**
+ * For the `subscribe` of a `StateMachine.Channel` with several `endpoints`: operators for the attempts of one subscription
+ * that implement its option `isMiss`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
 export const make = (endpoints: number, isMiss: ((item: Uint8Array) => boolean) | undefined) => {
   /** The last miss and the failed attempts since the first, until another item arrives. */
   let miss: Uint8Array | undefined

@@ -2,7 +2,7 @@
  * The subscriptions of an HTTP client. When the connection is lost, a subscription continues at the next endpoint, with a request that says what its
  * consumer has received.
  */
-import * as Misses from "@effect-raft/core/internal/model/Misses"
+import { trackMisses } from "@effect-raft/core/RaftClientTransport"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { RaftError, Unreachable } from "@effect-raft/core/RaftError"
 import type { Channel } from "@effect-raft/core/StateMachine"
@@ -60,7 +60,7 @@ export const make = ({
     Stream.suspend(() => {
       const newRefusals = () => Refusals.make<Failure>(endpoints.length)
       let refusals = newRefusals()
-      const misses = Misses.make(endpoints.length, isMiss)
+      const misses = trackMisses(endpoints.length, isMiss)
       let next: number | undefined
       const attempt = Stream.suspend(() => {
         // Its own turn, so that it tries each endpoint although other subscriptions fail too.

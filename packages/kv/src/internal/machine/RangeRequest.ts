@@ -7,7 +7,7 @@ import * as RecordFormat from "../store/RecordFormat.ts"
 import type { ReadableRecords } from "../store/Records.ts"
 
 /** The most entries of an answer, and the most bytes of their records. One entry is always there, however large. */
-export const maxEntries = 10_000
+const maxEntries = 10_000
 export const maxAnswerBytes = 4 * 1024 * 1024
 
 /** `KeyRange.Bounds` */

@@ -11,9 +11,9 @@ import * as KvKey from "../store/KvKey.ts"
 import { isNoLimit, Range, RangeRequest, RangeResult } from "./RangeRequest.ts"
 
 /** The most operations of a transaction, with those of nested ones, and the most comparisons. */
-export const maxOperations = 128
+const maxOperations = 128
 /** How deep transactions can be nested. */
-export const maxDepth = 8
+const maxDepth = 8
 /** The most keys that one command removes, and that all its comparisons look at. */
 export const maxRemovedKeys = 4096
 

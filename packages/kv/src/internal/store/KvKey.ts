@@ -12,7 +12,7 @@ export const maxKeyBytes = 1024
  * The size of the buffer for `encode`. It is larger than a key, because Node can omit a last character that fits exactly
  * (https://github.com/nodejs/node/issues/65994).
  */
-export const roomBytes = maxKeyBytes + 4
+const roomBytes = maxKeyBytes + 4
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
@@ -37,7 +37,7 @@ const maxPlainLength = 64
 const lastAscii = 0x7f
 
 /** Writes a short ASCII key to `bytes`. Returns `false` for other keys. */
-export const writePlain = (key: string, bytes: Uint8Array): boolean => {
+const writePlain = (key: string, bytes: Uint8Array): boolean => {
   if (key.length > maxPlainLength) return false
   for (let at = 0; at < key.length; at++) {
     const character = key.charCodeAt(at)
@@ -88,7 +88,7 @@ export const toSortable = (key: string): string =>
   key.replace(unitsInAnotherOrder, (unit) => shifted(unit, 0xe000, 0x2000, 0x800))
 
 /** The key of a text that `toSortable` returned. */
-export const fromSortable = (text: string): string =>
+const fromSortable = (text: string): string =>
   text.replace(unitsInAnotherOrder, (unit) => shifted(unit, 0xf800, 0x800, 0x2000))
 
 /** Compares two texts in the order of keys, without copying them: negative if `one` is first, 0 if they are equal. */

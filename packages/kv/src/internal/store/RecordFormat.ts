@@ -40,8 +40,7 @@ const leaseAt = 30
 
 export const keyLengthOf = (view: DataView, start: number): number => view.getUint16(start, true)
 
-export const valueLengthOf = (view: DataView, start: number): number =>
-  view.getUint32(start + valueLengthAt, true)
+const valueLengthOf = (view: DataView, start: number): number => view.getUint32(start + valueLengthAt, true)
 
 export const revisionOf = (view: DataView, start: number): number => view.getFloat64(start + revisionAt, true)
 

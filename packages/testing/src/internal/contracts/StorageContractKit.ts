@@ -113,7 +113,7 @@ export interface Snapshot {
 }
 
 /** Bytes derived from their position, so that wrong contents are detected. */
-export const contents = (sizeBytes: number, seed: number): Uint8Array => {
+const contents = (sizeBytes: number, seed: number): Uint8Array => {
   const bytes = new Uint8Array(sizeBytes)
   for (let at = 0; at < sizeBytes; at++)
     bytes[at] = (at * 7 + (at >> 8) * 13 + (at >> 16) * 29 + seed * 101) & 0xff

@@ -107,7 +107,7 @@ export const tracerOf = <Command, Reply, View>(
  * Stores short byte strings by number in one buffer. Separate objects would cause most of a run's garbage collection.
  */
 
-export class ByteStrings {
+class ByteStrings {
   private bytes = new Uint8Array(4_096)
   private filledBytes = 0
   /** Start and end of each string; undefined if there is none. */

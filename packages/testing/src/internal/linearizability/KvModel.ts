@@ -238,7 +238,7 @@ const problemOf = ({ op, value, output, call_ns, return_ns, status }: LineFields
 }
 
 /** One line of the file. */
-export const Line = Schema.Struct({
+const Line = Schema.Struct({
   client: Schema.Int,
   op: Schema.Literals(["get", "put", "append", "cas", "delete"]),
   key: Schema.String,
@@ -255,7 +255,7 @@ export const Line = Schema.Struct({
   return_ns: Schema.Finite,
   status: Schema.Literals(["ok", "fail", "unknown"])
 }).check(Schema.makeFilter(problemOf))
-export type Line = typeof Line.Type
+type Line = typeof Line.Type
 
 const fromLine = (line: Line): KvOperation => ({
   client: line.client,

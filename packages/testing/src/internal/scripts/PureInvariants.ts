@@ -30,7 +30,7 @@ interface Committed {
   readonly inTerm: number
 }
 
-export class InvariantBroken extends Error {
+class InvariantBroken extends Error {
   constructor(property: string, detail: string) {
     super(`${property}: ${detail}`)
   }

@@ -138,7 +138,7 @@ const toAnswer = ({
  * timer for each request would keep its data in memory until it fires.
  */
 
-export class RequestTimeout {
+class RequestTimeout {
   private readonly millis: number
   private readonly nowMillis: () => number
   private readonly setTimer: LinkFaults.SetTimer

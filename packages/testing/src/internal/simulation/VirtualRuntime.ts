@@ -34,7 +34,7 @@ export class Stuck extends Error {
 }
 
 /** The program runs without end while no time passes. */
-export class Endless extends Error {
+class Endless extends Error {
   constructor(nowMillis: number) {
     super(
       `The simulated program ran ${maxEventsAtOnce} steps without waiting; virtual time is ${nowMillis} ms`
@@ -274,7 +274,7 @@ export interface Timer {
  * Timers by due time, then by the order in which they were set, in a binary heap. A cancelled timer stays until it is due,
  * which is cheaper than searching for it.
  */
-export class TimerHeap {
+class TimerHeap {
   private readonly heap: Array<Timer> = []
   private sequence = 0
 
