@@ -38,7 +38,7 @@ const onError = (error: NodeJS.ErrnoException): void => {
   const isReaderGone = error.code === "EPIPE"
   failedWith = isReaderGone ? ExitCode.readerGone : ExitCode.failed
   if (!isNeeded || !isReaderGone) {
-    const consequence = isNeeded ? "" : "; this program continues without it"
+    const consequence = isNeeded ? "" : "; this process continues without it"
     process.stderr.write(`effect-raft: standard output cannot be written: ${error.message}${consequence}\n`)
   }
   // A command that still runs is interrupted.

@@ -33,7 +33,7 @@ const checkOut = (release: string, directory: string): string => {
 }
 
 /**
- * Builds the command of the newest release in a new directory, and returns its path. Before the first release it is that of the present
+ * Builds the command of the newest release in a new directory, and returns its path. Before the first release it is that of the current
  * sources.
  */
 export const build = (directory: string): string => {

@@ -2,7 +2,7 @@
 
 interface Row {
   text: string
-  /** Whether the line goes on in the next row. */
+  /** Whether the line continues in the next row. */
   isWrapped: boolean
 }
 

@@ -57,9 +57,9 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
   }
 })
 
-const ended = (id: string, by: number | string, lastWords = ""): StatusBoard.NodeView => ({
+const ended = (id: string, by: number | string, lastOutput = ""): StatusBoard.NodeView => ({
   plan: { ...plan, id },
-  life: { _tag: "Ended", ending: { by, lastWords } },
+  life: { _tag: "Ended", ending: { by, lastOutput } },
   status: undefined
 })
 

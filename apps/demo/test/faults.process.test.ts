@@ -61,7 +61,7 @@ describe("the dashboard of up", () => {
   )
 
   scenario(
-    "ends the watch that a paused leader has served, so that a browser goes on with the next one",
+    "ends the watch that a paused leader has served, so that a browser continues with the next one",
     () =>
       Effect.gen(function* () {
         const { leader, press, url } = yield* begin

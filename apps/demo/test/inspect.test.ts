@@ -139,7 +139,7 @@ describe("inspect", () => {
         NodeFs.writeFileSync(NodePath.join(empty, "letter.txt"), "dear")
         const foreign = yield* inspect(empty)
         expect(foreign.code).toBe(1)
-        expect(foreign.errorLines).toContain("is not a store of this program: it contains letter.txt")
+        expect(foreign.errorLines).toContain("is not a data directory of effect-raft: it contains letter.txt")
         const missing = yield* inspect(NodePath.join(directory, "nowhere"))
         expect(missing.code).toBe(1)
         expect(missing.errorLines).toContain("there is no such file or directory (ENOENT)")

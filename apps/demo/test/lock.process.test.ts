@@ -44,7 +44,7 @@ describe("a command with a lock", () => {
     })
   )
 
-  scenario("gets the signals of this program, and decides its exit code", () =>
+  scenario("gets the signals of this process, and decides its exit code", () =>
     Effect.gen(function* () {
       const { lock } = yield* start
       for (const signal of [

@@ -5,7 +5,7 @@
 import * as fs from "node:fs"
 import * as path from "node:path"
 import { NewerBackup } from "@effect-raft/core/internal/backup/BackupFormat"
-import { ProgramTooOld } from "@effect-raft/core/RaftError"
+import { BinaryTooOld } from "@effect-raft/core/RaftError"
 import { UnsupportedFormat } from "@effect-raft/core/RaftStorage"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
 import { Term } from "@effect-raft/core/internal/model/Term"
@@ -99,7 +99,7 @@ describe("docs/compatibility.md", () => {
     for (const message of [
       new UnsupportedFormat({ location, found: 2, supported: 1 }).message,
       new NewerBackup({ found: 2, supported: 1 }).message,
-      new ProgramTooOld({ index: LogIndex.make(4711), version: 1, supported: 0 }).message,
+      new BinaryTooOld({ index: LogIndex.make(4711), version: 1, supported: 0 }).message,
       String(Preamble.refusalOf(2, Preamble.peerProtocol)),
       String(Preamble.refusalOf(2, Preamble.clientProtocol))
     ])

@@ -52,7 +52,7 @@ const lostAt = Effect.fnUntraced(function* (url: string, written: Acknowledged) 
 })
 
 describe("a rolling upgrade", () => {
-  scenario("from the last release and back keeps every write, while clients go on writing", () =>
+  scenario("from the last release and back keeps every write, while clients continue writing", () =>
     Effect.gen(function* () {
       const earlier = { program: EarlierRelease.build(yield* temporaryDirectory) }
       const places = yield* Serving.places(3)
@@ -81,7 +81,7 @@ describe("a rolling upgrade", () => {
         concurrency: 2
       })
 
-      /** Replaces the program of a node, and goes on when the clients have written with it. */
+      /** Replaces the program of a node, and continues when the clients have written with it. */
       const replace = Effect.fnUntraced(function* (at: number, options?: Command.StartOptions) {
         nodes[at]!.kill("SIGTERM")
         expect(yield* nodes[at]!.ended).toBe(0)

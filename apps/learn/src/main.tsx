@@ -14,7 +14,7 @@ render(<Page />, document.body)
 
 let lastMillis = performance.now()
 const onFrame = (nowMillis: number): void => {
-  // After a pause of the browser the page goes on where it was.
+  // After a pause of the browser the page continues where it was.
   state.tick(Math.min(100, nowMillis - lastMillis))
   lastMillis = nowMillis
   requestAnimationFrame(onFrame)

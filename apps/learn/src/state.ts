@@ -156,7 +156,7 @@ const runUntil = (untilMillis: number): void => {
   recording.value = run.recording
 }
 
-/** Shows another moment. A simulated cluster goes on if it has not reached it. */
+/** Shows another moment. A simulated cluster continues if it has not reached it. */
 export const go = (toMillis: number): void =>
   batch(() => {
     runUntil(Math.min(maxMillis, toMillis))

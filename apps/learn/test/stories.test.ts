@@ -37,7 +37,7 @@ describe("the stories", () => {
     }
   })
 
-  it("go on with what the reader does", () => {
+  it("continue with what the reader does", () => {
     const story = storyOf("05-two-leaders.txt")
     const deeds: ReadonlyArray<Story.Deed> = [
       { _tag: "Crash", node: NodeId.make("n1") },
@@ -54,7 +54,7 @@ describe("the stories", () => {
   })
 })
 
-it("a story with slow disks goes on when the reader lets them finish their writes", () => {
+it("a story with slow disks continues when the reader lets them finish their writes", () => {
   const story = storyOf("08-disk-first.txt")
   const flush = (node: string): Story.Deed => ({ _tag: "Flush", node })
   const deeds: ReadonlyArray<Story.Deed> = [{ _tag: "TimeOut", node: "n3" }, flush("n3"), flush("n2")]

@@ -59,7 +59,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
         ...Sender,
         node: Schema.optionalKey(Schema.String),
         /** The processes of the node that have ended, from `ProcessesOf`. */
-        former: Schema.optionalKey(Strings),
+        previous: Schema.optionalKey(Strings),
         runner: Schema.String,
         isHealthy: Schema.Boolean,
         ttlMillis: Schema.Finite
@@ -177,7 +177,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
   queries: {
     Runners: {
       success: Schema.Array(Schema.Struct({ runner: Schema.String, isHealthy: Schema.Boolean })),
-      read: (state) => state.runners.present().map(({ isHealthy, runner }) => ({ runner, isHealthy }))
+      read: (state) => state.runners.current().map(({ isHealthy, runner }) => ({ runner, isHealthy }))
     },
     /** The processes of a node that are runners with this address, or still have locks. */
     ProcessesOf: {

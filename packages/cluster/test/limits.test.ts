@@ -87,7 +87,7 @@ it.effect("a caller gets a defect if the reply is too large for the log, and the
   }).pipe(Effect.provide(library))
 })
 
-it.effect("a stream ends with a defect if a chunk is too large for the log, and its entity goes on", () => {
+it.effect("a stream ends with a defect if a chunk is too large for the log, and its entity continues", () => {
   const library = Library.toLayer({
     Read: () => Effect.succeed("text"),
     Pages: () => Stream.make("first", "x".repeat(maxBytes), "last").pipe(Stream.rechunk(1))

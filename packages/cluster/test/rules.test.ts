@@ -71,7 +71,7 @@ describe("machine ids", () => {
     cluster.state.runners.unregister({ address: "9" })
     assert.strictEqual(register(cluster, 2000), 9)
     assert.strictEqual(register(cluster, 2001), 7)
-    assert.lengthOf(cluster.state.runners.present(), 1024)
+    assert.lengthOf(cluster.state.runners.current(), 1024)
   })
 
   it("are different for two processes with one address, because both may send", () => {
@@ -90,19 +90,19 @@ describe("an address", () => {
     return {
       ...cluster,
       sender,
-      register: (process: string, node?: string, former: ReadonlyArray<string> = []) =>
+      register: (process: string, node?: string, previous: ReadonlyArray<string> = []) =>
         state.runners.register(
           {
             ...sender(process),
             ...(node !== undefined && { node }),
-            former,
+            previous,
             runner: process,
             isHealthy: true,
             ttlMillis: 1000
           },
           meta()
         ),
-      runner: () => state.runners.present().map(({ runner }) => runner)
+      runner: () => state.runners.current().map(({ runner }) => runner)
     }
   }
 
@@ -139,14 +139,14 @@ describe("an address", () => {
     state.locks.acquire("a/1", ["default:1"], 1000, meta())
     register("2", "n2")
     assert.deepStrictEqual(runner(), ["1"])
-    const former = state.runners.processesOf("n1", "a")
-    assert.deepStrictEqual(former, ["a/1"])
-    register("3", "n1", former)
+    const previous = state.runners.processesOf("n1", "a")
+    assert.deepStrictEqual(previous, ["a/1"])
+    register("3", "n1", previous)
     assert.deepStrictEqual(runner(), ["3"])
     assert.isUndefined(state.locks.holderOf("default:1"))
   })
 
-  it("stays with the present process of a node when the registration of a crashed one comes late", () => {
+  it("stays with the current process of a node when the registration of a crashed one comes late", () => {
     const { meta, register, runner, state } = setUp()
     register("2", "n1")
     state.locks.acquire("a/2", ["default:1"], 1000, meta())
@@ -318,7 +318,7 @@ describe("a reply", () => {
 })
 
 describe("a running workflow", () => {
-  it("goes on although the messages take too much memory, and new ones are refused", () => {
+  it("continues although the messages take too much memory, and new ones are refused", () => {
     const { save } = make()
     const full = { ...limits, maxBytes: 700 }
     const workflow = (tag: string) => request(address("1", "Workflow/Trip"), tag)

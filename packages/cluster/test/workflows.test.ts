@@ -64,7 +64,7 @@ const drive = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
   })
 
 describe("a workflow", () => {
-  it.effect("goes on when its sleep ends, although its runner polls only every minute", () =>
+  it.effect("continues when its sleep ends, although its runner polls only every minute", () =>
     Effect.gen(function* () {
       steps = []
       // The runner needs its shards first.
@@ -102,7 +102,7 @@ describe("a workflow", () => {
     }).pipe(Effect.provide(layerWith({ keepFinished: 0 })))
   )
 
-  it.effect("goes on when its sleep ends before the log has answered that it sleeps", () => {
+  it.effect("continues when its sleep ends before the log has answered that it sleeps", () => {
     let isLate = true
     const machine = Layer.effect(
       ClusterMachine,

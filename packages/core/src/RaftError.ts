@@ -332,7 +332,7 @@ export class MachineFailure extends Schema.TaggedError<MachineFailure>()("Machin
  */
 export class StaleToken extends Schema.TaggedError<StaleToken>()("StaleToken", {
   token: Schema.Natural,
-  /** The term of the present leader, which is also its token. */
+  /** The term of the current leader, which is also its token. */
   term: Term
 }) {
   override get message() {
@@ -360,20 +360,20 @@ export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("Ve
 
 /**
  * The node stopped because the group uses a version of the state machine that this program does not support. The data
- * on disk is intact: start a newer program.
+ * on disk is intact: start a newer binary.
  *
  * @category errors
  * @since 0.1.0
  */
-export class ProgramTooOld extends Schema.TaggedError<ProgramTooOld>()("ProgramTooOld", {
+export class BinaryTooOld extends Schema.TaggedError<BinaryTooOld>()("BinaryTooOld", {
   /** Where the version changed, or the last index of the snapshot with this version. */
   index: LogIndex,
   version: Schema.Natural,
-  /** The highest version that this program supports. */
+  /** The highest version that this binary supports. */
   supported: Schema.Natural
 }) {
   override get message() {
-    return `The group runs version ${this.version} of the state machine (index ${this.index}), but this program supports only versions up to ${this.supported}. Start a newer program on this node; its data is intact`
+    return `The group runs version ${this.version} of the state machine (index ${this.index}), but this binary supports only versions up to ${this.supported}. Start a newer binary on this node; its data is intact`
   }
 }
 
@@ -466,7 +466,7 @@ export const RaftErrorReason = Schema.Union([
   StorageFailure,
   CommandFailed,
   MachineFailure,
-  ProgramTooOld,
+  BinaryTooOld,
   StateDiverged,
   DuplicateNode,
   InvariantBroken,

@@ -11,7 +11,7 @@ import type * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
 import type { BackupHeader } from "./Backup.ts"
 import type { InvalidOptions, RaftConfig } from "./RaftConfig.ts"
-import type { IncompatibleSchema, MachineFailure, ProgramTooOld, RaftError } from "./RaftError.ts"
+import type { IncompatibleSchema, MachineFailure, BinaryTooOld, RaftError } from "./RaftError.ts"
 import type { LogSummary } from "./internal/LogSummary.ts"
 import type { Channel } from "./internal/machine/Channel.ts"
 import type { QueryOptions } from "./internal/machine/Definition.ts"
@@ -74,7 +74,7 @@ export type StartError =
   | StorageError
   | TransportError
   | MachineFailure
-  | ProgramTooOld
+  | BinaryTooOld
   | IncompatibleSchema
 
 /**

@@ -134,7 +134,7 @@ describe("an incomplete or damaged backup", () => {
       const failure = yield* Effect.flip(read(newer))
       assert.strictEqual(
         failure.message,
-        "it has format version 2, but this program supports only versions up to 1. Use a newer program"
+        "it has format version 2, but this binary supports only versions up to 1. Use a newer binary"
       )
       const nonsense = yield* Effect.flip(read(new TextEncoder().encode("raft-wal, or something else")))
       assert.strictEqual(nonsense.reason._tag, "NotABackup")

@@ -10,7 +10,7 @@ import * as DroppedMessages from "../src/internal/node/DroppedMessages.ts"
 import * as MachineCluster from "@effect-raft/testing/internal/cluster/MachineCluster"
 import { Bank } from "./machine/Bank.ts"
 
-/** The present values of a node's series, by name and further attributes: `raft_role Leader`. */
+/** The current values of a node's series, by name and further attributes: `raft_role Leader`. */
 const valuesOf = (node: string) =>
   Effect.map(Metric.snapshot, (series) =>
     Object.fromEntries(

@@ -1,5 +1,5 @@
 /**
- * The peers of a node: the members of the last configuration in its log, and former members that may become members
+ * The peers of a node: the members of the last configuration in its log, and previous members that may become members
  * again.
  */
 import { ResolvedConfig } from "../src/internal/model/ResolvedConfig.ts"

@@ -81,9 +81,9 @@ const Traffic = ({ frame, geometry }: { readonly frame: Frame; readonly geometry
     <>
       {frame.links.map(({ link: [sender, receiver], passed }) => {
         if (!up.has(sender) || !up.has(receiver)) return null
-        const former =
+        const previous =
           from?.links.find(({ link }) => link[0] === sender && link[1] === receiver)?.passed ?? {}
-        const count = (tag: string) => Math.max(0, (passed[tag] ?? 0) - (former[tag] ?? 0))
+        const count = (tag: string) => Math.max(0, (passed[tag] ?? 0) - (previous[tag] ?? 0))
         const term = frame.nodes.find(({ id }) => id === sender)?.term ?? 1
         const ends = [
           onTheWay(geometry, sender, receiver, 0, 9),

@@ -120,8 +120,8 @@ const hintOf = (value: store.Value): string => {
 }
 
 const Editor = ({ name, obstacle }: Permissions & { readonly name: string }) => {
-  const { value: present } = store.present
-  const value = store.draft.value ?? (present === undefined ? { value: "" } : store.valueOf(present))
+  const { value: current } = store.current
+  const value = store.draft.value ?? (current === undefined ? { value: "" } : store.valueOf(current))
   const hint = hintOf(value)
   return (
     <>
@@ -149,7 +149,7 @@ const Editor = ({ name, obstacle }: Permissions & { readonly name: string }) => 
 }
 
 const Save = () => {
-  const { value: present } = store.present
+  const { value: current } = store.current
   const isReady = store.isRead.value && !store.isChanging.value
   return (
     <div class="save">
@@ -163,12 +163,12 @@ const Save = () => {
         />
         Only if it has not changed meanwhile
       </label>
-      <button disabled={!isReady || present === undefined} onClick={() => void store.remove()}>
+      <button disabled={!isReady || current === undefined} onClick={() => void store.remove()}>
         Delete
       </button>
       <button
         class="main"
-        disabled={!isReady || (store.draft.value === undefined && present !== undefined)}
+        disabled={!isReady || (store.draft.value === undefined && current !== undefined)}
         onClick={() => void store.save()}
       >
         Save

@@ -4,7 +4,7 @@ import UPlot from "uplot"
 import { windowMillis } from "./frames.ts"
 
 export interface PlotProps {
-  /** Seconds, of which the present is 0, and one or two series of values. The first one is drawn on top. */
+  /** Seconds, of which the current is 0, and one or two series of values. The first one is drawn on top. */
   readonly data: UPlot.AlignedData
   readonly name: string
   readonly format: (value: number) => string

@@ -15,11 +15,11 @@ export interface Extent {
 export const extentOf = (
   nodes: ReadonlyArray<NodeFrame>,
   writesPerSecond: number,
-  formerSize: number
+  previousSize: number
 ): Extent => {
-  const ratio = writesPerSecond / formerSize
-  const isFit = ratio < 5 && (ratio > 0.1 || formerSize === 1)
-  const size = isFit ? formerSize : 10 ** Math.max(0, Math.round(Math.log10(Math.max(1, writesPerSecond))))
+  const ratio = writesPerSecond / previousSize
+  const isFit = ratio < 5 && (ratio > 0.1 || previousSize === 1)
+  const size = isFit ? previousSize : 10 ** Math.max(0, Math.round(Math.log10(Math.max(1, writesPerSecond))))
   const end = Math.ceil(Math.max(0, ...nodes.map(({ last }) => last)) / size) * size
   return { first: Math.max(0, end - squareCount * size), size }
 }

@@ -103,7 +103,7 @@ export const listen = (): void => {
   update()
 }
 
-/** How far the present is from a time of the server. */
+/** How far the current is from a time of the server. */
 export const ageOf = (atMillis: number): number => (frame.value?.atMillis ?? atMillis) - atMillis
 
 const figureMillis = 3_000

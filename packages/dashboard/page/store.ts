@@ -63,7 +63,7 @@ export type Value = { readonly value: string } | { readonly base64: string }
 export const key = signal<string | undefined>(undefined)
 /** Its values, newest first. Empty if there was none, as far as the server remembers. */
 export const versions = signal<ReadonlyArray<Version>>([])
-export const present = computed(() => versions.value[0]?.entry)
+export const current = computed(() => versions.value[0]?.entry)
 /** Whether the store has told what the key is, or that it does not exist. Before that nothing can be saved. */
 export const isRead = signal(false)
 
@@ -112,7 +112,7 @@ export const beginningOf = (value: Value): string => textOf(value, 100)
 
 /** Takes what was typed. Browsers turn all ends of lines into "\n", and a file for Windows would be another one after that. */
 export const type = (text: string): void => {
-  const before = draft.value ?? (present.value === undefined ? undefined : valueOf(present.value))
+  const before = draft.value ?? (current.value === undefined ? undefined : valueOf(current.value))
   const hasReturns = before !== undefined && "value" in before && before.value.includes("\r\n")
   write({ value: hasReturns ? text.replaceAll("\n", "\r\n") : text })
 }
@@ -120,8 +120,8 @@ export const type = (text: string): void => {
 export const write = (value: Value): void => {
   const { value: name } = key
   if (name === undefined) return
-  const { value: now } = present
-  // While a change is on its way, the present value is about to be another one.
+  const { value: now } = current
+  // While a change is on its way, the current value is about to be another one.
   const isPresent = !isChanging.value && now !== undefined && isSame(value, valueOf(now))
   const seenRevision = drafts.value.get(name)?.seenRevision ?? now?.revision ?? 0
   setDraft(name, isPresent ? undefined : { value, seenRevision })
@@ -204,7 +204,7 @@ const readHistory = (name: string, after: number): void => {
     const { entries, revision } = JSON.parse(data) as Pick<Range, "entries" | "revision">
     const [entry] = entries
     if (entry !== undefined) add({ revision: entry.revision, entry })
-    else if (present.value !== undefined) add({ revision, entry: undefined })
+    else if (current.value !== undefined) add({ revision, entry: undefined })
   })
   setTimeout(() => source.close(), historyMillis)
 }
@@ -224,12 +224,12 @@ export const open = (name: string): void => {
 
 type Outcome = Omit<typeof JsonTxn.Outcome.Type, "results"> & { readonly results: ReadonlyArray<Range> }
 
-/** A transaction, because it answers with the present value if that is not the expected one. */
+/** A transaction, because it answers with the current value if that is not the expected one. */
 const change = async (operation: JsonTxnOperation, done: string): Promise<void> => {
   const name = key.value
   if (name === undefined) return
   const sent = drafts.value.get(name)
-  const expected = sent?.seenRevision ?? present.value?.revision ?? 0
+  const expected = sent?.seenRevision ?? current.value?.revision ?? 0
   isChanging.value = true
   const answer = await Request.write<Outcome>("/txn?values=text", {
     if: isCareful.value ? [{ key: name, revision: expected }] : [],
@@ -251,7 +251,7 @@ const change = async (operation: JsonTxnOperation, done: string): Promise<void> 
       setDraft(name, isNewer ? { ...written, seenRevision: put === undefined ? 0 : revision } : undefined)
       tell(isNewer ? "" : done)
       if (key.value !== name) return
-      const lease = present.value?.lease ?? null
+      const lease = current.value?.lease ?? null
       add(
         put === undefined
           ? { revision, entry: undefined, lease }
@@ -264,7 +264,7 @@ const change = async (operation: JsonTxnOperation, done: string): Promise<void> 
   if (written !== undefined) setDraft(name, { ...written, seenRevision: entry?.revision ?? 0 })
   const now = entry === undefined ? "was deleted" : `is now “${beginningOf(valueOf(entry))}”`
   // The value is last, because it may change the direction of the text after it.
-  tell(`Nothing was changed yet. Press the button again to go on, although the value ${now}`)
+  tell(`Nothing was changed yet. Press the button again to continue, although the value ${now}`)
 }
 
 type Put = Value & { readonly key: string; readonly lease?: number }
@@ -275,7 +275,7 @@ interface JsonTxnOperation {
 }
 
 const entryOf = (put: Put, revision: number): JsonEntry => {
-  const { createRevision = revision, version = 0 } = present.value ?? {}
+  const { createRevision = revision, version = 0 } = current.value ?? {}
   return { lease: null, ...put, revision, createRevision, version: version + 1 }
 }
 

@@ -109,7 +109,7 @@ describe("a hub", () => {
     })
   )
 
-  it.effect("counts writes and messages from its start, and goes on when a node starts again", () =>
+  it.effect("counts writes and messages from its start, and continues when a node starts again", () =>
     Effect.gen(function* () {
       const counted = (id: string, fast: number, slow: number, beats: number) =>
         report(id, {}, { writes: [fast, slow], sent: { n3: { AppendEntries: beats } } })

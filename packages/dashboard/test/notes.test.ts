@@ -100,7 +100,7 @@ describe("a node without a page", () => {
       const [watcher] = cluster.nodeIds.filter((id) => id !== first)
       yield* Effect.forkScoped(Notes.follow(cluster.node(watcher!), notes))
       yield* TestClock.adjust(1_000)
-      assert.deepStrictEqual(notes.after(0), [], "the present leader was elected before")
+      assert.deepStrictEqual(notes.after(0), [], "the current leader was elected before")
 
       yield* cluster.kill(first)
       const next = yield* cluster.awaitLeader()

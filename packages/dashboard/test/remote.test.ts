@@ -24,7 +24,7 @@ it.effect.each([
   ["application/json", "Failure"],
   ["text/event-stream", "Success"]
 ] as const)(
-  "an answer of the type %s ends with a %s, because only events can go on elsewhere",
+  "an answer of the type %s ends with a %s, because only events can continue elsewhere",
   ([type, end]) =>
     Effect.gen(function* () {
       const isSilent = Latch.makeUnsafe()

@@ -25,7 +25,7 @@ import type { Entry } from "./internal/store/Entry.ts"
 import type { Changes, Reset } from "./internal/Changes.ts"
 
 /**
- * Runs a task while this program is the leader. If it loses the leadership, the task is interrupted, and begins again when the program is the leader
+ * Runs a task while this process is the leader. If it loses the leadership, the task is interrupted, and begins again when the program is the leader
  * the next time. Ends with the task. As long as the store cannot be reached, it tries again.
  *
  * For a moment, a suspended leader and its successor can both run the task, so give the fencing token to everything that the task changes.

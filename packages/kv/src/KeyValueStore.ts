@@ -12,7 +12,7 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 /**
  * The keys with a prefix, which is not part of the keys that the program sees. Texts are stored in UTF-8. `modify` is atomic; its function is called
- * again if another program has changed the value meanwhile.
+ * again if another process has changed the value meanwhile.
  *
  * @category layers
  * @since 0.1.0

@@ -204,7 +204,7 @@ export class Kv extends Context.Service<
      */
     readonly lease: (ttl: Duration.Input) => Effect.Effect<Lease.Lease, KvError.KvError, Scope.Scope>
 
-    /** For leases that another program renews, or that are renewed by hand. */
+    /** For leases that another process renews, or that are renewed by hand. */
     readonly leases: Lease.LeaseOperations
   }
 >()("effect-raft/kv/Kv") {

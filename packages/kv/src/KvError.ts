@@ -188,7 +188,7 @@ export class LockBusy extends Schema.TaggedError<LockBusy>()("LockBusy", {
   waitedMillis: Schema.Finite
 }) {
   override get message() {
-    const holder = this.holder === "" ? "another program" : JSON.stringify(this.holder)
+    const holder = this.holder === "" ? "another process" : JSON.stringify(this.holder)
     return `The lock ${JSON.stringify(this.lock)} is held by ${holder}, and was not free within ${this.waitedMillis} ms`
   }
 }

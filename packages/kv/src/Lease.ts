@@ -78,7 +78,7 @@ export const whileHeld = <A, E, R>(
   lease: Lease,
   effect: Effect.Effect<A, E, R>
 ): Effect.Effect<A, E | KvError.KvError, R> =>
-  // A race ends before the interrupted effect has ended, and then another program could get a lock too early.
+  // A race ends before the interrupted effect has ended, and then another process could get a lock too early.
   Effect.acquireUseRelease(
     Effect.forkChild(effect),
     (fiber) => Effect.raceFirst(Fiber.join(fiber), lease.lost),

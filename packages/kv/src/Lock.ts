@@ -68,7 +68,7 @@ export interface Held {
 }
 
 /**
- * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, also because another program has deleted or written its key,
+ * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, also because another process has deleted or written its key,
  * `use` is interrupted, and the call fails with `LeaseLost`. Waits as long as others hold the lock, or for `wait`, and fails with `LeaseLost` too when the store cannot be reached
  * any more. If it cannot be reached at the beginning, the call fails with the error of `kv.lease`.
  *
@@ -92,7 +92,7 @@ export const withLock =
             ? acquired
             : Effect.raceFirst(acquired, giveUp(kv, name, holderKey, waiting))
         )
-        // Without its key, the next program gets the lock, although the lease goes on.
+        // Without its key, the next program gets the lock, although the lease continues.
         const lost = Effect.raceFirst(lease.lost, changeOf(kv, held, lease.id))
         return yield* Lease.whileHeld({ ...lease, lost }, use(held))
       })
@@ -101,7 +101,7 @@ export const withLock =
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-/** Reports that another program holds the lock, and fails after `wait`. */
+/** Reports that another process holds the lock, and fails after `wait`. */
 const giveUp = Effect.fnUntraced(function* (
   kv: Kv["Service"],
   lock: string,
@@ -173,7 +173,7 @@ const lost = (lease: Revision, detail: string) =>
   Effect.fail(Errors.because(new KvError.LeaseLost({ lease, detail })))
 
 const keyLost = (lease: Revision, key: string) =>
-  lost(lease, `${key} was deleted or written by another program`)
+  lost(lease, `${key} was deleted or written by another process`)
 
 /**
  * What the holder with this key has.

@@ -14,7 +14,7 @@ const release = (version: string) =>
         if: [held.condition],
         then: [Txn.put("version", new TextEncoder().encode(version))]
       })
-      if (!succeeded) return yield* Effect.fail("another program has the lock")
+      if (!succeeded) return yield* Effect.fail("another process has the lock")
     })
   )
 // guide: end

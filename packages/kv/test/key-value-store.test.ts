@@ -34,7 +34,7 @@ describe("the key-value store of Effect", () => {
     )
   )
 
-  it.effect("changes a value again if another program has written it meanwhile", () =>
+  it.effect("changes a value again if another process has written it meanwhile", () =>
     run(
       Effect.gen(function* () {
         const store = yield* KeyValueStore

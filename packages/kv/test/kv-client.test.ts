@@ -140,7 +140,7 @@ describe("writes", () => {
     ["a node reports that", unknown],
     ["the connection breaks", () => brokenConnection],
     ["a node does not answer", () => "silence"],
-    ["another program answers", () => new Response("<html>Bad Gateway</html>", { status: 502 })],
+    ["another process answers", () => new Response("<html>Bad Gateway</html>", { status: 502 })],
     ["a node answers 200 with an invalid body", () => new Response("nonsense", { status: 200 })]
   ] as ReadonlyArray<readonly [string, () => Reply]>)(
     "the outcome is unknown and nothing is sent again when %s",
@@ -264,7 +264,7 @@ describe("reads", () => {
     ["a broken connection", () => brokenConnection],
     ["silence", () => "silence"],
     ["a 503", unavailable],
-    ["an answer of another program", () => new Response("<html></html>", { status: 502 })]
+    ["an answer of another process", () => new Response("<html></html>", { status: 502 })]
   ] as ReadonlyArray<readonly [string, () => Reply]>)("are retried after %s", ([, answer]) =>
     Effect.gen(function* () {
       const { asked, result } = yield* run([answer(), found()], get)

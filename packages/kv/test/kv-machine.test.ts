@@ -298,7 +298,7 @@ describe("the machine", () => {
     it.each([1.5, -1, NaN])("is refused if its header announces %d keys", (size) => {
       const snapshot = whole()
       snapshot.writeDoubleLE(size)
-      assertRefused([snapshot], /is no number of keys/)
+      assertRefused([snapshot], /invalid number of keys/)
     })
 
     it("is restored with empty pieces between its parts and at its end, and keeps none of them", () => {
@@ -311,7 +311,7 @@ describe("the machine", () => {
     })
 
     it("is refused if a third key follows", () => {
-      assertRefused([Buffer.concat([whole(), Uint8Array.of(1, 0), bytes("c")])], /goes on after its end/)
+      assertRefused([Buffer.concat([whole(), Uint8Array.of(1, 0), bytes("c")])], /continues after its end/)
     })
 
     it("is refused if a key is larger than a leaf of the key order", () => {

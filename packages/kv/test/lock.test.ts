@@ -123,7 +123,7 @@ describe("a lock", () => {
     })
   )
 
-  it.effect("protects its data from a holder that was suspended and goes on too late", () =>
+  it.effect("protects its data from a holder that was suspended and continues too late", () =>
     Effect.gen(function* () {
       const { advance, kv, run } = yield* start
       const clock = new NodeClock(yield* Clock.Clock, 0)
@@ -190,7 +190,7 @@ describe("a lock", () => {
       yield* cluster.drive(kv().put(key, new Uint8Array(), { lease: lease! }))
       yield* advance("10 seconds")
       assert.deepStrictEqual(events, ["a begins", "a ends"])
-      assert.match((yield* Fiber.join(waiting)).message, /was deleted or written by another program/)
+      assert.match((yield* Fiber.join(waiting)).message, /was deleted or written by another process/)
     })
   )
 

@@ -87,11 +87,11 @@ export const make: Faults.MakeDisk = ({ onEvent, seed }) => {
         machine.gate.closeUnsafe()
       }),
     release: (owner) => change(owner, release),
-    mend: (owner) =>
+    repair: (owner) =>
       change(owner, (machine) => {
         release(machine)
         machine.latencyMillis = 0
-        machine.disk.mend()
+        machine.disk.repair()
       }),
     failNextWrite: (owner, fate = "Lost") => change(owner, (machine) => failSoon(machine, fate)),
     durable: (owner) =>

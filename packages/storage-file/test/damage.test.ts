@@ -88,7 +88,7 @@ describe("damage", () => {
         files,
         segment,
         bytes,
-        former: bytes,
+        previous: bytes,
         boundaries: [],
         writtenEnd: 0,
         written: many,

@@ -74,7 +74,7 @@ describe("the directory", () => {
       })
   )
 
-  it.effect("with files of another program is refused and not changed", () =>
+  it.effect("with files of another process is refused and not changed", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       for (const name of ["a.txt", "b.txt", "c.txt", "d.txt"]) writeFileSync(join(directory, name), "")

@@ -99,9 +99,9 @@ describe("a store on a failing disk", () => {
 const withSlowFlush = (files: MemoryLogFileSystem.MemoryLogFileSystem, gate: Latch.Latch) =>
   Layer.effect(
     LogFileSystem,
-    Effect.map(LogFileSystem, ({ lookInto, openDirectory }) =>
+    Effect.map(LogFileSystem, ({ openReadOnly, openDirectory }) =>
       LogFileSystem.of({
-        lookInto,
+        openReadOnly,
         openDirectory: (path) =>
           Effect.map(openDirectory(path), (opened) => ({
             ...opened,

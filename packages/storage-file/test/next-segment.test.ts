@@ -85,7 +85,7 @@ describe("the next segment", () => {
       const operations = yield* operationsOf(beginAfter(1, 1), (store, files) => {
         // The first batch is written and flushed.
         files.failAfter(2, "ENOSPC")
-        return Effect.ensuring(writeAll(store, thirty.slice(0, 1)), Effect.sync(files.mend))
+        return Effect.ensuring(writeAll(store, thirty.slice(0, 1)), Effect.sync(files.repair))
       })
       assert.deepStrictEqual(operations, ["write 00000001.wal", "flush 00000001.wal"])
     })
@@ -138,7 +138,7 @@ describe("the next segment", () => {
             // The first batch is written and flushed.
             files.failAfter(2 + step, "ENOSPC")
             yield* writeAll(store, thirty.slice(0, 3))
-            files.mend()
+            files.repair()
             yield* then(store, files)
           }),
         options

@@ -18,7 +18,7 @@ import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
 import { directory, owner, segmentBytes, withStore, writeAll } from "./support.ts"
 
-const former = Membership.ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" })
+const previous = Membership.ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" })
 
 const configuration = (index: number, term: number, membership: Membership.Membership): WriteBatch =>
   append(
@@ -30,7 +30,7 @@ const configuration = (index: number, term: number, membership: Membership.Membe
   )
 
 /** A survivor: five entries, the last of them a membership, and a vote in a later term. */
-const survivor = (membership = former) => {
+const survivor = (membership = previous) => {
   const files = MemoryLogFileSystem.make()
   const batches = [append(block(1, 1, 4)), configuration(5, 3, membership), vote(7, "n2")]
   return Effect.as(
@@ -69,7 +69,7 @@ describe("a recovered store", () => {
       yield* TestClock.setTime(9000)
       const files = yield* survivor()
       const recovery = yield* recover(files)
-      assert.deepStrictEqual(recovery.previous, former)
+      assert.deepStrictEqual(recovery.previous, previous)
       assert.deepStrictEqual(placesOf(recovery), { lastIndex: 5, lastTerm: 3, index: 6, term: 9000 })
       yield* withStore(files.layer, ({ recovered: { blocks, hardState } }) =>
         Effect.sync(() => {
@@ -88,7 +88,7 @@ describe("a recovered store", () => {
           )
           assert.deepStrictEqual(Membership.recoveryFromPayload(last.payload), {
             atMillis: 9000,
-            former,
+            previous,
             by: owner.nodeId,
             continuesAfter: LogIndex.make(9_000_000)
           })
@@ -124,12 +124,12 @@ describe("a recovered store", () => {
 })
 
 describe("a recovery that fails because the disk is full", () => {
-  it.effect("leaves the old log, or a node that the former members refuse", () =>
+  it.effect("leaves the old log, or a node that the previous members refuse", () =>
     Effect.gen(function* () {
       const cluster = {
         id: ClusterIdentity.ClusterId.make("c".repeat(32)),
         isCreated: true,
-        membership: former
+        membership: previous
       }
       const outcomes = new Set<string>()
       for (let operations = 0; !outcomes.has("done"); operations++) {
@@ -139,7 +139,7 @@ describe("a recovery that fails because the disk is full", () => {
         )
         files.failAfter(operations, "ENOSPC")
         const exit = yield* Effect.exit(recover(files))
-        files.mend()
+        files.repair()
         const { blocks, identity } = yield* withStore(files.layer, ({ recovered }) =>
           Effect.succeed(recovered)
         )

@@ -136,7 +136,7 @@ describe("a restore", () => {
     })
   )
 
-  it.live("accepts a directory with only lost+found, but not one with a file of another program", () =>
+  it.live("accepts a directory with only lost+found, but not one with a file of another process", () =>
     Effect.gen(function* () {
       const path = yield* temporaryDirectory
       writeFileSync(`${path}/lost+found`, "")

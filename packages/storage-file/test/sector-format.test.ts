@@ -73,9 +73,9 @@ describe("SectorFormat", () => {
   it("reads only a little after the end of the written sectors", () => {
     const whole = record(5000)
     const { end, file } = write(SectorFormat.makeLayout(), [whole], sectorBytes)
-    const former = new Uint8Array(3 * portionBytes).fill(0x77)
-    former.set(file)
-    const { records, stamps } = read(former)
+    const previous = new Uint8Array(3 * portionBytes).fill(0x77)
+    previous.set(file)
+    const { records, stamps } = read(previous)
     assert.deepStrictEqual(records.subarray(sectorBytes, end), whole)
     assert.strictEqual(stamps.lastIndexOf(stamp), file.byteLength / sectorBytes - 1)
     // The next sector is always read, because a torn write may have left data in it.

@@ -26,7 +26,7 @@ describe("a power failure after a snapshot has replaced another one", () => {
 })
 
 describe("a disk that fails while a snapshot is committed", () => {
-  const former = snapshotOf(5, { sizeBytes: 200 })
+  const previous = snapshotOf(5, { sizeBytes: 200 })
   const newer = snapshotOf(8, { sizeBytes: 300 })
 
   it.effect("leaves the old or the new snapshot, and a log that accepts writes", () =>
@@ -37,12 +37,12 @@ describe("a disk that fails while a snapshot is committed", () => {
         const isCommitted = yield* open(files, (store) =>
           Effect.gen(function* () {
             yield* store.write(append(block(1, 1, 9)))
-            yield* takeSnapshot(store, former)
+            yield* takeSnapshot(store, previous)
             files.failAfter(operation, "EIO")
             const taken = yield* Effect.result(takeSnapshot(store, newer))
             if (Result.isFailure(taken)) assert.strictEqual(taken.failure.reason._tag, "IoFailed")
             files.failAfter(Infinity, "EIO")
-            yield* expectSnapshot(store, Result.isSuccess(taken) ? newer : former)
+            yield* expectSnapshot(store, Result.isSuccess(taken) ? newer : previous)
             yield* store.write(append(block(10, 1)))
             return Result.isSuccess(taken)
           })
@@ -54,7 +54,7 @@ describe("a disk that fails while a snapshot is committed", () => {
           Effect.gen(function* () {
             const found = store.recovered.snapshot?.lastIndex
             if (isCommitted) assert.strictEqual(found, 8, `operation ${operation}`)
-            yield* expectSnapshot(store, found === 8 ? newer : former)
+            yield* expectSnapshot(store, found === 8 ? newer : previous)
             yield* takeSnapshot(store, newer)
           })
         )

@@ -123,7 +123,7 @@ describe("reading a snapshot", () => {
   it.effect("needs one read for a piece, however many chunks the piece has", () =>
     Effect.gen(function* () {
       const files = yield* withSnapshot
-      const file = yield* (yield* files.files.lookInto(directory)).openToRead(name)
+      const file = yield* (yield* files.files.openReadOnly(directory)).openToRead(name)
       let reads = 0
       const counted = {
         ...file,

@@ -54,7 +54,7 @@ describe.each(segmentKinds)("a torn last record $name", (kind) => {
   it.effect("is removed if only some of its sectors were written", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const { boundaries, bytes, former, writtenEnd } = log
+      const { boundaries, bytes, previous, writtenEnd } = log
       const start = boundaries[3]!
       const first = Math.floor(start / sectorBytes)
       const sectors = Math.ceil(writtenEnd / sectorBytes) - first
@@ -65,7 +65,7 @@ describe.each(segmentKinds)("a torn last record $name", (kind) => {
           if ((subset & (1 << sector)) !== 0) continue
           const from = Math.max(start, (first + sector) * sectorBytes)
           const to = Math.min(writtenEnd, (first + sector + 1) * sectorBytes)
-          torn.set(former.subarray(from, to), from)
+          torn.set(previous.subarray(from, to), from)
         }
         const found = yield* openOn(log, torn)
         assert.isTrue(Result.isSuccess(found) && found.success.prefix === 3, `sectors ${subset.toString(2)}`)
@@ -88,10 +88,10 @@ describe.each(segmentKinds)("a torn last record $name", (kind) => {
   it.effect("is removed if another torn record was removed at the same place before", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const { boundaries, bytes, former } = log
+      const { boundaries, bytes, previous } = log
       const [start, end] = [boundaries[3]!, boundaries[4]!]
       for (const cut of cutsOf(log)) {
-        const torn = withZeros(former, start, Math.ceil((end + 2000) / sectorBytes) * sectorBytes)
+        const torn = withZeros(previous, start, Math.ceil((end + 2000) / sectorBytes) * sectorBytes)
         torn.set(bytes.subarray(0, cut))
         const found = yield* openOn(log, torn)
         assert.isTrue(Result.isSuccess(found) && found.success.prefix === 3, `cut at ${cut - start}`)

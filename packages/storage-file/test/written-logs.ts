@@ -23,7 +23,7 @@ export interface WrittenLog {
   readonly segment: string
   /** The last segment as it is now, and as it was before these batches. */
   readonly bytes: Uint8Array
-  readonly former: Uint8Array
+  readonly previous: Uint8Array
   /** Where in the file each batch begins, and where the last ends. */
   readonly boundaries: ReadonlyArray<number>
   /** Where the last write ended, which is with a sector. */
@@ -55,8 +55,8 @@ const small = (index: number): WriteBatch => {
   return { ...base, ...append(block(index, 1, 1, 300)) }
 }
 
-const boundariesOf = (name: string, former: Uint8Array, batches: ReadonlyArray<WriteBatch>) => {
-  const positions = [endOf(name, former)]
+const boundariesOf = (name: string, previous: Uint8Array, batches: ReadonlyArray<WriteBatch>) => {
+  const positions = [endOf(name, previous)]
   for (const batch of batches) positions.push(positions.at(-1)! + Record.sizeOf(batch))
   return positions.map(offsetOf)
 }
@@ -77,14 +77,14 @@ const writer =
           }
           const batches = batchesAfter(written.length)
           const segment = lastSegment(files).name
-          const former = lastSegment(files).bytes.slice()
+          const previous = lastSegment(files).bytes.slice()
           yield* writeAll(store, batches)
           if (end === "Killed") files.kill()
-          const boundaries = boundariesOf(segment, former, batches)
+          const boundaries = boundariesOf(segment, previous, batches)
           const writtenEnd = Math.ceil(boundaries.at(-1)! / sectorBytes) * sectorBytes
           return {
             segment,
-            former,
+            previous,
             boundaries,
             writtenEnd,
             written: [...written, ...batches],
@@ -126,9 +126,9 @@ export const withZeros = (bytes: Uint8Array, from: number, to: number): Uint8Arr
   bytes.slice().fill(0, from, to)
 
 /** The last segment, if the bytes between `from` and `to` did not reach the disk. */
-export const without = ({ bytes, former }: WrittenLog, from: number, to: number): Uint8Array => {
+export const without = ({ bytes, previous }: WrittenLog, from: number, to: number): Uint8Array => {
   const torn = bytes.slice()
-  torn.set(former.subarray(from, to), from)
+  torn.set(previous.subarray(from, to), from)
   return torn
 }
 

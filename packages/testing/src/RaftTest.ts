@@ -250,7 +250,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
           hang: cluster.disk.hang(owner),
           setWriteLatency: (latency) => cluster.disk.setWriteLatency(owner, latency),
           failNextWrite: cluster.disk.failNextWrite(owner),
-          repair: cluster.disk.mend(owner)
+          repair: cluster.disk.repair(owner)
         }
       },
       awaitLeader: cluster.awaitLeader,

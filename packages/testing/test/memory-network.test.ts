@@ -246,7 +246,7 @@ describe("MemoryNetwork", () => {
         reached(),
         all.filter((link) => link !== "n1>n2")
       )
-      network.mend({ from: n1, to: n2 })
+      network.repair({ from: n1, to: n2 })
       network.cutBoth(n1, n3)
       assert.deepStrictEqual(
         reached(),

@@ -274,7 +274,7 @@ const welcomed = Buffer.concat([
 ])
 
 describe("a client that reaches", () => {
-  it.live("another program reports that it is not a node", () =>
+  it.live("another process reports that it is not a node", () =>
     Effect.gen(function* () {
       const { address } = yield* listenRaw((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"))
       const error = yield* Effect.flip(connect(address))

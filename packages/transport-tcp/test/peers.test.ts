@@ -144,13 +144,13 @@ describe("peers that misbehave", () => {
     })
   )
 
-  it.live("another program at a peer's address is reported as such", () =>
+  it.live("another process at a peer's address is reported as such", () =>
     Effect.gen(function* () {
       const { layer, lines } = yield* captureLog
       const address = yield* serveRaw((peer) => peer.socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"))
       const site = yield* TcpTransport.make(anyPort)
       yield* openNode(site, a, { b: address }).pipe(Effect.provide(layer))
-      yield* logged(lines, /Warn: The program that answers for b at 127.* is not a peer: .*"HTTP\/1.1 400/)
+      yield* logged(lines, /Warn: The server that answers for b at 127.* is not a peer: .*"HTTP\/1.1 400/)
     })
   )
 })

@@ -244,7 +244,7 @@ describe("one end with TLS and one without", () => {
     })
   )
 
-  it.live("another program without TLS is reported as such", () =>
+  it.live("another process without TLS is reported as such", () =>
     Effect.gen(function* () {
       const { tls } = yield* good
       const one = yield* Sites.start("a", { tls })

@@ -2,7 +2,7 @@
  * Load by a number of clients, each of which asks again as soon as it was answered, for a given time; and
  * beside them, where that is asked for, operations that begin at a steady pace.
  *
- * A failed operation is counted and its client goes on, after a short pause, as a real one would: how long
+ * A failed operation is counted and its client continues, after a short pause, as a real one would: how long
  * a cluster gives no answer is a figure too.
  */
 import * as Effect from "effect/Effect"

@@ -1,5 +1,5 @@
 /**
- * Runs a command as part of this one: it has the same terminal, gets the signals that this program gets, and decides the exit code.
+ * Runs a command as part of this one: it has the same terminal, gets the signals that this process gets, and decides the exit code.
  */
 import * as NodeOs from "node:os"
 import * as Deferred from "effect/Deferred"
@@ -57,7 +57,7 @@ export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }
   const pid: number = child.pid
   Deferred.doneUnsafe(receiver, Exit.succeed(hasTerminal ? pid : -pid))
   const exitCode = codeOf(yield* Effect.orDie(child.exitStatus))
-  // What it has started in the background goes on. After a failure it is stopped.
+  // What it has started in the background continues. After a failure it is stopped.
   if (exitCode === 0) yield* Effect.ignore(child.unref)
   return exitCode
 }, Effect.scoped)
@@ -68,7 +68,7 @@ export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }
  */
 const alwaysForwarded = ["SIGTERM", "SIGQUIT", ...Signals.free] as const
 
-/** Sends signals that this program gets to a process too, or to a process group, whose number is negative, as soon as it is known. */
+/** Sends signals that this process gets to a process too, or to a process group, whose number is negative, as soon as it is known. */
 const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Deferred<number>) =>
   Signals.on(signals, (signal) =>
     // It may have ended just now.

@@ -26,7 +26,7 @@ export const stateDiverged = 5
 export const ofLock = {
   /** The command has run, and was stopped because the lock was lost. */
   lost: 123,
-  /** The command never ran, because another program held the lock until the end of `--wait`. */
+  /** The command never ran, because another process held the lock until the end of `--wait`. */
   busy: 124,
   /** The command never ran, for any other reason. */
   notRun: 125,

@@ -72,7 +72,7 @@ export const directory = Flag.String("directory").pipe(
 const parseDirectory = Effect.fnUntraced(function* (text: string) {
   const refuse = (expected: string) =>
     Effect.fail(new CliError.InvalidValue({ option: "directory", value: text, expected, kind: "flag" }))
-  // From a shell variable that is not set. It would mean the present directory.
+  // From a shell variable that is not set. It would mean the current directory.
   if (text === "") return yield* refuse("the name of a directory")
   const path = (yield* Path.Path).resolve(text)
   const trouble = yield* troubleWithDirectory(path)

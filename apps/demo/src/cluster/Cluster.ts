@@ -89,7 +89,7 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartO
     return yield* process.ended
   }).pipe(
     Effect.scoped,
-    Effect.catch((error) => Effect.succeed({ by: `the system: ${error.message}`, lastWords: "" })),
+    Effect.catch((error) => Effect.succeed({ by: `the system: ${error.message}`, lastOutput: "" })),
     Effect.flatMap((ending) => turn({ _tag: "Ended", ending })),
     Effect.provideContext(context),
     Effect.annotateLogs({ fiber: `life of ${options.node.id}` })
@@ -149,7 +149,7 @@ const readiness = (node: NodePlan, life: Life): Effect.Effect<void, CommandFaile
   return undefined
 }
 
-/** Waits for the first state, the present one included, that has an answer. */
+/** Waits for the first state, the current one included, that has an answer. */
 const firstOf = <A, E>(
   life: SubscriptionRef.SubscriptionRef<Life>,
   answer: (life: Life) => Effect.Effect<A, E> | undefined

@@ -219,7 +219,7 @@ export const requireFreePorts = Effect.fnUntraced(function* (
     if (yield* Ports.isFree(port)) continue
     return yield* fail(
       `Port ${port} (${use}) is in use. Check whether this cluster is already running. ` +
-        `If not, stop the program that uses the port, or use another --base-port and --directory`
+        `If not, stop the process that uses the port, or use another --base-port and --directory`
     )
   }
 })

@@ -22,7 +22,7 @@ export interface Ending {
   /** The exit code, or the name of the signal that killed it. */
   readonly by: number | string
   /** The last line on its standard error. */
-  readonly lastWords: string
+  readonly lastOutput: string
 }
 
 export interface NodeProcess {
@@ -89,7 +89,7 @@ export const start = Effect.fnUntraced(function* (options: StartOptions) {
   return {
     pid: handle.pid,
     ready: Deferred.await(ready),
-    ended: Effect.all({ by: exitOf(handle), lastWords: Fiber.join(log) }),
+    ended: Effect.all({ by: exitOf(handle), lastOutput: Fiber.join(log) }),
     kill: (killSignal) =>
       Effect.andThen(resume, Effect.ignore(handle.kill({ killSignal, forceKillAfter: stopMillis }))),
     pause,
@@ -169,9 +169,9 @@ const exitOf = (handle: ChildProcessHandle): Effect.Effect<number | string> =>
   )
 
 /** "killed by SIGKILL", "exited with code 1: …". */
-export const describe = ({ by, lastWords }: Ending): string => {
+export const describe = ({ by, lastOutput }: Ending): string => {
   if (typeof by === "string") return `killed by ${by}`
-  return lastWords === "" || by === 0 ? `exited with code ${by}` : `exited with code ${by}: ${lastWords}`
+  return lastOutput === "" || by === 0 ? `exited with code ${by}` : `exited with code ${by}: ${lastOutput}`
 }
 
 /**

@@ -167,7 +167,7 @@ const pollLeader = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) 
   }
 })
 
-/** Names the nodes that have ended, because another program may have killed one. */
+/** Names the nodes that have ended, because another process may have killed one. */
 export const noLeaderMessage = (nodes: ReadonlyArray<Pick<NodeView, "life" | "plan">>): string =>
   [
     `${nodes.map(({ plan }) => plan.id).join(", ")} have no common leader after ${leaderTimeoutMillis / 1000} s`,

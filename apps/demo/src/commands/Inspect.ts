@@ -150,6 +150,6 @@ const ofVerdict = (verdict: InspectionReport["verdict"]): string => {
     case "Damaged":
       return `damaged: ${verdict.file} at byte ${verdict.offset}: ${verdict.detail}. ${verdict.advice}`
     case "UnsupportedFormat":
-      return `${verdict.file} has format version ${verdict.found}, but this program reads only version ${verdict.supported}. Use the program that wrote it`
+      return `${verdict.file} has format version ${verdict.found}, but this binary reads only version ${verdict.supported}. Use the binary that wrote it`
   }
 }

@@ -109,7 +109,7 @@ export const cas = Command.make(
     key: Flags.key,
     revision: Flags.intAtLeast("revision", 1).pipe(
       Flag.withMetavar("N"),
-      Flag.withDescription("Write only if the present value has this revision"),
+      Flag.withDescription("Write only if the current value has this revision"),
       Flag.optional
     ),
     absent: Flag.Boolean("absent").pipe(
@@ -138,7 +138,7 @@ export const cas = Command.make(
       : Effect.fail(new CliError.ValidationError({ message: "Give one condition: --revision N or --absent" }))
   ),
   Command.withDescription(
-    `Write a value if a condition holds, and print the new revision. \`get --revision\` prints the present one. ${writerCodesHelp}`
+    `Write a value if a condition holds, and print the new revision. \`get --revision\` prints the current one. ${writerCodesHelp}`
   ),
   Command.withShortDescription("Write a value if a condition holds"),
   Command.withExamples([

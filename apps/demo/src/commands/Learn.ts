@@ -97,7 +97,7 @@ export const learn = Command.make(
 ).pipe(
   Command.withDescription(
     "Show a page that explains Raft with stories, and on which you can try a cluster yourself. It runs in the browser; this " +
-      "program only serves its files, on 127.0.0.1. On a terminal it also opens the browser. Exit codes: 0 stopped by Ctrl-C " +
+      "command only serves its files, on 127.0.0.1. On a terminal it also opens the browser. Exit codes: 0 stopped by Ctrl-C " +
       "or SIGTERM; 1 the port is in use; 2 wrong usage."
   ),
   Command.withShortDescription("Show a page that explains Raft")

@@ -1,4 +1,4 @@
-/** `effect-raft lock` and `elect`: run a command while this program has a lock or is the leader. */
+/** `effect-raft lock` and `elect`: run a command while this process has a lock or is the leader. */
 import * as NodeOs from "node:os"
 import * as Election from "@effect-raft/kv/Election"
 import * as Lock from "@effect-raft/kv/Lock"
@@ -23,7 +23,7 @@ const parametersOf = (of: string) => ({
   ...EndpointFlags.store,
   ttlSeconds: Flags.secondsAtLeast("ttl", 1).pipe(
     Flag.withDescription(
-      "How long others wait after this program was killed or has lost its connection; 10 by default"
+      "How long others wait after this process was killed or has lost its connection; 10 by default"
     ),
     Flag.withDefault(10)
   ),
@@ -74,7 +74,7 @@ const runIn = (
     wait: Option.getOrElse(waitSeconds, () => Infinity) * 1000,
     onWait: (holder) =>
       Console.error(
-        `effect-raft: waiting for ${name}, which is held by ${holder === "" ? "another program" : JSON.stringify(holder)}`
+        `effect-raft: waiting for ${name}, which is held by ${holder === "" ? "another process" : JSON.stringify(holder)}`
       )
   })(run).pipe(
     Effect.catchTag("KvError", ({ message, reason }) => {
@@ -94,10 +94,10 @@ const runIn = (
 }
 
 const commandHelp =
-  "The command gets the signals that this program gets, and decides the exit code. EFFECT_RAFT_FENCING_TOKEN has a number that " +
+  "The command gets the signals that this process gets, and decides the exit code. EFFECT_RAFT_FENCING_TOKEN has a number that " +
   "is higher than that of every holder before: systems that the command changes should refuse a lower one (docs/guides/locks.md). " +
-  "If this program is killed with SIGKILL, the command goes on, although others can get the lock. " +
-  "In a terminal, signals of this program do not reach what the command has started: it has to stop that itself. "
+  "If this process is killed with SIGKILL, the command continues, although others can get the lock. " +
+  "In a terminal, signals of this process do not reach what the command has started: it has to stop that itself. "
 
 const codesHelp =
   "Exit codes: that of the command, if it has ended by itself; 123 the lock was lost, and the command was stopped. " +
@@ -110,7 +110,7 @@ export const lock = Command.make(
     ...parametersOf("lock"),
     waitSeconds: Flags.secondsAtLeast("wait", 0).pipe(
       Flag.withDescription(
-        "How long to wait while another program holds the lock; 0 does not wait. By default there is no limit"
+        "How long to wait while another process holds the lock; 0 does not wait. By default there is no limit"
       ),
       Flag.optional
     ),
@@ -125,7 +125,7 @@ export const lock = Command.make(
     "Wait for a lock, run a command, and release the lock. If the lock is lost, because the nodes cannot be reached, the command is stopped: " +
       `with SIGTERM, and then with SIGKILL. ${commandHelp}${codesHelp}`
   ),
-  Command.withShortDescription("Run a command while this program has a lock"),
+  Command.withShortDescription("Run a command while this process has a lock"),
   Command.withExamples([
     { command: "effect-raft lock deploy -- ./deploy.sh", description: "One deployment at a time" },
     { command: "effect-raft lock backup --wait 0 -- ./backup.sh", description: "Skip it if another one runs" }
@@ -157,8 +157,8 @@ export const elect = Command.make(
         )
 ).pipe(
   Command.withDescription(
-    "Take part in an election, and run a command while this program is the leader. If it loses the leadership, the command is stopped, and it " +
-      "is started again when this program is the leader the next time. Without a command, print the leader, now and after each change. " +
+    "Take part in an election, and run a command while this process is the leader. If it loses the leadership, the command is stopped, and it " +
+      "is started again when this process is the leader the next time. Without a command, print the leader, now and after each change. " +
       commandHelp +
       "Exit codes: that of the command; 126 it cannot be executed; 127 it was not found; 125 it cannot run for any other " +
       "reason. Without a command: 0 stopped; 3 no node answers."

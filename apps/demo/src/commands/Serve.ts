@@ -111,7 +111,7 @@ const flags = {
   ),
   stopWithStdin: Flag.Boolean("stop-with-stdin").pipe(
     Flag.withDescription(
-      "Stop when standard input ends, so that the node ends with the program that started it"
+      "Stop when standard input ends, so that the node ends with the process that started it"
     ),
     Flag.withDefault(false)
   ),

@@ -23,7 +23,7 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
   {
     _tag: "RegisterRunner",
     ...{ address: second, runner: '{"weight":1}', isHealthy: true, ttlMillis },
-    ...{ node: "n2", former: [`${second}/crashed`] }
+    ...{ node: "n2", previous: [`${second}/crashed`] }
   },
   { _tag: "SetRunnerHealth", address: second, isHealthy: false },
   { _tag: "AcquireShards", address: first, shards: ["default:1", "default:2", "default:3"], ttlMillis },

@@ -1,7 +1,7 @@
 /**
  * The state machines: their commands, which are in logs, their snapshots, and what clients ask them.
  *
- * A recording is repeated with the present program. Old commands must give the same replies and the same state as then, or nodes that
+ * A recording is repeated with the current program. Old commands must give the same replies and the same state as then, or nodes that
  * read an old log differ from those that have read it before.
  */
 import type { RemoteMachine } from "@effect-raft/core/internal/model/Machine"

@@ -167,7 +167,7 @@ interface Part<R> {
   readonly restore: (record: R) => void
 }
 
-/** Nodes compare their states, so one that was restored from a snapshot must go on exactly like the others. */
+/** Nodes compare their states, so one that was restored from a snapshot must continue exactly like the others. */
 const goesOnAfterRestore = <R, P extends Part<R>>(
   {
     make,
@@ -194,7 +194,7 @@ const goesOnAfterRestore = <R, P extends Part<R>>(
 }
 
 describe("a part of the state that was restored", () => {
-  it.each([1, 2, 3, 4, 5])("goes on like the one from which the snapshot was taken (seed %s)", (seed) => {
+  it.each([1, 2, 3, 4, 5])("continues like the one from which the snapshot was taken (seed %s)", (seed) => {
     goesOnAfterRestore<PersistedEntry, PersistedEntries>(commands.entries, seed)
     goesOnAfterRestore<RateLimit, RateLimits>(commands.limits, seed)
     goesOnAfterRestore<QueueRecord, Queues>(commands.queues, seed)
@@ -245,7 +245,7 @@ describe("persisted entries", () => {
     assert.isUndefined(entries.set("s", [entry("a", null, 10)], at(0)))
   })
 
-  it("keep memory for the deadlines of present entries only, however often one is replaced", () => {
+  it("keep memory for the deadlines of current entries only, however often one is replaced", () => {
     const entries = new PersistedEntries()
     for (let i = 0; i < 10_000; i++) entries.set("s", [entry("a", 1_000_000, 1)], at(i))
     const { all } = entries as unknown as { readonly all: { readonly deadlines: PriorityQueue<unknown> } }

@@ -2,7 +2,7 @@
  * Simulates runners of Effect's cluster at the nodes of a Raft cluster, under faults of the nodes and the network.
  *
  * The clocks of the runners run up to 1 % fast or slow. Runners leave, crash and come back. Some are suspended: their timers
- * stop, and go on later, although other runners have taken over by then.
+ * stop, and continue later, although other runners have taken over by then.
  *
  * These properties are checked:
  *
@@ -114,7 +114,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: RaftNodes) =>
           (methods) => untilCrash(methods, () => isCrashed)
         )
       )
-      // After a crash, the next process of a node goes on at once. That of a client waits until its locks end.
+      // After a crash, the next process of a node continues at once. That of a client waits until its locks end.
       const machineLayer =
         at % 2 === 0
           ? Layer.merge(

@@ -131,7 +131,7 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
         yield* storages.messages.saveReply(exit(request()))
       }))
 
-    test("a stream goes on when the client has acknowledged its last chunk", (storages) =>
+    test("a stream continues when the client has acknowledged its last chunk", (storages) =>
       Effect.gen(function* () {
         const one = yield* save(storages)
         yield* read(storages)

@@ -47,7 +47,7 @@ export interface Lab {
   readonly nCommitted: (index: LogIndex) => Committed
   /** The commands that a server has applied since it started, in order. */
   readonly commands: (server: NodeId) => ReadonlyArray<string>
-  /** The present state of a server's machine. */
+  /** The current state of a server's machine. */
   readonly journal: (server: NodeId) => Effect.Effect<ReadonlyArray<string>>
   /** The size of the log on a server's disk. */
   readonly logBytes: (server: NodeId) => Effect.Effect<number>

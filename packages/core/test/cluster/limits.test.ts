@@ -129,7 +129,7 @@ clusterTest(
       assert.deepInclude(error.reason, { _tag: "Overloaded", bound: "maxUncommittedBytes", limit: 1000 })
       assert.isAtMost(taken, 10)
 
-      // Reads are not held up, and writes go on as soon as something commits.
+      // Reads are not held up, and writes continue as soon as something commits.
       assert.deepStrictEqual(yield* cluster.read(journal, leader), [])
       for (const nodeId of followers) yield* cluster.disk.release(cluster.ownerOf(nodeId))
       yield* cluster.until("they commit", () => cluster.state(leader).commitIndex === taken + 1)

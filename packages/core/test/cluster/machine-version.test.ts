@@ -1,5 +1,5 @@
 /**
- * A rolling upgrade of the state machine: nodes get the new program one after the other, the group goes on with
+ * A rolling upgrade of the state machine: nodes get the new program one after the other, the group continues with
  * the old version meanwhile, and all copies switch at one index of the log.
  */
 import { assert, it } from "@effect/vitest"
@@ -41,7 +41,7 @@ type VersionedCluster = TestCluster.Cluster<string, string, ReadonlyArray<string
 
 interface Rolling {
   readonly cluster: VersionedCluster
-  /** Restarts a node with another program. */
+  /** Restarts a node with another process. */
   readonly install: (nodeId: NodeId, program: Program) => Effect.Effect<void>
 }
 
@@ -160,7 +160,7 @@ rolling(
 for (const snapshotEveryEntries of [1_000_000, 3]) {
   const from = snapshotEveryEntries === 3 ? "a snapshot" : "the log"
   rolling(
-    `a node that is restarted with an older program stops with ProgramTooOld, from ${from}`,
+    `a node that is restarted with an older program stops with BinaryTooOld, from ${from}`,
     { size: 3, program: New, config: { snapshotEveryEntries, snapshotTrailingEntries: 0 } },
     ({ cluster, install }) =>
       Effect.gen(function* () {
@@ -171,8 +171,8 @@ for (const snapshotEveryEntries of [1_000_000, 3]) {
         const [first] = cluster.nodeIds
         yield* install(first!, Old)
         const error = yield* cluster.drive(Effect.flip(cluster.raft(first!).failure))
-        assert.deepInclude(error.reason, { _tag: "ProgramTooOld", version: 1, supported: 0 })
-        assert.match(error.message, /Start a newer program on this node; its data is intact/)
+        assert.deepInclude(error.reason, { _tag: "BinaryTooOld", version: 1, supported: 0 })
+        assert.match(error.message, /Start a newer binary on this node; its data is intact/)
         yield* install(first!, New)
         yield* cluster.advance("1 second")
         assert.deepStrictEqual(yield* versions(cluster), [1, 1, 1])

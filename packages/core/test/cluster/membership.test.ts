@@ -237,12 +237,12 @@ clusterTest(
       const [n4, n5] = [id("n4"), id("n5")]
       const leader = yield* cluster.awaitLeader()
       const away = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const former = cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== away)
+      const previous = cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== away)
       yield* cluster.stop(away)
       for (const spare of [n4, n5]) yield* join(cluster, spare)
       yield* change(cluster, { _tag: "ReplaceVoters", voters: [away, n4, n5] })
       yield* cluster.awaitLeader({ among: [n4, n5] })
-      for (const gone of former) yield* cluster.stop(gone)
+      for (const gone of previous) yield* cluster.stop(gone)
       yield* cluster.start(away)
       yield* cluster.propose("all are there", n4)
       yield* cluster.kill(yield* cluster.awaitLeader())

@@ -170,7 +170,7 @@ clusterTest(
         const read = yield* Effect.forkChild(readAt(cluster, follower), { startImmediately: true })
         yield* cluster.advance("50 millis")
         assert.isUndefined(read.pollUnsafe())
-        cluster.network.mend({ from, to })
+        cluster.network.repair({ from, to })
         assert.deepStrictEqual(yield* cluster.drive(Fiber.join(read), { within: "300 millis" }), ["x"])
       }
     })

@@ -97,7 +97,7 @@ clusterTest("status has the node's role, term, leader, indexes and members", { s
   })
 )
 
-clusterTest("leader emits the present leader and then every change", { size: 3 }, (cluster) =>
+clusterTest("leader emits the current leader and then every change", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const observer = cluster.nodeIds[0]!
     const seen: Array<NodeId | null> = []

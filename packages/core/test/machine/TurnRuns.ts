@@ -72,7 +72,7 @@ const alongside =
         const raft = () => cluster.raft(nodeId)
         const turns = yield* internals.methodsAt(raft)
 
-        // A turn goes on after the task was interrupted, as a request to another system would. So it may come too late.
+        // A turn continues after the task was interrupted, as a request to another system would. So it may come too late.
         const take = (turn: number, token: number) =>
           turns.Take({ turn, token }, { token }).pipe(
             Effect.catch(({ reason }) =>

@@ -152,7 +152,7 @@ it.effect("a handler that recurses without end stops the node, and the error say
     yield* Effect.ignore(cluster.at(only!).Descend())
     const { message } = yield* Effect.flip(cluster.node(only!).failure)
     assert.match(message, /the handler of Descend used up the stack .* others may have applied the command/)
-    assert.include(message, "start all nodes with the corrected program")
+    assert.include(message, "start all nodes with the fixed binary")
   })
 )
 

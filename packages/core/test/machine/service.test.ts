@@ -84,7 +84,7 @@ describe("the service of a state machine", () => {
       })
   )
 
-  it.effect("reaches the leader when another node, or the former leader, is isolated", () =>
+  it.effect("reaches the leader when another node, or the previous leader, is isolated", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
       yield* cluster.client.Deposit({ to: "ann", amount: 1 })

@@ -68,8 +68,8 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     name: "a recycled segment keeps its previous marks",
     claim: "what a previous segment has left is not taken for what was written since (docs/decisions/0012)",
     file: "log/Record.ts",
-    find: "return former !== undefined && isNearMark(salt, former) ? ~salt >>> 0 : salt",
-    replace: "return former ?? salt",
+    find: "return previous !== undefined && isNearMark(salt, previous) ? ~salt >>> 0 : salt",
+    replace: "return previous ?? salt",
     aim: Aims.reusing
   },
   {

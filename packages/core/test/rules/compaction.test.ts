@@ -116,7 +116,7 @@ describe("if snapshots are closer together than the length of the largest window
   const dropped = (
     n2: Partial<Progress.Progress>,
     config: Partial<ResolvedConfig> = {},
-    present = log
+    current = log
   ): number => {
     const { state } = leader({
       term: 1,
@@ -128,7 +128,7 @@ describe("if snapshots are closer together than the length of the largest window
       .with(Build.id("n2"), { ...known, ...n2 })
       .with(Build.id("n3"), { ...known, mode: "Replicate", matchIndex: index(last) })
     return Compaction.lastToDrop(
-      { ...state, log: present, role: { ...state.role, progress } },
+      { ...state, log: current, role: { ...state.role, progress } },
       snapshots,
       readings
     )

@@ -110,7 +110,7 @@ export class TableDriver {
     return this.apply(at, { _tag: "KeepAlive", session, acknowledgedBelow })
   }
 
-  /** Like a node that restarts from a snapshot of the present state. */
+  /** Like a node that restarts from a snapshot of the current state. */
   restart(): void {
     const section = this.table.toSection()
     this.table = new SessionTable()

@@ -73,11 +73,11 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
   /** Takes the transactions of the page: one comparison of a revision, and one operation. */
   const txn = (body: Txn) => {
     const name = body.then[0].put?.key ?? body.then[0].delete!.key
-    const present = range(new URLSearchParams({ prefix: name, limit: "1" }))
+    const current = range(new URLSearchParams({ prefix: name, limit: "1" }))
     const [comparison] = body.if
-    if (comparison !== undefined && comparison.revision !== (present.entries[0]?.revision ?? 0))
-      return { succeeded: false, revision: present.revision, results: [present] }
-    const revision = present.revision + 1
+    if (comparison !== undefined && comparison.revision !== (current.entries[0]?.revision ?? 0))
+      return { succeeded: false, revision: current.revision, results: [current] }
+    const revision = current.revision + 1
     store.push({ value: undefined, ...body.then[0].put, key: name, revision })
     return { succeeded: true, revision, results: [{ previous: null }] }
   }
@@ -121,13 +121,13 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
   const tell = (name: string, data: unknown) => {
     for (const listener of listeners) listener.write(eventOf(name, data))
   }
-  let present = frames.at(-1)
-  const beat = setInterval(() => tell("frame", present), 1_000)
+  let current = frames.at(-1)
+  const beat = setInterval(() => tell("frame", current), 1_000)
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}${below}/`,
     changes,
     frame: (frame) => {
-      present = frame
+      current = frame
       tell("frame", frame)
     },
     note: (note) => tell("note", note),

@@ -2,7 +2,7 @@
  * Simulates clusters with programs that want the same lock, under all faults.
  *
  * Their clocks run up to 1 % fast or slow. Some programs crash while they hold the lock, and some are suspended: their timers stop, and their
- * task continues where it was when they are resumed, although another program may hold the lock by then.
+ * task continues where it was when they are resumed, although another process may hold the lock by then.
  *
  * These properties are checked with the true time:
  *
@@ -58,7 +58,7 @@ class Holders {
   private readonly writes: Array<{ readonly revision: number; readonly holder: number }> = []
   private readonly awake = new Set<string>()
 
-  /** A program has got the lock, or goes on with its task after it was suspended. */
+  /** A program has got the lock, or continues with its task after it was suspended. */
   begin(program: string): void {
     for (const other of this.awake) this.problem ??= `${program} holds the lock, and so does ${other}`
     this.awake.add(program)
@@ -90,7 +90,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
     const raft = (at: number) => cluster.raft(cluster.nodeIds[at]!)
     let isOver = false
 
-    /** Holds the lock for a while. A suspended program loses the lock at the latest when it goes on. */
+    /** Holds the lock for a while. A suspended program loses the lock at the latest when it continues. */
     const task = Effect.fnUntraced(function* (held: Lock.Held, name: string, clock: NodeClock, dice: Dice) {
       const kv = yield* Kv
       const write = kv.txn({ if: [held.condition], then: [Txn.put("data", new Uint8Array())] }).pipe(

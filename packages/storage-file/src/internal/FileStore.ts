@@ -106,15 +106,15 @@ const refuseUnusable = Effect.fnUntraced(function* ({ list, path }: ReadableDire
 })
 
 /** Reads what a node would find in this store now. Changes and locks nothing. */
-export const lookInto = Effect.fnUntraced(function* (
+export const openReadOnly = Effect.fnUntraced(function* (
   files: LogFileSystem["Service"],
   path: string,
   owner: StoreOwner
 ) {
-  const directory = yield* files.lookInto(GroupDirectory.pathOf(path, owner.groupId))
+  const directory = yield* files.openReadOnly(GroupDirectory.pathOf(path, owner.groupId))
   yield* refuseUnusable(directory)
   const snapshot = (yield* Snapshots.findNewest(directory, owner))?.snapshot.header.meta
-  const { base, blocks, committed, hardState } = yield* WriteAheadLog.lookInto(directory, owner, snapshot)
+  const { base, blocks, committed, hardState } = yield* WriteAheadLog.openReadOnly(directory, owner, snapshot)
   const saved = yield* StoreDirectory.read(directory)
   return { base, blocks, committed, hardState, snapshot, identity: saved } satisfies Omit<
     RecoveredState,

@@ -161,7 +161,7 @@ const storageAt = (directory: string) => FileStorage.layer({ directory })
 
 const failed = (error: { readonly message: string }) => new BenchFailed({ message: error.message })
 
-/** So often a log was cut before it is measured: then there are former segments for all that it writes. */
+/** So often a log was cut before it is measured: then there are previous segments for all that it writes. */
 const cutsBefore = 3
 const largestWaiting = 256
 
@@ -177,7 +177,7 @@ const fileStorage = (bench: Bench, waiting: number, fresh: () => string, cuts: n
           body: () => log.append(large),
           step: () => undefined
         })
-        // A node's batches come in turns of the event loop, where what goes on beside them has its turn, too.
+        // A node's batches come in turns of the event loop, where what continues beside them has its turn, too.
         return yield* measured(() =>
           measureAppends(bench, waiting, () =>
             setImmediate().then(() => Effect.runPromise(log.append(blocks)))

@@ -343,7 +343,7 @@ const isWorkflowRun = ({ entityType, tag }: NewRequest): boolean =>
 
 /**
  * How much of `maxBytes` may be taken when this request is saved. New workflows are refused first. Then requests to other entities,
- * which running workflows may need. Last what workflows cannot go on without: their steps, timers, results and children.
+ * which running workflows may need. Last what workflows cannot continue without: their steps, timers, results and children.
  */
 const shareOf = (request: NewRequest): number => {
   if (!request.entityType.startsWith("Workflow/")) return 1.125
@@ -367,7 +367,7 @@ const isRepetition = (request: NewRequest, known: Request): boolean =>
   request.primaryKey === known.primaryKey &&
   request.body === known.body
 
-/** Whether a runner may go on: there is no final reply, and the client has received all chunks or wants no more. */
+/** Whether a runner may continue: there is no final reply, and the client has received all chunks or wants no more. */
 const isReady = ({ endedMillis, replies, signals }: Request): boolean =>
   endedMillis === null && (signals.some(isInterrupt) || replies.every(({ isAcknowledged }) => isAcknowledged))
 

@@ -36,7 +36,7 @@ export type Runner = typeof Runner.Type
 
 interface Registration extends Omit<Runner, "_tag" | "isPresent" | "machineId" | "renewedMillis"> {
   /** The processes of the node that have ended. */
-  readonly former?: ReadonlyArray<string>
+  readonly previous?: ReadonlyArray<string>
 }
 
 /** Another process is the runner with the address of the one that wants locks. */
@@ -73,12 +73,12 @@ export class Runners {
   /**
    * Adds a process, and returns its machine id. It waits if another one is the runner with its address.
    *
-   * A node has one process at a time, so the work of its `former` ones goes on at once. They are named, because this command may come late,
+   * A node has one process at a time, so the work of its `previous` ones continues at once. They are named, because this command may come late,
    * when its sender has crashed and the node has a new process.
    */
-  register({ former = [], ...registration }: Registration, meta: ApplyMeta): number {
+  register({ previous = [], ...registration }: Registration, meta: ApplyMeta): number {
     this.removeSilent(meta)
-    for (const process of former) {
+    for (const process of previous) {
       const ended = this.byProcess.get(process)
       if (ended !== undefined) this.unregister(ended)
       this.locks.releaseAll(process)
@@ -92,7 +92,7 @@ export class Runners {
 
   /** Whether another process is the runner with the address of this one. */
   isTaken(sender: Sender, meta: ApplyMeta): boolean {
-    return this.present().some(
+    return this.current().some(
       (other) =>
         other.address === sender.address &&
         processOf(other) !== processOf(sender) &&
@@ -105,7 +105,7 @@ export class Runners {
   }
 
   setHealth(address: string, isHealthy: boolean): void {
-    for (const runner of this.present()) if (runner.address === address) this.change(runner, { isHealthy })
+    for (const runner of this.current()) if (runner.address === address) this.change(runner, { isHealthy })
   }
 
   /** The process is alive. A runner that was silent for too long has to register again. */
@@ -122,7 +122,7 @@ export class Runners {
       .map(processOf)
   }
 
-  present(): ReadonlyArray<Runner> {
+  current(): ReadonlyArray<Runner> {
     return Array.from(this.byProcess.values()).filter(({ isPresent }) => isPresent)
   }
 
@@ -132,7 +132,7 @@ export class Runners {
   }
 
   private removeSilent(meta: ApplyMeta): void {
-    for (const runner of this.present()) if (hasLeaseEnded(runner, meta)) this.unregister(runner)
+    for (const runner of this.current()) if (hasLeaseEnded(runner, meta)) this.unregister(runner)
   }
 
   /**

@@ -26,8 +26,8 @@ export class ShardLocks {
 
   restore(lock: ShardLock): void {
     const { holder, shard } = lock
-    const former = this.holderOf(shard)
-    if (former !== undefined && former !== holder) this.byHolder.delete(former, shard)
+    const previous = this.holderOf(shard)
+    if (previous !== undefined && previous !== holder) this.byHolder.delete(previous, shard)
     this.byHolder.add(holder, shard)
     this.byShard.set(shard, lock)
   }

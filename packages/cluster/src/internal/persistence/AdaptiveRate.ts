@@ -4,7 +4,7 @@
  *
  * When the service refuses a request (429) and says when to try again, all requests wait until then. After that they are
  * counted until the next refusal: the count, and the time that the service then asks for, are the rate from there on. A refusal
- * at this rate begins again. The epoch tells late responses from those to present requests.
+ * at this rate begins again. The epoch tells late responses from those to current requests.
  */
 import * as Schema from "effect/Schema"
 

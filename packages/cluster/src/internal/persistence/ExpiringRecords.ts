@@ -88,10 +88,10 @@ export class ExpiringRecords<R extends Expiring> {
   }
 
   private forgetReplaced(): void {
-    const present: Array<Deadline<R>> = []
+    const current: Array<Deadline<R>> = []
     for (const [key, record] of this.byKey)
-      if (record.expiresMillis !== null) present.push({ key, record, expiresMillis: record.expiresMillis })
-    this.deadlines.replace(present)
+      if (record.expiresMillis !== null) current.push({ key, record, expiresMillis: record.expiresMillis })
+    this.deadlines.replace(current)
   }
 
   private sizeOf(record: R | undefined): number {

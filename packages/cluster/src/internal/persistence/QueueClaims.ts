@@ -12,7 +12,7 @@ import type { Outcome, SettleRequest } from "./QueueRecords.ts"
 /** How long claims last that are not renewed. */
 export const ttlMillis = 30_000
 
-/** Ends a claim. If that takes longer than 30 seconds, it goes on in the background. */
+/** Ends a claim. If that takes longer than 30 seconds, it continues in the background. */
 export type Settle = (outcome: Outcome) => Effect.Effect<void>
 
 export interface QueueClaims {

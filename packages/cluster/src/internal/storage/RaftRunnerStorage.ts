@@ -45,8 +45,8 @@ const make = Effect.gen(function* () {
       if (Option.isNone(node)) return yield* call(cluster.RegisterRunner(registration))
       const { nodeId } = node.value
       const processes = yield* call(cluster.ProcessesOf({ node: nodeId, address }))
-      const former = processes.filter((process) => process !== sender.process)
-      return yield* call(cluster.RegisterRunner({ ...registration, node: nodeId, former }))
+      const previous = processes.filter((process) => process !== sender.process)
+      return yield* call(cluster.RegisterRunner({ ...registration, node: nodeId, previous }))
     }),
     unregister: (address) => call(cluster.UnregisterRunner(runner.senderAt(address))),
     setRunnerHealth: (address, isHealthy) => call(cluster.SetRunnerHealth({ address, isHealthy })),

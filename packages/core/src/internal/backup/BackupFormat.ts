@@ -221,13 +221,13 @@ class NotABackup extends Schema.TaggedError<NotABackup>()("NotABackup", {}) {
   }
 }
 
-/** A newer program has written the backup. */
+/** A newer binary has written the backup. */
 export class NewerBackup extends Schema.TaggedError<NewerBackup>()("NewerBackup", {
   found: Schema.Natural,
   supported: Schema.Natural
 }) {
   override get message() {
-    return `it has format version ${this.found}, but this program supports only versions up to ${this.supported}. Use a newer program`
+    return `it has format version ${this.found}, but this binary supports only versions up to ${this.supported}. Use a newer binary`
   }
 }
 

@@ -152,7 +152,7 @@ const reasonForSender = (reason: RaftErrorReason): RaftErrorReason => {
   switch (reason._tag) {
     case "ShuttingDown":
     case "StorageFailure":
-    case "ProgramTooOld":
+    case "BinaryTooOld":
     case "StateDiverged":
     case "DuplicateNode":
       return new NotLeader({ leader: null })

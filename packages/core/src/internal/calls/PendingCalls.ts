@@ -36,7 +36,7 @@ export class PendingCalls<A> {
     return this.first + this.places.length - 1
   }
 
-  /** Adds `item` with an id that must be higher than all present ones. */
+  /** Adds `item` with an id that must be higher than all current ones. */
   put(id: number, item: A): void {
     if (this.count === 0 && id !== this.first + this.places.length) this.restartAt(id)
     const place = id - this.first

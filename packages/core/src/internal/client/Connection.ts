@@ -49,7 +49,7 @@ export const nodeFaultOf = (reason: RaftErrorReason): "NoEffect" | "UnknownEffec
     case "NoLeader":
     case "ShuttingDown":
     case "StorageFailure":
-    case "ProgramTooOld":
+    case "BinaryTooOld":
     case "StateDiverged":
     case "DuplicateNode":
       return "NoEffect"

@@ -97,7 +97,7 @@ const hasReachedJoinedIndex = ({ joinedIndex, log }: NodeState): boolean => log.
 /**
  * The connection to a peer broke. If that peer was the leader, this node stops protecting it and starts an election
  * soon. After a false alarm the other followers refuse the pre-vote, because they still receive heartbeats; without
- * `preVote` or `checkQuorum` it causes a needless election. While a lease binds this node, it waits for the normal timeout.
+ * `preVote` or `checkQuorum` it causes an unnecessary election. While a lease binds this node, it waits for the normal timeout.
  *
  * All voters notice the broken connection at the same moment. They start elections one after the other, a fifth of a
  * heartbeat interval apart, so that they do not split the vote and the first one does not wait. A voter that is down

@@ -23,7 +23,7 @@ class HandlerExhausted extends Error {
     super(
       `the handler of ${command} used up the stack or the memory of this process (${cause.message}). The node stops, ` +
         "because others may have applied the command. Look for a recursion without end, and start all nodes with the " +
-        "corrected program: their data is intact, and they apply the command again",
+        "fixed binary: their data is intact, and they apply the command again",
       { cause }
     )
   }

@@ -194,7 +194,7 @@ const cutOff = (bytesThere: number): string =>
 
 const headerProblem = (view: DataView, at: number, lastTerm: number): string | undefined => {
   const kind = view.getUint32(at + 4, true)
-  if (kind >= kindsByCode.length) return `unknown kind of entry: ${kind}. A newer program may know it`
+  if (kind >= kindsByCode.length) return `unknown kind of entry: ${kind}. A newer binary may know it`
   const term = view.getFloat64(at + 8, true)
   if (!Number.isSafeInteger(term) || term < 1) return `invalid term ${term}`
   if (term < lastTerm) return `term ${term} after term ${lastTerm}`

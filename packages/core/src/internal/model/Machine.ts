@@ -210,13 +210,13 @@ export interface Machine<Command, Reply, View> {
   readonly name: string
   readonly command: BinaryCodec<Command>
   readonly reply: BinaryCodec<Reply>
-  /** The highest version that this program supports, together with all lower ones. Default: 0. */
+  /** The highest version that this binary supports, together with all lower ones. Default: 0. */
   readonly version?: number
   /** The Schemas of each version, which must never change. Absent: they are not checked. */
   readonly signatures?: () => ReadonlyArray<Signature>
   /**
    * The version that introduced a command; default: 0. Until the group runs this version, the command is refused,
-   * because older programs cannot decode it.
+   * because older binaries cannot decode it.
    */
   readonly sinceVersion?: (command: Command) => number
   readonly make: () => Instance<Command, Reply, View>

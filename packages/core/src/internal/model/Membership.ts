@@ -285,7 +285,7 @@ export const MembershipRecovery = Schema.Struct({
   /** The operator's clock, in milliseconds since the epoch. */
   atMillis: Schema.Natural,
   /** The previous membership; `null` if the log did not contain one. */
-  former: Schema.NullOr(Membership),
+  previous: Schema.NullOr(Membership),
   /** The node on which the log was changed. */
   by: NodeId.NodeId,
   /** The index after which the log continues, above all that the lost cluster has issued (`node/ForcedRecovery`). */

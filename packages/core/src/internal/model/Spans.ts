@@ -48,7 +48,7 @@ export const toTraceParent = (span: Tracer.AnySpan | undefined): TraceParent | u
   return format.test(text) ? text : undefined
 }
 
-/** `undefined` if there is none, or if another program has sent an invalid one. */
+/** `undefined` if there is none, or if another process has sent an invalid one. */
 export const fromTraceParent = (text: TraceParent | undefined): Tracer.ExternalSpan | undefined => {
   const [, traceId, spanId, sampled] = text === undefined ? [] : (format.exec(text) ?? [])
   return traceId === undefined || spanId === undefined

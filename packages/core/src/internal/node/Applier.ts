@@ -11,7 +11,7 @@ import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import type { MachineFailure, ProgramTooOld } from "../../RaftError.ts"
+import type { MachineFailure, BinaryTooOld } from "../../RaftError.ts"
 import * as RaftMetrics from "../../RaftMetrics.ts"
 import type { Applied, PendingProposal } from "../calls/Proposals.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
@@ -171,7 +171,7 @@ export const run = Effect.fnUntraced(function* (
   node: ApplyingNode,
   applier: Applier<unknown>,
   observers: Observers
-): Effect.fn.Return<never, MachineFailure | ProgramTooOld | StorageError> {
+): Effect.fn.Return<never, MachineFailure | BinaryTooOld | StorageError> {
   const announce = () => {
     node.reads.onApplied(applier.appliedIndex())
     return SubscriptionRef.set(node.applied, applier.appliedIndex())

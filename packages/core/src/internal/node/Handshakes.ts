@@ -190,7 +190,7 @@ const onIntroduced = (
   const received = Option.getOrUndefined(ClusterIdentity.decodeIntroduction(encoded))
   if (received === undefined)
     return {
-      detail: `node ${peer} sent no valid introduction: it may run another version of this program`,
+      detail: `node ${peer} sent no valid introduction: it may run another version of effect-raft`,
       isTemporary: false
     }
   const introduction = newerOf(introductions.get(peer), received)

@@ -74,11 +74,11 @@ const warnIfMembersDiffer = (configured: Membership, state: NodeState.NodeState)
     allMembers(membership)
       .map(({ id }) => id)
       .toSorted()
-  const [named, present] = [namesOf(configured), namesOf(state.membership)]
-  return named.length === 0 || named.join() === present.join()
+  const [named, current] = [namesOf(configured), namesOf(state.membership)]
+  return named.length === 0 || named.join() === current.join()
     ? Effect.void
     : Effect.logWarning(
-        `This node was started with the members ${named.join(", ")}, but its cluster has the members ${present.join(", ") || "(unknown)"}. ` +
+        `This node was started with the members ${named.join(", ")}, but its cluster has the members ${current.join(", ") || "(unknown)"}. ` +
           "The list is ignored. To change the cluster, add or remove members (effect-raft member add, member remove)"
       )
 }

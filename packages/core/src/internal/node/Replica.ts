@@ -2,7 +2,7 @@
  * The replicated state of a node: the state machine, its version, and the clients' sessions, which decide whether a
  * command from a session is applied.
  */
-import { messageOf, ProgramTooOld } from "../../RaftError.ts"
+import { messageOf, BinaryTooOld } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
 import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -74,7 +74,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
 
   const upgrade = (index: LogIndex.LogIndex, to: number): void => {
     if (to <= version) return
-    if (to > supported) throw new ProgramTooOld({ index, version: to, supported })
+    if (to > supported) throw new BinaryTooOld({ index, version: to, supported })
     instance.upgrade?.(version, to)
     version = to
   }
@@ -138,7 +138,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
     },
     restore: (meta) => {
       const { lastIndex, machineVersion: to = 0, sessionBytes = 0 } = meta
-      if (to > supported) throw new ProgramTooOld({ index: lastIndex, version: to, supported })
+      if (to > supported) throw new BinaryTooOld({ index: lastIndex, version: to, supported })
       const section = new Uint8Array(sessionBytes)
       let sectionFill = 0
       const restoration = instance.restore({ index: lastIndex, version: to })

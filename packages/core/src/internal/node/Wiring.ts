@@ -30,7 +30,7 @@ import {
   fromReason,
   type IncompatibleSchema,
   type MachineFailure,
-  type ProgramTooOld
+  type BinaryTooOld
 } from "../../RaftError.ts"
 import type { RaftStorage, StorageError } from "../ports/RaftStorage.ts"
 import type { RaftTransport, TransportError } from "../ports/RaftTransport.ts"
@@ -54,7 +54,7 @@ export const make = <Command, Reply, View>(
   options: Node.Options<Command, Reply, View>
 ): Effect.Effect<
   RunningNode<View>,
-  InvalidOptions | StorageError | TransportError | MachineFailure | ProgramTooOld | IncompatibleSchema,
+  InvalidOptions | StorageError | TransportError | MachineFailure | BinaryTooOld | IncompatibleSchema,
   RaftStorage | RaftTransport | Scope.Scope
 > =>
   NodeMetrics.withAttributes(

@@ -251,7 +251,7 @@ export class NotAStore extends Schema.TaggedError<NotAStore>()("NotAStore", {
   found: Schema.String
 }) {
   override get message() {
-    return `${this.location} is not a store of this program: it contains ${this.found}; nothing was changed. Name the directory of one node, or an empty or new directory for a new node`
+    return `${this.location} is not a data directory of effect-raft: it contains ${this.found}; nothing was changed. Name the directory of one node, or an empty or new directory for a new node`
   }
 }
 
@@ -267,7 +267,7 @@ export class UnsupportedFormat extends Schema.TaggedError<UnsupportedFormat>()("
   supported: Schema.Natural
 }) {
   override get message() {
-    return `${this.location} has format version ${this.found}, but this program reads only version ${this.supported}. Use the program that wrote it`
+    return `${this.location} has format version ${this.found}, but this binary reads only version ${this.supported}. Use the binary that wrote it`
   }
 }
 

@@ -53,7 +53,7 @@ export interface Close {
 
 export type SessionRecord = Open | Command | KeepAlive | Close
 
-/** A record that is damaged, or was written by a newer program. */
+/** A record that is damaged, or was written by a newer binary. */
 export class MalformedRecord extends Schema.TaggedError<MalformedRecord>()("MalformedRecord", {
   detail: Schema.String
 }) {

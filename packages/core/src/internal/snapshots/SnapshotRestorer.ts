@@ -7,7 +7,7 @@
  * or when the transfer continued an earlier one, because then the first pieces were not decoded.
  */
 import * as Effect from "effect/Effect"
-import { MachineFailure, messageOf, ProgramTooOld } from "../../RaftError.ts"
+import { MachineFailure, messageOf, BinaryTooOld } from "../../RaftError.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
 import type { Restoration } from "../model/Machine.ts"
@@ -32,7 +32,7 @@ export interface SnapshotRestorer {
   readonly restore: (
     index: LogIndex.LogIndex,
     onReplaced: (restored: Restored) => void
-  ) => Effect.Effect<void, MachineFailure | ProgramTooOld | StorageError>
+  ) => Effect.Effect<void, MachineFailure | BinaryTooOld | StorageError>
   /** Everything up to `index` is applied, so a received snapshot that ends there is not needed. */
   readonly forget: (index: LogIndex.LogIndex) => void
 }
@@ -138,5 +138,5 @@ const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
   Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
 
 /** The reason for stopping a node after its state machine threw at `index`. */
-export const failure = (index: LogIndex.LogIndex, cause: unknown): MachineFailure | ProgramTooOld =>
-  cause instanceof ProgramTooOld ? cause : new MachineFailure({ index, detail: messageOf(cause) })
+export const failure = (index: LogIndex.LogIndex, cause: unknown): MachineFailure | BinaryTooOld =>
+  cause instanceof BinaryTooOld ? cause : new MachineFailure({ index, detail: messageOf(cause) })

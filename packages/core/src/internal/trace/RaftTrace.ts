@@ -71,7 +71,7 @@ const callAll = <A>(
   const present = calls.filter((call) => call !== undefined)
   if (present.length <= 1) return present[0]
   return (value) => {
-    for (const call of present) call(value)
+    for (const call of current) call(value)
   }
 }
 
@@ -82,7 +82,7 @@ const callAllWithTwo = <A, B>(
   const present = calls.filter((call) => call !== undefined)
   if (present.length <= 1) return present[0]
   return (first, second) => {
-    for (const call of present) call(first, second)
+    for (const call of current) call(first, second)
   }
 }
 

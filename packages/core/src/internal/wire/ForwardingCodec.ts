@@ -77,7 +77,7 @@ const decodeOutcome = (reader: Reader): ForwardOutcome => {
   }
 }
 
-/** The leader may run a newer program, with reasons that this one does not know. */
+/** The leader may run a newer binary, with reasons that this one does not know. */
 const decodeReason = (text: string): RaftErrorReason =>
   Option.getOrElse(
     reasonFromJson(text),

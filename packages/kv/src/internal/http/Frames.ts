@@ -24,7 +24,7 @@ const encode = (kind: keyof typeof kinds, content: Uint8Array): Uint8Array => {
 }
 
 export const item = (bytes: Uint8Array): Uint8Array => encode("Item", bytes)
-const end = (reason: string): Uint8Array => encode("End", new TextEncoder().encode(reason))
+export const end = (reason: string): Uint8Array => encode("End", new TextEncoder().encode(reason))
 export const alive = encode("Alive", new Uint8Array(0))
 
 const frameOf = (kind: number, content: Uint8Array): Frame => {

@@ -44,5 +44,5 @@ export class MachineGroup extends HttpApiGroup.make("machine")
   .middleware(ApiError.RefuseBadRequests)
   .annotate(
     OpenApi.Description,
-    "The binary form that the Effect client uses. Other programs use the other routes"
+    "The binary form that the Effect client uses. Other clients use the other routes"
   ) {}

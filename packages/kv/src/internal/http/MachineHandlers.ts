@@ -5,7 +5,7 @@ import * as Stream from "effect/Stream"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { KvMachine } from "../../KvMachine.ts"
 import * as Failures from "./Failures.ts"
-import * as Frames from "./Frames.ts"
+import { alive, aliveMillis, end, item } from "./Frames.ts"
 import { KvApi } from "./KvApi.ts"
 import * as MachineApi from "./MachineApi.ts"
 import * as Metrics from "./Metrics.ts"
@@ -35,8 +35,10 @@ export const layer = HttpApiBuilder.group(
         )
       )
       .handle("subscribe", ({ payload }) => {
-        const items = Stream.map(channel.subscribe({ request: () => payload }), Frames.item)
-        return Effect.succeed(server.stream(WatchResponse.bodyOf(items, Frames), MachineApi.contentType))
+        const items = Stream.map(channel.subscribe({ request: () => payload }), item)
+        return Effect.succeed(
+          server.stream(WatchResponse.bodyOf(items, { alive, aliveMillis, end }), MachineApi.contentType)
+        )
       })
   })
 )

@@ -140,8 +140,8 @@ export class Reading {
   /** Adds the next piece, which must not be changed after that. */
   add(piece: Uint8Array): void {
     if (piece.byteLength === 0) return
-    if (this.next === "end") return reject("the snapshot goes on after its end")
-    const start = this.goOn(piece)
+    if (this.next === "end") return reject("the snapshot continues after its end")
+    const start = this.resume(piece)
     const end = this.keep(piece, start)
     if (end < piece.byteLength) this.begin(piece.subarray(end))
   }
@@ -151,7 +151,7 @@ export class Reading {
     const { begunBytes, next, read } = this
     if (next !== "end") return reject("the snapshot is incomplete")
     if (begunBytes > 0 || read.current.keys.size > read.current.size)
-      return reject("the snapshot goes on after its end")
+      return reject("the snapshot continues after its end")
     return read
   }
 
@@ -161,7 +161,7 @@ export class Reading {
   }
 
   /** Adds the rest of the item that has begun from `piece`, and returns its length. */
-  private goOn(piece: Uint8Array): number {
+  private resume(piece: Uint8Array): number {
     let at = 0
     while (this.begunBytes > 0 && at < piece.byteLength) {
       // If the length is still unknown, take one more byte.
@@ -169,7 +169,7 @@ export class Reading {
       const part = piece.subarray(at, at + missing)
       this.begin(part)
       at += part.byteLength
-      if (this.begunLength() === this.begunBytes) this.keepBegun()
+      if (this.begunLength() === this.begunBytes) this.keepStarted()
     }
     return at
   }
@@ -178,7 +178,7 @@ export class Reading {
     return this.lengthAt(viewOf(joined(this.begun, RecordFormat.headerBytes)), 0)
   }
 
-  private keepBegun(): void {
+  private keepStarted(): void {
     const whole = joined(this.begun, this.begunBytes)
     this.begun = []
     this.begunBytes = 0
@@ -201,7 +201,7 @@ export class Reading {
     if (length === undefined || start + length > bytes.byteLength) return start
     this.size = view.getFloat64(start, true)
     if (!Number.isSafeInteger(this.size) || this.size < 0)
-      return reject(`${this.size} in the header of the snapshot is no number of keys`)
+      return reject(`invalid number of keys ${this.size} in the header of the snapshot`)
     this.read.current.revision = view.getFloat64(start + 8, true)
     const quotaBytes = length < headerBytes + quotaFieldBytes ? 0 : view.getFloat64(start + headerBytes, true)
     if (!(quotaBytes >= 1 && quotaBytes <= maxQuotaBytes))
@@ -219,7 +219,7 @@ export class Reading {
       if (left < headerBytes) return undefined
       const found = view.getUint32(at + 20, true)
       if (found !== format)
-        return reject(`the snapshot has the format ${found}, and this program reads the format ${format}`)
+        return reject(`the snapshot has the format ${found}, and this binary reads the format ${format}`)
       return headerBytes + view.getUint32(at + 16, true)
     }
     if (next === "records")

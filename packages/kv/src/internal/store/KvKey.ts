@@ -87,10 +87,6 @@ const unitsInAnotherOrder = /[\ud800-\uffff]/g
 export const toSortable = (key: string): string =>
   key.replace(unitsInAnotherOrder, (unit) => shifted(unit, 0xe000, 0x2000, 0x800))
 
-/** The key of a text that `toSortable` returned. */
-const fromSortable = (text: string): string =>
-  text.replace(unitsInAnotherOrder, (unit) => shifted(unit, 0xf800, 0x800, 0x2000))
-
 /** Compares two texts in the order of keys, without copying them: negative if `one` is first, 0 if they are equal. */
 export const compare = (one: string, other: string): number => {
   const common = Math.min(one.length, other.length)

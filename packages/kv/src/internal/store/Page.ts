@@ -28,7 +28,7 @@ export class Page {
   }
 
   /** A page of existing records from `start`, up to the offset given to `endAt`. Others may use the buffer too. */
-  static lent(bytes: Uint8Array, start: number): Page {
+  static borrowed(bytes: Uint8Array, start: number): Page {
     const page = new Page(bytes)
     page.isShown = true
     page.firstStart = start

@@ -56,8 +56,8 @@ export class RecordHeap {
   /** The number of each fork. Weak, so that it does not keep unused forks in memory. */
   private readonly numbers = new WeakMap<HashIndex, number>()
   /** The numbers of forks that have not ended. */
-  private readonly living = new Set<number>()
-  /** The largest number in `living`; 0 if there is none. No fork contains records of pages that were started after it. */
+  private readonly live = new Set<number>()
+  /** The largest number in `live`; 0 if there is none. No fork contains records of pages that were started after it. */
   private newestFork = 0
   /** The page for records that have to move. */
   private evacuationPage = this.emptyPage()
@@ -100,16 +100,16 @@ export class RecordHeap {
     this.forks += 1
     this.newestFork = this.forks
     this.numbers.set(fork, this.forks)
-    this.living.add(this.forks)
+    this.live.add(this.forks)
     return fork
   }
 
   /** The fork is no longer used, so its memory can be reused. */
   endFork(fork: HashIndex): void {
-    this.living.delete(this.numbers.get(fork) ?? 0)
+    this.live.delete(this.numbers.get(fork) ?? 0)
     this.newestFork = 0
     // They are in ascending order.
-    for (const number of this.living) this.newestFork = number
+    for (const number of this.live) this.newestFork = number
     // Pages of other forks are left to the garbage collector, because those forks may never end.
     for (const page of this.known.splice(0)) if (!this.isKnown(page)) keep(page, this.spare)
   }
@@ -119,7 +119,7 @@ export class RecordHeap {
    * Throws a `SchemaError` if a key is invalid or exists.
    */
   addPiece(bytes: Uint8Array, start: number, maxRecords: number, onLeased: OnLeased): number {
-    const page = Page.lent(bytes, start)
+    const page = Page.borrowed(bytes, start)
     this.index.addPage(page)
     const end = this.indexRecords(page, start, maxRecords, onLeased)
     page.endAt(end)
@@ -129,7 +129,7 @@ export class RecordHeap {
 
   /**
    * Finds, checks and indexes the records in one loop. If its callers had loops over the records too, V8 would compile this code into each of
-   * them. That cost a node with 100,000 keys about 7 % of the processor time of its start.
+   * them. That cost a node with 100,000 keys about 7 % of the CPU time of its start.
    */
   private indexRecords(page: Page, start: number, maxRecords: number, onLeased: OnLeased): number {
     const { bytes, view } = page
@@ -204,8 +204,8 @@ export class RecordHeap {
     if (lives !== true) return
     const record = page.record(start)
     // This may move other records, so the key is looked up again afterwards.
-    const refuge = this.evacuationPageFor(record.byteLength)
-    this.index.set(page.seekKeyOf(start, this.moving), refuge, refuge.adopt(record))
+    const toSpace = this.evacuationPageFor(record.byteLength)
+    this.index.set(page.seekKeyOf(start, this.moving), toSpace, toSpace.adopt(record))
   }
 
   private evacuationPageFor(bytes: number): Page {

@@ -14,7 +14,7 @@ const maxNoted = 8
 /** How many changes it searches at once. */
 const maxSearched = 1024
 
-/** There is no change now; it goes on searching with the next call; or changes are missing in the journal. */
+/** There is no change now; it continues searching with the next call; or changes are missing in the journal. */
 export type NoChanges = "None" | "Searching" | "Compacted"
 
 /** All changes of a revision in the range. */

@@ -108,7 +108,7 @@ export const decode = (bytes: Uint8Array): Item => {
     case kinds.compacted:
       return { _tag: "Compacted", oldest: revision }
     default:
-      return reject(`${bytes[0]} is no item of a watch`)
+      return reject(`invalid kind ${bytes[0]} of a watch item`)
   }
 }
 

@@ -31,8 +31,8 @@ export const inspect = Effect.fnUntraced(function* (
 ): Effect.fn.Return<InspectionReport, StorageError, LogFileSystem> {
   const files = yield* LogFileSystem
   const otherGroups =
-    groupId === defaultGroup ? yield* GroupDirectory.othersIn(files, yield* files.lookInto(path)) : []
-  const report = yield* inspectStore(yield* files.lookInto(GroupDirectory.pathOf(path, groupId)))
+    groupId === defaultGroup ? yield* GroupDirectory.othersIn(files, yield* files.openReadOnly(path)) : []
+  const report = yield* inspectStore(yield* files.openReadOnly(GroupDirectory.pathOf(path, groupId)))
   return { ...report, otherGroups }
 })
 

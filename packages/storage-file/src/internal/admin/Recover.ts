@@ -87,7 +87,7 @@ export const recover = (
     const owner = yield* ownerIn(options)
     if (options.dryRun === true) {
       const files = yield* LogFileSystem
-      const found = yield* FileStore.lookInto(files, options.directory, owner)
+      const found = yield* FileStore.openReadOnly(files, options.directory, owner)
       return yield* planOf(found, owner, options)
     }
     const store = yield* open(options, owner)
@@ -201,7 +201,7 @@ const write = Effect.fnUntraced(function* (store: LogStore, plan: Recovery) {
   const nowMillis = yield* Clock.currentTimeMillis
   const payload = Membership.toRecoveryPayload(membership, {
     atMillis: nowMillis,
-    former: previous ?? null,
+    previous: previous ?? null,
     by: owner.nodeId,
     continuesAfter
   })

@@ -28,6 +28,6 @@ export const othersIn = Effect.fnUntraced(function* (
   root: ReadableDirectory
 ) {
   if (!(yield* root.list).includes(parentName)) return []
-  const parent = yield* files.lookInto(join(root.path, parentName))
+  const parent = yield* files.openReadOnly(join(root.path, parentName))
   return (yield* parent.list).filter(Schema.is(GroupId)).toSorted()
 })

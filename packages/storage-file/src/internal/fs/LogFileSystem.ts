@@ -88,6 +88,6 @@ export class LogFileSystem extends Context.Service<
     /** Opens a directory. A missing one is created durably. */
     readonly openDirectory: (path: string) => Effect.Effect<LogDirectory, StorageError>
     /** Opens an existing directory for reading. */
-    readonly lookInto: (path: string) => Effect.Effect<ReadableDirectory, StorageError>
+    readonly openReadOnly: (path: string) => Effect.Effect<ReadableDirectory, StorageError>
   }
 >()("@effect-raft/storage-file/LogFileSystem") {}

@@ -289,7 +289,7 @@ export const layer: Layer.Layer<LogFileSystem> = Layer.succeed(
   LogFileSystem,
   LogFileSystem.of({
     openDirectory,
-    lookInto: (path) => Effect.sync(() => toReadableDirectory(resolve(path)))
+    openReadOnly: (path) => Effect.sync(() => toReadableDirectory(resolve(path)))
   })
 )
 

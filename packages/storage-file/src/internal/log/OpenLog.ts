@@ -1,5 +1,5 @@
 /**
- * The state of an open log, and how a record is written to its present segment.
+ * The state of an open log, and how a record is written to its current segment.
  *
  * Only the writing fiber changes it, and the background fibers that it starts (`SegmentRotation`).
  */
@@ -32,7 +32,7 @@ export interface OpenLog extends SegmentFiles.SegmentOptions {
   nextSequence: number
   hardState: HardState
   extent: LogExtent
-  /** The largest index in the present segment. */
+  /** The largest index in the current segment. */
   maxIndex: LogIndex
   /** The previous segment, until it is sealed. */
   previous: PreviousSegment | undefined
@@ -46,7 +46,7 @@ export interface OpenLog extends SegmentFiles.SegmentOptions {
   endReason: StorageError | undefined
 }
 
-/** The segment before the present one, without a seal. */
+/** The segment before the current one, without a seal. */
 export interface PreviousSegment {
   readonly file: LogFile
   readonly segment: SegmentHeader.SegmentHeader
@@ -125,7 +125,7 @@ const appendRecords = (log: OpenLog, records: ReadonlyArray<Record.EncodedRecord
     })
   )
 
-/** Writes at a position of the present segment. */
+/** Writes at a position of the current segment. */
 export const writeAt = (log: OpenLog, record: ReadonlyArray<Uint8Array>, position: number) =>
   Effect.suspend(() => SectorFormat.write(log.file, log.layOut(record, position, log.segmentMarks.stamp)))
 

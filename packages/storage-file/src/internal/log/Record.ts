@@ -65,15 +65,15 @@ export const marksOf = ({ salt }: { readonly salt: number }): SegmentMarks => ({
 /** Bytes of a salt are 1 to 254, so that no byte of a mark is 0. */
 const byteValues = 254
 
-/** A salt from a random number in [0, 1), different from the former one of the file. */
-export const saltOf = (draw: number, former: number | undefined): number => {
+/** A salt from a random number in [0, 1), different from the previous one of the file. */
+export const saltOf = (draw: number, previous: number | undefined): number => {
   let rest = Math.floor(draw * byteValues ** markBytes)
   let salt = 0
   for (let byte = 0; byte < markBytes; byte++) {
     salt = ((salt << 8) | ((rest % byteValues) + 1)) >>> 0
     rest = Math.floor(rest / byteValues)
   }
-  return former !== undefined && isNearMark(salt, former) ? ~salt >>> 0 : salt
+  return previous !== undefined && isNearMark(salt, previous) ? ~salt >>> 0 : salt
 }
 
 /** Whether two marks differ in at most one byte. */

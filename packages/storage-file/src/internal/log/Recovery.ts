@@ -36,7 +36,7 @@ export interface RecoveredLog {
   /** The segments before it, in order. */
   readonly closed: ReadonlyArray<SegmentFiles.ClosedSegment>
   /** Numbers of segments that are no longer needed. */
-  readonly needless: ReadonlyArray<number>
+  readonly unnecessary: ReadonlyArray<number>
   /** The position of the next record. */
   readonly position: number
   readonly nextSequence: number
@@ -98,7 +98,7 @@ const recoverFrom = Effect.fnUntraced(function* (
   const first = numbers.findLastIndex((number, at) => number - 1 !== numbers[at - 1])
   const gap = numbers[first]! - 1
   let current = yield* SegmentReader.read(directory, owner, numbers[first]!, maxBytes)
-  const needless = numbers.slice(0, first)
+  const unnecessary = numbers.slice(0, first)
   const replay = begin(yield* openingOf(current))
   let ahead: AheadSegment | undefined
   for (const number of numbers.slice(first + 1)) {
@@ -116,7 +116,7 @@ const recoverFrom = Effect.fnUntraced(function* (
   yield* expectNothingMissing(directory, replay, gap)
   const { closed, unsealed } = replay
   const notes = ahead === undefined ? last.notes : [...last.notes, ...notesOf(directory, ahead)]
-  return { ...last, notes, closed, needless, unsealed, ahead } satisfies RecoveredLog
+  return { ...last, notes, closed, unnecessary, unsealed, ahead } satisfies RecoveredLog
 })
 
 const begin = ({ hardState, log }: Record.Opening): Replay => {

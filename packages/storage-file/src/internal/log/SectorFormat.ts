@@ -88,9 +88,9 @@ const readStamps = (piece: Uint8Array, into: Uint32Array, stamp: number): boolea
   return isWritten
 }
 
-const grown = (former: Uint8Array, bytes: number): Uint8Array<ArrayBuffer> => {
+const grown = (previous: Uint8Array, bytes: number): Uint8Array<ArrayBuffer> => {
   const larger = new Uint8Array(bytes)
-  larger.set(former)
+  larger.set(previous)
   return larger
 }
 

@@ -20,7 +20,7 @@ export interface SegmentOptions {
   readonly segmentBytes: number
 }
 
-/** A segment before the present one. It gets no more batches. */
+/** A segment before the current one. It gets no more batches. */
 export interface ClosedSegment extends SegmentHeader.SegmentHeader {
   /** The largest index of all entries in it, including truncated ones; 0 if it has none. */
   readonly maxIndex: LogIndex
@@ -89,7 +89,7 @@ interface Allocation {
   readonly file: LogFile
   readonly fileBytes: number
   /** The salt of the segment that used this file before. */
-  readonly formerSalt: number | undefined
+  readonly previousSalt: number | undefined
 }
 
 /** Allows interruption where no file can be left open. */
@@ -106,7 +106,7 @@ const allocationFor = Effect.fnUntraced(function* (
     retired === undefined ? undefined : yield* renew(directory, { fileBytes, number, retired }, restore)
   if (renewed !== undefined) return renewed
   const file = yield* directory.create(unfinishedNameOf(number), fileBytes)
-  return { file, fileBytes, formerSalt: undefined } satisfies Allocation
+  return { file, fileBytes, previousSalt: undefined } satisfies Allocation
 })
 
 /**
@@ -123,7 +123,7 @@ const renew = (
     const header = yield* restore(readHeader(file, name))
     if (isFit(header, wanted)) {
       yield* directory.rename(name, unfinishedNameOf(number))
-      return { file, fileBytes, formerSalt: header.salt } satisfies Allocation
+      return { file, fileBytes, previousSalt: header.salt } satisfies Allocation
     }
     yield* directory.remove(name)
     yield* file.close
@@ -147,10 +147,10 @@ const isFit = (
 /** A segment has its name only once its beginning and its size are durable. */
 const begin = Effect.fnUntraced(function* (
   directory: LogDirectory,
-  { file, fileBytes, formerSalt }: Allocation,
+  { file, fileBytes, previousSalt }: Allocation,
   { owner, number, opening }: NewSegmentOptions
 ) {
-  const salt = Record.saltOf(yield* Random.next, formerSalt)
+  const salt = Record.saltOf(yield* Random.next, previousSalt)
   const header: SegmentHeader.SegmentHeader = { owner, salt, number, fileBytes }
   const start = [SegmentHeader.encode(header), ...firstRecord(header, opening)]
   yield* file.write(start, 0)
@@ -216,9 +216,9 @@ export const removeLeftovers = Effect.fnUntraced(function* (directory: LogDirect
     .filter((number) => !names.includes(SegmentHeader.nameOf(number)))
     .slice(0, kept)
   const keptNames = retired.map(SegmentHeader.retiredNameOf)
-  const needless = names.filter(
+  const unnecessary = names.filter(
     (name) => SegmentHeader.isUnfinishedOrRetired(name) && !keptNames.includes(name)
   )
-  yield* Effect.forEach(needless, directory.remove, { discard: true })
+  yield* Effect.forEach(unnecessary, directory.remove, { discard: true })
   return retired
 })

@@ -2,12 +2,12 @@
  * Continues the log in the next segment.
  *
  * 1. The next segment is created in advance, in the background (`SegmentFiles.make`). It is empty.
- * 2. The first batch that does not fit into the present segment is written there, together with the opening, with one flush.
+ * 2. The first batch that does not fit into the current segment is written there, together with the opening, with one flush.
  * 3. Then a background fiber seals the previous segment, with a flush of its own. While the disk is fast, this ends before the
  *    write of step 2 is reported. The seal shows that the next segment must exist. If the machine stops before the seal is durable, it
  *    is written when the log is opened.
  *
- * If a snapshot covers the whole log, the log also continues in the next segment, so that a start does not have to read the present one
+ * If a snapshot covers the whole log, the log also continues in the next segment, so that a start does not have to read the current one
  * (docs/decisions/0012-log-on-disk.md).
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -30,7 +30,7 @@ import * as SegmentHeader from "./SegmentHeader.ts"
 const nextFrom = 1 / 4
 
 /**
- * Creates the next segment in the background when the present one is full enough. An error is logged. The write that needs the
+ * Creates the next segment in the background when the current one is full enough. An error is logged. The write that needs the
  * segment tries again, except after a failed flush (`joinNext`).
  */
 export const prepare = (log: OpenLog): Effect.Effect<void> =>

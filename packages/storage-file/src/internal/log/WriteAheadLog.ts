@@ -61,7 +61,7 @@ export const open = Effect.fnUntraced(function* (directory: LogDirectory, option
     close
   )
   yield* makeDurable(log, recovered)
-  yield* SegmentFiles.removeAll(directory, recovered.needless)
+  yield* SegmentFiles.removeAll(directory, recovered.unnecessary)
   yield* SegmentRotation.removeCovered(log)
   const { base, blocks, committed, hardState } = recovered.state
   return {
@@ -71,7 +71,7 @@ export const open = Effect.fnUntraced(function* (directory: LogDirectory, option
 })
 
 /** Reads what a node would find in the existing log of this directory now. Changes nothing. */
-export const lookInto = Effect.fnUntraced(function* (
+export const openReadOnly = Effect.fnUntraced(function* (
   directory: ReadableDirectory,
   owner: StoreOwner,
   snapshot: SnapshotMeta | undefined

@@ -89,7 +89,7 @@ const bytesOfChunks = (snapshot: WholeSnapshot, first: number, last: number): nu
 /** The caller closes the file. */
 export const toReader = (file: ReadableFile, snapshot: WholeSnapshot): SnapshotReader => {
   const { chunkBytes } = snapshot.header
-  // The buffer of the last read. A read that is interrupted goes on in the thread pool, so it does not give its buffer back.
+  // The buffer of the last read. A read that is interrupted continues in the thread pool, so it does not give its buffer back.
   let spare = new Uint8Array(0)
   return {
     meta: snapshot.header.meta,
@@ -143,13 +143,13 @@ const flushBytes = 4 * 1024 * 1024
 export interface SnapshotPart {
   readonly header: SnapshotFormat.SnapshotHeader
   readonly file: LogFile
-  /** The present chunk, which has `chunkFill` bytes. */
+  /** The current chunk, which has `chunkFill` bytes. */
   readonly chunk: Uint8Array
   chunkFill: number
   /** The number of written chunks. */
   chunks: number
   unflushedBytes: number
-  /** The present flush. There is at most one. */
+  /** The current flush. There is at most one. */
   flushing: Fiber.Fiber<void, StorageError> | undefined
 }
 
@@ -274,7 +274,7 @@ const beginFlush = Effect.fnUntraced(function* (part: SnapshotPart) {
   part.flushing = yield* Effect.forkChild(part.file.sync, { startImmediately: true })
 })
 
-/** Waits for the present flush, and fails if it fails. */
+/** Waits for the current flush, and fails if it fails. */
 const endFlush = (part: SnapshotPart) =>
   Effect.suspend(() => (part.flushing === undefined ? Effect.void : Fiber.join(part.flushing)))
 

@@ -33,7 +33,7 @@ export interface MemoryLogFileSystem {
   /** After `count` more operations, the next one fails with this error. `onFailure` gets its name. */
   readonly failAfter: (count: number, code: "EIO" | "ENOSPC", onFailure?: (operation: string) => void) => void
   /** Cancels a planned failure and power failure. */
-  readonly mend: () => void
+  readonly repair: () => void
   /** Whether a power failure of `powerOffAfter` has happened, and `restart` was not called since. */
   readonly isPowerOff: () => boolean
   /** Bytes that a power failure could lose now. */
@@ -81,7 +81,7 @@ const toFileSystem = (machine: Machine): MemoryLogFileSystem => {
   const namesIn = (directory: string) => directoryOf(machine, directory).names
   const files = LogFileSystem.of({
     openDirectory: (path) => Effect.sync(() => toLogDirectory(machine, path)),
-    lookInto: (path) =>
+    openReadOnly: (path) =>
       machine.directories.has(path)
         ? Effect.succeed(toReadableDirectory(machine, path))
         : Effect.fail(ioFailed("list", path)(new Errno("ENOENT", "no directory")))
@@ -93,7 +93,7 @@ const toFileSystem = (machine: Machine): MemoryLogFileSystem => {
     failAfter: (count, code, onFailure = () => undefined) => {
       machine.failure = { at: machine.operations + count, code, onFailure }
     },
-    mend: () => {
+    repair: () => {
       machine.failure = undefined
       machine.powerOffAt = Infinity
     },

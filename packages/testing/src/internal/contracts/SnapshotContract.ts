@@ -69,10 +69,10 @@ const replacementCases: ReadonlyArray<ContractCase> = [
   {
     name: "has the later of two snapshots",
     run: Effect.gen(function* () {
-      const [former, later] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 3000 })]
+      const [previous, later] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 3000 })]
       yield* session(home, (store) =>
         Effect.gen(function* () {
-          yield* takeSnapshot(store, former)
+          yield* takeSnapshot(store, previous)
           yield* takeSnapshot(store, later)
           yield* expectNewest(store, later)
         })
@@ -177,13 +177,13 @@ const readingCases: ReadonlyArray<ContractCase> = [
     name: "can still read a snapshot that a newer one has replaced",
     run: session(home, (store) =>
       Effect.gen(function* () {
-        const [former, newer] = [snapshotOf(5, { sizeBytes: 200_000 }), snapshotOf(8)]
-        yield* takeSnapshot(store, former)
+        const [previous, newer] = [snapshotOf(5, { sizeBytes: 200_000 }), snapshotOf(8)]
+        yield* takeSnapshot(store, previous)
         const reader = yield* store.snapshots.reader
         if (reader === undefined) return yield* violated("there is no snapshot")
-        yield* expectBytes(yield* reader.read(0, 1000), former.bytes.subarray(0, 1000), 0)
+        yield* expectBytes(yield* reader.read(0, 1000), previous.bytes.subarray(0, 1000), 0)
         yield* takeSnapshot(store, newer)
-        yield* expectContents(reader, former.bytes)
+        yield* expectContents(reader, previous.bytes)
         return yield* expectNewest(store, newer)
       })
     )

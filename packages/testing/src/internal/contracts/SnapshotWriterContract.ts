@@ -30,16 +30,16 @@ const writingCases: ReadonlyArray<ContractCase> = [
   {
     name: "has no snapshot that was not committed",
     run: Effect.gen(function* () {
-      const [former, unfinished] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 200_000 })]
-      yield* session(home, (store) => takeSnapshot(store, former))
+      const [previous, unfinished] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 200_000 })]
+      yield* session(home, (store) => takeSnapshot(store, previous))
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: unfinished.meta, purpose: "Take" })
           yield* writePieces(writer, unfinished.bytes)
-          yield* expectNewest(store, former)
+          yield* expectNewest(store, previous)
         })
       )
-      yield* expectReopenedWith(former)
+      yield* expectReopenedWith(previous)
     })
   },
   {
@@ -265,8 +265,8 @@ export const powerCases = <R>(
   {
     name: "has the previous snapshot after a power failure before the commit",
     run: Effect.gen(function* () {
-      const [former, unfinished] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 200_000 })]
-      yield* session(home, (store) => takeSnapshot(store, former))
+      const [previous, unfinished] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 200_000 })]
+      yield* session(home, (store) => takeSnapshot(store, previous))
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: unfinished.meta, purpose: "Take" })
@@ -275,7 +275,7 @@ export const powerCases = <R>(
           yield* expectReason(writer.commit, "IoFailed", "a commit after the failure")
         })
       )
-      yield* expectReopenedWith(former)
+      yield* expectReopenedWith(previous)
     })
   },
   {

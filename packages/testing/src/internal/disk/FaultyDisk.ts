@@ -41,7 +41,7 @@ export interface FaultyDisk {
   readonly hang: (owner: StoreOwner) => Effect.Effect<void>
   readonly release: (owner: StoreOwner) => Effect.Effect<void>
   /** Removes all faults: a hang, a latency, a pending failure. */
-  readonly mend: (owner: StoreOwner) => Effect.Effect<void>
+  readonly repair: (owner: StoreOwner) => Effect.Effect<void>
   /**
    * One of the next operations, at the latest the next write or commit, fails with `IoFailed`. `fate` decides whether
    * its data is kept. Default: "Lost".

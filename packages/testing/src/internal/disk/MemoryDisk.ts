@@ -108,7 +108,7 @@ export const make = (): MemoryDisk["Service"] => {
         disk.gate.closeUnsafe()
       }),
     release: (owner) => change(owner, release),
-    mend: (owner) =>
+    repair: (owner) =>
       change(owner, (disk) => {
         release(disk)
         disk.latencyMillis = 0

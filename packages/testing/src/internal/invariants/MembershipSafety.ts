@@ -93,7 +93,7 @@ const isTooEarly = (before: NodeState.NodeState, after: NodeState.NodeState): bo
   after.commitIndex < after.role.termStartIndex
 
 /**
- * Whether the node is a member, or a former voter whose removal is not committed as far as it knows (thesis, section
+ * Whether the node is a member, or a previous voter whose removal is not committed as far as it knows (thesis, section
  * 4.2.2).
  */
 const isEligible = ({ self, membership, configurations, commitIndex }: NodeState.NodeState): boolean =>

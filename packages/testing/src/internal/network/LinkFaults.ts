@@ -230,7 +230,7 @@ export class Topology {
     this.cuts.add(keyOf(direction))
   }
 
-  mend(direction: Direction): void {
+  repair(direction: Direction): void {
     this.cuts.delete(keyOf(direction))
   }
 

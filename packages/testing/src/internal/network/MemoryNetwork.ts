@@ -71,7 +71,7 @@ export interface MemoryNetwork {
   readonly cut: (direction: Direction) => void
   readonly cutBoth: (one: NodeId, other: NodeId) => void
   /** Undoes a `cut` of this direction. */
-  readonly mend: (direction: Direction) => void
+  readonly repair: (direction: Direction) => void
   /** Cuts a node off from all others. */
   readonly isolate: (node: NodeId) => void
   /** Undoes `isolate`. */
@@ -334,7 +334,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
           topology.cut({ from: one, to: other })
           topology.cut({ from: other, to: one })
         }),
-      mend: (direction) => changeTopology(() => topology.mend(direction)),
+      repair: (direction) => changeTopology(() => topology.repair(direction)),
       isolate: (node) => changeTopology(() => topology.isolate(node)),
       rejoin: (node) => changeTopology(() => topology.rejoin(node)),
       partition: (groups) => changeTopology(() => topology.partition(groups)),

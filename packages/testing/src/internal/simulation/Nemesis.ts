@@ -80,7 +80,7 @@ export const resumeAll = ({ cluster, clockOf }: Target): Effect.Effect<void> =>
       Effect.suspend(() => {
         cluster.network.resume(nodeId)
         clockOf(nodeId).resume()
-        return cluster.disk.mend(cluster.ownerOf(nodeId))
+        return cluster.disk.repair(cluster.ownerOf(nodeId))
       }),
     { discard: true }
   )
@@ -137,7 +137,7 @@ const inject = (
       const direction = { from: find(cluster, fault.from), to: fault.to }
       return between(
         () => network.cut(direction),
-        () => network.mend(direction)
+        () => network.repair(direction)
       )
     }
     case "Isolate":
@@ -285,14 +285,14 @@ const flap = (
   const cycle = Effect.gen(function* () {
     both.forEach(network.cut)
     yield* Effect.sleep(periodMillis)
-    both.forEach(network.mend)
+    both.forEach(network.repair)
     yield* Effect.sleep(periodMillis)
   })
   return Effect.gen(function* () {
     const flapping = yield* Effect.forkChild(Effect.forever(cycle))
     yield* time
     yield* Fiber.interrupt(flapping)
-    both.forEach(network.mend)
+    both.forEach(network.repair)
   })
 }
 

@@ -15,7 +15,7 @@
 import * as Schema from "effect/Schema"
 import { frameHeaderBytes } from "./FrameWriter.ts"
 
-/** Bytes from another program are not a frame, or a frame is not a valid message. */
+/** Bytes from another process are not a frame, or a frame is not a valid message. */
 export class MalformedFrame extends Schema.TaggedError<MalformedFrame>()("MalformedFrame", {
   detail: Schema.String
 }) {
@@ -24,7 +24,7 @@ export class MalformedFrame extends Schema.TaggedError<MalformedFrame>()("Malfor
   }
 }
 
-/** Text from another program, shortened and without control characters, for a log. */
+/** Text from another process, shortened and without control characters, for a log. */
 export const printable = (text: string): string => text.slice(0, 500).replace(/[^\x20-\x7e]/g, "?")
 
 /** How a reader uses its buffers. */

@@ -170,7 +170,7 @@ export class PeerDialler {
         return this.reportUnreachable(`No connection with ${this.link.name}: ${error.message}`)
       case "NotAPeer":
         return this.options.warn(
-          `The program that answers for ${this.link.name} is not a peer: ${error.message}`
+          `The server that answers for ${this.link.name} is not a peer: ${error.message}`
         )
       case "CertificateRejected":
         return this.options.warn(

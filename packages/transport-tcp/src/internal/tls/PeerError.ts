@@ -15,7 +15,7 @@ export class DialFailed extends Schema.TaggedError<DialFailed>()("DialFailed", {
   }
 }
 
-/** The other end uses another protocol: a port scanner, a browser, another program's port. */
+/** The other end uses another protocol: a port scanner, a browser, another process's port. */
 export class NotAPeer extends Schema.TaggedError<NotAPeer>()("NotAPeer", { detail: Schema.String }) {
   override get message() {
     return this.detail
