@@ -273,6 +273,3 @@ export const layerWith = (
     MessageStorage.MessageStorage,
     Effect.map(Effect.flatMap(makeEncoded(options), MessageStorage.makeEncoded), withSizeErrors)
   ).pipe(Layer.provide([Snowflake.layerGenerator, LocalRunner.layer]))
-
-/** As {@link layerWith}, with the defaults. */
-const layer: Layer.Layer<MessageStorage.MessageStorage, never, ClusterMachine> = layerWith({})

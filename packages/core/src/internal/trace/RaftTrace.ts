@@ -68,10 +68,10 @@ export const all = (tracers: ReadonlyArray<RaftTracer>): RaftTracer => ({
 const callAll = <A>(
   calls: ReadonlyArray<((value: A) => void) | undefined>
 ): ((value: A) => void) | undefined => {
-  const present = calls.filter((call) => call !== undefined)
-  if (present.length <= 1) return present[0]
+  const given = calls.filter((call) => call !== undefined)
+  if (given.length <= 1) return given[0]
   return (value) => {
-    for (const call of current) call(value)
+    for (const call of given) call(value)
   }
 }
 
@@ -79,10 +79,10 @@ const callAll = <A>(
 const callAllWithTwo = <A, B>(
   calls: ReadonlyArray<((first: A, second: B) => void) | undefined>
 ): ((first: A, second: B) => void) | undefined => {
-  const present = calls.filter((call) => call !== undefined)
-  if (present.length <= 1) return present[0]
+  const given = calls.filter((call) => call !== undefined)
+  if (given.length <= 1) return given[0]
   return (first, second) => {
-    for (const call of current) call(first, second)
+    for (const call of given) call(first, second)
   }
 }
 
