@@ -39,6 +39,9 @@ catalogs:
     '@types/node-forge':
       specifier: 1.3.14
       version: 1.3.14
+    '@types/ws':
+      specifier: 8.18.2
+      version: 8.18.2
     axe-core:
       specifier: 4.14.1
       version: 4.14.1
@@ -81,6 +84,9 @@ catalogs:
     vitest:
       specifier: 5.1.2
       version: 5.1.2
+    ws:
+      specifier: 8.23.4
+      version: 8.23.4
 
 importers:
 
@@ -168,12 +174,18 @@ importers:
       '@types/node':
         specifier: 'catalog:'
         version: 26.6.12
+      '@types/ws':
+        specifier: 'catalog:'
+        version: 8.18.2
       effect:
         specifier: 'catalog:'
         version: 4.2.1
       vitest:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
+      ws:
+        specifier: 'catalog:'
+        version: 8.23.4
 
   apps/learn:
     dependencies:

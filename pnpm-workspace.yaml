@@ -25,6 +25,7 @@ catalog:
   "@preact/signals": 2.11.4
   "@types/node": 26.6.12
   "@types/node-forge": 1.3.14
+  "@types/ws": 8.18.2
   axe-core: 4.14.1
   effect: 4.2.1
   knip: 6.56.0
@@ -39,3 +40,4 @@ catalog:
   typescript: 7.0.2
   uplot: 1.6.32
   vitest: 5.1.2
+  ws: 8.23.4

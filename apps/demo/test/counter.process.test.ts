@@ -7,53 +7,24 @@ import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import { Counter } from "../examples/Counter.ts"
-import * as Ports from "../src/cluster/Ports.ts"
 import * as Command from "./Command.ts"
+import * as Examples from "./Examples.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
 
-const demo = NodePath.resolve(import.meta.dirname, "..")
-
-/** A copy of the example that has free ports instead of 7001 and so on. */
-const install = Effect.gen(function* () {
-  const directory = yield* Command.temporaryDirectory
-  const base = yield* Ports.freeBase((from) =>
-    [0, 100, 200].flatMap((kind) => [1, 2, 3, 4].map((n) => from + kind + n))
-  )
-  NodeFs.symlinkSync(NodePath.join(demo, "node_modules"), NodePath.join(directory, "node_modules"))
-  NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{"type":"module"}')
-  for (const file of ["readme-node.ts", "Counter.ts"]) {
-    const text = NodeFs.readFileSync(NodePath.join(demo, "examples", file), "utf8")
-    const moved = text.replaceAll(/\b7(\d{3})\b/g, (_, port) => String(base + Number(port)))
-    NodeFs.writeFileSync(NodePath.join(directory, file), moved)
-  }
-  const address = (port: number) => `127.0.0.1:${base + port}`
-  const url = (n: number) => `http://${address(100 + n)}`
-  return {
-    directory,
-    address,
-    url,
-    start: (n: number) =>
-      Command.start([`${n}`], "", {
-        program: NodePath.join(directory, "readme-node.ts"),
-        shell: 'cd "$DIRECTORY" && exec "$@"',
-        env: { DIRECTORY: directory }
-      }),
-    untilReady: (n: number) =>
-      Command.until(
-        Effect.match(Http.request("GET", `${url(n)}/readyz`), {
-          onFailure: () => false,
-          onSuccess: ({ status }) => status === 200
-        })
-      ),
-    increment: (by: number) =>
-      Effect.provide(
-        Counter.use((counter) => counter.Increment({ by })),
-        NodeRaft.layerClient(Counter, { endpoints: [201, 202, 203].map(address), timeout: "60 seconds" })
-      )
-  }
-})
+const install = Effect.map(Examples.install(["readme-node.ts", "Counter.ts"]), (example) => ({
+  ...example,
+  start: (n: number) => example.start("readme-node.ts", `${n}`),
+  increment: (by: number) =>
+    Effect.provide(
+      Counter.use((counter) => counter.Increment({ by })),
+      NodeRaft.layerClient(Counter, {
+        endpoints: [201, 202, 203].map(example.address),
+        timeout: "60 seconds"
+      })
+    )
+}))
 
 const founders = [1, 2, 3]
 

@@ -1,0 +1,17 @@
+import { Console, Effect } from "effect"
+import { NodeRaft } from "@effect-raft/node"
+import { NodeRuntime } from "@effect/platform-node"
+import { SeatsV0 } from "./SeatsV0.ts"
+
+const program = Effect.gen(function* () {
+  const seats = yield* SeatsV0
+  yield* seats.Hold({ id: "a1", user: "ann" })
+  yield* Console.log("a1 is yours")
+}).pipe(Effect.catchTag("SeatTaken", () => Console.log("a1 is taken")))
+
+const node = NodeRaft.layer(SeatsV0, {
+  nodeId: "n1",
+  members: { n1: "127.0.0.1:7001" },
+  directory: "data/one"
+})
+NodeRuntime.runMain(Effect.provide(program, node))

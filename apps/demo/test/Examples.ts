@@ -1,0 +1,44 @@
+/** Runs examples as processes, with free ports instead of 7001 and so on. */
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import * as Effect from "effect/Effect"
+import * as Ports from "../src/cluster/Ports.ts"
+import * as Command from "./Command.ts"
+import * as Http from "./Http.ts"
+
+const demo = NodePath.resolve(import.meta.dirname, "..")
+
+/** Copies these files of `examples` into one directory. */
+export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>) {
+  const directory = yield* Command.temporaryDirectory
+  const base = yield* Ports.freeBase((from) =>
+    [0, 100, 200].flatMap((kind) => [1, 2, 3, 4].map((n) => from + kind + n))
+  )
+  NodeFs.symlinkSync(NodePath.join(demo, "node_modules"), NodePath.join(directory, "node_modules"))
+  NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{"type":"module"}')
+  for (const file of files) {
+    const text = NodeFs.readFileSync(NodePath.join(demo, "examples", file), "utf8")
+    const moved = text.replaceAll(/\b7(\d{3})\b/g, (_, port) => String(base + Number(port)))
+    NodeFs.writeFileSync(NodePath.join(directory, NodePath.basename(file)), moved)
+  }
+  const address = (port: number) => `127.0.0.1:${base + port}`
+  const url = (n: number) => `http://${address(100 + n)}`
+  return {
+    directory,
+    address,
+    url,
+    start: (file: string, ...args: ReadonlyArray<string>) =>
+      Command.start(args, "", {
+        program: NodePath.join(directory, file),
+        shell: 'cd "$DIRECTORY" && exec "$@"',
+        env: { DIRECTORY: directory }
+      }),
+    untilReady: (n: number) =>
+      Command.until(
+        Effect.match(Http.request("GET", `${url(n)}/readyz`), {
+          onFailure: () => false,
+          onSuccess: ({ status }) => status === 200
+        })
+      )
+  }
+})
