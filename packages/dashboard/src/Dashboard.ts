@@ -68,7 +68,8 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | NodeHttp.Node> =
         Effect.flatMap(handlers, (loaded) => loaded[name])
       )
   })
-)
+  // Otherwise only the first of several nodes in a process would get the page.
+).pipe(Layer.fresh)
 
 /**
  * Serves the page from a process that has started the nodes, as `effect-raft up` does. That page outlives each node, and

@@ -20,6 +20,7 @@ import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTranspo
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import type * as NodeHttp from "./NodeHttp.ts"
 import * as ClientMemory from "./internal/ClientMemory.ts"
@@ -163,7 +164,7 @@ export const layerServices = ({
   listen,
   mapTransport = (transport) => transport,
   tls
-}: ServiceOptions): Layer.Layer<RaftStorage | RaftTransport, TransportError> => {
+}: ServiceOptions): Layer.Layer<RaftStorage | RaftTransport, InvalidOptions | TransportError> => {
   const peers = Layer.effect(
     RaftTransport,
     Effect.map(TcpTransport.make({ listen, insecure, tls }), ({ transport }) => mapTransport(transport))
@@ -207,7 +208,7 @@ export const layerClient = <Self, Name extends string, State, Command, Methods>(
  *
  * When it is interrupted, a leader first transfers its leadership, while its clients are still connected; under
  * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
- * for example of its disk, so that the process exits and can be restarted.
+ * for example of its disk, also during that shutdown, so that the process exits and can be restarted.
  *
  * @category running
  * @since 0.1.0
@@ -217,10 +218,10 @@ export const launch = <Self, Name extends string, State, Command, Methods, A, E,
   app: Layer.Layer<A | RaftNode.Of<Self>, E, R>
 ): Effect.Effect<never, E | RaftError, R> =>
   Effect.suspend(() => {
-    let isStarting = true
+    let running: RaftNode.Any | undefined
     return Effect.gen(function* () {
-      isStarting = false
       const node = yield* machine.Node
+      running = node
       // `node.failure` reports a failure.
       yield* Effect.forkChild(Effect.ignore(Launch.logLeadership(node.statusChanges)))
       return yield* Effect.onInterrupt(node.failure, () =>
@@ -228,7 +229,7 @@ export const launch = <Self, Name extends string, State, Command, Methods, A, E,
       )
     }).pipe(
       Effect.provide(app),
-      Effect.provideService(IsStarting, () => isStarting),
-      Effect.onExit((exit) => Launch.exitWithZeroIfStopped(exit))
+      Effect.provideService(IsStarting, () => running === undefined),
+      Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? Launch.afterStop(running) : Effect.void))
     )
   })

@@ -1,8 +1,10 @@
 /** `NodeRaft.launch` ends the program when its node has failed, so that the process can be started again. */
+import { RaftError, StorageFailure } from "@effect-raft/core/RaftError"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import { rmSync } from "node:fs"
@@ -49,5 +51,40 @@ it.live("a node that is stopped hands over its leadership before the application
     yield* Deferred.await(running)
     yield* Fiber.interrupt(app)
     assert.deepStrictEqual(steps, ["transfer", "release"])
+  })
+)
+
+it.live("a node that fails while it is being stopped ends with that failure", () =>
+  Effect.gen(function* () {
+    const running = yield* Deferred.make<void>()
+    const failure = yield* Deferred.make<never, RaftError>()
+    const error = new RaftError({ reason: new StorageFailure({ detail: "EIO" }) })
+    const failing = Layer.effect(
+      Total.Node,
+      Effect.acquireRelease(
+        Effect.map(Total.Node, (node) => ({
+          ...node,
+          failure: Effect.andThen(Deferred.succeed(running, undefined), Deferred.await(failure))
+        })),
+        () => Deferred.fail(failure, error)
+      )
+    )
+    const app = yield* Effect.forkChild(NodeRaft.launch(Total, Layer.provide(failing, layerNode)))
+    yield* Deferred.await(running)
+    yield* Fiber.interrupt(app)
+    assert.isTrue(Exit.hasFails(yield* Fiber.await(app)))
+  })
+)
+
+it.live("only an interruption from outside changes the exit code", () =>
+  Effect.gen(function* () {
+    const listeners = () => process.listeners("exit").filter(({ name }) => name === "toZero")
+    const launch = (app: Effect.Effect<never>) =>
+      NodeRaft.launch(Total, Layer.provideMerge(Layer.effectDiscard(app), layerNode))
+    for (const listener of listeners()) process.off("exit", listener)
+    yield* Fiber.await(yield* Effect.forkChild(launch(Effect.interrupt)))
+    assert.lengthOf(listeners(), 0)
+    yield* Effect.timeoutOption(launch(Effect.never), "20 millis")
+    assert.lengthOf(listeners(), 1)
   })
 )

@@ -5,8 +5,10 @@
  *
  * @since 0.1.0
  */
+import { type InvalidOptions, toBytes } from "@effect-raft/core/RaftConfig"
 import type { RaftStorage, StoreOwner } from "@effect-raft/core/RaftStorage"
-import * as ByteSize from "effect/ByteSize"
+import type * as ByteSize from "effect/ByteSize"
+import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as FileStore from "./internal/FileStore.ts"
 import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
@@ -20,9 +22,9 @@ import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
 export interface Options {
   /** Created if it does not exist. A function, if one process has several nodes. */
   readonly directory: string | ((owner: StoreOwner) => string)
-  /** Size of a segment of the log. Default: 16 MiB. A larger batch gets a larger segment. */
+  /** Size of a segment of the log. Default: 16 MiB, at most 1 GiB. A larger batch gets a larger segment. */
   readonly segmentBytes?: ByteSize.Input | undefined
-  /** Bytes of a snapshot with one checksum, which are in memory while it is written or read. Default: 64 KiB. */
+  /** Bytes of a snapshot with one checksum, which are in memory while it is written or read. Default: 64 KiB, at most 1 GiB. */
   readonly snapshotChunkBytes?: ByteSize.Input | undefined
 }
 
@@ -39,12 +41,14 @@ export interface Options {
  * @category layers
  * @since 0.1.0
  */
-export const layer = (options: Options): Layer.Layer<RaftStorage> =>
-  FileStore.layer({
-    directory: options.directory,
-    segmentBytes: toBytes(options.segmentBytes),
-    snapshotChunkBytes: toBytes(options.snapshotChunkBytes)
-  }).pipe(Layer.provide(NodeLogFileSystem.layer))
+export const layer = (options: Options): Layer.Layer<RaftStorage, InvalidOptions> =>
+  Effect.all({
+    segmentBytes: toBytes("segmentBytes", options.segmentBytes, undefined, gibibyte),
+    snapshotChunkBytes: toBytes("snapshotChunkBytes", options.snapshotChunkBytes, undefined, gibibyte)
+  }).pipe(
+    Effect.map((sizes) => FileStore.layer({ directory: options.directory, ...sizes })),
+    Layer.unwrap,
+    Layer.provide(NodeLogFileSystem.layer)
+  )
 
-const toBytes = (size: ByteSize.Input | undefined): number | undefined =>
-  size === undefined ? undefined : ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))
+const gibibyte = 1024 ** 3

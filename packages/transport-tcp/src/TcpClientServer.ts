@@ -9,9 +9,10 @@ import { type ClientListener, RaftClientListener } from "@effect-raft/core/RaftC
 import type { TransportError } from "@effect-raft/core/RaftTransport"
 import type { PeerAddress } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
-import * as ByteSize from "effect/ByteSize"
+import { type InvalidOptions, toBytes, toMillis } from "@effect-raft/core/RaftConfig"
+import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
-import * as Duration from "effect/Duration"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
@@ -22,7 +23,6 @@ import * as ClientConnections from "./internal/clients/ClientConnections.ts"
 import * as ConnectionLimit from "./internal/net/ConnectionLimit.ts"
 import * as Listener from "./internal/net/Listener.ts"
 import * as RateLimitedWarning from "./internal/net/RateLimitedWarning.ts"
-import { toBytes } from "./internal/net/Sizes.ts"
 import type { TlsFiles } from "./internal/tls/Credentials.ts"
 
 /**
@@ -70,15 +70,19 @@ export interface Options {
   readonly maxUnfinishedBytes?: ByteSize.Input | undefined
 }
 
-const settingsOf = (options: Options) => ({
-  ...options,
-  maxConnections: options.maxConnections ?? ConnectionLimit.maxConnections("clients"),
-  maxAnswerBytes: toBytes(options.maxAnswerBytes, ByteSize.mebibytes(16)),
-  handshakeTimeoutMillis: Duration.toMillis(options.handshakeTimeout ?? "5 seconds"),
-  silenceMillis: Duration.toMillis(options.idleTimeout ?? "15 seconds"),
-  maxUnsentBytes: toBytes(options.maxUnsentBytes, ByteSize.mebibytes(1)),
-  maxTotalUnsentBytes: toBytes(options.maxTotalUnsentBytes, ByteSize.mebibytes(256)),
-  maxUnfinishedBytes: toBytes(options.maxUnfinishedBytes, ByteSize.mebibytes(64))
+const mebibyte = 1024 * 1024
+
+const settingsOf = Effect.fnUntraced(function* (options: Options) {
+  return {
+    ...options,
+    maxConnections: options.maxConnections ?? ConnectionLimit.maxConnections("clients"),
+    maxAnswerBytes: yield* toBytes("maxAnswerBytes", options.maxAnswerBytes, 16 * mebibyte),
+    handshakeTimeoutMillis: yield* toMillis("handshakeTimeout", options.handshakeTimeout ?? "5 seconds"),
+    silenceMillis: yield* toMillis("idleTimeout", options.idleTimeout ?? "15 seconds"),
+    maxUnsentBytes: yield* toBytes("maxUnsentBytes", options.maxUnsentBytes, mebibyte),
+    maxTotalUnsentBytes: yield* toBytes("maxTotalUnsentBytes", options.maxTotalUnsentBytes, 256 * mebibyte),
+    maxUnfinishedBytes: yield* toBytes("maxUnfinishedBytes", options.maxUnfinishedBytes, 64 * mebibyte)
+  }
 })
 
 /**
@@ -109,9 +113,11 @@ export interface TcpClientServer {
  * @category constructors
  * @since 0.1.0
  */
-export const make: (options: Options) => Effect.Effect<TcpClientServer, TransportError, Scope.Scope> =
-  Effect.fnUntraced(function* (options) {
-    const settings = settingsOf(options)
+export const make: (
+  options: Options
+) => Effect.Effect<TcpClientServer, InvalidOptions | TransportError, Scope.Scope> = Effect.fnUntraced(
+  function* (options) {
+    const settings = yield* settingsOf(options)
     const warn = RateLimitedWarning.make()
     const connections = yield* ClientConnections.make({ ...settings, warn })
     const { address, security } = yield* Listener.make(
@@ -133,7 +139,8 @@ export const make: (options: Options) => Effect.Effect<TcpClientServer, Transpor
         )
     }
     return { listener, address }
-  })
+  }
+)
 
 const isEveryAddress = (address: PeerAddress): boolean => {
   const parsed = Host.hostPortFromString(address)
@@ -155,7 +162,7 @@ const isEveryAddress = (address: PeerAddress): boolean => {
  * @category layers
  * @since 0.1.0
  */
-export const layer = (options: Options): Layer.Layer<ClientAddress, TransportError> =>
+export const layer = (options: Options): Layer.Layer<ClientAddress, InvalidOptions | TransportError> =>
   Layer.effectContext(
     Effect.map(make(options), ({ address, listener }) =>
       Context.make(ClientAddress, address).pipe(Context.add(RaftClientListener, listener))

@@ -16,9 +16,10 @@ import {
   TransportError
 } from "@effect-raft/core/RaftTransport"
 import type { PeerAddress } from "@effect-raft/core/Membership"
-import * as ByteSize from "effect/ByteSize"
+import { type InvalidOptions, toBytes, toMillis } from "@effect-raft/core/RaftConfig"
+import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
-import * as Duration from "effect/Duration"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
@@ -30,7 +31,6 @@ import * as HandshakeFrames from "./internal/peers/HandshakeFrames.ts"
 import * as PeerLinks from "./internal/peers/PeerLinks.ts"
 import * as PeerListener from "./internal/peers/PeerListener.ts"
 import * as TcpEndpoint from "./internal/peers/TcpEndpoint.ts"
-import { toBytes } from "./internal/net/Sizes.ts"
 import type { TlsFiles } from "./Tls.ts"
 
 export { lookupForSocket as lookup } from "./internal/net/Address.ts"
@@ -71,16 +71,20 @@ export interface Options {
   readonly maxConnections?: number | undefined
 }
 
-const settingsOf = (options: Options) => ({
-  ...options,
-  maxConnections: options.maxConnections ?? ConnectionLimit.maxConnections("peers"),
-  maxUnsentMessages: options.maxUnsentMessages ?? 4096,
-  maxUnsentBytes: toBytes(options.maxUnsentBytes, ByteSize.mebibytes(64)),
-  handshakeTimeoutMillis: Duration.toMillis(options.handshakeTimeout ?? "5 seconds"),
-  keepAliveMillis: Duration.toMillis(options.keepAliveInterval ?? "1 second"),
-  silenceMillis: Duration.toMillis(options.idleTimeout ?? "5 seconds"),
-  redialMinMillis: Duration.toMillis(options.minReconnectDelay ?? "20 millis"),
-  redialMaxMillis: Duration.toMillis(options.maxReconnectDelay ?? "1 second")
+const mebibyte = 1024 * 1024
+
+const settingsOf = Effect.fnUntraced(function* (options: Options) {
+  return {
+    ...options,
+    maxConnections: options.maxConnections ?? ConnectionLimit.maxConnections("peers"),
+    maxUnsentMessages: options.maxUnsentMessages ?? 4096,
+    maxUnsentBytes: yield* toBytes("maxUnsentBytes", options.maxUnsentBytes, 64 * mebibyte),
+    handshakeTimeoutMillis: yield* toMillis("handshakeTimeout", options.handshakeTimeout ?? "5 seconds"),
+    keepAliveMillis: yield* toMillis("keepAliveInterval", options.keepAliveInterval ?? "1 second"),
+    silenceMillis: yield* toMillis("idleTimeout", options.idleTimeout ?? "5 seconds"),
+    redialMinMillis: yield* toMillis("minReconnectDelay", options.minReconnectDelay ?? "20 millis"),
+    redialMaxMillis: yield* toMillis("maxReconnectDelay", options.maxReconnectDelay ?? "1 second")
+  }
 })
 
 /**
@@ -110,9 +114,11 @@ export interface TcpTransport {
  * @category constructors
  * @since 0.1.0
  */
-export const make: (options: Options) => Effect.Effect<TcpTransport, TransportError, Scope.Scope> =
-  Effect.fnUntraced(function* (options) {
-    const tcp = settingsOf(options)
+export const make: (
+  options: Options
+) => Effect.Effect<TcpTransport, InvalidOptions | TransportError, Scope.Scope> = Effect.fnUntraced(
+  function* (options) {
+    const tcp = yield* settingsOf(options)
     const warn = RateLimitedWarning.make()
     const endpoints = new Set<TcpEndpoint.TcpEndpoint>()
     const { address, security } = yield* Listener.make(
@@ -142,7 +148,8 @@ export const make: (options: Options) => Effect.Effect<TcpTransport, TransportEr
     })
 
     return { transport: RaftTransport.of({ open }), address }
-  })
+  }
+)
 
 /**
  * Listens at `options.listen`. Provides the transport and its address.
@@ -157,7 +164,9 @@ export const make: (options: Options) => Effect.Effect<TcpTransport, TransportEr
  * @category layers
  * @since 0.1.0
  */
-export const layer = (options: Options): Layer.Layer<RaftTransport | ListenAddress, TransportError> =>
+export const layer = (
+  options: Options
+): Layer.Layer<RaftTransport | ListenAddress, InvalidOptions | TransportError> =>
   Layer.effectContext(
     Effect.map(make(options), ({ address, transport }) =>
       Context.make(RaftTransport, transport).pipe(Context.add(ListenAddress, address))

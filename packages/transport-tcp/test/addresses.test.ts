@@ -11,7 +11,7 @@ describe("addresses", () => {
     Effect.gen(function* () {
       const first = yield* TcpTransport.make(anyPort)
       const error = yield* Effect.flip(TcpTransport.make({ listen: first.address }))
-      assert.strictEqual(error.reason._tag, "ListenFailed")
+      assert.strictEqual(error._tag === "TransportError" && error.reason._tag, "ListenFailed")
       assert.include(error.message, `Cannot listen for peers at ${first.address}: the address is in use`)
     })
   )

@@ -13,7 +13,9 @@ import * as References from "effect/References"
 const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
 
 describe("TcpTransport without certificates", () => {
-  const network = Effect.succeed(TcpTransport.make({ listen: "127.0.0.1:0" }))
+  const network = Effect.succeed(
+    Effect.catchTag(TcpTransport.make({ listen: "127.0.0.1:0" }), "InvalidOptions", Effect.die)
+  )
   for (const { name, run } of RaftTransportContract.cases(network)) it.live(name, () => quietly(run))
 })
 
@@ -31,6 +33,8 @@ describe("TcpTransport with certificates", () => {
     keyFile: NodePath.join(directory, "suite.key"),
     authorityFile: NodePath.join(directory, "suite.authority.crt")
   }
-  const network = Effect.succeed(TcpTransport.make({ listen: "127.0.0.1:0", tls }))
+  const network = Effect.succeed(
+    Effect.catchTag(TcpTransport.make({ listen: "127.0.0.1:0", tls }), "InvalidOptions", Effect.die)
+  )
   for (const { name, run } of RaftTransportContract.cases(network)) it.live(name, () => quietly(run))
 })

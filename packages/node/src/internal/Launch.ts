@@ -1,8 +1,8 @@
 /**
  * What `NodeRaft.launch` does while the node runs, and when it stops.
  */
-import type { RaftStatus } from "@effect-raft/core/RaftNode"
-import * as Cause from "effect/Cause"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import type { Any, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -37,14 +37,20 @@ export const handOver = <A, E>(
 ): Effect.Effect<void> => Effect.ignore(Effect.timeoutOption(transfer, electionTimeout))
 
 /**
+ * Runs after an interruption, when the layers are released. Fails if the node has failed meanwhile.
+ *
  * `runMain` answers a signal by interrupting the main fiber, and then exits with 130, which a supervisor takes for a
  * crash. The interrupted effect cannot change that code; only a listener of the process can.
  */
-export const exitWithZeroIfStopped = (exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> =>
-  Effect.sync(() => {
-    if (Exit.isFailure(exit) && Cause.hasInterruptsOnly(exit.cause))
-      process.off("exit", toZero).on("exit", toZero)
-  })
+export const afterStop = Effect.fnUntraced(function* (
+  node: Any | undefined
+): Effect.fn.Return<void, RaftError> {
+  const failure = yield* Effect.forkChild(node?.failure ?? Effect.never, { startImmediately: true })
+  yield* failure.pollUnsafe() ?? Effect.void
+  // A layer that ends with an interruption of its own, as of a fiber that it joins, was not asked to stop.
+  const wasStopped = Exit.isFailure(yield* Effect.exit(Effect.interruptible(Effect.void)))
+  if (wasStopped) process.off("exit", toZero).on("exit", toZero)
+})
 
 const toZero = (code: number): void => {
   if (code === 130) process.exitCode = 0

@@ -17,6 +17,7 @@ import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as HttpRouter from "effect/http/HttpRouter"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { addresses, temporaryDirectory } from "../support/Places.ts"
 import * as Serving from "../support/Serving.ts"
 import { Total } from "../support/Total.ts"
@@ -31,6 +32,10 @@ const api = HttpApi.make("total").add(
     HttpApiEndpoint.get("secret", "/secret")
       .annotate(NodeHttp.Role, "operator")
       .annotate(NodeHttp.CrossSite, false),
+    HttpApiEndpoint.get("export", "/files/:name:export", { params: { name: Schema.String } }).annotate(
+      NodeHttp.CrossSite,
+      false
+    ),
     HttpApiEndpoint.get("echo", "/echo/:rest", {
       params: { rest: Schema.String },
       success: Schema.String
@@ -46,6 +51,7 @@ const routes = Layer.provide(
         add: ({ payload }) => Effect.mapError(total.Add(payload), NodeHttp.failureOf),
         unannotated: () => Effect.void,
         secret: () => Effect.void,
+        export: () => Effect.void,
         echo: ({ params }) => Effect.succeed(params.rest)
       })
     )
@@ -88,11 +94,13 @@ describe("an endpoint of the application", () => {
         ask(`${url}/%61dd`, { ...add, headers: { "content-type": "text/plain" } }),
         ask(`${url}/add`, { ...add, headers: { ...add.headers, ...foreign } }),
         ask(`${url}/secret`, { headers: foreign }),
-        ask(`${url}/echo/a`, { headers: foreign })
+        ask(`${url}/echo/a`, { headers: foreign }),
+        ask(`${url}/files/a:export`),
+        ask(`${url}/files/a:export`, { headers: foreign })
       ])
       assert.deepStrictEqual(
         answers.map(({ status }) => status),
-        [405, 415, 403, 403, 200]
+        [405, 415, 403, 403, 200, 204, 403]
       )
       assert.strictEqual(answers[0].headers.get("allow"), "POST")
     })
@@ -141,6 +149,17 @@ describe("an endpoint of the application", () => {
   )
 })
 
+it.live("a request never gets the rules of one route and the handler of another", () =>
+  Effect.gen(function* () {
+    const { server } = yield* start()
+    const secret = HttpRouter.route("GET", "/private/*", HttpServerResponse.text("secret"))
+    yield* server.addRoute(secret, { crossSite: false })
+    yield* server.addRoute(HttpRouter.route("GET", "/:page", HttpServerResponse.text("page")))
+    const { text } = yield* ask(`${server.url}/private`, { headers: { "sec-fetch-site": "cross-site" } })
+    assert.strictEqual(text, "page")
+  })
+)
+
 it.live("/metrics samples the application's gauges first", () =>
   Effect.gen(function* () {
     const { server } = yield* start()
@@ -178,6 +197,7 @@ it.live("invalid HTTP options are refused with their name", () =>
     assert.match(yield* refusal("0.0.0.0:7101", true), /^http\.url: /)
     assert.match(yield* refusal({ listen: n2, url: "db-1" }), /^http\.url: invalid value "db-1"/)
     assert.match(yield* refusal({ listen: n2, maxHeldBytes: -1 }), /^http\.maxHeldBytes: /)
+    assert.match(yield* refusal({ listen: n2, keepAliveTimeout: NaN }), /^http\.keepAliveTimeout: /)
     assert.match(yield* refusal(n1), /^Cannot listen for HTTP clients at .*: the port is in use/)
   })
 )

@@ -13,7 +13,6 @@
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import type * as Scope from "effect/Scope"
 import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import { HttpServerError } from "effect/http/HttpServerError"
 import * as HttpServerRequest from "effect/http/HttpServerRequest"
@@ -27,12 +26,7 @@ import * as Rules from "./Rules.ts"
 /** The headers of a request, with names in lower case. */
 type Headers = Readonly<Record<string, string | undefined>>
 
-interface Refusal {
-  readonly status: 403 | 415
-  readonly body: { readonly error: string; readonly message: string; readonly outcome: "none" }
-}
-
-const refusal = (status: Refusal["status"], error: string, message: string): Refusal => ({
+const refusal = (status: 403 | 415, error: string, message: string) => ({
   status,
   body: { error, message, outcome: "none" }
 })
@@ -42,7 +36,7 @@ export const refusalOf = (
   headers: Headers,
   { contentTypes, crossSite }: Rules.Rules,
   ownNames: ReadonlyArray<string>
-): Refusal | undefined => {
+): ReturnType<typeof refusal> | undefined => {
   const { host } = headers
   if (host !== undefined && !isOwnHost(host, ownNames)) {
     return refusal(
@@ -102,24 +96,8 @@ export interface Options {
 }
 
 /** Checks a request by the rules of its route, and then runs the route. */
-export const make = ({
-  isStarting,
-  ownNames,
-  roleOf,
-  table
-}: Options): Effect.Effect<
-  HttpServerResponse.HttpServerResponse,
-  unknown,
-  HttpServerRequest.HttpServerRequest | Scope.Scope
-> => {
-  const handle = table.handle.pipe(
-    Effect.provideService(HttpIncomingMessage.MaxBodySize, ByteSize.bytes(maxBodyBytes)),
-    // `HttpApi` has no error of its own for a body that cannot be read.
-    Effect.catchDefect((defect) =>
-      isBodyTooLarge(defect) ? Effect.succeed(bodyTooLarge) : Effect.die(defect)
-    )
-  )
-  return Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
+export const make = ({ isStarting, ownNames, roleOf, table }: Options) =>
+  Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
     const { headers, method, url } = request
     const raw = RouteTable.pathOf(url)
     const path = table.canonical(raw)
@@ -137,6 +115,7 @@ export const make = ({
     // Otherwise each invalid byte would become U+FFFD, which is after almost all keys: `DELETE /kv?to=%E9` would delete them.
     if (RouteTable.decode(query) === undefined) return Effect.succeed(notUtf8("query", query))
     if (found === undefined) return Effect.succeed(notRouted(method, raw, table.methodsAt(path)))
+    const handle = withBodyLimit(found.handle)
     return path === raw
       ? handle
       : Effect.provideService(
@@ -145,7 +124,17 @@ export const make = ({
           request.modify({ url: path + query })
         )
   }).pipe(Effect.map(inNoFrame))
-}
+
+const bodyLimit = ByteSize.bytes(maxBodyBytes)
+
+const withBodyLimit = <E, R>(handle: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>) =>
+  handle.pipe(
+    Effect.provideService(HttpIncomingMessage.MaxBodySize, bodyLimit),
+    // `HttpApi` has no error of its own for a body that cannot be read.
+    Effect.catchDefect((defect) =>
+      isBodyTooLarge(defect) ? Effect.succeed(bodyTooLarge) : Effect.die(defect)
+    )
+  )
 
 const policyHeader = "content-security-policy"
 

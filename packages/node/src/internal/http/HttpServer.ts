@@ -23,6 +23,7 @@ import * as Host from "effect/net/Host"
 import * as ClientMemory from "../ClientMemory.ts"
 import * as HttpMemory from "./HttpMemory.ts"
 import type { Rules } from "./Rules.ts"
+import type { Settings } from "./Settings.ts"
 
 /** The time limit for open requests when the node stops. */
 const shutdownMillis = 2_000
@@ -42,22 +43,17 @@ const defaultMaxHeldBytes = ClientMemory.atMost(256 * 1024 * 1024)
 /** How long a connection above the limit stays open, until it gets its 503. */
 const excessMillis = 5_000
 
-export interface Options {
-  readonly listen: Host.HostPort
-  readonly keepAliveTimeoutMillis: number
+export interface Options
+  extends
+    Pick<Settings, "keepAliveTimeoutMillis" | "listen">,
+    Partial<Pick<Settings, "maxConnections" | "maxHeldBytes" | "tls">> {
   /** The role that the route of a request needs. */
   readonly roleFor: (request: HttpServerRequest.HttpServerRequest) => Rules["role"]
-  /** The number of connections. Default: a quarter of the process's limit of open files, at most 10,000. */
-  readonly maxConnections?: number | undefined
   /**
    * A connection is closed if its client reads nothing of a response for this time, or for a tenth of it if others need the
    * memory. Default: 60,000.
    */
   readonly stallTimeoutMillis?: number
-  /** The memory for request bodies in transfer and unread responses, for all connections. Default: 256 MiB, see ClientMemory. */
-  readonly maxHeldBytes?: number | undefined
-  /** Turns HTTPS on. A client without a valid certificate gets status 403 and the reason. */
-  readonly tls?: Tls.TlsFiles | undefined
   /** The node to which the certificate must belong. Default: any. */
   readonly nodeId?: string | undefined
 }

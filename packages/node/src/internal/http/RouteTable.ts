@@ -1,12 +1,15 @@
 /**
- * The routes of a server with their rules. The table matches paths with the router's own algorithm and settings, so
- * another spelling of a path is no way around its rules.
+ * The routes of a server with their rules. One lookup returns the rules together with the handler, so no spelling of a
+ * path can get the rules of one route and the handler of another.
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as FindMyWay from "effect/http/FindMyWay"
 import * as HttpRouter from "effect/http/HttpRouter"
+import type { HttpServerRequest } from "effect/http/HttpServerRequest"
+import type { HttpServerResponse } from "effect/http/HttpServerResponse"
 import * as Rules from "./Rules.ts"
 
 const config = {
@@ -20,18 +23,28 @@ const config = {
 
 const methods = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"] as const
 
+const makeRouter = Effect.provideService(HttpRouter.make, HttpRouter.RouterConfig, config)
+
+export interface Entry extends Partial<Rules.Rules> {
+  readonly handle: Effect.Effect<HttpServerResponse, unknown, HttpServerRequest | Scope.Scope>
+}
+
 export type RouteTable = Effect.Success<typeof make>
 
 export const make = Effect.gen(function* () {
-  const router = yield* Effect.provideService(HttpRouter.make, HttpRouter.RouterConfig, config)
-  const table = FindMyWay.make<Partial<Rules.Rules>>(config)
+  const base = yield* makeRouter
+  const table = FindMyWay.make<Entry>(config)
   /** The paths before parameters with `RestOfPath`. */
   const prefixes: Array<string> = []
   const apis: Array<HttpApi.Top> = []
 
   const add = (route: HttpRouter.Route<unknown>, rules: Partial<Rules.Rules> = {}): Effect.Effect<void> =>
-    Effect.suspend(() => {
-      table.on(route.method === "*" ? methods : route.method, route.path, rules)
+    Effect.flatMap(makeRouter, (router) => {
+      // A router of its own gives the handler its parameters.
+      table.on(route.method === "*" ? methods : route.method, route.path, {
+        ...rules,
+        handle: router.asHttpEffect()
+      })
       // The requirement only tracks the route's errors, which the server turns into responses.
       return router.addAll([route]) as Effect.Effect<void>
     })
@@ -49,11 +62,14 @@ export const make = Effect.gen(function* () {
     })
     apis.push(api)
     return {
-      ...router,
+      ...base,
       addAll: (routes) =>
         Effect.forEach(
           routes as ReadonlyArray<unknown> as ReadonlyArray<HttpRouter.Route<unknown>>,
-          (route) => add(route, rules.get(keyOf(route))),
+          (route) =>
+            rules.has(keyOf(route))
+              ? add(route, rules.get(keyOf(route)))
+              : Effect.die(new Error(`${keyOf(route)} is not an endpoint of the API, so it has no rules`)),
           { discard: true }
         )
     }
@@ -67,8 +83,8 @@ export const make = Effect.gen(function* () {
     return prefix === undefined ? path : prefix + encodeURIComponent(decoded)
   }
 
-  /** The rules of the route for a canonical path; `undefined` if there is no route. */
-  const find = (method: string, path: string): Rules.Rules | undefined => {
+  /** The route for a canonical path; `undefined` if there is none. */
+  const find = (method: string, path: string): (Entry & Rules.Rules) | undefined => {
     const found = table.find(method, path) ?? (method === "HEAD" ? table.find("GET", path) : undefined)
     return found && { ...Rules.defaultsOf(method), ...found.handler }
   }
@@ -78,16 +94,15 @@ export const make = Effect.gen(function* () {
     routerFor,
     canonical,
     find,
-    apis: apis,
+    apis,
     methodsAt: (path: string): ReadonlyArray<string> =>
-      methods.filter((method) => find(method, path) !== undefined),
-    handle: router.asHttpEffect()
+      methods.filter((method) => find(method, path) !== undefined)
   }
 })
 
-/** The router doubles colons that do not begin a parameter. */
+/** `HttpApiBuilder` doubles colons that do not begin a parameter, and ends a parameter before a suffix with a pattern. */
 const keyOf = ({ method, path }: { readonly method: string; readonly path: string }): string =>
-  `${method} ${path.replaceAll("::", ":")}`
+  `${method} ${path.replaceAll("::", ":").replaceAll("(.*?)", "")}`
 
 export const pathOf = (url: string): string => url.slice(0, url.search(/[?#]|$/))
 

@@ -1,13 +1,12 @@
 /**
  * The options of an HTTP server, checked before anything is started.
  */
-import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions, toBytes, toMillis } from "@effect-raft/core/RaftConfig"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
-import * as ByteSize from "effect/ByteSize"
-import * as Duration from "effect/Duration"
+import type * as ByteSize from "effect/ByteSize"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Inspectable from "effect/Inspectable"
-import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
@@ -67,8 +66,6 @@ export const resolve = Effect.fnUntraced(function* (options: Options & Security)
       option: `http.${option}`,
       detail: `invalid value "${Inspectable.toStringUnknown(options[option])}": expected ${expected}`
     })
-  const required = <A>(value: Option.Option<A>, option: keyof Options, expected: string) =>
-    Option.isSome(value) ? Effect.succeed(value.value) : Effect.fail(invalid(option, expected))
 
   // A typo would silently leave the default.
   const unknown = Object.keys(options).find((name) => ![...names, "tls", "insecure"].includes(name))
@@ -76,8 +73,8 @@ export const resolve = Effect.fnUntraced(function* (options: Options & Security)
     const detail = `unknown option; expected one of: ${names.join(", ")}`
     return yield* new InvalidOptions({ option: `http.${unknown}`, detail })
   }
-  const address = Result.getSuccess(Host.hostPortFromString(options.listen))
-  const listen = yield* required(address, "listen", 'an address such as "127.0.0.1:7101"')
+  const listen = Result.getOrUndefined(Host.hostPortFromString(options.listen))
+  if (listen === undefined) return yield* invalid("listen", 'an address such as "127.0.0.1:7101"')
   if (tls === undefined && !insecure && !Tls.isLoopback(listen.host))
     return yield* invalid("listen", "a loopback address. Set tls, or insecure if the network can be trusted")
   const isEveryAddress = NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host)
@@ -85,10 +82,6 @@ export const resolve = Effect.fnUntraced(function* (options: Options & Security)
     return yield* invalid("url", 'the URL at which clients reach this node, such as "https://db-1:7101"')
   if (maxConnections !== undefined && !(Number.isInteger(maxConnections) && maxConnections > 0))
     return yield* invalid("maxConnections", "a positive integer")
-  const keepAlive = Option.filter(
-    Duration.fromInput(options.keepAliveTimeout ?? "75 seconds"),
-    Duration.isFinite
-  )
   return {
     listen,
     tls,
@@ -98,16 +91,10 @@ export const resolve = Effect.fnUntraced(function* (options: Options & Security)
     urlAt: (port: number): string =>
       url ??
       `${tls === undefined ? "http" : "https"}://${Host.formatHostPort(Host.hostPortUnsafe(listen.host, port))}`,
-    keepAliveTimeoutMillis: Math.ceil(
-      Duration.toMillis(yield* required(keepAlive, "keepAliveTimeout", 'a duration such as "75 seconds"'))
+    keepAliveTimeoutMillis: yield* toMillis(
+      "http.keepAliveTimeout",
+      options.keepAliveTimeout ?? "75 seconds"
     ),
-    maxHeldBytes:
-      options.maxHeldBytes === undefined
-        ? undefined
-        : yield* required(
-            Option.flatMap(ByteSize.fromInput(options.maxHeldBytes), ByteSize.toNumber),
-            "maxHeldBytes",
-            'a size such as "256 MiB"'
-          )
+    maxHeldBytes: yield* toBytes("http.maxHeldBytes", options.maxHeldBytes, undefined)
   }
 })
