@@ -70,7 +70,7 @@ it.live("two groups of one program serve their clients, also after one node was 
     const endpoints = all.map(({ clients }) => clients)
     const clients = yield* Layer.build(
       Layer.merge(
-        Layer.provide(Layer.fresh(Kv.layer), KvMachine.layerClient({ endpoints })),
+        Layer.provide(Kv.layer, KvMachine.layerClient({ endpoints })),
         Counter.layerClient({ endpoints, groupId: "counter" })
       ).pipe(Layer.provide(TcpClientTransport.layer()))
     )

@@ -52,10 +52,9 @@ const startAll = Effect.gen(function* () {
     { concurrency: "unbounded" }
   )
   const client = yield* Layer.build(
-    Layer.provide(
-      Layer.fresh(Kv.layer),
-      KvMachine.layerClient({ endpoints: clients, exactlyOnce: false })
-    ).pipe(Layer.provide(TcpClientTransport.layer()))
+    Layer.provide(Kv.layer, KvMachine.layerClient({ endpoints: clients, exactlyOnce: false })).pipe(
+      Layer.provide(TcpClientTransport.layer())
+    )
   )
   const lonely = yield* Layer.build(
     Layer.effect(Raw, start({ nodeId: ids[0], members: membersAt(6) })).pipe(

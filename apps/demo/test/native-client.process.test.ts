@@ -26,7 +26,7 @@ scenario("with sessions every write is acknowledged and kept although the leader
     const nodes = yield* Effect.forEach(yield* Serving.places(3), serve, { concurrency: 3 })
     const endpoints = nodes.map(({ address }) => address)
     const client = yield* Layer.build(
-      Layer.provide(Layer.fresh(Kv.layer), KvMachine.layerClient({ endpoints, exactlyOnce: true })).pipe(
+      Layer.provide(Kv.layer, KvMachine.layerClient({ endpoints, exactlyOnce: true })).pipe(
         Layer.provide(TcpClientTransport.layer())
       )
     )

@@ -29,12 +29,7 @@ const storeOf = <E>(client: Layer.Layer<Kv, E>) =>
   Effect.map(Layer.build(client), (context) => Context.get(context, Kv))
 
 const overHttp = (endpoints: ReadonlyArray<string>) =>
-  storeOf(
-    Layer.provide(
-      Layer.provide(Layer.fresh(Kv.layer), KvHttp.layerClient({ endpoints })),
-      FetchHttpClient.layer
-    )
-  )
+  storeOf(Layer.provide(Layer.provide(Kv.layer, KvHttp.layerClient({ endpoints })), FetchHttpClient.layer))
 
 /** The acknowledged keys that a node does not have, with their value and their revision or a later one. */
 const lostAt = Effect.fnUntraced(function* (url: string, written: Acknowledged) {
@@ -66,7 +61,7 @@ describe("a rolling upgrade", () => {
 
       const urls = places.map(({ url }) => url)
       const native = Layer.provide(
-        Layer.fresh(Kv.layer),
+        Kv.layer,
         KvMachine.layerClient({
           endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
           exactlyOnce: true

@@ -6,8 +6,9 @@
  * @since 0.1.0
  */
 import * as Leadership from "@effect-raft/core/Leadership"
+import { InvalidOptions, toBytes } from "@effect-raft/core/RaftConfig"
 import type { Consistency } from "@effect-raft/core/StateMachine"
-import * as ByteSize from "effect/ByteSize"
+import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -21,13 +22,12 @@ import type * as Lease from "./Lease.ts"
 import type * as Txn from "./Txn.ts"
 import type { Changes, Reset } from "./internal/Changes.ts"
 import * as KvService from "./internal/KvService.ts"
-import * as LeaseExpiry from "./internal/LeaseExpiry.ts"
 import * as Quota from "./internal/Quota.ts"
 import type { WatchOptions } from "./internal/WatchStreams.ts"
 import { maxOverheadBytes } from "./internal/machine/KeyCodecs.ts"
 import type { Entry, Revision } from "./internal/store/Entry.ts"
 import type * as KeyRange from "./internal/store/KeyRange.ts"
-import { QuotaBytes } from "./internal/store/KvStore.ts"
+import { maxQuotaBytes } from "./internal/store/KvStore.ts"
 
 export type { Change, Changes, Reset } from "./internal/Changes.ts"
 export type { WatchOptions } from "./internal/WatchStreams.ts"
@@ -209,24 +209,25 @@ export class Kv extends Context.Service<
   }
 >()("effect-raft/kv/Kv") {
   /**
-   * The store on top of `KvMachine`: a node, a remote client, or a test cluster. Provide it on every node, because there
-   * it also expires leases while the node is the leader.
+   * The store on top of `KvMachine`: a node, a remote client, or a test cluster. It is not memoized, so a process can use
+   * it for several clusters or groups.
    */
-  static readonly layer: Layer.Layer<Kv, never, KvMachine> = Layer.suspend(() => Kv.layerWith({}))
+  static readonly layer: Layer.Layer<Kv, never, KvMachine> = Layer.fresh(
+    Layer.effect(
+      Kv,
+      Effect.suspend(() => make(undefined))
+    )
+  )
 
   /** Like `layer`, with options. */
-  static readonly layerWith = ({ maxValueBytes, quotaBytes }: Options): Layer.Layer<Kv, never, KvMachine> =>
+  static readonly layerWith = (options: Options): Layer.Layer<Kv, InvalidOptions, KvMachine> =>
     Layer.effect(
       Kv,
       Effect.gen(function* () {
-        const machine = yield* KvMachine
-        const node = Option.getOrUndefined(yield* Effect.serviceOption(KvMachine.Node))
-        if (node !== undefined) yield* maintain(machine, node, quotaBytes)
-        const byDefault =
-          node === undefined
-            ? defaultMaxValueBytes
-            : Math.max(0, node.config.maxCommandBytes - maxOverheadBytes)
-        return KvService.make(machine, maxValueBytes === undefined ? byDefault : bytesOf(maxValueBytes))
+        const maxValueBytes = yield* toBytes("maxValueBytes", options.maxValueBytes, undefined)
+        const quotaBytes = yield* toBytes("quotaBytes", options.quotaBytes, undefined, maxQuotaBytes)
+        if (quotaBytes !== undefined) yield* enforceQuota(quotaBytes)
+        return yield* make(maxValueBytes)
       })
     )
 
@@ -234,30 +235,27 @@ export class Kv extends Context.Service<
    * The store without a cluster and without a log, for tests of applications that use it. It is lost when the layer is
    * released. Leases expire by the time of the `Clock`.
    */
-  static readonly layerMemory: Layer.Layer<Kv> = Layer.effect(
-    Kv,
-    Effect.gen(function* () {
-      const machine = yield* KvMachine
-      yield* Effect.forkScoped(LeaseExpiry.run(machine))
-      return KvService.make(machine, defaultMaxValueBytes)
-    })
-  ).pipe(Layer.provide(Layer.fresh(KvMachine.layerMemory)))
+  static readonly layerMemory: Layer.Layer<Kv> = Layer.provide(Kv.layer, Layer.fresh(KvMachine.layerMemory))
 }
 
-const bytesOf = (size: ByteSize.Input): number => ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))
+const ownNode = Effect.map(Effect.serviceOption(KvMachine.Node), Option.getOrUndefined)
 
-/** Starts the fibers that a node of the store needs. */
-const maintain = Effect.fnUntraced(function* (
-  machine: KvMachine["Service"],
-  node: (typeof KvMachine.Node)["Service"],
-  quota: ByteSize.Input | undefined
-) {
-  const enforceQuota =
-    quota === undefined ? Effect.void : Quota.enforce(machine, node, QuotaBytes.make(bytesOf(quota)))
-  yield* Effect.forkScoped(Quota.warn(node))
-  yield* Leadership.run(KvMachine, () =>
-    Effect.all([LeaseExpiry.run(machine), enforceQuota], { concurrency: "unbounded" })
-  ).pipe(
+const make = (maxValueBytes: number | undefined): Effect.Effect<Kv["Service"], never, KvMachine> =>
+  Effect.zipWith(KvMachine, ownNode, (machine, node) => {
+    const byDefault =
+      node === undefined ? defaultMaxValueBytes : Math.max(0, node.config.maxCommandBytes - maxOverheadBytes)
+    return KvService.make(machine, maxValueBytes ?? byDefault)
+  })
+
+const enforceQuota = Effect.fnUntraced(function* (bytes: number) {
+  const node = yield* ownNode
+  if (node === undefined) {
+    const detail = "only a node can set the quota; provide NodeRaft.layer(KvMachine, …), or omit the option"
+    return yield* new InvalidOptions({ option: "quotaBytes", detail })
+  }
+  // Not the `KvMachine` of the context, which may be a client of another cluster.
+  const machine = KvMachine.fromChannel(node.channel)
+  yield* Leadership.run(KvMachine, () => Quota.enforce(machine, node, bytes)).pipe(
     Effect.provideService(KvMachine.Node, node),
     // It fails only with the node, which logs why.
     Effect.ignore,

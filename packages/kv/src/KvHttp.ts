@@ -5,6 +5,7 @@
  *
  * @since 0.1.0
  */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { EndpointsInvalid } from "@effect-raft/node/Endpoint"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -60,7 +61,8 @@ export const layer: Layer.Layer<never, never, Kv | KvMachine | RaftNode.Of<KvMac
     WatchHandlers.layer,
     MachineHandlers.layer,
     Metrics.layerGauges
-  ])
+    // Otherwise only the first of several nodes in a process would get the routes.
+  ]).pipe(Layer.fresh)
 
 /**
  * `KvMachine` through the HTTP API of the nodes at `endpoints`, for a network in which the native protocol does not get
@@ -84,7 +86,7 @@ export const layer: Layer.Layer<never, never, Kv | KvMachine | RaftNode.Of<KvMac
  */
 export const layerClient = (
   options: Client.ClientOptions
-): Layer.Layer<KvMachine, EndpointsInvalid, HttpClient> =>
+): Layer.Layer<KvMachine, EndpointsInvalid | InvalidOptions, HttpClient> =>
   Layer.effect(KvMachine, Effect.map(Client.make(options), KvMachine.fromChannel))
 
 /**

@@ -1,6 +1,7 @@
 /**
  * The state machine of the key-value store, an ordinary `StateMachine`. Run it with `NodeRaft.layer(KvMachine, …)` and
  * connect to it with `NodeRaft.layerClient(KvMachine, …)`; `Kv.layer` turns either into the service that applications use.
+ * A node also expires leases while it is the leader.
  *
  * A revision is the log index of a write, so it identifies this write.
  *
@@ -11,6 +12,7 @@ import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as ByteSize from "effect/ByteSize"
 import * as Schema from "effect/Schema"
 import * as KvError from "./KvError.ts"
+import * as Maintenance from "./internal/Maintenance.ts"
 import * as KeyCodecs from "./internal/machine/KeyCodecs.ts"
 import * as KeyCommand from "./internal/machine/KeyCommand.ts"
 import { KvState, structure } from "./internal/machine/KvState.ts"
@@ -152,7 +154,7 @@ const mebibyte = 1024 * 1024
  * @category services
  * @since 0.1.0
  */
-export class KvMachine extends define<KvMachine>(8 * mebibyte) {
+export class KvMachine extends Maintenance.addTo(define<KvMachine>(8 * mebibyte)) {
   /**
    * The same machine for a node that uses this much memory for recent changes, which serve watches and reads at an older
    * revision. Default: 8 MiB. Throws a `RangeError` above 1 GiB.
@@ -161,7 +163,7 @@ export class KvMachine extends define<KvMachine>(8 * mebibyte) {
     const bytes = ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))
     if (bytes > 1024 * mebibyte)
       throw new RangeError(`Invalid size of the history: expected 0 to 1 GiB, got ${bytes} bytes`)
-    return define(bytes)
+    return Maintenance.addTo(define<KvMachine>(bytes))
   }
 }
 

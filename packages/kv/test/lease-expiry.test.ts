@@ -18,7 +18,7 @@ const start = Effect.gen(function* () {
   for (const nodeId of cluster.nodeIds)
     yield* Layer.build(
       Layer.provide(
-        Layer.fresh(Kv.layer),
+        Kv.layer,
         Fixture.layerOn(() => cluster.raft(nodeId))
       )
     )

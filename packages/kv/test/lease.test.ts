@@ -101,6 +101,19 @@ describe("a lease", () => {
     })
   )
 
+  it.effect("is not lost with renewals that fail during elections: they are retried at once", () =>
+    Effect.gen(function* () {
+      const { advance, drive, kv } = yield* KvNodes.make("lease")
+      const { leases } = kv()
+      let left = 4
+      const unknown = Effect.fail(because(new KvError.OutcomeUnknown({ detail: "the leader stepped down" })))
+      const renew = (id: number) => Effect.suspend(() => (left-- > 0 ? unknown : leases.renew(id)))
+      const loss = yield* watchLoss(yield* drive(LeaseHolder.hold({ ...leases, renew }, "5 seconds")))
+      yield* advance("6 seconds")
+      assert.isUndefined(loss())
+    })
+  )
+
   it.effect("is requested again if it is unknown whether it was granted, at most twice", () =>
     Effect.gen(function* () {
       const { drive, kv } = yield* KvNodes.make("lease")

@@ -1,6 +1,7 @@
 /**
  * The key-value store for the commands, over HTTP or the native protocol. Errors carry their exit code.
  */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
@@ -40,7 +41,7 @@ const layer = ({
   endpoints,
   timeoutMillis,
   tls
-}: Nodes): Layer.Layer<Kv, Endpoint.EndpointsInvalid | ExitCode.CommandFailed> =>
+}: Nodes): Layer.Layer<Kv, Endpoint.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed> =>
   Kv.layer.pipe(
     Layer.provide(
       endpoints.every(ClientEndpoint.is)
@@ -81,12 +82,13 @@ const withTlsHint = (
     : error
 
 const commandFailed = (
-  error: KvError | Endpoint.EndpointsInvalid | ExitCode.CommandFailed
+  error: KvError | Endpoint.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed
 ): ExitCode.CommandFailed => {
   switch (error._tag) {
     case "CommandFailed":
       return error
     case "EndpointsInvalid":
+    case "InvalidOptions":
       return ExitCode.misuse(error.message)
     case "KvError":
       return new ExitCode.CommandFailed({ message: error.message, exitCode: exitCodes[error.reason._tag] })

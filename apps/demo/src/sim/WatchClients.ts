@@ -49,7 +49,7 @@ const kvOn = ({ Watch }: Streams, revision: number) => {
   const others = KvMachine.fromChannel({ propose: unused, query: unused, subscribe: () => Stream.never })
   const Revision = Object.assign(() => Effect.succeed(revision), others.Revision)
   const machine = Layer.succeed(KvMachine, { ...others, Revision, Watch })
-  return Effect.map(Layer.build(Layer.provide(Layer.fresh(Kv.layer), machine)), Context.get(Kv))
+  return Effect.map(Layer.build(Layer.provide(Kv.layer, machine)), Context.get(Kv))
 }
 
 export const start: NonNullable<RaftTest.Workload<never, never, KvMachine["Service"]>["subscribers"]> =

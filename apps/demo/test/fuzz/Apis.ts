@@ -101,7 +101,7 @@ const build = <E>(layer: Layer.Layer<Kv, E>) =>
 export const nativeClient = (places: ReadonlyArray<Place>, exactlyOnce: boolean) =>
   build(
     Layer.provide(
-      Layer.fresh(Kv.layer),
+      Kv.layer,
       KvMachine.layerClient({
         endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
         exactlyOnce
@@ -111,10 +111,9 @@ export const nativeClient = (places: ReadonlyArray<Place>, exactlyOnce: boolean)
 
 export const httpClient = (places: ReadonlyArray<Place>) =>
   build(
-    Layer.provide(
-      Layer.fresh(Kv.layer),
-      KvHttp.layerClient({ endpoints: places.map(({ url }) => url) })
-    ).pipe(Layer.provide(NodeHttpClient.layerNodeHttp))
+    Layer.provide(Kv.layer, KvHttp.layerClient({ endpoints: places.map(({ url }) => url) })).pipe(
+      Layer.provide(NodeHttpClient.layerNodeHttp)
+    )
   )
 
 export const connect = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {

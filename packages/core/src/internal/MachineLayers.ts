@@ -115,7 +115,9 @@ const proposerOf = <Command, R>(
   Effect.map(
     Session.proposer(operations),
     (propose) => (command: Command, options?: CommandOptions) =>
-      exactlyOnce || options?.token !== undefined ? propose(command, options) : proposeWithoutSession(command)
+      (options?.exactlyOnce ?? exactlyOnce) || options?.token !== undefined
+        ? propose(command, options)
+        : proposeWithoutSession(command)
   )
 
 /** A client that only passes bytes on. */

@@ -9,7 +9,6 @@
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
-import type { KvMachine } from "../KvMachine.ts"
 import { minTtlMillis } from "./store/Leases.ts"
 
 /** The time between two commands while there are leases. A lease that is granted during a pause is not due at its end. */
@@ -18,14 +17,27 @@ const longestPauseMillis = minTtlMillis
 /** The log's time can be slower than the clock. */
 const shortestPauseMillis = 20
 
+/** The methods of `KvMachine` that are needed. */
+export interface Methods {
+  readonly NextExpiry: (
+    payload: {},
+    options: { readonly consistency: "stale" }
+  ) => Effect.Effect<number, RaftError>
+  readonly LeaseExpire: (
+    payload: {},
+    options: { readonly exactlyOnce: false }
+  ) => Effect.Effect<void, RaftError>
+}
+
 /** Run it on the leader. */
-export const run = (machine: KvMachine["Service"]): Effect.Effect<never, RaftError> =>
+export const run = (machine: Methods): Effect.Effect<never, RaftError> =>
   Effect.gen(function* () {
     const read = machine.NextExpiry({}, { consistency: "stale" })
     while (true) {
       let remainingMillis = yield* read
       if (remainingMillis !== Infinity) {
-        yield* machine.LeaseExpire()
+        // Leases must expire also while clients have taken all sessions.
+        yield* machine.LeaseExpire({}, { exactlyOnce: false })
         remainingMillis = yield* read
       }
       // With 0, more leases have expired than one command removes.

@@ -51,7 +51,8 @@ export const operations = (machine: KvMachine["Service"]): LeaseOperations => {
         ? Errors.write(machine.LeaseGrant({ ttlMillis }))
         : Errors.fail(new KvError.LeaseInvalid({ ttlMillis }))
     },
-    renew: withId(machine.LeaseKeepAlive),
+    // In a session, it would wait behind commands with large replies, and the lease would be lost meanwhile.
+    renew: withId((payload) => machine.LeaseKeepAlive(payload, { exactlyOnce: false })),
     revoke: withId(machine.LeaseRevoke),
     get: withId(machine.LeaseGet),
     list: Effect.mapError(machine.Leases(), Errors.ofRead)
@@ -95,20 +96,26 @@ export const hold = Effect.fnUntraced(function* (
 
   const renewal = Effect.suspend(() => {
     const untilMillis = nowMillis() + reliedPart * ttlMillis
-    return Effect.match(renew(id), {
+    return Effect.mapBoth(renew(id), {
       onSuccess: () => {
         reliedUntilMillis = Math.max(reliedUntilMillis, untilMillis)
       },
       onFailure: (error) => {
         problem = error.message
         if (error.reason._tag === "LeaseNotFound") end(problem)
+        return error
       }
     })
   })
   // The grant has taken long, for example because of an election, and the first renewal would come too late.
-  if (reliedUntilMillis - nowMillis() < 2 * renewalPart * ttlMillis) yield* renewal
-  // With a short ttl, slow ones overlap.
-  const limited = Effect.timeoutOption(renewal, Math.max(attemptTimeoutMillis, renewalPart * ttlMillis))
+  if (reliedUntilMillis - nowMillis() < 2 * renewalPart * ttlMillis) yield* Effect.ignore(renewal)
+  const limited = renewal.pipe(
+    Effect.retry({ while: KvError.isTransient, schedule: Schedule.spaced("100 millis") }),
+    // With a short ttl, slow ones overlap.
+    Effect.timeoutOption(Math.max(attemptTimeoutMillis, renewalPart * ttlMillis)),
+    // `problem` has the reason.
+    Effect.ignore
+  )
   const renewals = Effect.forkChild(limited).pipe(
     Effect.andThen(Effect.sleep(renewalPart * ttlMillis)),
     Effect.forever,

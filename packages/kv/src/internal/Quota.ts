@@ -4,12 +4,13 @@
  * All nodes must refuse the same writes, so the quota is part of the replicated state. The setting of a node only says what that node
  * proposes while it is the leader.
  */
+import type { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import type { KvMachine, KvState } from "../KvMachine.ts"
 import { headerBytes } from "./store/RecordFormat.ts"
 
-type Node = (typeof KvMachine.Node)["Service"]
+type Node = Pick<RaftNode<KvState, unknown>, "read">
 
 const everySecond = Schedule.spaced("1 second")
 

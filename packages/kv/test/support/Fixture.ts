@@ -7,6 +7,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
+import * as Maintenance from "../../src/internal/Maintenance.ts"
 import type { WatchRequest } from "../../src/internal/watch/WatchCodec.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 import { Kv } from "../../src/Kv.ts"
@@ -58,6 +59,9 @@ export const make = (historyBytes?: number) => {
 
 /** What `KvMachine.layer` provides, without sessions, on a node that the test has started. */
 export const layerOn = (raft: Parameters<typeof internals.methodsAt>[0]) =>
+  Layer.provideMerge(Maintenance.layer(KvMachine), servicesOn(raft))
+
+const servicesOn = (raft: Parameters<typeof internals.methodsAt>[0]) =>
   Layer.effectContext(
     Effect.map(internals.methodsAt(raft, { exactlyOnce: false }), (methods) =>
       Context.make(KvMachine, methods).pipe(

@@ -228,6 +228,11 @@ export interface CommandOptions {
    * fails with `StaleToken`.
    */
   readonly token?: number | undefined
+  /**
+   * Overrides the option of the node or client. `false` suits an idempotent, urgent command such as a heartbeat, which
+   * then does not wait behind the other commands of the session. Ignored with a `token`.
+   */
+  readonly exactlyOnce?: boolean | undefined
 }
 
 /**

@@ -8,6 +8,7 @@
  * answer a preflight, so a machine that is off delays a call by a second and does not fail it.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
+import { toMillis } from "@effect-raft/core/RaftConfig"
 import * as RaftError from "@effect-raft/core/RaftError"
 import type { Channel } from "@effect-raft/core/StateMachine"
 import * as Endpoint from "@effect-raft/node/Endpoint"
@@ -45,8 +46,8 @@ export interface ClientOptions {
 const silentMillis = 900
 
 export const make = Effect.fnUntraced(function* (options: ClientOptions) {
-  const attemptTimeoutMillis = Duration.toMillis(options.attemptTimeout ?? "5 seconds")
-  const timeoutMillis = Duration.toMillis(options.timeout ?? "10 seconds")
+  const attemptTimeoutMillis = yield* toMillis("attemptTimeout", options.attemptTimeout ?? "5 seconds")
+  const timeoutMillis = yield* toMillis("timeout", options.timeout ?? "10 seconds")
   const pin = { clusterId: options.clusterId }
   const endpoints = yield* Effect.forEach(options.endpoints, (url) =>
     Effect.map(Endpoint.make(KvApi, url, pin), explained)
