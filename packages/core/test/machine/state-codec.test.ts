@@ -183,6 +183,9 @@ describe("digests", () => {
     assert.strictEqual(new Set(states.map((state) => digest(State, state))).size, states.length)
   })
 
+  it("tell symbols apart", () =>
+    assert.notStrictEqual(digest(Schema.Symbol, Symbol.for("a")), digest(Schema.Symbol, Symbol.for("b"))))
+
   it("survive what a snapshot drops: unknown keys and half of a surrogate pair", () => {
     const State = Schema.Struct({ text: Schema.String })
     const state = { text: "😀".slice(1), unknown: 1 }
@@ -227,6 +230,19 @@ describe.each([3, large])("with %i entries", (size) => {
     const State = Schema.Struct({ seats: Numbers }).pipe(Schema.encodeKeys({ seats: "map" }))
     assert.isTrue(Equal.equals(decode(Old, encode(State, { seats: map })), { map }))
     assert.isTrue(Equal.equals(decode(State, encode(Old, { map })), { seats: map }))
+  })
+
+  it("a Record keeps the order of its keys, wherever it is", () => {
+    const Order = Schema.Record(Schema.String, Schema.FiniteFromString)
+    class State extends Schema.Class<State>("State")({
+      top: Order,
+      absent: Schema.optionalKey(Order),
+      nested: Schema.HashMap(Schema.Int, Schema.Record(Schema.String, Order)),
+      either: Schema.Union([Schema.Array(Schema.Int), Schema.suspend(() => Order)])
+    }) {}
+    const top = Object.fromEntries(times(size, (n) => [`k${size - n}`, n]))
+    const state = new State({ top, nested: HashMap.make([1, { z: top, a: { y: 1, x: 2 } }]), either: top })
+    assert.strictEqual(JSON.stringify(decode(State, encode(State, state))), JSON.stringify(state))
   })
 
   it("truncated or extended bytes are refused", () => {

@@ -11,6 +11,7 @@ import type * as AST from "effect/SchemaAST"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import { verified } from "../model/Machine.ts"
 import type * as StateDigest from "../model/StateDigest.ts"
+import * as RecordOrder from "./RecordOrder.ts"
 import * as ShapeDigest from "./ShapeDigest.ts"
 import { type Frame, FrameReader, toPieces } from "./StateFrames.ts"
 import * as Shape from "./StateShape.ts"
@@ -42,7 +43,9 @@ export const make = <State, E>({ ast }: Schema.ConstraintCodec<State, E>): State
   digest: (state) => ShapeDigest.make(ast, state)
 })
 
-const codecOf = memoize((ast: AST.AST) => verified(BinaryCodec.fromSchema(Shape.schemaOf(ast))))
+const codecOf = memoize((ast: AST.AST) =>
+  verified(BinaryCodec.fromSchema(Shape.schemaOf(RecordOrder.preserved(ast))))
+)
 
 const batchOf = memoize(({ item }: Shape.Collection) => codecOf(Schema.Array(Shape.schemaOf(item)).ast))
 

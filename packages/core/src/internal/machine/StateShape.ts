@@ -98,13 +98,14 @@ const mayBe = (ast: AST.AST, value: unknown): boolean => {
 
 // --- transformations ----------------------------------------------------------------------------------
 
+/** Effect has no public function that replaces a link. */
+export const withEncoding = (ast: AST.AST, encoding: ReadonlyArray<AST.Link>): AST.AST =>
+  Object.assign(Object.create(Reflect.getPrototypeOf(ast)) as object, ast, { encoding })
+
 const transformed = (ast: AST.AST, encoding: AST.Encoding): Transformed => {
   const last = encoding.at(-1)!
   const link = new AST.Link(Schema.optionalKey(Schema.Unknown).ast, last.transformation)
-  // Effect has no public function that replaces a link.
-  const shallow = Object.assign(Object.create(Reflect.getPrototypeOf(ast)) as object, ast, {
-    encoding: [...encoding.slice(0, -1), link]
-  })
+  const shallow = withEncoding(ast, [...encoding.slice(0, -1), link])
   // In a Struct, because a transformation may omit its key.
   const box = Schema.Struct({ value: schemaOf(shallow) })
   const [encode, decode] = [Schema.encodeSync(box), Schema.decodeSync(box)]
@@ -129,7 +130,7 @@ const fieldsOf = (kind: "struct" | "tuple", types: ReadonlyArray<readonly [strin
     is: (value) => isKind(value) && tags.every(([name, tag]) => Reflect.get(value as object, name) === tag),
     fields: types.map(([name, ast]) => ({
       name,
-      label: `${(ast.context?.annotations?.[fieldIdKey] as number | undefined) ?? name}`,
+      label: `${fieldIdOf(ast) ?? name}`,
       ast,
       alone: Schema.Struct({ [name]: schemaOf(ast) }).ast
     })),
@@ -137,7 +138,8 @@ const fieldsOf = (kind: "struct" | "tuple", types: ReadonlyArray<readonly [strin
   }
 }
 
-const fieldIdKey = "~effect/encoding/SchemaBinary/fieldId"
+export const fieldIdOf = (ast: AST.AST) =>
+  ast.context?.annotations?.["~effect/encoding/SchemaBinary/fieldId"] as number | undefined
 
 const isOptional = (ast: AST.AST): boolean => ast.context?.isOptional === true
 
