@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import * as HashMap from "effect/HashMap"
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
+import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as SchemaSignature from "../../src/internal/machine/SchemaSignature.ts"
 import * as Signature from "../../src/internal/model/Signature.ts"
@@ -151,6 +152,35 @@ describe("the signature of a Schema", () => {
     assert.strictEqual(differs(Schema.Finite, Schema.FiniteFromString), "value")
     assert.strictEqual(differs(tree(Schema.Int), tree(Schema.String)), "value.leaf")
     assert.strictEqual(differs(classOf(Schema.Int), classOf(Schema.String)), "value.id")
+  })
+
+  it("ignores the order of members with any tag, and an annotation of a recursive Schema", () => {
+    const [C, D] = [
+      Schema.Struct({ kind: Schema.Literal("c") }),
+      Schema.Struct({ kind: Schema.Literal("d") })
+    ]
+    assert.isUndefined(differs(Schema.Union([C, D]), Schema.Union([D, C])))
+    assert.isUndefined(differs(tree(Schema.Int), tree(Schema.Int).annotate({ title: "Tree" })))
+  })
+
+  it("has field ids, the types of literals, oneOf and the content of a JSON string", () => {
+    const withId = (id: number) => Schema.Struct({ a: Schema.Int.pipe(SchemaBinary.fieldId(id)) })
+    assert.strictEqual(differs(withId(1), withId(2)), "value.a")
+    assert.strictEqual(differs(Schema.Literal(1), Schema.Literal(1n)), "value")
+    assert.strictEqual(differs(Schema.Union([A, B]), Schema.Union([A, B], { mode: "oneOf" })), "value")
+    assert.isDefined(differs(Schema.fromJsonString(A), Schema.fromJsonString(B)))
+  })
+
+  it("stays small for mutually recursive Schemas, whatever the order of their fields", () => {
+    const graph = (order: ReadonlyArray<number>) => {
+      const nodes: ReadonlyArray<Schema.Top> = order.map(() =>
+        Schema.Struct(Object.fromEntries(order.map((n) => [`to${n}`, Schema.suspend(() => nodes[n]!)])))
+      )
+      return nodes[0]!
+    }
+    const order = [0, 1, 2, 3, 4, 5, 6]
+    assert.isBelow(Object.keys(SchemaSignature.of({ value: graph(order) })).length, 100)
+    assert.isUndefined(differs(graph(order), graph(order.toReversed())))
   })
 
   // Stores contain these words. If an update of Effect changes them, nodes refuse their data.

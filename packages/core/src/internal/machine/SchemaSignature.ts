@@ -5,47 +5,68 @@
 import * as Predicate from "effect/Predicate"
 import type * as SchemaAST from "effect/SchemaAST"
 import type { Signature } from "../model/Signature.ts"
+import { fieldIdOf } from "./StateShape.ts"
 
 /** The signature of the Schemas that are given by their paths. */
 export const of = (
   schemas: Readonly<Record<string, { readonly ast: SchemaAST.AST } | undefined>>
 ): Signature => {
   const signature: Record<string, string> = {}
-  const visit = (ast: SchemaAST.AST, path: string, ancestors: ReadonlyArray<SchemaAST.AST>): void => {
-    const words = [signature[path], ast.context?.isOptional === true && "optional"]
-    const depth = ancestors.indexOf(ast)
-    const encoded = ast._tag === "Suspend" ? ast.thunk() : ast.encoding?.at(-1)?.to
-    if (depth !== -1) words.push(`recursion to level ${depth}`)
-    else
-      words.push(
-        ast._tag !== "Suspend" && nameOf(ast),
-        ...checksOf(ast.checks).toSorted(),
-        ast.encoding && "encoded as"
-      )
-    signature[path] = words.filter(Boolean).join(" ")
-    if (depth !== -1) return
-    const parts = encoded === undefined ? partsOf(ast) : [["", encoded] as const]
-    for (const [step, part] of parts) visit(part, path + step, [...ancestors, ast])
+  /** Where each suspended Schema is described. Once, because mutually recursive ones have very many paths. */
+  const described = new Map<SchemaAST.AST, string>()
+  const add = (path: string, ...words: ReadonlyArray<string | false | undefined>) =>
+    void (signature[path] = [signature[path], ...words].filter(Boolean).join(" "))
+  const visit = (ast: SchemaAST.AST, path: string): void => {
+    const fieldId = fieldIdOf(ast)
+    add(
+      path,
+      ast.context?.isOptional === true && "optional",
+      fieldId !== undefined && `fieldId(${fieldId})`,
+      ast._tag !== "Suspend" && nameOf(ast),
+      ...checksOf(ast.checks).toSorted(),
+      ast.encoding && "encoded as"
+    )
+    const encoded = ast.encoding?.at(-1)?.to
+    if (encoded !== undefined) visit(encoded, path)
+    else if (ast._tag === "Suspend") {
+      const target = ast.thunk()
+      if (described.has(target)) return add(path, `the same as ${described.get(target)}`)
+      described.set(target, path)
+      visit(target, path)
+    }
+    // An encoding without parts, such as a JSON string, does not show what it contains.
+    if (encoded !== undefined && partsOf(encoded).length > 0) return
+    for (const [step, part] of partsOf(ast).toSorted(([a], [b]) => (a < b ? -1 : 1))) visit(part, path + step)
   }
-  for (const [path, schema] of Object.entries(schemas)) if (schema !== undefined) visit(schema.ast, path, [])
+  for (const [path, schema] of Object.entries(schemas)) {
+    described.clear()
+    if (schema !== undefined) visit(schema.ast, path)
+  }
   return signature
 }
+
+const literalOf = (value: unknown): string =>
+  typeof value === "string"
+    ? JSON.stringify(value)
+    : `${String(value)}${typeof value === "bigint" ? "n" : ""}`
 
 const nameOf = (ast: SchemaAST.AST): string => {
   switch (ast._tag) {
     case "Declaration":
       return representationOf(ast.annotations) ?? "Class"
     case "Literal":
-      return typeof ast.literal === "string" ? JSON.stringify(ast.literal) : String(ast.literal)
+      return literalOf(ast.literal)
     case "Enum":
       return `Enum(${ast.enums
-        .map(([, value]) => `${value}`)
+        .map(([, value]) => literalOf(value))
         .toSorted()
         .join(", ")})`
     case "Objects":
       return "Struct"
     case "Arrays":
       return "Array"
+    case "Union":
+      return ast.options?.mode === "oneOf" ? "Union oneOf" : "Union"
     default:
       return ast._tag
   }
@@ -88,12 +109,13 @@ const partsOf = (ast: SchemaAST.AST): ReadonlyArray<readonly [step: string, Sche
   }
 }
 
-/** The name of a union's member: its tag, or else its type. */
+/** The name of a union's member: its tags, or else its type. */
 const keyOf = (member: SchemaAST.AST): string => {
   const ast = member.encoding?.at(-1)?.to ?? member
-  const tag =
-    ast._tag === "Objects" ? ast.propertySignatures.find(({ name }) => name === "_tag")?.type : undefined
-  return tag?._tag === "Literal" ? String(tag.literal) : nameOf(ast)
+  const tags = (ast._tag === "Objects" ? ast.propertySignatures : []).flatMap(({ type }) =>
+    type._tag === "Literal" && type.context?.isOptional !== true ? [String(type.literal)] : []
+  )
+  return tags.length > 0 ? tags.toSorted().join(" ") : nameOf(ast)
 }
 
 const checksOf = (checks: ReadonlyArray<SchemaAST.Check<unknown>> = []): ReadonlyArray<string> =>

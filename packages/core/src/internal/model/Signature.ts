@@ -9,9 +9,11 @@ import * as StateDigest from "./StateDigest.ts"
 export const Signature = Schema.Record(Schema.String, Schema.String)
 export type Signature = typeof Signature.Type
 
-/** The first part that differs, with its two types. */
+/** The outermost part that differs, with its two types. */
 export const difference = (before: Signature, after: Signature) => {
-  const path = [...Object.keys(after), ...Object.keys(before)].find((each) => before[each] !== after[each])
+  const [path] = [...Object.keys(after), ...Object.keys(before)]
+    .filter((each) => before[each] !== after[each])
+    .toSorted((a, b) => a.length - b.length)
   return path === undefined ? undefined : { path, before: before[path], after: after[path] }
 }
 
