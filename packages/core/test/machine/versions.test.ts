@@ -8,6 +8,9 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { RaftNode } from "../../src/RaftNode.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
+import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
+import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
+import * as Replica from "../../src/internal/node/Replica.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 
@@ -196,6 +199,59 @@ describe("after the switch", () => {
       }
     })
   )
+})
+
+describe("a command with another filter in the next version", () => {
+  const commandsWith = (accepts: (n: number) => boolean) => ({
+    Add: {
+      payload: { by: Schema.Int.check(Schema.makeFilter(accepts)) },
+      apply: (total: number, { by }: { readonly by: number }) => ({ state: total + by })
+    }
+  })
+  class Old extends StateMachine.Service<Old>()("test/Filters", {
+    state: Schema.Int,
+    initial: 0,
+    commands: commandsWith((by) => by !== 2)
+  }) {}
+  class New extends StateMachine.Service<New>()("test/Filters", {
+    previous: Old,
+    state: Schema.Int,
+    migrate: (total) => total,
+    commands: commandsWith((by) => by !== 1)
+  }) {}
+
+  it.effect("is replayed with the Schema of its version", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(New, { size: 1, startWith: Old })
+      yield* cluster.drive(Old.fromChannel(cluster.node("n1").channel).Add({ by: 1 }))
+      yield* cluster.deploy("n1", New)
+      assert.strictEqual(yield* cluster.client.state(), 1)
+      const [change] = yield* Stream.runCollect(Stream.take(cluster.client.changes({ after: 0 }), 1))
+      assert.deepStrictEqual([change!.state, change!.command], [1, undefined])
+    })
+  )
+
+  it.effect("is refused before the switch if the previous version cannot decode it", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(New, { size: 1, config: held })
+      yield* cluster.awaitLeader()
+      for (const methods of [cluster.client, cluster.at("n1")])
+        assert.strictEqual((yield* Effect.flip(methods.Add({ by: 2 }))).reason._tag, "InvalidCommand")
+    })
+  )
+
+  it("fails, and does not stop the node, if it follows the switch in the log", () => {
+    const replica = Replica.make(New.internals.machine)
+    const apply = (index: number, kind: LogEntry["kind"], payload: Uint8Array) =>
+      replica.apply({ index, term: 1, timestampMillis: 0, kind, payload } as LogEntry)
+    apply(1, "Upgrade", UpgradeEntry.toPayload(1))
+    const command: StateMachine.CommandOf<typeof Old> = { _tag: "Add", by: 1 }
+    assert.deepInclude(apply(2, "Command", Old.internals.machine.command.encode(command)), {
+      _tag: "CommandFailed",
+      isApplied: false
+    })
+    assert.throws(() => apply(3, "Command", new Uint8Array(4)), /no such command/)
+  })
 })
 
 it.effect("a Structure is migrated, and restored from a snapshot of either version", () =>

@@ -8,6 +8,7 @@
  * Each version has its own implementation, which contains those of the earlier ones. While the group runs an earlier
  * version, that one gets the bytes, so the node does exactly what the earlier binary does.
  */
+import * as Result from "effect/Result"
 import { VersionNotActive } from "../../RaftError.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import * as SchemaSignature from "./SchemaSignature.ts"
@@ -80,7 +81,7 @@ export interface Implementation {
   readonly at: (version: number) => Implementation
   /** A state of this version or an earlier one, migrated to this version. */
   readonly stateOf: (at: StateAt<unknown>) => unknown
-  /** Applies a command, as every node does, to a state of the version `meta.machineVersion`. */
+  /** Applies a command as every node does. Command and state are those of the version `meta.machineVersion`. */
   readonly apply: (
     state: unknown,
     command: Tagged,
@@ -152,17 +153,27 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
     try {
       return codecs[kind].decode(codecs[kind].encode({ ...method, _tag: tag }))
     } catch (cause) {
-      // Sessions keep this message, so it must be the same in every binary.
       const message = `version ${version} of ${name} does not accept the ${kind} ${tag} of version ${until}; upgrade the client`
       throw new CommandDefect(new Error(message, { cause }))
     }
   }
 
-  const apply: Implementation["apply"] = (state, command, meta) => {
-    if (meta.machineVersion < version) {
-      const active = at(meta.machineVersion)
-      return active.apply(state, active.machine.command.decode(codecs.command.encode(command)), meta)
+  /** An unchanged command may still have another filter or transformation, because signatures do not show those. */
+  const decodeAt = (active: number, bytes: Uint8Array): Tagged => {
+    try {
+      return at(active).machine.command.decode(bytes)
+    } catch (cause) {
+      // A node may have accepted it just before the switch.
+      for (let earlier = 0; earlier < active; earlier++) {
+        const command = Result.getOrUndefined(Result.try(() => at(earlier).machine.command.decode(bytes)))
+        if (command !== undefined && !Codecs.isNewer(command)) throw new CommandDefect(cause)
+      }
+      throw cause
     }
+  }
+
+  const apply: Implementation["apply"] = (state, command, meta) => {
+    if (meta.machineVersion < version) return at(meta.machineVersion).apply(state, command, meta)
     const tag = command._tag
     const { _tag: handler, ...payload } = current("command", command)
     lastHandler.name = handler
@@ -240,6 +251,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
       signatures: () =>
         (signatures ??= [...(previous?.machine.signatures!() ?? []), signatureOf(definition)]),
       command: verified(codecs.command),
+      ...(version > 0 && { decodeAt }),
       sinceVersion: (command) =>
         Codecs.isNewer(command) ? command.since : (variants.command.get(command._tag)?.since ?? 0),
       reply: { encode: encodeReply, decode: (bytes) => bytes.slice() },

@@ -2,6 +2,7 @@
  * The state of a machine outside of its node: in another place of this process, or in a remote client. The commands are
  * applied to a copy of the state, as on every node. `changes` of a state machine uses it.
  */
+import * as Result from "effect/Result"
 import type { Update, Position, StateAt } from "./History.ts"
 import type { Implementation, Tagged } from "./Implementation.ts"
 
@@ -37,7 +38,7 @@ export class StateReplay {
 
   /** The changes that are new. A node may be behind the one that was followed before, and repeat some. Ends early when `isOver`. */
   take({ commands, from }: Update<unknown>, isOver?: () => boolean): ReadonlyArray<Change<unknown, Tagged>> {
-    const { apply, at, machine, variants, version: latest } = this.implementation
+    const { at, machine, variants, version: latest } = this.implementation
     const changes: Array<Change<unknown, Tagged>> = []
     if (from !== undefined) {
       this.current = from
@@ -45,10 +46,16 @@ export class StateReplay {
     }
     for (const { bytes, meta } of commands) {
       const { index, machineVersion: version } = meta
-      const before = at(version).stateOf(this.current!)
-      const command = machine.command.decode(bytes)
-      this.current = { index, version, state: apply(before, command, meta).state }
-      const isCurrent = variants.command.get(command._tag)!.until === latest
+      const active = at(version)
+      const applied = active.machine.command.decode(bytes)
+      this.current = {
+        index,
+        version,
+        state: active.apply(active.stateOf(this.current!), applied, meta).state
+      }
+      const command =
+        version === latest ? applied : Result.getOrUndefined(Result.try(() => machine.command.decode(bytes)))
+      const isCurrent = command !== undefined && variants.command.get(command._tag)!.until === latest
       if (index > this.seen)
         changes.push(Object.assign(this.changeOf(this.current), isCurrent && { command }))
       if (isOver?.() === true) break

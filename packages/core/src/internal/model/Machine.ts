@@ -219,6 +219,11 @@ export interface Machine<Command, Reply, View> {
    * because older binaries cannot decode it.
    */
   readonly sinceVersion?: (command: Command) => number
+  /**
+   * Decodes a command for `apply` as the binary of this version does. Throws `CommandDefect` for one that only an earlier
+   * version accepts. Default: `command.decode`.
+   */
+  readonly decodeAt?: (version: number, bytes: Uint8Array) => Command
   readonly make: () => Instance<Command, Reply, View>
   /** The machine writes the name of each handler here before it calls it, for the warning about a slow one. */
   readonly lastHandler?: { name: string | undefined }
@@ -240,6 +245,15 @@ export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandF
       ? `The command at index ${this.index} was applied, but there is no reply: ${this.detail}`
       : `The state machine threw on the command at index ${this.index}, and its state is unchanged: ${this.detail}`
   }
+}
+
+/** Throws if the version that the group runs refuses a command that the newest one accepts: no node could apply it. */
+export const checkAt = <Command>(
+  { decodeAt, version = 0 }: Pick<Machine<Command, unknown, unknown>, "decodeAt" | "version">,
+  active: number,
+  bytes: Uint8Array
+): void => {
+  if (active < version) decodeAt?.(active, bytes)
 }
 
 /** A state machine for remote clients. `Query` and `Answer` are `never` if it supports no queries. */

@@ -5,13 +5,16 @@
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { CommandTooLarge, InvalidCommand, messageOf, VersionNotActive } from "../../RaftError.ts"
 import type { Proposal } from "../calls/Proposals.ts"
-import type { Machine } from "../model/Machine.ts"
+import { checkAt, type Machine } from "../model/Machine.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 
 /** The commands that a node accepts. */
 export interface AcceptedCommands<Command> {
   readonly config: ResolvedConfig
-  readonly machine: Pick<Machine<Command, unknown, unknown>, "command" | "sinceVersion">
+  readonly machine: Pick<
+    Machine<Command, unknown, unknown>,
+    "command" | "decodeAt" | "sinceVersion" | "version"
+  >
   /** The version of the state machine that the group runs. */
   readonly machineVersion: () => number
 }
@@ -39,7 +42,9 @@ const problemWithCommand = <Command>(
     const command = machine.command.decode(bytes)
     const needed = machine.sinceVersion?.(command) ?? 0
     const current = machineVersion()
-    return needed > current ? new VersionNotActive({ needed, current }) : undefined
+    if (needed > current) return new VersionNotActive({ needed, current })
+    checkAt(machine, current, bytes)
+    return undefined
   } catch (cause) {
     return new InvalidCommand({ detail: messageOf(cause) })
   }

@@ -81,7 +81,8 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
 
   const applyCommand = (command: Uint8Array, meta: ApplyMeta): Reply | CommandFailed => {
     try {
-      return instance.apply(machine.command.decode(command), meta, command)
+      const decoded = machine.decodeAt ? machine.decodeAt(version, command) : machine.command.decode(command)
+      return instance.apply(decoded, meta, command)
     } catch (cause) {
       if (!(cause instanceof CommandDefect)) throw cause
       return new CommandFailed({ index: meta.index, isApplied: false, detail: messageOf(cause) })
