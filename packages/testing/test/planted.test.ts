@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto"
 import { StateMachine } from "@effect-raft/core"
 import { assert, describe, it } from "@effect/vitest"
-import { Cause, Effect, Exit, HashMap, Schema } from "effect"
+import { Cause, Effect, Exit, HashMap, Result, Schema } from "effect"
 import * as RaftTest from "../src/RaftTest.ts"
 
 const State = Schema.Struct({ items: Schema.mutable(Schema.Array(Schema.Finite)) })
@@ -46,6 +46,7 @@ const mistakes: ReadonlyArray<readonly [name: string, apply: Apply, report: RegE
   ],
   ["new Date()", (state) => add(state, new Date().getFullYear()), time("new Date")],
   ["performance.now", (state) => add(state, Math.sign(performance.now())), time("performance.now")],
+  ["process.hrtime", (state) => add(state, process.hrtime().length), time("process.hrtime")],
   ["a mutation", (state, n) => (state.items.push(n), { state }), mutation],
   [
     "a mutation before an error",
@@ -98,6 +99,73 @@ describe.each(Object.entries(tests))("%s", (_, test) => {
     it.effect(`reports ${name}`, () =>
       Effect.map(reportOf(test(machineOf(apply))), (text) => assert.match(text, report))
     )
+})
+
+it.effect("a correct machine with classes, errors, Results and Dates in its state passes", () => {
+  class Key extends Schema.Class<Key>("Key")({ n: Schema.Int }) {
+    next() {
+      return this.n + 1
+    }
+  }
+  class Rich extends StateMachine.Service<Rich>()("test/Rich", {
+    state: Schema.HashMap(
+      Key,
+      Schema.Struct({
+        plain: Schema.Struct({ n: Schema.Int }),
+        result: Schema.Result(Schema.Date, Refused),
+        exit: Schema.Exit(Schema.Int, Refused, Schema.Never)
+      })
+    ),
+    initial: HashMap.empty(),
+    commands: {
+      Add: {
+        payload: { n: Schema.Int },
+        success: Schema.Boolean,
+        apply: (state, { n }) => ({
+          state: HashMap.set(state, new Key({ n }), {
+            plain: new Key({ n }),
+            result: n === 1 ? Result.succeed(new Date(n)) : Result.fail(new Refused()),
+            exit: n === 1 ? Exit.succeed(n) : Exit.fail(new Refused())
+          }),
+          success: new Date(n).constructor === Date
+        })
+      }
+    }
+  }) {}
+  return Effect.gen(function* () {
+    const { client } = yield* RaftTest.make(Rich)
+    for (const n of [1, 2]) assert.isTrue(yield* client.Add({ n }))
+  })
+})
+
+it.effect.each([
+  [
+    "a field that the Schema lacks",
+    { name: "a", count: 1 },
+    /state\.count is 1 .* but undefined after a snapshot/
+  ],
+  ["half of a surrogate pair", { name: "😀".slice(0, 1) }, /state\.name is .* after a snapshot/]
+] as const)("a state that a snapshot changes is reported: %s", ([, state, report]) => {
+  class Lossy extends StateMachine.Service<Lossy>()("test/Lossy", {
+    state: Schema.Struct({ name: Schema.String }),
+    initial: { name: "" },
+    commands: { Set: { apply: () => ({ state }) } }
+  }) {}
+  const test = Effect.flatMap(RaftTest.make(Lossy, { size: 1 }), ({ client }) => client.Set())
+  return Effect.map(reportOf(Effect.scoped(test)), (text) => assert.match(text, report))
+})
+
+it.effect("a migration that changes the previous state is reported", () => {
+  class Next extends StateMachine.Service<Next>()("test/Items", {
+    previous: machineOf(add),
+    state: State,
+    migrate: (state) => (state.items.push(0), state),
+    commands: { Keep: { apply: (state) => ({ state }) } }
+  }) {}
+  const test = Effect.flatMap(RaftTest.make(Next, { size: 1 }), ({ client }) => client.Keep())
+  return Effect.map(reportOf(Effect.scoped(test)), (text) =>
+    assert.match(text, /migration to version 1 changed its state in place/)
+  )
 })
 
 describe("a divergence", () => {

@@ -13,7 +13,7 @@ export interface Options {
   /** Whether the state is an immutable value with a Schema. */
   readonly isImmutable: boolean
   readonly onMistake: (message: string) => void
-  /** Called after each command whose state was checked in full. */
+  /** Called after each command whose state was checked in full, and matches its Schema. */
   readonly onChecked?: (command: Tagged, meta: ApplyMeta) => void
 }
 
@@ -55,23 +55,31 @@ export const around = <Reply, View>(
     }
   }
 
+  /** Returns the check for a mutation of the current state. */
+  const watch = (handler: string): (() => void) => {
+    const before = bytesOf(instance.snapshot(), `the Schema refuses the state before ${handler}`)
+    // A snapshot is encoded when it is read, so this one will show what has become of the previous state.
+    const previous = instance.snapshot()
+    return () => {
+      const mutated = `${handler} changed its state in place. Return a new one, and leave the argument as it is`
+      const again = before && bytesOf(previous, mutated)
+      if (again !== undefined && !Bytes.Equivalence(before!, again)) onMistake(`${machineName}: ${mutated}`)
+    }
+  }
+
   let stride = 1
   const apply: typeof instance.apply = (command, meta, bytes) => {
     const handler = `the handler of ${command._tag}`
     const run = () => deterministic(handler, () => instance.apply(command, meta, bytes))
     if (!isImmutable || meta.index % stride !== 0) return run()
-    const before = bytesOf(instance.snapshot(), `the Schema refuses the state before ${command._tag}`)
-    // A snapshot is encoded when it is read, so this one will show what has become of the previous state.
-    const previous = instance.snapshot()
+    const checkUnchanged = watch(handler)
     try {
       return run()
     } finally {
-      const mutated = `${handler} changed its state in place. Return a new one, and leave the argument as it is`
-      const again = before && bytesOf(previous, mutated)
-      if (again !== undefined && !Bytes.Equivalence(before!, again)) onMistake(`${machineName}: ${mutated}`)
+      checkUnchanged()
       const after = bytesOf(instance.snapshot(), `${handler} returned a state that its Schema refuses`)
       stride = 2 ** Math.max(0, Math.ceil(Math.log2((after?.byteLength ?? 0) / fullCheckBytes)))
-      onChecked?.(command, meta)
+      if (after !== undefined) onChecked?.(command, meta)
     }
   }
 
@@ -80,7 +88,12 @@ export const around = <Reply, View>(
     ...instance,
     apply,
     ...(upgrade !== undefined && {
-      upgrade: (from, to) => deterministic(`the migration to version ${to}`, () => upgrade(from, to))
+      upgrade: (from, to) => {
+        const migration = `the migration to version ${to}`
+        const checkUnchanged = isImmutable ? watch(migration) : undefined
+        deterministic(migration, () => upgrade(from, to))
+        checkUnchanged?.()
+      }
     })
   }
 }

@@ -19,10 +19,23 @@ interface Trap {
   readonly source: Source
 }
 
+/** V8 has this property, which is 0 while a handler runs. */
+const errors = Error as { stackTraceLimit?: number | undefined }
+
+/** `Hash` takes a random number for each method of a class, so `Equal.equals` and a `HashMap` key would be reported. */
+const isHashing = (): boolean => {
+  const { stackTraceLimit } = errors
+  // This function, the trap, and its caller.
+  errors.stackTraceLimit = 3
+  const { stack = "" } = new Error()
+  errors.stackTraceLimit = stackTraceLimit
+  return /effect[/\\](dist|src)[/\\]Hash\.[jt]s/.test(stack)
+}
+
 const noting = (original: Callable, source: Source): Callable =>
   new Proxy(original, {
     apply: (target, self, args: Array<unknown>) => {
-      used?.push(source)
+      if (used !== undefined && !isHashing()) used.push(source)
       return Reflect.apply(target, self, args)
     },
     construct: (target, args, newTarget) => {
@@ -43,8 +56,11 @@ const trapsOf = (owner: unknown, prefix: string, kind: Source["kind"], keys: Rea
 const globals = globalThis as {
   readonly performance?: object
   readonly crypto?: object
-  readonly process?: { readonly getBuiltinModule?: (name: string) => unknown }
+  readonly Temporal?: { readonly Now: object }
+  readonly process?: { readonly hrtime?: object; readonly getBuiltinModule?: (name: string) => unknown }
 }
+
+const temporalClocks = ["instant", "plainDateISO", "plainDateTimeISO", "plainTimeISO", "zonedDateTimeISO"]
 
 const prototypeOf = (value: object | undefined): unknown => value && Object.getPrototypeOf(value)
 
@@ -73,6 +89,11 @@ export const observe = <A>(handle: () => A, sources: Array<Source>): A => {
   const traps = [
     ...trapsOf(Date, "Date.", "time", ["now"]),
     ...trapsOf(globalThis, "new ", "time", ["Date"]),
+    // So that `date.constructor === Date` stays true.
+    ...trapsOf(Date.prototype, "new Date().", "time", ["constructor"]),
+    ...trapsOf(globals.Temporal?.Now, "Temporal.Now.", "time", temporalClocks),
+    ...trapsOf(globals.process?.hrtime, "process.hrtime.", "time", ["bigint"]),
+    ...trapsOf(globals.process, "process.", "time", ["hrtime", "uptime"]),
     ...trapsOf(prototypeOf(globals.performance), "performance.", "time", ["now"]),
     ...trapsOf(Math, "Math.", "randomness", ["random"]),
     ...trapsOf(prototypeOf(globals.crypto), "crypto.", "randomness", ["getRandomValues", "randomUUID"])

@@ -1,10 +1,12 @@
 /** Finds where two states differ, for a message that a person can act on. */
+import * as Chunk from "effect/Chunk"
 import * as Equal from "effect/Equal"
 import * as Formatter from "effect/Formatter"
 import * as HashMap from "effect/HashMap"
 import * as HashSet from "effect/HashSet"
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
+import * as Result from "effect/Result"
 
 export interface Difference {
   /** Such as `state.seats["a1"].holder`. */
@@ -46,23 +48,36 @@ const partsOf = (one: unknown, other: unknown): Iterable<Part> | undefined => {
     )
   if (HashSet.isHashSet(one) && HashSet.isHashSet(other))
     return byKey([...one, ...other], one, other, (set, key) => HashSet.has(set, key))
-  if (Object.getPrototypeOf(one) !== Object.getPrototypeOf(other)) return undefined
   if (Option.isOption(one) && Option.isOption(other))
-    return [[() => ".value", Option.getOrUndefined(one), Option.getOrUndefined(other)]]
-  if (one instanceof Uint8Array || one instanceof Map || one instanceof Set) return undefined
-  if (Predicate.isIterable(one)) {
-    const [ones, others] = [Array.from(one), Array.from(other as Iterable<unknown>)]
+    return one._tag === other._tag
+      ? [[() => ".value", Option.getOrUndefined(one), Option.getOrUndefined(other)]]
+      : undefined
+  if (Result.isResult(one) && Result.isResult(other))
+    return one._tag === other._tag
+      ? [[() => `.${one._tag.toLowerCase()}`, Result.merge(one), Result.merge(other)]]
+      : undefined
+  // Not every iterable: an Exit or an error is one only for `yield*`, and yields itself.
+  if (isList(one) && isList(other)) {
+    const [ones, others] = [Array.from(one), Array.from(other)]
     return Array.from({ length: Math.max(ones.length, others.length) }, (_, at) => [
       () => `[${at}]`,
       ones[at],
       others[at]
     ])
   }
-  // Effect's own data types have caches among their fields.
-  if (Equal.isEqual(one) || one instanceof Date) return undefined
+  if (!isStruct(one) || !isStruct(other)) return undefined
   const [ones, others] = [one as Record<string, unknown>, other as Record<string, unknown>]
   return Object.keys({ ...ones, ...others }).map((key) => [() => `.${key}`, ones[key], others[key]])
 }
+
+const isList = (value: object): value is Iterable<unknown> => Array.isArray(value) || Chunk.isChunk(value)
+
+/**
+ * Whether an object is described by its own fields. Its class does not matter, because a snapshot of a Struct has none.
+ * Effect's own data types have caches among their fields.
+ */
+const isStruct = (value: object): boolean =>
+  !Equal.isEqual(value) && /^\[object (Object|Error)]$/.test(Object.prototype.toString.call(value))
 
 const byKey = <Container>(
   keys: ReadonlyArray<unknown>,

@@ -49,7 +49,7 @@ export const make = <State>(
 ): Program<Tagged, Reply, History<unknown>> => ({
   machine: internals.machine,
   checks: (violate) => {
-    const { isImmutable, stateOf } = internals.implementation
+    const { isImmutable, stateCodec, stateOf } = internals.implementation
     const { name } = internals.machine
     const first = new Map<string, Seen>()
     /** The last command of each node. */
@@ -80,10 +80,33 @@ export const make = <State>(
       )
     }
 
-    const compareWithFirst = (seen: Seen, command: Tagged, { index, term }: ApplyMeta): void => {
+    /** A node that restores a snapshot must continue with the state of the others. */
+    const compareWithRestored = ({ nodeId, state }: Seen, version: number, where: () => string): void => {
+      const { decoder, encode } = stateCodec(version)
+      const restoring = decoder()
+      for (const piece of encode(state)) restoring.add(piece)
+      const found = Difference.find(state, restoring.finish())
+      if (found === undefined) return
+      const { path, values } = found
+      violate(
+        new MachineViolation(
+          "Handler",
+          nodeId,
+          `${name}: ${path} is ${values[0]} ${where()}, but ${values[1]} after a snapshot is restored. A snapshot drops ` +
+            "fields that the Schema lacks, and replaces half of a surrogate pair"
+        )
+      )
+    }
+
+    const compareWithFirst = (
+      seen: Seen,
+      command: Tagged,
+      { index, machineVersion, term }: ApplyMeta
+    ): void => {
       const key = `${index}/${term}`
       const earlier = first.get(key)
       if (earlier !== undefined) return compare(earlier, seen, () => after(command, index))
+      compareWithRestored(seen, machineVersion, () => after(command, index))
       first.set(key, seen)
       if (first.size > maxKept) first.delete(first.keys().next().value!)
     }
