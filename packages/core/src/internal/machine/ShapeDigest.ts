@@ -27,7 +27,8 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
     const member = Shape.memberOf(shape, value)
     if (member !== undefined) return yield* digestOf(member, value, step)
   } else if (typeof value !== "object" || value === null || value instanceof Uint8Array) {
-    const scalar = value instanceof Uint8Array ? value : String(value as string | number | symbol | null)
+    const scalar =
+      value instanceof Uint8Array ? value : ((value as string | number | symbol | null)?.toString() ?? "null")
     if (scalar.length <= Shape.sliceLength || shape._tag !== "Collection") {
       step.units += Shape.unitsOfLength(scalar.length)
       return typeof scalar === "string" ? ofText(scalar, typeof value) : ofBytes(scalar)
