@@ -222,7 +222,7 @@ const invalid = (option: string, value: unknown, expected: string) =>
   Effect.fail(
     new InvalidOptions({
       option,
-      detail: `invalid value "${typeof value === "object" ? Inspectable.toStringUnknown(value, 0) : String(value)}": expected ${expected}`
+      detail: `invalid value "${Inspectable.toStringUnknown(value, 0)}": expected ${expected}`
     })
   )
 
