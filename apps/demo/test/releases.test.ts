@@ -20,6 +20,8 @@ import { machines, type Recording } from "./releases/Machines.ts"
 import * as PeerFormats from "./releases/PeerFormats.ts"
 import type { Format, Recorded } from "./releases/Recorded.ts"
 import * as Store from "./releases/Store.ts"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as KvCalls from "./releases/KvCalls.ts"
 
 const releases = path.join(import.meta.dirname, "releases")
 const versions = fs.readdirSync(releases).filter((name) => /^\d/.test(name))
@@ -28,6 +30,11 @@ const protocols: ReadonlyArray<readonly [file: string, formats: Readonly<Record<
   ["peers.json", PeerFormats.formats],
   ["clients.json", ClientFormats.formats]
 ]
+
+it("releases/KvCalls.ts has each command of the store", () => {
+  const recorded = new Set<string>(KvCalls.commands.map(({ _tag }) => _tag))
+  expect(Object.keys(KvMachine.internals.commands).filter((tag) => !recorded.has(tag))).toEqual([])
+})
 
 for (const version of versions) {
   const file = (name: string) => path.join(releases, version, name)
