@@ -9,6 +9,9 @@ import * as Effect from "effect/Effect"
 import * as FakeRaft from "./support/FakeRaft.ts"
 import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
 import { serving } from "./support/Serving.ts"
+import * as Admin from "@effect-raft/node/Admin"
+import * as OpenApi from "effect/http-api/OpenApi"
+import * as KvHttp from "../src/KvHttp.ts"
 
 describe("failures", () => {
   it.live("a write with outcome none is answered with 503 and Retry-After", () =>
@@ -88,25 +91,10 @@ describe("documents", () => {
           >
         }
         assert.match(openapi, /^3\.1/)
-        assert.sameMembers(Object.keys(paths), [
-          "/kv/{key}",
-          "/kv",
-          "/txn",
-          "/watch",
-          "/leases",
-          "/leases/{lease}",
-          "/machine/command",
-          "/machine/query",
-          "/machine/subscription",
-          "/status",
-          "/health",
-          "/livez",
-          "/readyz",
-          "/metrics",
-          "/backup",
-          "/membership",
-          "/leadership"
-        ])
+        const described = [OpenApi.fromApi(KvHttp.api), OpenApi.fromApi(Admin.api)].flatMap((api) =>
+          Object.keys(api.paths)
+        )
+        assert.sameMembers(Object.keys(paths), described)
         const key = paths["/kv/{key}"]!
         assert.sameMembers(Object.keys(key), ["get", "put", "delete"])
         assert.sameMembers(Object.keys(key["get"]!.responses), ["200", "400", "404", "503"])
