@@ -19,7 +19,7 @@ export const errors = async (
   // Below the package, so that imports of other packages are found.
   const folder = await mkdtemp(path.join(root, "packages", packageName, "node_modules", ".planted-"))
   try {
-    const files = bugs.map(({ file }, i) => path.join(folder, file.replace(/ts$/, `${i}.ts`)))
+    const files = bugs.map(({ file }, i) => path.join(folder, "internal", file.replace(/ts$/, `${i}.ts`)))
     for (const [i, file] of files.entries()) {
       await mkdir(path.dirname(file), { recursive: true })
       await writeFile(file, plant(bugs[i]!))
