@@ -164,7 +164,11 @@ const accountCalls = {
 }
 
 export const machines: Readonly<Record<string, Repeated>> = {
-  store: repeated(KvMachine.internals.machine, KvCalls),
+  store: repeated(KvMachine.internals.machine, {
+    commands: KvCalls.commands,
+    queries: KvCalls.queries,
+    subscriptions: KvCalls.subscriptions
+  }),
   cluster: repeated(ClusterMachine.internals.machine, { ...ClusterCalls, subscriptions: [] }),
   account: repeated(Account.internals.machine, accountCalls)
 }
