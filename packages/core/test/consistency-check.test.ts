@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
+import * as TestClock from "effect/testing/TestClock"
 import * as RaftMetrics from "../src/RaftMetrics.ts"
 import * as LogIndex from "../src/internal/model/LogIndex.ts"
 import * as Membership from "../src/internal/model/Membership.ts"
@@ -61,6 +62,7 @@ it.effect("a single member with another state is logged by name and counted", ()
     const lines: Array<string> = []
     const logger = Logger.make(({ message }) => void lines.push(String(message)))
     const check = ConsistencyCheck.make({
+      nowMillis: () => 0,
       self: n1,
       intervalMillis: 1000,
       membership: () => membership,
@@ -70,7 +72,11 @@ it.effect("a single member with another state is logged by name and counted", ()
     check.onApplied(entry(6, 2000), () => () => 1)
     check.onDigest(n3, digestOf(2, 6))
     yield* settle
-    assert.deepStrictEqual(lines, ["At index 6 the state of n3 differs from the state of n1"])
+    assert.lengthOf(lines, 1)
+    assert.match(
+      lines[0]!,
+      /^At index 6 the state of n3 differs from the state of n1\. A handler is not deterministic/
+    )
     assert.strictEqual((yield* Metric.value(RaftMetrics.stateDifferences)).count, 1)
   }).pipe(
     Effect.provideServiceEffect(
@@ -83,6 +89,7 @@ it.effect("a single member with another state is logged by name and counted", ()
 it.effect("other fibers run between two portions of a digest", () =>
   Effect.gen(function* () {
     const check = ConsistencyCheck.make({
+      nowMillis: () => 0,
       self: n1,
       intervalMillis: 1000,
       membership: () => membership,
@@ -107,6 +114,7 @@ it.effect("digests are computed at the first entry of an interval, a portion at 
   Effect.gen(function* () {
     const sent: Array<DigestAt> = []
     const check = ConsistencyCheck.make({
+      nowMillis: () => 0,
       self: n1,
       intervalMillis: 1000,
       membership: () => membership,
@@ -136,5 +144,24 @@ it.effect("digests are computed at the first entry of an interval, a portion at 
     check.onDigest(n3, digestOf(7, 6))
     const diverged = yield* Fiber.join(run)
     assert.deepInclude(diverged, { _tag: "StateDiverged", index: at(6), others: [n2, n3] })
+  })
+)
+
+it.effect("after a slow portion of a digest, the node has three times as long for other work", () =>
+  Effect.gen(function* () {
+    let portions = 0
+    const check = ConsistencyCheck.make({
+      nowMillis: () => 100 * portions,
+      self: n1,
+      intervalMillis: 1000,
+      membership: () => membership,
+      broadcast: () => {}
+    })
+    yield* Effect.forkChild(check.run, { startImmediately: true })
+    check.onApplied(entry(3, 1000), () => () => void (portions += 1))
+    yield* TestClock.adjust(299)
+    assert.strictEqual(portions, 1)
+    yield* TestClock.adjust(1)
+    assert.strictEqual(portions, 2)
   })
 )

@@ -44,6 +44,7 @@ const run = (options: {
   Effect.gen(function* () {
     const taken: Array<number> = []
     const snapshotter = yield* Snapshotter.make({
+      nowMillis: () => 0,
       config: options.config ?? config,
       store,
       lastIndex: LogIndex.zero,
@@ -111,6 +112,7 @@ it.effect("after each failure it waits twice as long, up to five minutes", () =>
     const attemptsMillis: Array<number> = []
     const reason = new IoFailed({ operation: "write", location: "part", detail: "the disk is full" })
     const snapshotter = yield* Snapshotter.make({
+      nowMillis: () => 0,
       config,
       store: {
         ...store,

@@ -31,6 +31,7 @@ import { toNumbers } from "./machine/Settings.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
 import { CommandFailed, type RemoteMachine } from "./model/Machine.ts"
 import { ResolvedConfig } from "./model/ResolvedConfig.ts"
+import * as TimeSlice from "./model/TimeSlice.ts"
 import { encodeReply } from "./node/Replica.ts"
 import { clientAttribute } from "./server/ClientService.ts"
 
@@ -185,6 +186,16 @@ const accessAt = (
   }))
 }
 
+/** One piece at a time, because all of them together are as large as the state, and take long to encode. */
+const inSteps = (pieces: Iterable<Uint8Array>): Stream.Stream<Uint8Array> =>
+  Stream.transformPull(Stream.fromIterable(pieces, { chunkSize: 1 }), (pull) =>
+    Effect.succeed(
+      Effect.flatMap(Effect.timed(pull), ([took, piece]) =>
+        Effect.as(TimeSlice.restAfter(Duration.toMillis(took)), piece)
+      )
+    )
+  )
+
 const nodeOf = (
   { machine, stateOf }: Implementation.Implementation,
   raft: UntypedRaft,
@@ -213,9 +224,7 @@ const nodeOf = (
     const { meta, pieces } = yield* raft.snapshot
     const takenAtMillis = yield* Clock.currentTimeMillis
     const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis, snapshot: meta }
-    // One piece at a time, because all of them together are as large as the state, and take long to encode.
-    const inTurns = Stream.tap(Stream.fromIterable(pieces, { chunkSize: 1 }), () => Effect.yieldNow)
-    const bytes = Backup.encode(header, inTurns)
+    const bytes = Backup.encode(header, inSteps(pieces))
     return { header, bytes: Stream.provide(bytes, Digest.layerWebCrypto) }
   }),
   outdated: raft.outdated,

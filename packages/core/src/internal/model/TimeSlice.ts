@@ -20,6 +20,17 @@ export const begin = (nowMillis: () => number): (() => boolean) => {
   return () => nowMillis() >= endMillis
 }
 
+/** A step of background work that takes this long is followed by a pause. */
+const slowStepMillis = 20
+
+/**
+ * What a fiber does between two steps of a snapshot, a digest or a stream: it yields, or after a slow step it sleeps three
+ * times as long. While V8 marks a large heap, every step takes many times longer, for seconds. A heartbeat passes several
+ * fibers, and would wait for such a step at each of them.
+ */
+export const restAfter = (stepMillis: number): Effect.Effect<void> =>
+  stepMillis < slowStepMillis ? Effect.yieldNow : Effect.sleep(Math.min(3 * stepMillis, 1000))
+
 /**
  * Slices that many fibers share, for example thousands of readers that one quorum round has woken.
  *

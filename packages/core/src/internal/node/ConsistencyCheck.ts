@@ -20,6 +20,7 @@ import type { LogIndex } from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type * as StateDigest from "../model/StateDigest.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
 
 /** A digest of a member's state after the entry at `index`. */
 export interface DigestAt {
@@ -42,11 +43,12 @@ export interface ConsistencyCheck {
 export const make = (options: {
   readonly self: NodeId
   readonly intervalMillis: number
+  readonly nowMillis: () => number
   readonly membership: () => Membership.Membership
   /** Sends the digest to every other member. */
   readonly broadcast: (digest: DigestAt) => void
 }): ConsistencyCheck => {
-  const { intervalMillis, self } = options
+  const { intervalMillis, nowMillis, self } = options
   const changed = Latch.makeUnsafe(false)
   let nextMillis = 0
   let computing: { readonly index: LogIndex; readonly steps: StateDigest.Steps } | undefined
@@ -71,7 +73,7 @@ export const make = (options: {
       isOutvoted
         ? Effect.fail(new StateDiverged({ index, others: differing }))
         : Effect.logError(
-            `At index ${index} the state of ${unreported.join(", ")} differs from the state of ${self}`
+            `At index ${index} the state of ${unreported.join(", ")} differs from the state of ${self}. A handler is not deterministic, or is not the same in all binaries`
           )
     )
   })
@@ -79,6 +81,7 @@ export const make = (options: {
   const compute = Effect.gen(function* () {
     while (computing !== undefined) {
       const { index, steps } = computing
+      const beganMillis = nowMillis()
       const digest = attempt(steps)
       if (digest === "Failed") computing = undefined
       else if (digest !== undefined) {
@@ -87,7 +90,7 @@ export const make = (options: {
         reported.clear()
         options.broadcast(own)
       }
-      yield* Effect.yieldNow
+      yield* TimeSlice.restAfter(nowMillis() - beganMillis)
     }
   })
 

@@ -37,6 +37,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
   const snapshotter = yield* Snapshotter.make({
     config: node.config,
     store: store.snapshots,
+    nowMillis: node.nowMillis,
     lastIndex: node.recovered.snapshotIndex,
     describe,
     onTaken: mailbox.post

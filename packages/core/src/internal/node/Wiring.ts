@@ -171,6 +171,7 @@ const makeConsistencyCheck = (node: Node.Node, peers: Peers.Peers) =>
   ConsistencyCheck.make({
     self: node.owner.nodeId,
     intervalMillis: node.config.consistencyCheckIntervalMillis,
+    nowMillis: node.nowMillis,
     membership: () => node.state().membership,
     broadcast: (digest) => {
       const message = { _tag: "StateDigest", term: node.state().currentTerm, ...digest } as const

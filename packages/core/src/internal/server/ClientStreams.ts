@@ -50,10 +50,12 @@ export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientSt
     const ready = yield* Queue.unbounded<ConnectionStreams>()
     const sendTurn = Effect.gen(function* () {
       yield* Queue.peek(ready)
+      const beganMillis = node.nowMillis()
       const isOver = TimeSlice.begin(node.nowMillis)
       let leftBytes = turnBytes
       do leftBytes -= (yield* Queue.take(ready)).send(connectionTurnBytes, isOver)
       while (leftBytes > 0 && Queue.sizeUnsafe(ready) > 0 && !isOver())
+      yield* TimeSlice.restAfter(node.nowMillis() - beganMillis)
     })
 
     let isClosed = false
@@ -95,7 +97,7 @@ export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientSt
         endAll(node.stopped() ?? new ShuttingDown())
       })
     )
-    yield* node.fork("clientStreams", Effect.forever(sendTurn))
+    yield* node.fork("clientStreams", Effect.forever(sendTurn, { disableYield: true }))
     yield* node.fork(
       "clientStreamsOnFailure",
       Effect.catch(node.failure, ({ reason }) => Effect.sync(() => endAll(reason)))

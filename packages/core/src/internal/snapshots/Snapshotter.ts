@@ -20,6 +20,7 @@ import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as FailedSnapshots from "./FailedSnapshots.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
 
 /**
  * The size of the log at which a snapshot is due. Frequent snapshots write more to the disk; a long log takes more
@@ -76,6 +77,7 @@ export interface Snapshotter {
 export const make = (options: {
   readonly config: ResolvedConfig
   readonly store: SnapshotStore
+  readonly nowMillis: () => number
   /** The last index of the newest snapshot on disk. */
   readonly lastIndex: LogIndex.LogIndex
   /** The metadata for a snapshot of the current state. */
@@ -113,11 +115,13 @@ export const make = (options: {
       function* ({ meta, pieces }: Taken) {
         const writer = yield* store.writer({ meta, purpose: "Take" })
         let written = 0
+        let beganMillis = options.nowMillis()
         for (const piece of encoded(pieces)) {
+          const encodingMillis = options.nowMillis() - beganMillis
           yield* writer.write(piece)
           written += piece.byteLength
-          // Yields after each piece, so that a large state does not block the event loop.
-          yield* Effect.yieldNow
+          yield* TimeSlice.restAfter(encodingMillis)
+          beganMillis = options.nowMillis()
         }
         yield* writer.commit
         snapshotBytes = written
