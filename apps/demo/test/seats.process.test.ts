@@ -2,6 +2,7 @@
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { expect } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Command from "./Command.ts"
 import * as Examples from "./Examples.ts"
@@ -33,9 +34,10 @@ Command.scenario("the seats on one process, on three, and restored from a backup
     yield* Effect.forEach(nodes, ({ ended }) => ended)
     NodeFs.rmSync(NodePath.join(directory, "data"), { recursive: true })
     const members = numbers.flatMap((n) => ["--member", `n${n}=${address(n)}`])
+    const now = ["--continue-after", `${(yield* Clock.currentTimeMillis) * 1000}`]
     for (const n of numbers) {
       const place = ["--node-id", `n${n}`, "--directory", NodePath.join(directory, `data/n${n}`)]
-      yield* InProcess.run(["restore", backup, ...place, ...members])
+      yield* InProcess.run(["restore", backup, ...place, ...members, ...now])
     }
     yield* startAll
     expect(yield* outputOf("client.ts", "a1", "bob")).toContain("a1 is taken")

@@ -261,14 +261,17 @@ const nextPieceSeconds = 60
 
 const beginBackup = ({ request, url }: Node) => {
   const interrupted = (detail: string) =>
-    new AdminError({ kind: "Refused", message: `The backup from ${url} was interrupted: ${detail}` })
+    new AdminError({
+      kind: "Refused",
+      message: `The backup from ${url} was interrupted: ${detail}. See that node's log`
+    })
   return Effect.mapBoth(
     request(({ node }) => node.backup({}), firstPieceTimeout),
     {
       onFailure: (error) =>
         ofRead({
           kind: "error" in error ? "NotSent" : error.kind,
-          message: `No node can make a backup: ${"error" in error ? `${url}: ${error.message}` : error.message}`
+          message: `No node can make a backup: ${"error" in error ? `${url}: ${error.message}` : `${error.message}. See that node's log`}`
         }),
       onSuccess: (bytes) =>
         bytes.pipe(

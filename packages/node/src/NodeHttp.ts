@@ -59,7 +59,7 @@ export type NodeHttp = Server | Node | RefuseBadRequests
  * }) {}
  *
  * const increment = HttpApiEndpoint.post("increment", "/increment", {
- *   error: [NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
+ *   error: [NodeHttp.BadRequest, NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
  * }).annotate(NodeHttp.Role, "writer")
  * const api = HttpApi.make("counter").add(HttpApiGroup.make("counter").add(increment))
  *

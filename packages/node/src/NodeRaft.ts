@@ -67,6 +67,29 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
 
 const mebibyte = 1024 * 1024
 
+/** Node runs TypeScript without checking its types, and a typo would silently leave the default. */
+const optionNames: Record<keyof Options, true> = {
+  nodeId: true,
+  members: true,
+  address: true,
+  join: true,
+  clusterName: true,
+  groupId: true,
+  config: true,
+  attributes: true,
+  exactlyOnce: true,
+  directory: true,
+  listen: true,
+  clients: true,
+  http: true,
+  tls: true,
+  insecure: true,
+  mapTransport: true
+}
+
+const refuse = (option: string, detail: string) =>
+  Layer.effectContext<unknown, InvalidOptions, never>(Effect.fail(new InvalidOptions({ option, detail })))
+
 /**
  * Runs a node of the cluster. With `http`, it also provides the server to layers that add routes, such as
  * `Dashboard.layer` and `NodeHttp.layerApi`.
@@ -101,16 +124,19 @@ export const layer = <
   Http extends string | NodeHttp.Options = never
 >(
   machine: Class<Self, Name, State, Command, Methods>,
-  { clients, directory, http, insecure, listen, mapTransport, tls, ...options }: Options<Http>
+  all: Options<Http>
 ): Layer.Layer<
   Self | RaftNode.Of<Self> | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
   RaftNode.StartError
 > => {
+  const { clients, directory, http, insecure, listen, mapTransport, tls, ...options } = all
+  const unknown = Object.keys(all).find((name) => !(name in optionNames))
+  if (unknown !== undefined)
+    return refuse(unknown, `unknown option; expected one of: ${Object.keys(optionNames).join(", ")}`)
+  if (typeof directory !== "string") return refuse("directory", "expected the path of the node's data")
   const address = listen ?? options.address ?? options.members?.[options.nodeId]
-  if (address === undefined) {
-    const detail = `${options.nodeId} has no address: add it to the members, or set listen`
-    return Layer.effectContext(Effect.fail(new InvalidOptions({ option: "nodeId", detail })))
-  }
+  if (address === undefined)
+    return refuse("nodeId", `${options.nodeId} has no address: add it to the members, or set listen`)
   const config: RaftConfig =
     options.config?.maxUncommittedBytes === undefined
       ? { ...options.config, maxUncommittedBytes: ClientMemory.atMost(64 * mebibyte) }

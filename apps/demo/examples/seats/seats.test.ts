@@ -44,7 +44,7 @@ it.effect("no seat is sold twice under random faults", () =>
         return sales.length <= 2 ? undefined : `${sales.length} sales of 2 seats`
       }
     },
-    { runs: 3 }
+    { runs: 10 }
   )
 )
 

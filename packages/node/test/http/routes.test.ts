@@ -26,7 +26,7 @@ const api = HttpApi.make("total").add(
   HttpApiGroup.make("total").add(
     HttpApiEndpoint.post("add", "/add", {
       payload: Schema.Struct({ by: Schema.Int }),
-      error: [NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
+      error: [NodeHttp.BadRequest, NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
     }).annotate(NodeHttp.Role, "writer"),
     HttpApiEndpoint.post("unannotated", "/unannotated"),
     HttpApiEndpoint.get("secret", "/secret")

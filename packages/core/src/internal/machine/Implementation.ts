@@ -9,6 +9,8 @@
  * version, that one gets the bytes, so the node does exactly what the earlier binary does.
  */
 import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as SchemaIssue from "effect/SchemaIssue"
 import { VersionNotActive } from "../../RaftError.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import * as SchemaSignature from "./SchemaSignature.ts"
@@ -236,7 +238,15 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
         : reply,
     payloadMaker: (tag) => {
       const schema = Codecs.payloadOf({ ...commands, ...queries, ...streams }[tag]!)
-      return (payload = {}) => schema.make(payload as never)
+      return (payload = {}) => {
+        try {
+          return schema.make(payload as never)
+        } catch (thrown) {
+          // Effect's own message names neither the field nor what it expected.
+          const issue = (thrown as Error).cause
+          throw SchemaIssue.isIssue(issue) ? new Error(`${tag}: ${formatIssue(issue)}`) : thrown
+        }
+      }
     },
     decodeAnswer: (tag, bytes) => answers.get(tag)!.decode(bytes),
     stateCodec: (of) => {
@@ -276,6 +286,21 @@ const signatureOf = ({ commands, state }: AnyDefinition): Signature.Signature =>
     Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: "Structure" }
   )
 
+const formatIssue = (issue: SchemaIssue.Issue): string =>
+  SchemaIssue.makeFormatterDefault()(issue).replaceAll(/\s*\n\s*/g, " ")
+
+const methodKeys = ["payload", "success", "error", "codecs", "apply", "read", "open"]
+
+/** Node runs TypeScript without checking its types, so these mistakes can reach a running program. */
+const checkMethod = (where: string, schemas: AnySchemas): void => {
+  const unknown = Object.keys(schemas).find((key) => !methodKeys.includes(key))
+  if (unknown !== undefined)
+    throw new Error(`${where} has an unknown field "${unknown}"; expected one of: ${methodKeys.join(", ")}`)
+  for (const key of ["success", "error"] as const)
+    if (schemas[key] !== undefined && !Schema.isSchema(schemas[key]))
+      throw new Error(`${where}: ${key} must be one Schema; combine several with Schema.Union`)
+}
+
 const checkDefinition = (
   name: string,
   { commands, migrate, previous, queries, state, streams }: AnyDefinition
@@ -287,6 +312,7 @@ const checkDefinition = (
     throw new Error(`${name}: give both previous and migrate, or neither`)
   const methods = [commands, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
+    checkMethod(`${name}: "${tag}"`, schemas)
     if (reservedNames.includes(tag))
       throw new Error(
         `${name}: every machine has a method "${tag}"; use another name for the command or query`

@@ -6,6 +6,7 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
+import { messageOf } from "@effect-raft/core/RaftError"
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
@@ -75,7 +76,7 @@ export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
       // Only `begun` refers to the bytes, so that its end releases the state.
       Effect.flatMap(({ bytes, header }) =>
         Effect.map(Scope.provide(Stream.toPull(bytes), begun.scope), (pieces) => {
-          begun.pieces = pieces
+          begun.pieces = Effect.tapDefect(pieces, logFailure)
           return header
         })
       )
@@ -90,6 +91,9 @@ export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
 
   return { take }
 }
+
+/** The response has begun, so its client only sees the connection close. */
+const logFailure = (defect: unknown) => Effect.logError(`The backup failed: ${messageOf(defect)}`)
 
 const contentsOf = (reading: Reading): Stream.Stream<Uint8Array, ReaderTooSlow> =>
   Stream.fromPull(

@@ -101,7 +101,7 @@ const layerOperator = ({ node, url }: Options) => {
   const failureOf = (error: RaftError) => {
     const { message, outcome, reason } = error
     // First, so that no reason can be mapped to "no effect" by mistake.
-    if (outcome === "unknown") return ApiError.failureOf(error)
+    if (outcome === "unknown") return ApiError.outcomeUnknown(error)
     switch (reason._tag) {
       case "NotLeader": {
         const { leader } = reason

@@ -126,15 +126,26 @@ export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(Refu
 )
 
 /**
- * The response to a failed command: 504 if it may have taken effect, otherwise 503.
+ * The response to a failed call: 504 if it may have taken effect, 400 if its payload is invalid, otherwise 503.
  *
  * @category errors
  * @since 0.1.0
  */
-export const failureOf = (error: RaftError): typeof Unavailable.Type | typeof OutcomeUnknown.Type =>
-  error.outcome === "unknown"
-    ? { error: "OutcomeUnknown", message: error.message, outcome: "unknown" }
+export const failureOf = (
+  error: RaftError
+): typeof BadRequest.Type | typeof Unavailable.Type | typeof OutcomeUnknown.Type => {
+  const { message, outcome, reason } = error
+  if (outcome === "unknown") return outcomeUnknown(error)
+  return reason._tag === "InvalidCommand" || reason._tag === "InvalidQuery"
+    ? { error: "BadRequest", message, in: "body" }
     : unavailable(error)
+}
+
+export const outcomeUnknown = ({ message }: RaftError): typeof OutcomeUnknown.Type => ({
+  error: "OutcomeUnknown",
+  message,
+  outcome: "unknown"
+})
 
 /** The response to a failed read. */
 export const unavailable = ({ message, reason }: RaftError): typeof Unavailable.Type => ({

@@ -1,0 +1,39 @@
+/** Mistakes that the compiler finds, but Node does not: it runs TypeScript without checking the types. */
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import { Total } from "./support/Total.ts"
+
+const place = { nodeId: "n1", members: { n1: "127.0.0.1:7001" } }
+
+it.effect.each([
+  [{ directory: "data", htpp: "127.0.0.1:7101" }, /^htpp: unknown option; expected one of: .*http/],
+  [{ dir: "data" }, /^dir: unknown option/],
+  [{}, /^directory: expected the path/]
+] as const)("a node refuses the options %j", ([options, message]) =>
+  Effect.gen(function* () {
+    const error = yield* Effect.flip(Layer.build(NodeRaft.layer(Total, { ...place, ...options } as never)))
+    assert.match(error.message, message)
+  })
+)
+
+it.each([
+  [{ paylod: {} }, /"Add" has an unknown field "paylod"; expected one of: payload/],
+  [{ error: [Schema.String] }, /"Add": error must be one Schema/]
+])("a command with %j is refused", (fields, message) => {
+  const commands = { Add: { ...fields, apply: (state: number) => ({ state }) } }
+  const define = StateMachine.Service<Total>()
+  assert.throws(() => define("test/Total", { state: Schema.Int, initial: 0, commands } as never), message)
+})
+
+it.effect("an invalid payload is named with its command and field, and is a bad request", () =>
+  Effect.gen(function* () {
+    const error = yield* Effect.flip(Total.use((total) => total.Add({ by: 1.5 })))
+    assert.match(error.message, /Add: Expected an integer.* at \["by"\]/)
+    assert.strictEqual(NodeHttp.failureOf(error).error, "BadRequest")
+  }).pipe(Effect.provide(Total.layerMemory))
+)
