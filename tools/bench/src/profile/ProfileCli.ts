@@ -1,5 +1,5 @@
 /**
- * `pnpm profile`: three servers under load with Node's profiler on, and where the time of
+ * `pnpm run profile`: three servers under load with Node's profiler on, and where the time of
  * leader, follower and client went, in microseconds per operation.
  */
 import * as Command from "effect/cli/Command"

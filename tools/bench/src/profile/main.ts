@@ -1,5 +1,5 @@
 /**
- * Where the CPU time of an operation goes: `pnpm profile --help`.
+ * Where the CPU time of an operation goes: `pnpm run profile --help`.
  */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
