@@ -3,6 +3,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
+import * as UndefinedOr from "effect/UndefinedOr"
+import * as Base64 from "effect/encoding/Base64"
 import * as KeyValueStore from "effect/persistence/KeyValueStore"
 import { Kv } from "./Kv.ts"
 import type { KvError } from "./KvError.ts"
@@ -11,7 +13,8 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 /**
- * The keys with a prefix, which is not part of the keys that the program sees. Texts are stored in UTF-8. `modify` is atomic; its function is called
+ * The keys with a prefix, which is not part of the keys that the program sees. Texts are stored in UTF-8, and bytes after
+ * a byte 255, so that `get` can return them in base64, as Effect's stores do. `modify` is atomic; its function is called
  * again if another process has changed the value meanwhile.
  *
  * @category layers
@@ -55,12 +58,10 @@ const make = (kv: Kv["Service"], prefix: string): KeyValueStore.KeyValueStore =>
   const clearPrefix = (before: string) => Effect.asVoid(kv.deleteAll({ prefix: prefix + before }))
 
   return KeyValueStore.make({
-    get: (key) => Effect.map(read(key), toText).pipe(failing("get", key)),
-    getUint8Array: (key) => read(key).pipe(failing("getUint8Array", key)),
-    set: (key, value) =>
-      kv
-        .put(prefix + key, typeof value === "string" ? encoder.encode(value) : value)
-        .pipe(Effect.asVoid, failing("set", key)),
+    get: (key) => Effect.map(read(key), UndefinedOr.map(toText)).pipe(failing("get", key)),
+    getUint8Array: (key) =>
+      Effect.map(read(key), UndefinedOr.map(toBytes)).pipe(failing("getUint8Array", key)),
+    set: (key, value) => kv.put(prefix + key, toStored(value)).pipe(Effect.asVoid, failing("set", key)),
     remove: (key) => kv.delete(prefix + key).pipe(Effect.asVoid, failing("remove", key)),
     clear: clearPrefix("").pipe(failing("clear")),
     clearPrefix: (before) => clearPrefix(before).pipe(failing("clearPrefix", before)),
@@ -74,13 +75,30 @@ const make = (kv: Kv["Service"], prefix: string): KeyValueStore.KeyValueStore =>
       failing("keys")
     ),
     modify: (key, f) =>
-      modify(key, (value) => encoder.encode(f(decoder.decode(value)))).pipe(
-        Effect.map(toText),
+      modify(key, (value) => toStored(f(toText(value)))).pipe(
+        Effect.map(UndefinedOr.map(toText)),
         failing("modify", key)
       ),
-    modifyUint8Array: (key, f) => modify(key, f).pipe(failing("modifyUint8Array", key))
+    modifyUint8Array: (key, f) =>
+      modify(key, (value) => toStored(f(toBytes(value)))).pipe(
+        Effect.map(UndefinedOr.map(toBytes)),
+        failing("modifyUint8Array", key)
+      )
   })
 }
 
-const toText = (value: Uint8Array | undefined): string | undefined =>
-  value === undefined ? undefined : decoder.decode(value)
+/** No text in UTF-8 has this byte. */
+const bytesMarker = 255
+
+const toStored = (value: string | Uint8Array): Uint8Array => {
+  if (typeof value === "string") return encoder.encode(value)
+  const stored = new Uint8Array(1 + value.byteLength)
+  stored[0] = bytesMarker
+  stored.set(value, 1)
+  return stored
+}
+
+const toBytes = (stored: Uint8Array): Uint8Array => (stored[0] === bytesMarker ? stored.subarray(1) : stored)
+
+const toText = (stored: Uint8Array): string =>
+  stored[0] === bytesMarker ? Base64.encode(toBytes(stored)) : decoder.decode(stored)

@@ -3,7 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import { KeyValueStore, type KeyValueStoreError } from "effect/persistence/KeyValueStore"
+import { KeyValueStore, type KeyValueStoreError, layerMemory } from "effect/persistence/KeyValueStore"
 import { getText, Kv, putText } from "../src/Kv.ts"
 import * as KvKeyValueStore from "../src/KeyValueStore.ts"
 
@@ -32,6 +32,22 @@ describe("the key-value store of Effect", () => {
         assert.deepStrictEqual([yield* store.size, (yield* getText("other"))._tag], [0, "Some"])
       })
     )
+  )
+
+  it.effect.each([
+    ["Effect's store in memory", layerMemory],
+    ["this store", Layer.provide(KvKeyValueStore.layer({ prefix: "" }), Kv.layerMemory)]
+  ] as const)("%s returns bytes as base64, and a text as UTF-8", ([_, layer]) =>
+    Effect.gen(function* () {
+      const store = yield* KeyValueStore
+      yield* store.set("bytes", Uint8Array.of(97))
+      yield* store.set("text", "a")
+      assert.deepStrictEqual([yield* store.get("bytes"), yield* store.get("text")], ["YQ==", "a"])
+      assert.deepStrictEqual(yield* store.getUint8Array("text"), Uint8Array.of(97))
+      yield* store.modifyUint8Array("text", (bytes) => Uint8Array.of(255, ...bytes))
+      assert.strictEqual(yield* store.get("text"), "/2E=")
+      assert.strictEqual(yield* store.modify("bytes", (text) => `${text}!`), "YQ==!")
+    }).pipe(Effect.provide(layer))
   )
 
   it.effect("changes a value again if another process has written it meanwhile", () =>
