@@ -21,13 +21,18 @@
  *
  * @since 0.1.0
  */
+import { RaftError } from "@effect-raft/core/RaftError"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as RcMap from "effect/RcMap"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
+import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "./ClusterMachine.ts"
+import { runKey } from "./internal/machine/Message.ts"
+import { MessageTooLarge } from "./internal/machine/MessageError.ts"
 import { limited, toMillis } from "./internal/persistence/Calls.ts"
 import * as QueueClaims from "./internal/persistence/QueueClaims.ts"
 import type { Outcome } from "./internal/persistence/QueueRecords.ts"
@@ -44,18 +49,20 @@ const make = Effect.gen(function* () {
 
   return PersistedQueue.PersistedQueueStore.of({
     offer: ({ deduplicate, delay, element, id, isCustomId, name }) =>
-      Effect.suspend(() =>
-        limited(
-          machine.OfferElement({
-            queue: name,
-            id,
-            element: JSON.stringify(element) ?? "null",
-            isCustomId,
-            delayMillis: delay === undefined ? 0 : toMillis(delay),
-            untilExecuted: deduplicate === "untilExecuted"
-          })
-        )
-      ).pipe(Effect.mapError(failed(`Cannot add an element to the queue "${name}"`))),
+      Effect.flatMap(isJobQueue(name) ? jobId(machine, id) : Effect.succeed(id), (id) =>
+        machine.OfferElement({
+          queue: name,
+          id,
+          element: JSON.stringify(element) ?? "null",
+          isCustomId,
+          delayMillis: delay === undefined ? 0 : toMillis(delay),
+          untilExecuted: deduplicate === "untilExecuted"
+        })
+      ).pipe(
+        limited,
+        Effect.tapError((error) => (isJobQueue(name) ? dieIfTooLarge(error) : Effect.void)),
+        Effect.mapError(failed(`Cannot add an element to the queue "${name}"`))
+      ),
 
     take: ({ maxAttempts, name, retryDelay }) =>
       Effect.uninterruptibleMask((restore) =>
@@ -96,6 +103,27 @@ export const layer: Layer.Layer<PersistedQueue.PersistedQueueStore, never, Clust
   PersistedQueue.PersistedQueueStore,
   make
 )
+
+const isJobQueue = (name: string): boolean => name.startsWith("DurableQueue/")
+
+/**
+ * `DurableQueue` derives the id of a job from the workflow's execution id. A workflow that runs again after `keepFinished` has
+ * the same one, and would wait for ever for a job that counts as done. The id of its request differs from run to run.
+ */
+const jobId = Effect.fnUntraced(function* (machine: ClusterMachine["Service"], id: string) {
+  const instance = yield* Effect.serviceOption(WorkflowInstance)
+  if (Option.isNone(instance)) return id
+  const { executionId, workflow } = instance.value
+  const run = yield* machine.RequestWithKey({ primaryKey: runKey(`Workflow/${workflow._tag}`, executionId) })
+  return run === null ? id : `${id}/${run}`
+})
+
+/** `DurableQueue` repeats an offer after every error, for ever. A defect ends the workflow. */
+const dieIfTooLarge = (error: unknown): Effect.Effect<void> => {
+  if (!(error instanceof RaftError) || error.reason._tag !== "CommandTooLarge") return Effect.void
+  const { bytes, maxBytes } = error.reason
+  return Effect.die(new MessageTooLarge({ kind: "request", bytes, maxBytes }))
+}
 
 type TakeOptions = Parameters<PersistedQueue.PersistedQueueStore["Service"]["take"]>[0]
 

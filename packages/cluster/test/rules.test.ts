@@ -322,11 +322,13 @@ describe("a running workflow", () => {
     const { save } = make()
     const full = { ...limits, maxBytes: 700 }
     const workflow = (tag: string) => request(address("1", "Workflow/Trip"), tag)
-    assert.isUndefined(save(workflow("run"), null, full))
-    assert.isUndefined(save(workflow("activity"), null, full))
-    assert.instanceOf(save(workflow("run"), null, full), MessagesFull)
+    assert.isUndefined(save(workflow("run"), "Workflow/Trip/1/run/", full))
+    for (let i = 0; i < 10; i++) assert.isUndefined(save(workflow("activity"), null, full))
+    for (const entityType of ["Workflow/-/DurableClock", "ClusterCron/report"])
+      assert.isUndefined(save(request(address("1", entityType), "run"), null, full))
+    for (const tag of ["run", "deferred"])
+      assert.instanceOf(save(request(address("2", "Workflow/Trip"), tag), null, full), MessagesFull)
     assert.instanceOf(save(request(), null, full), MessagesFull)
-    assert.instanceOf(save(workflow("activity"), null, full), MessagesFull)
   })
 
   it("can still send requests to entities when new workflows are refused", () => {
@@ -335,8 +337,6 @@ describe("a running workflow", () => {
     const workflow = () => request(address("1", "Workflow/Trip"), "run")
     while (save(workflow(), null, full) === undefined);
     assert.isUndefined(save(request(), null, full))
-    while (save(request(), null, full) === undefined);
-    assert.isUndefined(save(request(address("1", "Workflow/Trip"), "activity"), null, full))
   })
 })
 

@@ -85,6 +85,13 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
         assert.deepStrictEqual(yield* read(storages), [a])
       }))
 
+    test("a read for an address ignores the same entity in another shard", (storages) =>
+      Effect.gen(function* () {
+        const first = yield* save(storages)
+        yield* save(storages, request({ ...address(), shardId: address("b").shardId }))
+        assert.deepStrictEqual(yield* read(storages, { addresses: [entityAddress("a")] }), [first])
+      }))
+
     test("a delayed request is read when it is due", (storages) =>
       Effect.gen(function* () {
         const delayed = yield* save(storages, request(), { deliverAt: now + 10 })

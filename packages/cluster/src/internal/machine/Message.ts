@@ -78,6 +78,9 @@ export type Request = typeof Request.Type
 
 export type Message = Request | Signal
 
+/** The primary key that Effect gives the request which runs a workflow. */
+export const runKey = (entityType: string, executionId: string): string => `${entityType}/${executionId}/run/`
+
 /** A request whose run has reached its end, and will not continue. */
 export const isSettled = ({ endedMillis, replies }: Request): boolean =>
   endedMillis !== null && replies.at(-1)?.isSuspended !== true

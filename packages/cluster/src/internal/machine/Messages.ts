@@ -17,6 +17,7 @@ import {
   type NewSignal,
   type Reply,
   type Request,
+  runKey,
   type Signal,
   sizeOf
 } from "./Message.ts"
@@ -24,7 +25,7 @@ import { AlreadyAnswered, IdTaken, MessagesFull, type ReplyRefused, ShardLost } 
 import type { ShardLocks } from "./ShardLocks.ts"
 
 export interface Limits {
-  /** Above this size new workflows are refused. Other requests may take more, see `shareOf`. */
+  /** Above this size new workflows are refused. Other requests may take more: see `shareOf` and `continuesWork`. */
   readonly maxBytes: number
   /** How long finished workflows and runs of cron jobs are kept. */
   readonly keepFinishedMillis: number
@@ -34,7 +35,7 @@ export interface Limits {
 export interface Wanted {
   readonly runner: string | null
   readonly shards: ReadonlyArray<string>
-  /** Only messages for these entities; `null` for all. */
+  /** Only messages for these, by their {@link addressKey}; `null` for all. */
   readonly entities: ReadonlyArray<string> | null
   readonly nowMillis: number
   /** The positions that it has read already. */
@@ -124,11 +125,22 @@ export class Messages {
       }
     const { bytes } = this
     const { maxBytes } = limits
-    if (bytes >= shareOf(request) * maxBytes) return new MessagesFull({ bytes, maxBytes })
+    if (bytes >= shareOf(request) * maxBytes && !this.continuesWork(request))
+      return new MessagesFull({ bytes, maxBytes })
     const { index } = meta
     const open = { arrival: index, position: index, replies: [], signals: [], endedMillis: null }
     this.restore({ _tag: "Request", ...request, ...open })
     return undefined
+  }
+
+  /**
+   * Whether accepted work cannot end or go on without this request: a step, result or child of a running workflow, a timer, or the
+   * next run of a cron job. These are never refused, because only work that ends can be deleted.
+   */
+  private continuesWork({ entityId, entityType, parent }: NewRequest): boolean {
+    if (entityType === clockType || entityType.startsWith("ClusterCron/")) return true
+    const runs = [runKey(entityType, entityId), parent].map((key) => this.withKey(key))
+    return runs.some((run) => run !== undefined && isWorkflowRun(run) && !isSettled(run))
   }
 
   /** Acknowledges a chunk, or interrupts a request. */
@@ -283,7 +295,7 @@ export class Messages {
     // Not `for of`, which would end the generator.
     for (let next = queue.next(); next.done !== true; next = queue.next()) {
       const request = this.requests.get(next.value)!
-      if (isWanted?.has(entityKey(request)) === false) continue
+      if (isWanted?.has(addressKey(request.shard, request)) === false) continue
       if (!isReady(request)) continue
       const messages = [request, ...request.signals].filter(({ position }) => !isKnown.has(position))
       if (messages.length > 0) return messages
@@ -336,19 +348,17 @@ export class Messages {
 export const entityKey = ({ entityId, entityType }: Pick<Request, "entityId" | "entityType">): string =>
   `${entityType}\0${entityId}`
 
+/** Names an entity in a shard. After a change of the number of shards, an entity has messages in two. */
+export const addressKey = (shard: string, entity: Parameters<typeof entityKey>[0]): string =>
+  `${shard}\0${entityKey(entity)}`
+
 const clockType = "Workflow/-/DurableClock"
 
 const isWorkflowRun = ({ entityType, tag }: NewRequest): boolean =>
   entityType.startsWith("Workflow/") && entityType !== clockType && tag === "run"
 
-/**
- * How much of `maxBytes` may be taken when this request is saved. New workflows are refused first. Then requests to other entities,
- * which running workflows may need. Last what workflows cannot continue without: their steps, timers, results and children.
- */
-const shareOf = (request: NewRequest): number => {
-  if (!request.entityType.startsWith("Workflow/")) return 1.125
-  return isWorkflowRun(request) && request.parent === null ? 1 : 1.25
-}
+/** How much of `maxBytes` may be taken when this request is saved. Running workflows may need requests to entities. */
+const shareOf = (request: NewRequest): number => (isWorkflowRun(request) ? 1 : 1.125)
 
 /** Whether a finished request is deleted after a time. Users cannot do that for workflows, because of their replays. */
 const expires = (request: Request): boolean =>

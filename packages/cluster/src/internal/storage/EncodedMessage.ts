@@ -6,7 +6,15 @@ import type * as EffectReply from "effect/cluster/Reply"
 import * as ShardId from "effect/cluster/ShardId"
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
-import type { Message, NewReply, NewRequest, NewSignal, Reply, Request } from "../machine/Message.ts"
+import {
+  type Message,
+  type NewReply,
+  type NewRequest,
+  type NewSignal,
+  type Reply,
+  type Request,
+  runKey
+} from "../machine/Message.ts"
 
 type SignalEnvelope = Envelope.AckChunkEncoded | Envelope.InterruptEncoded
 
@@ -43,7 +51,7 @@ const parentOf = (
   const key = "~effect/cluster/ClusterWorkflowEngine/payloadParentKey"
   const parent = tag === "parent" ? payload : Predicate.hasProperty(payload, key) ? payload[key] : undefined
   return Predicate.hasProperty(parent, "workflowName") && Predicate.hasProperty(parent, "executionId")
-    ? `Workflow/${String(parent.workflowName)}/${String(parent.executionId)}/run/`
+    ? runKey(`Workflow/${String(parent.workflowName)}`, String(parent.executionId))
     : null
 }
 

@@ -14,8 +14,10 @@ import { RaftError } from "@effect-raft/core/RaftError"
 import * as ByteSize from "effect/ByteSize"
 import * as Cause from "effect/Cause"
 import { MalformedMessage, type PersistenceError } from "effect/cluster/ClusterError"
+import type * as Envelope from "effect/cluster/Envelope"
 import * as MessageStorage from "effect/cluster/MessageStorage"
 import * as Reply from "effect/cluster/Reply"
+import * as ShardId from "effect/cluster/ShardId"
 import * as Snowflake from "effect/cluster/Snowflake"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -27,7 +29,7 @@ import * as Schema from "effect/Schema"
 import { ClusterMachine } from "../../ClusterMachine.ts"
 import type { Message, NewReply } from "../machine/Message.ts"
 import { MessageTooLarge, ShardLost } from "../machine/MessageError.ts"
-import { entityKey } from "../machine/Messages.ts"
+import { addressKey, entityKey } from "../machine/Messages.ts"
 import { call, partsOf, toMillis } from "../persistence/Calls.ts"
 import * as EncodedMessage from "./EncodedMessage.ts"
 import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
@@ -36,8 +38,8 @@ import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
 export interface Options {
   /**
    * How much memory the messages may take on each node. Above it, new workflows fail with a `PersistenceError` whose cause is
-   * {@link MessagesFull}. Requests to other entities may take an eighth more, and the steps of running workflows a quarter, so that
-   * they end. Default: 256 MiB. Use the same value in all processes, because the one that sends a request decides.
+   * {@link MessagesFull}. Requests to other entities may take an eighth more. Running workflows and cron jobs are never refused,
+   * so leave room for their remaining steps. Default: 256 MiB. Use the same value in all processes, because the one that sends a request decides.
    */
   readonly maxBytes?: ByteSize.Input | undefined
   /**
@@ -119,8 +121,17 @@ export const makeEncoded = Effect.fnUntraced(function* ({
         yield* call(cluster.SaveSignal({ signal: EncodedMessage.toSignal(envelope) }))
         return MessageStorage.SaveResultEncoded.Success()
       }
-      const request = { ...EncodedMessage.toRequest(envelope, primaryKey, deliverAt), sender: runner.id }
-      const known = yield* call(cluster.SaveRequest({ request, ...limits }))
+      const save = (payload: unknown) => {
+        const request = EncodedMessage.toRequest({ ...envelope, payload }, primaryKey, deliverAt)
+        return call(cluster.SaveRequest({ request: { ...request, sender: runner.id }, ...limits }))
+      }
+      const known = yield* Effect.catch(save(envelope.payload), (error) => {
+        const tooLarge = sizeErrorOf("reply", error)
+        // A workflow waits for this result, so it gets the defect instead.
+        return tooLarge !== undefined && isDeferredResult(envelope)
+          ? save({ ...(envelope.payload as object), exit: exitOf(tooLarge) })
+          : Effect.fail(error)
+      })
       if (known === null) return MessageStorage.SaveResultEncoded.Success()
       return MessageStorage.SaveResultEncoded.Duplicate({
         originalId: Snowflake.Snowflake(known.id),
@@ -170,11 +181,11 @@ export const makeEncoded = Effect.fnUntraced(function* ({
 
     unprocessedMessages: Effect.fnUntraced(function* (shards, nowMillis, options) {
       const limit = options?.limit ?? Number.MAX_SAFE_INTEGER
-      const addresses = options?.addresses
+      const addresses = options?.addresses?.map((one) => addressKey(ShardId.toString(one.shardId), one))
       const known = runner.positionsRead(nowMillis)
       const found: Array<Message> = []
       const read = { runner: runner.process, shards, nowMillis }
-      for (const entities of addresses ? partsOf(addresses.map(entityKey), ({ length }) => length) : [null])
+      for (const entities of addresses ? partsOf(addresses, ({ length }) => length) : [null])
         for (let hasMore = true; hasMore && found.length < limit;) {
           const answer = yield* call(
             cluster.Unprocessed({
@@ -235,9 +246,17 @@ const sizeErrorOf = (
   return new MessageTooLarge({ kind, bytes, maxBytes })
 }
 
+/** Whether the request completes a `DurableDeferred`, for example with the result of a job. */
+const isDeferredResult = ({ address, tag }: Envelope.PartialRequestEncoded): boolean =>
+  tag === "deferred" && address.entityType.startsWith("Workflow/")
+
+const exitOf = (error: MessageTooLarge) => ({
+  _tag: "Failure",
+  cause: [{ _tag: "Die", defect: Schema.encodeSync(Schema.Defect())(error) }]
+})
+
 const asDefect = (error: MessageTooLarge) => {
-  const defect = Schema.encodeSync(Schema.Defect())(error)
-  const body = JSON.stringify({ _tag: "Failure", cause: [{ _tag: "Die", defect }] })
+  const body = JSON.stringify(exitOf(error))
   return (reply: NewReply): NewReply => ({ ...reply, body, isSuspended: false })
 }
 
