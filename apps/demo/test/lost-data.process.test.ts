@@ -165,6 +165,11 @@ describe("a node", () => {
         yield* start(victim)
         yield* putMany(asked, "two")
         yield* until(hasItself(victim, "two-5"))
+        // A follower may apply entries before it has acknowledged them. Without the third node, a write needs that.
+        const third = running.get(places.find(({ id }) => id !== leader && id !== victim.id)!.id)!
+        third.kill("SIGSTOP")
+        yield* Http.put(places.find(({ id }) => id === leader)!.url, "acknowledged", "")
+        third.kill("SIGCONT")
 
         const restartWith = (leave: () => void) =>
           Effect.gen(function* () {

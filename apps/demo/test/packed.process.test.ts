@@ -50,7 +50,7 @@ const brokenLinks = (modules: string) =>
 const runnerPort = 21
 
 const typeCheck = [
-  ...[NodePath.join(root, "node_modules/.bin/tsc"), "--noEmit --strict --skipLibCheck false"],
+  ...[NodePath.join(root, "node_modules/.bin/tsc"), "--noEmit --declaration --strict --skipLibCheck false"],
   ...["--target es2024 --types node --allowImportingTsExtensions *.ts"]
 ].join(" ")
 

@@ -16,6 +16,8 @@ import { NodeId } from "./internal/model/NodeId.ts"
 import { SessionId, show } from "./internal/model/SessionId.ts"
 import { Term } from "./internal/model/Term.ts"
 
+export { CommandFailed } from "./internal/model/Machine.ts"
+
 /**
  * This node is not the leader, or is transferring its leadership. The call had no effect.
  *

@@ -28,10 +28,14 @@ import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
 export type { Channel } from "./internal/machine/Channel.ts"
 export type {
   ApplyResult,
+  CommandMethods,
   CommandOptions,
+  CommandUnion,
   Consistency,
   Cursor,
+  QueryMethods,
   QueryOptions,
+  StreamMethods,
   StreamOptions,
   Structure,
   StructureRestoration
@@ -203,11 +207,11 @@ export const Service =
     Self,
     Name,
     D.StateOf<S>,
-    D.CommandOf<CO, CP>,
+    D.CommandUnion<CO, CP>,
     D.CommandMethods<CO, CP, CA, CE> &
       D.QueryMethods<QO, QP, QA, QE> &
       D.StreamMethods<SO, SP, SA> &
-      (S extends D.PlainSchema ? StateMethods<D.StateOf<S>, D.CommandOf<CO, CP>> : unknown)
+      (S extends D.PlainSchema ? StateMethods<D.StateOf<S>, D.CommandUnion<CO, CP>> : unknown)
   > =>
     // The code below works with schemas and does not know their types.
     MachineLayers.make(name, definition as unknown as AnyDefinition) as never

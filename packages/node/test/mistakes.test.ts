@@ -27,7 +27,10 @@ it.each([
 ])("a command with %j is refused", (fields, message) => {
   const commands = { Add: { ...fields, apply: (state: number) => ({ state }) } }
   const define = StateMachine.Service<Total>()
-  assert.throws(() => define("test/Total", { state: Schema.Int, initial: 0, commands } as never), message)
+  assert.throws(
+    () => define("test/Total", { state: Schema.Int, initial: 0, commands: commands as never }),
+    message
+  )
 })
 
 it.effect("an invalid payload is named with its command and field, and is a bad request", () =>

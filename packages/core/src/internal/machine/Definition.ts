@@ -176,8 +176,13 @@ export type Openers<State, P, A, Out> = {
 
 type CodecsAt<P, A, K> = NoInfer<MethodCodecs<Payload<At<P, K>>, Success<At<A, K>>>>
 
-/** A command as a value. */
-export type CommandOf<Out, P> = {
+/**
+ * The commands of a definition as values. The compiler infers it; write `CommandOf<typeof Machine>`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type CommandUnion<Out, P> = {
   readonly [K in keyof Out]: Simplify<{ readonly _tag: K } & Payload<At<P, K>>>
 }[keyof Out]
 
@@ -282,13 +287,33 @@ type StreamMethod<P, A> = (payload: () => Input<P>, options?: StreamOptions<A>) 
 
 // The names come from the handlers: a method that has nothing but a handler is missing in the records of schemas.
 
+/**
+ * The methods for the commands of a definition. The compiler infers it, and names it in declaration files.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type CommandMethods<Out, P, A, E> = {
   readonly [K in keyof Out]: Method<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>, CommandOptions>
 }
+
+/**
+ * The same for its queries.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type QueryMethods<Out, P, A, E> = {
   readonly [K in keyof Out]: Method<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>, QueryOptions> &
     Followed<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>>
 }
+
+/**
+ * The same for its streams.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type StreamMethods<Out, P, A> = {
   readonly [K in keyof Out]: StreamMethod<At<P, K>, Success<At<A, K>>>
 }

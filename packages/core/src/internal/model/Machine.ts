@@ -234,6 +234,9 @@ export interface Machine<Command, Reply, View> {
 /**
  * The command was committed, but the state machine threw on it, and its state is unchanged. With `isApplied` the
  * command took effect, but its reply does not match the schema, or was too large to be kept for a retry.
+ *
+ * @category errors
+ * @since 0.1.0
  */
 export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandFailed", {
   index: LogIndex,
