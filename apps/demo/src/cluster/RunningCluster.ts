@@ -24,11 +24,7 @@ export interface UpOptions {
 }
 
 /** Runs until it is interrupted; fails when all nodes have ended. */
-export const run = (options: UpOptions) =>
-  Effect.andThen(
-    introduce(options.plan),
-    LiveLines.use((lines) => supervise(options, lines))
-  )
+export const run = (options: UpOptions) => LiveLines.use((lines) => supervise(options, lines))
 
 const supervise = Effect.fnUntraced(function* (
   { plan, restart, flags }: UpOptions,
@@ -47,6 +43,8 @@ const supervise = Effect.fnUntraced(function* (
     : begun
   const faults = FaultActions.make(cluster)
   yield* FaultServer.start(cluster, faults)
+  // Not before the dashboard answers at the URL in it.
+  yield* introduce(plan)
   yield* Effect.addFinalizer(() => Console.log("stopping"))
   for (const member of cluster.members) yield* member.start
   if (restart) {
