@@ -24,13 +24,10 @@ it.effect.each([
 it.each([
   [{ paylod: {} }, /"Add" has an unknown field "paylod"; expected one of: payload/],
   [{ error: [Schema.String] }, /"Add": error must be one Schema/]
-])("a command with %j is refused", (fields, message) => {
+])("a command with %j is refused", (fields: object, message) => {
   const commands = { Add: { ...fields, apply: (state: number) => ({ state }) } }
   const define = StateMachine.Service<Total>()
-  assert.throws(
-    () => define("test/Total", { state: Schema.Int, initial: 0, commands: commands as never }),
-    message
-  )
+  assert.throws(() => define("test/Total", { state: Schema.Int, initial: 0, commands }), message)
 })
 
 it.effect("an invalid payload is named with its command and field, and is a bad request", () =>
