@@ -134,7 +134,7 @@ export class Messages {
   }
 
   /**
-   * Whether accepted work cannot end or go on without this request: a step, result or child of a running workflow, a timer, or the
+   * Whether accepted work cannot end or continue without this request: a step, result or child of a running workflow, a timer, or the
    * next run of a cron job. These are never refused, because only work that ends can be deleted.
    */
   private continuesWork({ entityId, entityType, parent }: NewRequest): boolean {
