@@ -16,6 +16,7 @@ import { NewReply, NewRequest, NewSignal, Reply, Request, Signal } from "./inter
 import { IdTaken, MessagesFull, ReplyRefused } from "./internal/machine/MessageError.ts"
 import { AddressTaken, processOf, Sender } from "./internal/machine/Runners.ts"
 import * as Persistence from "./internal/persistence/PersistenceCommands.ts"
+import * as Workflows from "./internal/workflows/WorkflowCommands.ts"
 
 const Strings = Schema.Array(Schema.String)
 
@@ -126,6 +127,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
       apply: (state, { request, ...limits }, meta) => {
         const known = state.messages.save(request, limits, meta)
         if (known instanceof MessagesFull || known instanceof IdTaken) return { error: known }
+        state.maxBytes = limits.maxBytes
         return reply(
           state,
           known === undefined ? null : { id: known.id, reply: known.replies.at(-1) ?? null }
@@ -172,7 +174,8 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
       apply: (state, { beforeMillis, entityType, limit }) =>
         reply(state, state.messages.deleteFinished(entityType, beforeMillis, limit))
     },
-    ...Persistence.commands
+    ...Persistence.commands,
+    ...Workflows.commands
   },
   queries: {
     Runners: {
@@ -235,6 +238,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
       read: (state, { afterMillis, runner }) =>
         state.messages.nextDelivery(state.locks.heldBy(runner), afterMillis)
     },
-    ...Persistence.queries
+    ...Persistence.queries,
+    ...Workflows.queries
   }
 }) {}

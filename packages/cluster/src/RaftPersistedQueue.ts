@@ -31,7 +31,7 @@ import * as RcMap from "effect/RcMap"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import { runKey } from "./internal/machine/Message.ts"
+import { jobId, runKey } from "./internal/machine/Message.ts"
 import { MessageTooLarge } from "./internal/machine/MessageError.ts"
 import { limited, toMillis } from "./internal/persistence/Calls.ts"
 import * as QueueClaims from "./internal/persistence/QueueClaims.ts"
@@ -49,7 +49,7 @@ const make = Effect.gen(function* () {
 
   return PersistedQueue.PersistedQueueStore.of({
     offer: ({ deduplicate, delay, element, id, isCustomId, name }) =>
-      Effect.flatMap(isJobQueue(name) ? jobId(machine, id) : Effect.succeed(id), (id) =>
+      Effect.flatMap(isJobQueue(name) ? idOfJob(machine, id) : Effect.succeed(id), (id) =>
         machine.OfferElement({
           queue: name,
           id,
@@ -110,12 +110,12 @@ const isJobQueue = (name: string): boolean => name.startsWith("DurableQueue/")
  * `DurableQueue` derives the id of a job from the workflow's execution id. A workflow that runs again after `keepFinished` has
  * the same one, and would wait for ever for a job that counts as done. The id of its request differs from run to run.
  */
-const jobId = Effect.fnUntraced(function* (machine: ClusterMachine["Service"], id: string) {
+const idOfJob = Effect.fnUntraced(function* (machine: ClusterMachine["Service"], id: string) {
   const instance = yield* Effect.serviceOption(WorkflowInstance)
   if (Option.isNone(instance)) return id
   const { executionId, workflow } = instance.value
   const run = yield* machine.RequestWithKey({ primaryKey: runKey(`Workflow/${workflow._tag}`, executionId) })
-  return run === null ? id : `${id}/${run}`
+  return run === null ? id : jobId(id, run)
 })
 
 /** `DurableQueue` repeats an offer after every error, for ever. A defect ends the workflow. */

@@ -18,6 +18,21 @@ const sent = {
 const limits = { maxBytes: 1_000_000_000, keepFinishedMillis: 1_000_000_000 }
 const final = { sequence: null, body: '{"_tag":"Success","value":5}', isSuspended: false }
 
+/** The run of a workflow, whose execution id is also the id of the request. */
+const run = (id: string) => ({
+  _tag: "SaveRequest" as const,
+  request: {
+    ...sent,
+    id,
+    entityType: "Workflow/Trip",
+    entityId: id,
+    tag: "run",
+    primaryKey: `Workflow/Trip/${id}/run/`
+  },
+  ...limits
+})
+const failure = { ...final, body: '{"_tag":"Failure","cause":[{"_tag":"Die","defect":"no seat"}]}' }
+
 export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachine>> = [
   { _tag: "RegisterRunner", address: first, runner: '{"weight":1}', isHealthy: true, ttlMillis },
   {
@@ -106,7 +121,16 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
     openMillis: 1000
   },
   { _tag: "AdmitCall", key: "bank" },
-  { _tag: "RenewProbe", key: "bank", generation: 38 }
+  { _tag: "RenewProbe", key: "bank", generation: 38 },
+  ...["401", "402", "403"].map(run),
+  {
+    _tag: "SaveReplies",
+    replies: ["401", "402"].map((requestId) => ({ requestId, id: `1${requestId}`, ...failure })),
+    runner: first
+  },
+  { _tag: "RetryWorkflow", id: "401", fromStart: false },
+  { _tag: "InterruptWorkflow", id: "401" },
+  { _tag: "DeleteWorkflow", id: "403", force: true }
 ]
 
 export const queries = [
@@ -130,5 +154,19 @@ export const queries = [
   { _tag: "PersistedValues", store: "cache", keys: ["a", "b"], nowMillis: 100_000 },
   { _tag: "QueueRevision", queue: "mail" },
   { _tag: "FailedElements", queue: "mail" },
-  { _tag: "Circuit", key: "bank", nowMillis: 100_000 }
+  { _tag: "Circuit", key: "bank", nowMillis: 100_000 },
+  {
+    _tag: "ListWorkflows",
+    name: "Trip",
+    state: null,
+    fromMillis: 0,
+    untilMillis: null,
+    cursor: null,
+    limit: 1
+  },
+  { _tag: "CountWorkflows" },
+  { _tag: "ShowWorkflow", id: "402" },
+  { _tag: "ChildrenToRetry", id: "402", nowMillis: 100_000 },
+  { _tag: "RunnersWithShards" },
+  { _tag: "MessageUsage", nowMillis: 100_000 }
 ]

@@ -12,8 +12,10 @@ import { PersistenceRecord, PersistenceState } from "../persistence/PersistenceS
 import { Runner, Runners } from "./Runners.ts"
 import { ShardLock, ShardLocks } from "./ShardLocks.ts"
 
+const MessageLimit = Schema.TaggedStruct("MessageLimit", { maxBytes: Schema.Natural })
+
 /** A record of any part. */
-export const ClusterRecord = Schema.Union([Runner, ShardLock, Request, PersistenceRecord])
+export const ClusterRecord = Schema.Union([Runner, ShardLock, Request, PersistenceRecord, MessageLimit])
 export type ClusterRecord = typeof ClusterRecord.Type
 
 export class ClusterState {
@@ -21,6 +23,8 @@ export class ClusterState {
   readonly runners = new Runners(this.locks)
   readonly messages = new Messages(this.locks)
   readonly persistence = new PersistenceState()
+  /** The limit that came with the last request. It is only shown to operators. */
+  maxBytes: number | null = null
 
   /** The records of all parts, for a snapshot. Later commands do not change the list. */
   records(): ReadonlyArray<ClusterRecord> {
@@ -28,7 +32,8 @@ export class ClusterState {
       ...this.runners.records(),
       ...this.locks.records(),
       ...this.messages.records(),
-      ...this.persistence.records()
+      ...this.persistence.records(),
+      ...(this.maxBytes === null ? [] : [MessageLimit.make({ maxBytes: this.maxBytes })])
     ]
   }
 
@@ -40,6 +45,9 @@ export class ClusterState {
         return this.locks.restore(record)
       case "Request":
         return this.messages.restore(record)
+      case "MessageLimit":
+        this.maxBytes = record.maxBytes
+        return
       default:
         return this.persistence.restore(record)
     }

@@ -71,6 +71,9 @@ export const Request = Schema.TaggedStruct("Request", {
   position: Schema.Natural,
   replies: Schema.Array(Reply),
   signals: Schema.Array(Signal),
+  /** The log's times at `arrival` and at `position`. */
+  savedMillis: Schema.Finite,
+  openedMillis: Schema.Finite,
   /** The log's time of the final reply; `null` while the request is open. */
   endedMillis: Schema.NullOr(Schema.Finite)
 })
@@ -80,6 +83,15 @@ export type Message = Request | Signal
 
 /** The primary key that Effect gives the request which runs a workflow. */
 export const runKey = (entityType: string, executionId: string): string => `${entityType}/${executionId}/run/`
+
+/** The id under which a job of a `DurableQueue` is stored for the run with this request. */
+export const jobId = (id: string, runId: string): string => `${id}/${runId}`
+
+/** The entities that have the timers of workflows. */
+export const clockType = "Workflow/-/DurableClock"
+
+export const isWorkflowRun = ({ entityType, tag }: NewRequest): boolean =>
+  entityType.startsWith("Workflow/") && entityType !== clockType && tag === "run"
 
 /** A request whose run has reached its end, and will not continue. */
 export const isSettled = ({ endedMillis, replies }: Request): boolean =>

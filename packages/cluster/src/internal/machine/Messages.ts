@@ -7,10 +7,13 @@
  * others until they are deleted.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
+import { WorkflowIndex } from "../workflows/WorkflowIndex.ts"
 import { Index } from "./Index.ts"
 import { Mailboxes } from "./Mailboxes.ts"
 import {
+  clockType,
   isSettled,
+  isWorkflowRun,
   type Message,
   type NewReply,
   type NewRequest,
@@ -59,7 +62,8 @@ export class Messages {
   /** Finished workflows and runs of cron jobs. */
   private readonly expiring = new Set<string>()
   private readonly mailboxes = new Mailboxes()
-  private bytes = 0
+  readonly workflows = new WorkflowIndex()
+  bytes = 0
 
   constructor(locks: ShardLocks) {
     this.locks = locks
@@ -75,17 +79,19 @@ export class Messages {
     this.bytes += sizeOf(request)
     if (primaryKey !== null) this.byPrimaryKey.set(primaryKey, id)
     this.byEntity.add(entityKey(request), id)
+    this.workflows.add(request)
     if (endedMillis === null) return this.mailboxes.add(request)
     this.finishedByType.add(request.entityType, id)
     if (expires(request)) this.expiring.add(id)
   }
 
-  private remove(request: Request): void {
+  remove(request: Request): void {
     const { id, primaryKey } = request
     this.requests.delete(id)
     this.bytes -= sizeOf(request)
     if (primaryKey !== null) this.byPrimaryKey.delete(primaryKey)
     this.byEntity.delete(entityKey(request), id)
+    this.workflows.remove(request)
     this.mailboxes.remove(request)
     this.finishedByType.delete(request.entityType, id)
     this.expiring.delete(id)
@@ -127,10 +133,22 @@ export class Messages {
     const { maxBytes } = limits
     if (bytes >= shareOf(request) * maxBytes && !this.continuesWork(request))
       return new MessagesFull({ bytes, maxBytes })
-    const { index } = meta
-    const open = { arrival: index, position: index, replies: [], signals: [], endedMillis: null }
-    this.restore({ _tag: "Request", ...request, ...open })
+    this.open(request, meta)
     return undefined
+  }
+
+  /** Adds a request whose id and key are new, whatever the limits are. */
+  open(request: NewRequest, { index, timestampMillis }: ApplyMeta): void {
+    const times = { savedMillis: timestampMillis, openedMillis: timestampMillis, endedMillis: null }
+    this.restore({
+      _tag: "Request",
+      ...request,
+      arrival: index,
+      position: index,
+      replies: [],
+      signals: [],
+      ...times
+    })
   }
 
   /**
@@ -188,13 +206,17 @@ export class Messages {
   }
 
   /** Opens a request again, if its last reply is still the expected one; `null` for any. */
-  reset(id: string, expectedReplyId: string | null, { index }: ApplyMeta): void {
+  reset(
+    id: string,
+    expectedReplyId: string | null,
+    { index, timestampMillis: openedMillis }: ApplyMeta
+  ): void {
     const request = this.requests.get(id)
     if (request === undefined) return
     if (expectedReplyId !== null && request.replies.at(-1)?.id !== expectedReplyId) return
     // Signals that came after the final reply are for the next run.
     const signals = expectedReplyId === null ? [] : request.signals
-    this.move({ ...request, position: index, replies: [], signals, endedMillis: null })
+    this.move({ ...request, position: index, replies: [], signals, openedMillis, endedMillis: null })
   }
 
   deleteEntity(entityType: string, entityId: string): void {
@@ -227,7 +249,7 @@ export class Messages {
   }
 
   /** Deletes a finished workflow with its steps and timers, or a run of a cron job. */
-  private deleteRun(request: Request): void {
+  deleteRun(request: Request): void {
     if (!isWorkflowRun(request)) return this.remove(request)
     this.deleteEntity(request.entityType, request.entityId)
     this.deleteEntity(clockType, request.entityId)
@@ -351,11 +373,6 @@ export const entityKey = ({ entityId, entityType }: Pick<Request, "entityId" | "
 /** Names an entity in a shard. After a change of the number of shards, an entity has messages in two. */
 export const addressKey = (shard: string, entity: Parameters<typeof entityKey>[0]): string =>
   `${shard}\0${entityKey(entity)}`
-
-const clockType = "Workflow/-/DurableClock"
-
-const isWorkflowRun = ({ entityType, tag }: NewRequest): boolean =>
-  entityType.startsWith("Workflow/") && entityType !== clockType && tag === "run"
 
 /** How much of `maxBytes` may be taken when this request is saved. Running workflows may need requests to entities. */
 const shareOf = (request: NewRequest): number => (isWorkflowRun(request) ? 1 : 1.125)

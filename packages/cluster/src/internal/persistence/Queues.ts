@@ -133,6 +133,12 @@ export class Queues {
     }
   }
 
+  /** Removes an element if it has completed or failed, so that its id can be offered again. */
+  deleteFinished(element: Pick<QueueElement, "id" | "queue">): void {
+    const found = this.elements.get(keyOf(element))
+    if (found !== undefined && isOver(found)) this.delete(found)
+  }
+
   /** Changes when an element becomes pending; 0 if none is. */
   revision(queue: string): number {
     return this.pending.revision(queue)

@@ -1,0 +1,171 @@
+/**
+ * Finds, reads, retries, interrupts and deletes the durable workflows in a {@link ClusterMachine}.
+ *
+ * It needs only the state machine, as a node or as a client: neither the definitions of the workflows nor `Sharding`.
+ */
+import type { RaftError } from "@effect-raft/core/RaftError"
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Predicate from "effect/Predicate"
+import { ClusterMachine } from "./ClusterMachine.ts"
+import { toMillis } from "./internal/persistence/Calls.ts"
+import {
+  ActionRefused,
+  type Count,
+  type Details,
+  type Page,
+  type Runner,
+  type State,
+  type Usage,
+  WorkflowNotFound
+} from "./internal/workflows/Views.ts"
+
+export {
+  ActionRefused,
+  Count,
+  Details,
+  Page,
+  Runner,
+  State,
+  Step,
+  Summary,
+  Usage,
+  WorkflowNotFound
+} from "./internal/workflows/Views.ts"
+
+/**
+ * Which workflows are listed. Default: all.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ListOptions {
+  readonly name?: string | undefined
+  readonly state?: State | undefined
+  /** Only those that started at least so long ago. */
+  readonly olderThan?: Duration.Input | undefined
+  /** Only those that started at most so long ago. */
+  readonly newerThan?: Duration.Input | undefined
+  /** The size of the page, from 1 to 500; other values are clamped. Default: 50. */
+  readonly limit?: number | undefined
+  /** `next` of the previous page. */
+  readonly cursor?: number | undefined
+}
+
+/**
+ * Why `retry`, `interrupt` or `delete` has failed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type ActionError = WorkflowNotFound | ActionRefused | RaftError
+
+/**
+ * The workflows of a cluster. `id` is an execution id. Reads are linearizable. Actions work also when the store is full, and
+ * return when they are committed: a runner carries them out afterwards.
+ *
+ * @example
+ * ```ts
+ * import { RaftWorkflows } from "@effect-raft/cluster/RaftWorkflows"
+ * import * as Effect from "effect/Effect"
+ *
+ * export const retryOrders = Effect.gen(function* () {
+ *   const workflows = yield* RaftWorkflows
+ *   const page = yield* workflows.list({ name: "Order", state: "failed", newerThan: "1 hour" })
+ *   for (const { id } of page.workflows) yield* workflows.retry(id)
+ * })
+ * ```
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class RaftWorkflows extends Context.Service<
+  RaftWorkflows,
+  {
+    /** A page of workflows, newest first. */
+    readonly list: (options?: ListOptions) => Effect.Effect<Page, RaftError>
+    /** The numbers of workflows by name and state, sorted by name. None is 0. */
+    readonly counts: Effect.Effect<ReadonlyArray<Count>, RaftError>
+    readonly show: (id: string) => Effect.Effect<Details, WorkflowNotFound | RaftError>
+    /**
+     * Continues a failed workflow. The steps at which it has failed get one more attempt, also jobs and children. Completed steps
+     * are not repeated, nor are failed ones after which it went on.
+     *
+     * Compensations may have undone completed steps. If they ran as activities, the retry is refused; others leave no trace.
+     * `fromStart` is for such workflows: it discards all steps and children, and runs the workflow again with its payload.
+     */
+    readonly retry: (
+      id: string,
+      options?: { readonly fromStart?: boolean | undefined }
+    ) => Effect.Effect<void, ActionError>
+    /** Stops a workflow as `Workflow.interrupt` does: a running activity finishes, then the compensations run. */
+    readonly interrupt: (id: string) => Effect.Effect<void, ActionError>
+    /**
+     * Deletes a workflow with its steps, timers, finished jobs and children, so that its idempotency key can run again. It is refused while
+     * the workflow, a child or its parent is running or suspended. `force` deletes it anyway, without compensations: use it if no
+     * runner has the definition any more.
+     */
+    readonly delete: (
+      id: string,
+      options?: { readonly force?: boolean | undefined }
+    ) => Effect.Effect<void, ActionError>
+    /** The runners, sorted by address. */
+    readonly runners: Effect.Effect<ReadonlyArray<Runner>, RaftError>
+    readonly usage: Effect.Effect<Usage, RaftError>
+  }
+>()("@effect-raft/cluster/RaftWorkflows") {}
+
+/**
+ * The service, for the state machine of a node or a client.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.effect(
+  RaftWorkflows,
+  Effect.gen(function* () {
+    const cluster = yield* ClusterMachine
+
+    const list = Effect.fnUntraced(function* (options: ListOptions = {}) {
+      const { cursor = null, limit = 50, name = null, newerThan, olderThan, state = null } = options
+      const nowMillis = yield* Clock.currentTimeMillis
+      const ago = (age: Duration.Input | undefined) =>
+        age === undefined ? null : nowMillis - toMillis(Duration.fromInputUnsafe(age))
+      const times = { fromMillis: ago(newerThan), untilMillis: ago(olderThan) }
+      const size = limit >= 1 ? Math.floor(Math.min(limit, Number.MAX_SAFE_INTEGER)) : 1
+      return yield* cluster.ListWorkflows({ name, state, ...times, cursor, limit: size })
+    })
+
+    /**
+     * Runners tell messages apart by their index in the log, so each workflow needs a command of its own. Children are first,
+     * because their parent would read the old failure.
+     */
+    const retry = Effect.fnUntraced(function* (id: string, fromStart: boolean) {
+      const nowMillis = yield* Clock.currentTimeMillis
+      const children = fromStart ? [] : yield* cluster.ChildrenToRetry({ id, nowMillis })
+      if (typeof children === "string")
+        return yield* new ActionRefused({ action: "retry", id, reason: children })
+      for (const child of children) yield* cluster.RetryWorkflow({ id: child, fromStart: false })
+      yield* cluster.RetryWorkflow({ id, fromStart })
+    })
+
+    return RaftWorkflows.of({
+      list,
+      counts: cluster.CountWorkflows(),
+      show: (id) =>
+        Effect.filterOrFail(
+          cluster.ShowWorkflow({ id }),
+          Predicate.isNotNull,
+          () => new WorkflowNotFound({ id })
+        ),
+      retry: (id, options) => retry(id, options?.fromStart ?? false),
+      interrupt: (id) => cluster.InterruptWorkflow({ id }),
+      delete: (id, options) => cluster.DeleteWorkflow({ id, force: options?.force ?? false }),
+      runners: cluster.RunnersWithShards(),
+      usage: Effect.flatMap(Clock.currentTimeMillis, (nowMillis) => cluster.MessageUsage({ nowMillis }))
+    })
+  })
+)

@@ -1,0 +1,163 @@
+/**
+ * What operators see of workflows. Times are milliseconds since the epoch, by the clock of the leader.
+ */
+import * as Schema from "effect/Schema"
+
+/**
+ * The state of a workflow. It is `running` also while it waits for a runner, and `suspended` while it waits for a timer, a
+ * deferred, a job or a child. One that `Workflow.SuspendOnFailure` has stopped is `failed`.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const State = Schema.Literals(["running", "suspended", "completed", "failed", "interrupted"])
+export type State = typeof State.Type
+
+const progress = {
+  state: State,
+  startedMillis: Schema.Finite,
+  /** `null` while it is running or suspended. */
+  endedMillis: Schema.NullOr(Schema.Finite),
+  /** Why it has failed, as text; `null` in the other states. */
+  error: Schema.NullOr(Schema.String)
+}
+
+/**
+ * A workflow in a list. `id` is its execution id, and `error` has only the first line, up to 200 characters.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const Summary = Schema.Struct({ id: Schema.String, name: Schema.String, ...progress })
+export type Summary = typeof Summary.Type
+
+/**
+ * A part of a list, newest first. `next` is the `cursor` of the next page; `null` on the last one.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const Page = Schema.Struct({ workflows: Schema.Array(Summary), next: Schema.NullOr(Schema.Natural) })
+export type Page = typeof Page.Type
+
+/**
+ * The number of stored workflows with a name and a state.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const Count = Schema.Struct({ name: Schema.String, state: State, count: Schema.Natural })
+export type Count = typeof Count.Type
+
+/**
+ * A step of a workflow. Each attempt of an activity is a step. A timer that has not fired is `suspended`. A deferred, and a job
+ * of a `DurableQueue`, is stored only with its result, so it appears when it ends. `result` and `error` are cut at 2,000
+ * characters, and end with "…" then.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const Step = Schema.Struct({
+  kind: Schema.Literals(["activity", "timer", "deferred", "job", "child"]),
+  /** For a job the name of its queue, for a child that of its workflow. */
+  name: Schema.String,
+  /** Counts from 1. Only activities have more than one. */
+  attempt: Schema.Natural,
+  ...progress,
+  /** JSON; `null` unless it has completed with a value. */
+  result: Schema.NullOr(Schema.String),
+  /** When a durable timer fires; `null` for the other steps. */
+  dueMillis: Schema.NullOr(Schema.Finite),
+  /** The execution id of a child; `null` for the other steps. */
+  childId: Schema.NullOr(Schema.String)
+})
+export type Step = typeof Step.Type
+
+/**
+ * A workflow with its steps. `payload`, `result` and `error` are cut at 64,000 characters, and end with "…" then.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const Details = Schema.Struct({
+  ...Summary.fields,
+  /** JSON. */
+  payload: Schema.String,
+  /** JSON; `null` unless it has completed with a value. */
+  result: Schema.NullOr(Schema.String),
+  /** The workflow that has started it. */
+  parent: Schema.NullOr(Schema.Struct({ id: Schema.String, name: Schema.String })),
+  shard: Schema.String,
+  /** The address of the runner that holds its shard; `null` if none does. */
+  runner: Schema.NullOr(Schema.String),
+  /** Whether it was asked to stop, and has not stopped yet. */
+  isInterrupting: Schema.Boolean,
+  /** The last 500, in the order in which they started. */
+  steps: Schema.Array(Step),
+  /** The number of earlier steps that are not in `steps`. */
+  omittedSteps: Schema.Natural
+})
+export type Details = typeof Details.Type
+
+/**
+ * A runner of the cluster, with the shards whose locks it holds, such as `default:7`.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const Runner = Schema.Struct({
+  address: Schema.String,
+  /** The Raft node in its process; `null` if it is a client. */
+  node: Schema.NullOr(Schema.String),
+  isHealthy: Schema.Boolean,
+  shards: Schema.Array(Schema.String)
+})
+export type Runner = typeof Runner.Type
+
+/**
+ * The numbers to alert on.
+ *
+ * @category schemas
+ * @since 0.1.0
+ */
+export const Usage = Schema.Struct({
+  /** About how much memory the messages take on each node. */
+  bytes: Schema.Natural,
+  /** The `maxBytes` of the process that has last sent a request; `null` before the first one. */
+  maxBytes: Schema.NullOr(Schema.Natural),
+  /** For how long the oldest message that is due has had no final reply, also if it is being processed; 0 if there is none. */
+  oldestUnprocessedMillis: Schema.Finite,
+  /** The number of stored workflows that have failed. */
+  failed: Schema.Natural
+})
+export type Usage = typeof Usage.Type
+
+/**
+ * No stored workflow has this execution id.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class WorkflowNotFound extends Schema.TaggedError<WorkflowNotFound>()("WorkflowNotFound", {
+  id: Schema.String
+}) {
+  override get message() {
+    return `No workflow has the execution id "${this.id}". Finished workflows are deleted after keepFinished`
+  }
+}
+
+/**
+ * The action is not possible in the current state of the workflow. Nothing was changed. `reason` says what to do.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class ActionRefused extends Schema.TaggedError<ActionRefused>()("ActionRefused", {
+  action: Schema.Literals(["retry", "interrupt", "delete"]),
+  id: Schema.String,
+  reason: Schema.String
+}) {
+  override get message() {
+    return `Cannot ${this.action} workflow ${this.id}: ${this.reason}`
+  }
+}
