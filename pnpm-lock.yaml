@@ -226,13 +226,19 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../core
+      '@effect-raft/node':
+        specifier: workspace:*
+        version: link:../node
+      '@effect-raft/transport-tcp':
+        specifier: workspace:*
+        version: link:../transport-tcp
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(redis@6.3.1)
     devDependencies:
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.1(effect@4.2.1)(redis@6.3.1)
       '@effect/sql-sqlite-node':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)

@@ -1,16 +1,15 @@
 /**
- * The shop of the README. Each of its three processes is killed in turn while it has orders; `SHOP_KILLS=10` kills ten times.
+ * The shop of the README. Each of its three processes is killed in turn while it has orders; `SHOP_KILLS=30` kills each ten times.
  *
  * How long the work of a killed process waits depends on the machine, so it is printed and not checked.
  */
-import { ClusterMachine, RaftClusterStorage } from "@effect-raft/cluster"
-import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import * as NodeClusterSocket from "@effect/platform-node/NodeClusterSocket"
+import { RaftCluster } from "@effect-raft/cluster"
 import { expect } from "@effect/vitest"
-import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
+import * as Admin from "@effect-raft/node/Admin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
@@ -23,7 +22,7 @@ const orders = 100
 /** The customers of the shop use lower numbers. */
 const firstOrder = 1_000_000
 
-const portOffsets = [1, 2, 3, 11, 12, 13, 21, 22, 23]
+const portOffsets = [1, 2, 3, 11, 12, 13, 21, 22, 23, 31, 32, 33]
 const freeBase = Effect.orDie(Ports.freeBase((base) => portOffsets.map((offset) => base + offset)))
 
 /** What a process has printed. */
@@ -67,17 +66,7 @@ const repeatedIn = (events: ReadonlyArray<Event>): ReadonlyArray<string> => {
 
 /** A client of the workflows that runs nothing itself. */
 const customer = (endpoints: ReadonlyArray<string>) =>
-  ClusterWorkflowEngine.layer.pipe(
-    Layer.provide(
-      NodeClusterSocket.layer({
-        clientOnly: true,
-        storage: "byo",
-        shardingConfig: { runnerAddress: Option.none() }
-      })
-    ),
-    Layer.provide(RaftClusterStorage.layer),
-    Layer.provide(NodeRaft.layerClient(ClusterMachine, { endpoints, timeout: "2 minutes" }))
-  )
+  RaftCluster.layerClient({ endpoints, runner: false, timeout: "2 minutes" })
 
 /** Calls fail while the processes have no quorum. An order that is placed twice is the same order. */
 const patient = <A, R>(call: Effect.Effect<A, never, R>) =>
@@ -115,6 +104,12 @@ scenario(
         customer([11, 12, 13].map((offset) => `127.0.0.1:${base + offset}`))
       )
 
+      const admin = yield* Admin.make({
+        endpoints: [31, 32, 33].map((offset) => `http://127.0.0.1:${base + offset}`),
+        timeout: "1 minute"
+      })
+      const openings = () => events().filter(({ text }) => text === "the shop opens")
+      const gaps: Array<number> = []
       const ids: Array<string> = []
       const results: Array<unknown> = []
       for (let kill = 0; kill < kills; kill++) {
@@ -131,25 +126,25 @@ scenario(
         ids.push(...placed)
         yield* victim.waitForOutput(new RegExp(`order (${numbers.join("|")}):`))
 
-        const openings = () => events().filter(({ text }) => text === "the shop opens")
+        const isLeader = (yield* admin.status).nodeId === nodeIds[at]
+        const killed = `${nodeIds[at]} (${isLeader ? "leader" : "follower"}) killed`
         const before = openings()
         const killedMillis = Date.now() - startMillis
         victim.kill("SIGKILL")
         yield* victim.ended
-        const seconds = (millis: number) => `${((millis - killedMillis) / 1000).toFixed(1)} s`
+        const seconds = (millis: number) => `${((millis - killedMillis) / 1000).toFixed(2)} s`
         if (before.at(-1)?.nodeId === nodeIds[at]) {
           yield* until(Effect.sync(() => openings().length > before.length))
+          gaps.push(openings().at(-1)!.millis - killedMillis)
           yield* Console.log(
-            `${nodeIds[at]} killed: the singleton ran elsewhere after ${seconds(openings().at(-1)!.millis)}`
+            `${killed}: the singleton ran elsewhere after ${seconds(openings().at(-1)!.millis)}`
           )
         }
         const ended = yield* Effect.forEach(placed, resultOf, { concurrency: 10 }).pipe(
           Effect.provideContext(services)
         )
         results.push(...ended)
-        yield* Console.log(
-          `${nodeIds[at]} killed: all orders were sent after ${seconds(Date.now() - startMillis)}`
-        )
+        yield* Console.log(`${killed}: all orders were sent after ${seconds(Date.now() - startMillis)}`)
         if (kill < kills - 1) running[at] = yield* startNode(nodeIds[at]!)
       }
 
@@ -160,8 +155,40 @@ scenario(
       expect(again).toEqual(results)
       expect(overlapsIn(events())).toEqual([])
       yield* Console.log(`${repeatedIn(events()).length} steps were done again after a crash`)
-    }),
+      yield* Console.log(`gaps of the singleton, ms: ${gaps.toSorted((a, b) => a - b).join(" ")}`)
+    }).pipe(Effect.provide(FetchHttpClient.layer)),
   kills * 180_000
+)
+
+scenario("the shop: a singleton that was suspended does nothing more when another one has taken over", () =>
+  Effect.gen(function* () {
+    const [directory, base] = [yield* temporaryDirectory, yield* freeBase]
+    const startMillis = Date.now()
+    const processes = yield* Effect.forEach(["n1", "n2", "n3"], (nodeId) =>
+      startExample(directory, "shop/node.ts", [nodeId, String(base)])
+    )
+    const customers = () =>
+      eventsOf(processes, startMillis).filter(({ text }) => /a customer|shop opens/.test(text))
+    // All three have their shards.
+    yield* Effect.forEach(processes, ({ waitForOutput }) => waitForOutput(/ order /))
+    const seen = customers().length
+    yield* until(Effect.sync(() => customers().length > seen + 1))
+
+    const { nodeId } = customers().at(-1)!
+    const suspended = processes[Number(nodeId.slice(1)) - 1]!
+    suspended.kill("SIGSTOP")
+    yield* until(Effect.sync(() => customers().at(-1)!.nodeId !== nodeId))
+    const before = customers().length
+    suspended.kill("SIGCONT")
+
+    // It joins again and gets its shard back. What it does then belongs to a new singleton.
+    const next = () =>
+      customers()
+        .slice(before)
+        .find((event) => event.nodeId === nodeId)
+    yield* until(Effect.sync(() => next() !== undefined))
+    expect(next()!.text).toBe("the shop opens")
+  })
 )
 
 scenario("the shop: its processes end with the program that has started them", () =>

@@ -179,8 +179,21 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
   },
   queries: {
     Runners: {
-      success: Schema.Array(Schema.Struct({ runner: Schema.String, isHealthy: Schema.Boolean })),
-      read: (state) => state.runners.current().map(({ isHealthy, runner }) => ({ runner, isHealthy }))
+      success: Schema.Array(
+        Schema.Struct({
+          address: Schema.String,
+          process: Schema.String,
+          runner: Schema.String,
+          isHealthy: Schema.Boolean
+        })
+      ),
+      read: (state) =>
+        state.runners.current().map(({ address, isHealthy, process = address, runner }) => ({
+          address,
+          process,
+          runner,
+          isHealthy
+        }))
     },
     /** The processes of a node that are runners with this address, or still have locks. */
     ProcessesOf: {

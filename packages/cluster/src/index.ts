@@ -3,6 +3,7 @@
  */
 export { ClusterMachine } from "./ClusterMachine.ts"
 export * as RaftCircuitBreaker from "./RaftCircuitBreaker.ts"
+export * as RaftCluster from "./RaftCluster.ts"
 export * as RaftClusterStorage from "./RaftClusterStorage.ts"
 export * as RaftPersistedQueue from "./RaftPersistedQueue.ts"
 export * as RaftPersistence from "./RaftPersistence.ts"

@@ -24,7 +24,7 @@ describeStorage(
       Layer.provideMerge(Layer.merge(RaftRunnerStorage.layer, LocalRunner.layer), machine).pipe(Layer.fresh)
     )
     return {
-      messages: yield* Effect.provideContext(RaftMessageStorage.makeEncoded({}), context),
+      messages: yield* Effect.provideContext(Effect.orDie(RaftMessageStorage.makeEncoded({})), context),
       runners: Context.get(context, RunnerStorage),
       expire: TestClock.adjust("1 hour")
     }

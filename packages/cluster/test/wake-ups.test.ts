@@ -17,7 +17,6 @@ import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as EncodedMessage from "../src/internal/storage/EncodedMessage.ts"
-import { LocalRunner } from "../src/internal/storage/LocalRunner.ts"
 import { request } from "./support/Messages.ts"
 import { limits } from "./support/Meta.ts"
 import * as VirtualRunner from "./support/VirtualRunner.ts"
@@ -102,7 +101,7 @@ it.effect(
       rung = []
       const cluster = yield* ClusterMachine
       yield* pass(12_000)
-      const address = (yield* LocalRunner).process!
+      const address = (yield* cluster.Runners())[0]!.process
       const sinceMillis = yield* Clock.currentTimeMillis
       const dueMillis = sinceMillis + 45_000
       const shard = yield* save("a", 1, dueMillis)

@@ -1,18 +1,11 @@
 /** One of three processes, which share their work: `node node.ts n1 10.0.0.1 10.0.0.2 10.0.0.3`, then n2 and n3. */
-import { Console, Cron, Effect, Layer, Option, Schedule, Schema } from "effect"
-import {
-  ClusterCron,
-  ClusterSchema,
-  ClusterWorkflowEngine,
-  Entity,
-  MessageRetention,
-  RunnerAddress
-} from "effect/cluster"
+import { Console, Cron, Effect, Layer, Schedule, Schema } from "effect"
+import { ClusterCron, ClusterSchema, Entity, MessageRetention } from "effect/cluster"
 import { Rpc } from "effect/rpc"
 import { Activity, Workflow } from "effect/workflow"
-import { ClusterMachine, RaftClusterStorage } from "@effect-raft/cluster"
+import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
 import { NodeRaft } from "@effect-raft/node"
-import { NodeClusterSocket, NodeRuntime } from "@effect/platform-node"
+import { NodeRuntime } from "@effect/platform-node"
 
 /** An entity: the requests for one customer are processed one after the other, on one of the processes. */
 const Customer = Entity.make("Customer", [
@@ -67,27 +60,16 @@ const [nodeId = "n1", ...hosts] = process.argv.slice(2)
 const [n1, n2, n3] = hosts
 const host = hosts[Number(nodeId.slice(1)) - 1]!
 
-const raft = NodeRaft.layer(ClusterMachine, {
+const cluster = RaftCluster.layer({
   nodeId,
   members: { n1: `${n1}:7001`, n2: `${n2}:7001`, n3: `${n3}:7001` },
   http: `${host}:7101`,
   clients: `${host}:7201`,
+  runner: `${host}:7301`,
+  keepFinished: "1 day",
   directory: `data/${nodeId}`,
   tls: { certificateFile: `${nodeId}.crt`, keyFile: `${nodeId}.key`, authorityFile: "authority.crt" }
 })
 
-const cluster = NodeClusterSocket.layer({
-  storage: "byo",
-  shardingConfig: { runnerAddress: Option.some(RunnerAddress.make(host, 7301)) }
-}).pipe(
-  // And finished workflows and cron jobs, too.
-  Layer.provideMerge(RaftClusterStorage.layerWith({ keepFinished: "1 day" })),
-  Layer.provideMerge(raft)
-)
-
-const entities = Layer.merge(CustomerLive, CustomerRetention)
-const app = Layer.mergeAll(entities, ReportLive, Reports, RaftClusterStorage.layerWakeUps).pipe(
-  Layer.provide(ClusterWorkflowEngine.layer),
-  Layer.provideMerge(cluster)
-)
-NodeRuntime.runMain(NodeRaft.launch(ClusterMachine, app))
+const app = Layer.mergeAll(CustomerLive, CustomerRetention, ReportLive, Reports)
+NodeRuntime.runMain(NodeRaft.launch(ClusterMachine, Layer.provideMerge(app, cluster)))

@@ -54,6 +54,7 @@ const Customers = Singleton.make(
     while (true) {
       const order = Math.floor((yield* Clock.currentTimeMillis) / 1000) % 1_000_000
       const product = ["apples", "bread", "cheese"][order % 3]!
+      yield* say(`order ${order}: a customer wants ${product}`)
       // It fails while the processes have no quorum. The next customer tries again.
       yield* Effect.ignoreCause(Order.execute({ order, product }, { discard: true }), { log: "Warn" })
       yield* Effect.sleep("1 second")

@@ -16,17 +16,17 @@ export const layer = (
   config: Partial<ShardingConfig.ShardingConfig["Service"]> = {},
   options: RaftMessageStorage.Options = {}
 ) =>
-  RaftClusterStorage.layerWakeUps.pipe(
-    Layer.provideMerge(Sharding.layer),
-    Layer.provideMerge(Runners.layerNoop),
-    Layer.provideMerge(RaftClusterStorage.layerWith(options)),
-    Layer.provideMerge(machine),
-    Layer.provide(RunnerHealth.layerNoop),
-    Layer.provide(
-      ShardingConfig.layer({
-        runnerAddress: Option.some(RunnerAddress.make(name, 1)),
-        shardsPerGroup: 4,
-        ...config
-      })
-    )
-  )
+  RaftClusterStorage.layer(
+    Sharding.layer.pipe(
+      Layer.provideMerge(Runners.layerNoop),
+      Layer.provide(RunnerHealth.layerNoop),
+      Layer.provide(
+        ShardingConfig.layer({
+          runnerAddress: Option.some(RunnerAddress.make(name, 1)),
+          shardsPerGroup: 4,
+          ...config
+        })
+      )
+    ),
+    options
+  ).pipe(Layer.provideMerge(machine), Layer.orDie)

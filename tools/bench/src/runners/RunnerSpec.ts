@@ -1,6 +1,5 @@
 /** Where a runner of Effect's cluster listens, and where the cluster keeps its messages and locks. */
-import { ClusterMachine, RaftClusterStorage } from "@effect-raft/cluster"
-import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { RaftCluster } from "@effect-raft/cluster"
 import * as NodeClusterSocket from "@effect/platform-node/NodeClusterSocket"
 import * as PgClient from "@effect/sql-pg/PgClient"
 import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
@@ -41,28 +40,19 @@ export const runner = ({ port, storage }: RunnerSpec): Layer.Layer<Sharding | Wo
       Layer.provide(postgres(storage.port))
     )
   }
-  return Layer.merge(ClusterWorkflowEngine.layer, RaftClusterStorage.layerWakeUps).pipe(
-    Layer.provideMerge(NodeClusterSocket.layer({ storage: "byo", shardingConfig })),
-    Layer.provideMerge(RaftClusterStorage.layer),
-    Layer.provideMerge(NodeRaft.layer(ClusterMachine, storage))
-  )
+  const { _tag, ...node } = storage
+  return RaftCluster.layer({ ...node, runner: `127.0.0.1:${port}` })
 }
 
 const clientConfig = { runnerAddress: Option.none() }
 
 /** Asks runners that use a Postgres server. */
-export const postgresClient = (port: number) =>
+export const postgresClient = (port: number): Layer.Layer<Sharding | WorkflowEngine, Error> =>
   ClusterWorkflowEngine.layer.pipe(
     Layer.provideMerge(NodeClusterSocket.layer({ clientOnly: true, shardingConfig: clientConfig })),
     Layer.provide(postgres(port))
   )
 
 /** Asks runners that are nodes. */
-export const raftClient = (endpoints: ReadonlyArray<string>) =>
-  ClusterWorkflowEngine.layer.pipe(
-    Layer.provideMerge(
-      NodeClusterSocket.layer({ clientOnly: true, storage: "byo", shardingConfig: clientConfig })
-    ),
-    Layer.provide(RaftClusterStorage.layer),
-    Layer.provide(NodeRaft.layerClient(ClusterMachine, { endpoints }))
-  )
+export const raftClient = (endpoints: ReadonlyArray<string>): Layer.Layer<Sharding | WorkflowEngine, Error> =>
+  RaftCluster.layerClient({ endpoints, runner: false })

@@ -53,6 +53,8 @@ export class RunnerState {
   readonly registered = Latch.makeUnsafe(false)
   /** When the last renewal of each lock was sent, by the monotonic clock. */
   readonly renewedMillis = new Map<string, number>()
+  /** How long its locks last after a renewal. */
+  ttlMillis = 0
   /** Open when a read has failed, until the runner reads again. */
   readonly readFailed = Latch.makeUnsafe(false)
   /** The highest position that was read. */
@@ -67,6 +69,11 @@ export class RunnerState {
   register(address: string): void {
     this.process = this.senderAt(address).process
     this.registered.openUnsafe()
+  }
+
+  /** Whether no other runner can have the shard: a lock lasts at least 9/10 of its time (`hasLeaseEnded`). */
+  holds(shard: string, nowMillis: number): boolean {
+    return nowMillis < (this.renewedMillis.get(shard) ?? -Infinity) + 0.9 * this.ttlMillis
   }
 
   /** The positions of the messages that were read and not answered. */

@@ -10,8 +10,9 @@
  * A message that does not fit into a command of the log would be refused each time, and workflows would send it again and again. So
  * the caller gets a defect with {@link MessageTooLarge}, and in the place of a large reply that defect is saved.
  */
+import { InvalidOptions, toBytes } from "@effect-raft/core/RaftConfig"
 import { RaftError } from "@effect-raft/core/RaftError"
-import * as ByteSize from "effect/ByteSize"
+import type * as ByteSize from "effect/ByteSize"
 import * as Cause from "effect/Cause"
 import { MalformedMessage, type PersistenceError } from "effect/cluster/ClusterError"
 import type * as Envelope from "effect/cluster/Envelope"
@@ -22,6 +23,7 @@ import * as Snowflake from "effect/cluster/Snowflake"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Inspectable from "effect/Inspectable"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
@@ -61,17 +63,17 @@ const Transaction = Context.Reference<Array<NewReply> | undefined>("@effect-raft
 })
 
 /** The storage below Effect's `MessageStorage`, with encoded messages. */
-export const makeEncoded = Effect.fnUntraced(function* ({
-  keepFinished = "7 days",
-  maxBytes = "256 MiB"
-}: Options) {
+export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days", maxBytes }: Options) {
   const cluster = yield* ClusterMachine
   const runner = yield* LocalRunner
+  const kept = Duration.fromInput(keepFinished)
+  if (Option.isNone(kept)) {
+    const detail = `invalid value "${Inspectable.toStringUnknown(keepFinished)}": expected a duration such as "30 days"`
+    return yield* new InvalidOptions({ option: "keepFinished", detail })
+  }
   const limits = {
-    maxBytes: ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(maxBytes)),
-    keepFinishedMillis: Math.ceil(
-      toMillis(Duration.max(Duration.fromInputUnsafe(keepFinished), minKeepFinished))
-    )
+    maxBytes: yield* toBytes("maxBytes", maxBytes, 256 * 1024 * 1024),
+    keepFinishedMillis: Math.ceil(toMillis(Duration.max(kept.value, minKeepFinished)))
   }
 
   /**
@@ -287,7 +289,7 @@ const withSizeErrors = (
 /** The messages of all runners, in the state machine. */
 export const layerWith = (
   options: Options
-): Layer.Layer<MessageStorage.MessageStorage, never, ClusterMachine> =>
+): Layer.Layer<MessageStorage.MessageStorage, InvalidOptions, ClusterMachine> =>
   Layer.effect(
     MessageStorage.MessageStorage,
     Effect.map(Effect.flatMap(makeEncoded(options), MessageStorage.makeEncoded), withSizeErrors)

@@ -53,6 +53,7 @@ const make = Effect.gen(function* () {
     acquire: Effect.fnUntraced(function* (address, shards) {
       const ttlMillis = yield* expirationMillis
       const sender = runner.senderAt(address)
+      runner.ttlMillis = ttlMillis
       return yield* renew(shards, call(cluster.AcquireShards({ ...sender, shards, ttlMillis })))
     }),
     refresh: Effect.fnUntraced(function* (address, shards) {

@@ -1,0 +1,86 @@
+/**
+ * Releases the shards of a runner whose process has ended, without waiting for its locks to expire.
+ *
+ * A runner listens from before it takes a lock until after it has stopped its work. So if a connection to it breaks and its
+ * port then refuses the next one, it does nothing more. A runner that is slow, suspended or cut off refuses nothing.
+ */
+import * as NodeSocket from "@effect/platform-node/NodeSocket"
+import * as Effect from "effect/Effect"
+import * as FiberMap from "effect/FiberMap"
+import * as Layer from "effect/Layer"
+import * as Predicate from "effect/Predicate"
+import * as Schedule from "effect/Schedule"
+import type { SocketError } from "effect/socket/Socket"
+import * as Stream from "effect/Stream"
+import { ClusterMachine } from "../../ClusterMachine.ts"
+
+/** A host name with several addresses fails with one error for each. All of them must refuse. */
+const isRefusal = (cause: unknown): boolean =>
+  cause instanceof AggregateError
+    ? cause.errors.every(isRefusal)
+    : Predicate.hasProperty(cause, "code") && cause.code === "ECONNREFUSED"
+
+const outcomeOf = ({ reason }: SocketError) =>
+  reason._tag !== "SocketOpenError" ? "broken" : isRefusal(reason.cause) ? "refused" : "unreachable"
+
+/** Connects to a runner, sends nothing, and waits until the connection ends. Keep-alives end one to a lost machine. */
+const holdConnection = (address: string) =>
+  Effect.gen(function* () {
+    // Effect writes an IPv6 address without brackets.
+    const colon = address.lastIndexOf(":")
+    const socket = yield* NodeSocket.makeNet({
+      host: address.slice(0, colon),
+      port: Number(address.slice(colon + 1)),
+      openTimeout: "5 seconds",
+      keepAlive: true,
+      keepAliveInitialDelay: 30_000
+    })
+    return yield* Effect.forever((yield* socket.reader).pull)
+  }).pipe(Effect.scoped, Effect.flip, Effect.map(outcomeOf))
+
+export const layer: Layer.Layer<never, never, ClusterMachine> = Layer.effectDiscard(
+  Effect.gen(function* () {
+    const cluster = yield* ClusterMachine
+    const watchers = yield* FiberMap.make<string>()
+    let registered = new Set<string>()
+
+    const release = Effect.fnUntraced(
+      function* (address: string, process: string) {
+        // In this order: the others ask for the locks as soon as the runner has left the list.
+        yield* cluster.ReleaseAllShards({ address, process })
+        if (!registered.has(process)) return
+        yield* cluster.UnregisterRunner({ address, process })
+        yield* Effect.logInfo(`The runner ${address} refuses connections, so its shards were released`)
+      },
+      Effect.ignore({
+        log: "Warn",
+        message: "Cannot release the shards of a dead runner; its locks will expire"
+      })
+    )
+
+    const watch = Effect.fnUntraced(function* (address: string, process: string) {
+      // An address that has never answered may be wrong for this machine, such as localhost.
+      let wasOpen = false
+      // A runner leaves the list before it stops its work, and can still be killed then.
+      for (let isLast = false; ; isLast = !registered.has(process)) {
+        const outcome = yield* holdConnection(address)
+        if (outcome === "refused" && wasOpen) return yield* release(address, process)
+        if (isLast) return
+        wasOpen ||= outcome === "broken"
+        yield* Effect.sleep(outcome === "broken" ? "10 millis" : "1 second")
+      }
+    })
+
+    yield* cluster.Runners.changes().pipe(
+      Stream.runForEach((runners) => {
+        registered = new Set(runners.map(({ process }) => process))
+        return Effect.forEach(runners, ({ address, process }) =>
+          FiberMap.run(watchers, process, watch(address, process), { onlyIfMissing: true })
+        )
+      }),
+      Effect.tapError((error) => Effect.logWarning("Cannot watch the runners", error)),
+      Effect.retry(Schedule.spaced("1 second")),
+      Effect.forkScoped
+    )
+  })
+)
