@@ -90,6 +90,7 @@ const loaders = {
   lease: async () => (await import("./commands/Lease.ts")).lease,
   lock: async () => (await import("./commands/Lock.ts")).lock,
   elect: async () => (await import("./commands/Lock.ts")).elect,
+  workflows: async () => (await import("./commands/Workflows.ts")).workflows,
   status: async () => (await import("./commands/Status.ts")).status,
   member: async () => (await import("./commands/Members.ts")).member,
   transfer: async () => (await import("./commands/Members.ts")).transfer,

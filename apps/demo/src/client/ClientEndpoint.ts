@@ -3,6 +3,7 @@
  */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/Identity"
+import type * as StateMachine from "@effect-raft/core/StateMachine"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Endpoint from "@effect-raft/node/Endpoint"
@@ -49,32 +50,37 @@ const parse = (text: string): { readonly address: string; readonly cluster: stri
   return Result.isFailure(Host.hostPortFromString(address)) ? undefined : { address, cluster }
 }
 
-/** The store at `raft://` endpoints, in plain text unless the flags name a certificate. */
-export const layerNative = (options: {
-  readonly endpoints: ReadonlyArray<string>
-  readonly clusterId?: string | undefined
-  readonly timeoutMillis?: number | undefined
-  readonly tls?: TlsFlags.Flags | undefined
-}): Layer.Layer<KvMachine, CommandFailed> => {
+/** A state machine at `raft://` endpoints, in plain text unless the flags name a certificate. */
+export const layerNative = <Self, Name extends string, State, Command, Methods>(
+  machine: StateMachine.Class<Self, Name, State, Command, Methods>,
+  options: {
+    readonly endpoints: ReadonlyArray<string>
+    readonly clusterId?: string | undefined
+    readonly timeoutMillis?: number | undefined
+    readonly tls?: TlsFlags.Flags | undefined
+    readonly exactlyOnce: boolean
+  }
+): Layer.Layer<Self, CommandFailed> => {
   const parsed = options.endpoints.map(parse).filter((endpoint) => endpoint !== undefined)
   const clusters = new Set(parsed.map(({ cluster }) => cluster))
   const [clusterName] = clusters
   if (clusterName === undefined || clusters.size > 1) {
     return Layer.effectContext(Effect.fail(misuse("all endpoints must belong to the same cluster")))
   }
-  return KvMachine.layerClient({
-    endpoints: parsed.map(({ address }) => address),
-    clusterName,
-    clusterId: options.clusterId,
-    timeout: options.timeoutMillis,
-    // A command of the command line is a single call, for which a session would triple the log entries.
-    exactlyOnce: false
-  }).pipe(
-    Layer.provide(transportOf(options.tls)),
-    Layer.catch((error) =>
-      Layer.effectContext(Effect.fail(error._tag === "CommandFailed" ? error : misuse(error.message)))
+  return machine
+    .layerClient({
+      endpoints: parsed.map(({ address }) => address),
+      clusterName,
+      clusterId: options.clusterId,
+      timeout: options.timeoutMillis,
+      exactlyOnce: options.exactlyOnce
+    })
+    .pipe(
+      Layer.provide(transportOf(options.tls)),
+      Layer.catch((error) =>
+        Layer.effectContext(Effect.fail(error._tag === "CommandFailed" ? error : misuse(error.message)))
+      )
     )
-  )
 }
 
 /** The cluster of the node at an endpoint; `null` if it does not say. Why not is left to the call that follows. */

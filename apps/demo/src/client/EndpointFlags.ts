@@ -17,12 +17,13 @@ const defaultEndpoint = "http://127.0.0.1:7101"
 
 const endpointsHelp = `By default those in EFFECT_RAFT_ENDPOINT, or ${defaultEndpoint}, the first node of \`effect-raft up\``
 
-const endpointsText = Flag.String("endpoint").pipe(
+const givenEndpoints = Flag.String("endpoint").pipe(
   Flag.withAlias("e"),
   Flag.withMetavar("URL[,URL]"),
-  Flag.withFallbackConfig(Config.String("EFFECT_RAFT_ENDPOINT")),
-  Flag.withDefault(defaultEndpoint)
+  Flag.withFallbackConfig(Config.String("EFFECT_RAFT_ENDPOINT"))
 )
+
+const endpointsText = Flag.withDefault(givenEndpoints, defaultEndpoint)
 
 /** `--endpoint URL[,URL]`, in the order in which they are to be tried. */
 export const endpoints = endpointsText.pipe(
@@ -83,3 +84,18 @@ export const httpNodes = {
 
 /** As {@link httpNodes}, for commands that read or write a key. */
 export const store = { ...httpNodes, endpoints: anyEndpoints }
+
+/** As {@link httpNodes}, for a state machine that has only the native protocol. `effect-raft up` runs none, so there is no default. */
+export const nativeNodes = {
+  ...httpNodes,
+  endpoints: givenEndpoints.pipe(
+    Flag.withDescription(
+      "The client address of any node, or of several, separated by commas: raft://HOST:PORT " +
+        "(raft://HOST:PORT/CLUSTER if the cluster's name is not effect-raft). By default those in EFFECT_RAFT_ENDPOINT"
+    ),
+    Flag.mapTryCatch(
+      (text) => parseAll(text, ClientEndpoint.is, "client addresses of nodes, such as raft://127.0.0.1:7011"),
+      messageOf
+    )
+  )
+}

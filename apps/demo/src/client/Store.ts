@@ -5,6 +5,7 @@ import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Admin from "@effect-raft/node/Admin"
 import type * as Endpoint from "@effect-raft/node/Endpoint"
 import * as Effect from "effect/Effect"
@@ -45,7 +46,14 @@ const layer = ({
   Kv.layer.pipe(
     Layer.provide(
       endpoints.every(ClientEndpoint.is)
-        ? ClientEndpoint.layerNative({ endpoints, clusterId, timeoutMillis, tls })
+        ? // A command of the command line is a single call, for which a session would triple the log entries.
+          ClientEndpoint.layerNative(KvMachine, {
+            endpoints,
+            clusterId,
+            timeoutMillis,
+            tls,
+            exactlyOnce: false
+          })
         : KvHttp.layerClient({ endpoints, clusterId, timeout: timeoutMillis }).pipe(
             Layer.provide(ClientEndpoint.layerHttp(tls))
           )

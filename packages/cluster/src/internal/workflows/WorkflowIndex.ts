@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import { Index } from "../machine/Index.ts"
 import { isWorkflowRun, type Request } from "../machine/Message.ts"
 import { outcomeOf } from "./Outcome.ts"
+import { SortedSet } from "./SortedSet.ts"
 import { type Count, State } from "./Views.ts"
 
 export const ListRequest = {
@@ -26,27 +27,27 @@ export const workflowPrefix = "Workflow/"
 export const nameOf = ({ entityType }: Request): string => entityType.slice(workflowPrefix.length)
 
 export class WorkflowIndex {
-  /** Each list is sorted by arrival, and so by the time of the start. None is empty. */
-  private readonly runs = new Map<string, Map<State, Array<Request>>>()
+  /** Each set is sorted by arrival, and so by the time of the start. None is empty. */
+  private readonly runs = new Map<string, Map<State, SortedSet<Request>>>()
   /** The ids of the requests that name a run as their parent, by its primary key. */
   readonly byParent = new Index()
   /** The open requests that were due at once, and since when. The oldest is first. */
   private readonly immediate = new Map<string, number>()
   /** The other open requests, sorted by their time. */
-  private readonly delayed: Array<Request> = []
+  private readonly delayed = new SortedSet(byDelivery)
 
   add(request: Request): void {
     const { endedMillis, id, openedMillis, parent } = request
     if (parent !== null) this.byParent.add(parent, id)
     if (endedMillis === null) {
-      if (isDelayed(request)) insert(this.delayed, request, byDelivery)
+      if (isDelayed(request)) this.delayed.add(request)
       else this.immediate.set(id, openedMillis)
     }
     if (!isWorkflowRun(request)) return
     const { state } = outcomeOf(request)
-    const byState = this.runs.get(nameOf(request)) ?? new Map<State, Array<Request>>()
-    const runs = byState.get(state) ?? []
-    insert(runs, request, byArrival)
+    const byState = this.runs.get(nameOf(request)) ?? new Map<State, SortedSet<Request>>()
+    const runs = byState.get(state) ?? new SortedSet(byArrival)
+    runs.add(request)
     this.runs.set(nameOf(request), byState.set(state, runs))
   }
 
@@ -54,15 +55,15 @@ export class WorkflowIndex {
     const { endedMillis, id, parent } = request
     if (parent !== null) this.byParent.delete(parent, id)
     if (endedMillis === null) {
-      if (isDelayed(request)) extract(this.delayed, request, byDelivery)
+      if (isDelayed(request)) this.delayed.delete(request)
       else this.immediate.delete(id)
     }
     if (!isWorkflowRun(request)) return
     const { state } = outcomeOf(request)
     const byState = this.runs.get(nameOf(request))!
     const runs = byState.get(state)!
-    extract(runs, request, byArrival)
-    if (runs.length === 0) byState.delete(state)
+    runs.delete(request)
+    if (runs.size === 0) byState.delete(state)
     if (byState.size === 0) this.runs.delete(nameOf(request))
   }
 
@@ -74,7 +75,7 @@ export class WorkflowIndex {
   counts(): ReadonlyArray<Count> {
     return this.names().flatMap((name) =>
       State.literals.flatMap((state) => {
-        const count = this.runs.get(name)!.get(state)?.length
+        const count = this.runs.get(name)!.get(state)?.size
         return count === undefined ? [] : [{ name, state, count }]
       })
     )
@@ -82,18 +83,18 @@ export class WorkflowIndex {
 
   /** The newest runs that match. The time depends on `limit` and the number of names, not on the number of runs. */
   newest({ cursor, fromMillis, limit, name, state, untilMillis }: ListRequest): ReadonlyArray<Request> {
+    const isTooNew = ({ arrival, savedMillis }: Request) =>
+      arrival >= (cursor ?? Infinity) || savedMillis > (untilMillis ?? Infinity)
     let found: ReadonlyArray<Request> = []
     for (const one of name === null ? this.runs.keys() : [name])
       for (const [its, runs] of this.runs.get(one) ?? []) {
         if (state !== null && its !== state) continue
-        const start = firstWhere(runs, (run) => run.savedMillis >= (fromMillis ?? -Infinity))
-        const end = firstWhere(
-          runs,
-          (run) => run.arrival >= (cursor ?? Infinity) || run.savedMillis > (untilMillis ?? Infinity)
-        )
-        found = [...found, ...runs.slice(Math.max(start, end - limit), end)]
-          .toSorted((a, b) => byArrival(b, a))
-          .slice(0, limit)
+        const newest: Array<Request> = []
+        for (const run of runs.before(isTooNew)) {
+          if (newest.length === limit || run.savedMillis < (fromMillis ?? -Infinity)) break
+          newest.push(run)
+        }
+        found = [...found, ...newest].toSorted((a, b) => byArrival(b, a)).slice(0, limit)
       }
     return found
   }
@@ -101,7 +102,7 @@ export class WorkflowIndex {
   /** When the first open request was or will be due; infinity if there is none. */
   firstDueMillis(): number {
     const [immediate = Infinity] = this.immediate.values()
-    return Math.min(immediate, this.delayed[0]?.deliverAtMillis ?? Infinity)
+    return Math.min(immediate, this.delayed.first()?.deliverAtMillis ?? Infinity)
   }
 }
 
@@ -112,25 +113,3 @@ type Comparison = (a: Request, b: Request) => number
 
 export const byArrival: Comparison = (a, b) => a.arrival - b.arrival || Order.String(a.id, b.id)
 const byDelivery: Comparison = (a, b) => a.deliverAtMillis! - b.deliverAtMillis! || byArrival(a, b)
-
-const insert = (sorted: Array<Request>, request: Request, compare: Comparison): void => {
-  const at = firstWhere(sorted, (other) => compare(other, request) >= 0)
-  sorted.splice(at, 0, request)
-}
-
-const extract = (sorted: Array<Request>, request: Request, compare: Comparison): void => {
-  const at = firstWhere(sorted, (other) => compare(other, request) >= 0)
-  sorted.splice(at, 1)
-}
-
-/** Binary search: `holds` is false before the index that it returns, and true from there on. */
-const firstWhere = (sorted: ReadonlyArray<Request>, holds: (request: Request) => boolean): number => {
-  let low = 0
-  let high = sorted.length
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (holds(sorted[middle]!)) high = middle
-    else low = middle + 1
-  }
-  return low
-}

@@ -1,0 +1,159 @@
+/** `effect-raft workflows`: the durable workflows of a cluster that runs `ClusterMachine`. */
+import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
+import { type ActionError, layer, RaftWorkflows, State } from "@effect-raft/cluster/RaftWorkflows"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
+import * as Argument from "effect/cli/Argument"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as ClientEndpoint from "../client/ClientEndpoint.ts"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
+import * as ExitCode from "../client/ExitCode.ts"
+import * as Flags from "../client/Flags.ts"
+import type { Nodes } from "../client/Operator.ts"
+import * as WorkflowText from "../client/WorkflowText.ts"
+
+const use = <A>(nodes: Nodes, f: (workflows: RaftWorkflows["Service"]) => Effect.Effect<A, ActionError>) =>
+  RaftWorkflows.use(f).pipe(
+    Effect.mapError(
+      (error) => new ExitCode.CommandFailed({ message: error.message, exitCode: codeOf(error) })
+    ),
+    // With a session, a command that is sent again is not applied twice: a second retry would repeat a step.
+    Effect.provide(
+      Layer.provide(layer, ClientEndpoint.layerNative(ClusterMachine, { ...nodes, exactlyOnce: true }))
+    )
+  )
+
+const codeOf = (error: ActionError): number => {
+  if (error._tag !== "RaftError") return ExitCode.failed
+  if (error.outcome === "unknown") return ExitCode.outcomeUnknown
+  const { reason } = error
+  // A client does not wait if the nodes refuse it, for example because they run another state machine.
+  const isRefused =
+    reason._tag === "Unreachable"
+      ? reason.waitedMillis === 0
+      : ["Forbidden", "InvalidCommand", "InvalidQuery", "IncompatibleSchema"].includes(reason._tag)
+  return isRefused ? ExitCode.usage : ExitCode.unavailable
+}
+
+const codesHelp = (failed: string, rest = "") =>
+  `Exit codes: 0 done; ${failed}2 wrong usage, or the nodes refuse this client; 3 no node could do it${rest}.`
+
+const optional = <A>(flag: Flag.Flag<A>, description: string) =>
+  flag.pipe(Flag.withDescription(description), Flag.optional, Flag.map(Option.getOrUndefined<A>))
+
+const toggle = (name: string, description: string) =>
+  Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
+
+const list = Command.make(
+  "list",
+  {
+    nodes: EndpointFlags.nativeNodes,
+    json: Flags.json(
+      'Print {"workflows":[{"id","name","state","startedMillis","endedMillis","error"},...],"next":CURSOR}'
+    ),
+    name: optional(Flag.String("name").pipe(Flag.withMetavar("NAME")), "Only workflows with this name"),
+    state: optional(Flag.Literals("state", State.literals), "Only workflows in this state"),
+    olderThan: optional(
+      Flags.duration("older-than"),
+      "Only those that started at least so long ago, such as 2h"
+    ),
+    newerThan: optional(
+      Flags.duration("newer-than"),
+      "Only those that started at most so long ago, such as 10m"
+    ),
+    limit: optional(Flags.intBetween("limit", 1, 500), "The size of the page, up to 500; 50 by default"),
+    cursor: optional(Flags.intAtLeast("cursor", 0), "Continue after the page that has printed this cursor")
+  },
+  Effect.fnUntraced(function* ({ json, nodes, ...options }) {
+    const page = yield* use(nodes, ({ list }) => list(options))
+    if (json) return yield* Console.log(JSON.stringify(page))
+    yield* Console.log(WorkflowText.ofList(page.workflows))
+    if (page.next !== null) yield* Console.error(`There are more: repeat with --cursor ${page.next}`)
+  })
+).pipe(
+  Command.withDescription(`Print a page of workflows, newest first. ${codesHelp("")}`),
+  Command.withShortDescription("List workflows by name, state and age")
+)
+
+const one = {
+  nodes: EndpointFlags.nativeNodes,
+  id: Argument.String("id").pipe(Argument.withDescription("The execution id, as in `workflows list`"))
+}
+
+const show = Command.make(
+  "show",
+  { ...one, json: Flags.json("Print one JSON object: `RaftWorkflows.Details` of @effect-raft/cluster") },
+  Effect.fnUntraced(function* ({ id, json, nodes }) {
+    const details = yield* use(nodes, ({ show }) => show(id))
+    yield* Console.log(json ? JSON.stringify(details) : WorkflowText.ofDetails(details))
+  })
+).pipe(
+  Command.withDescription(
+    `Print a workflow with its payload, its result or error, and its last 500 steps. ${codesHelp("1 no workflow has this id; ")}`
+  ),
+  Command.withShortDescription("Show a workflow with its steps and its error")
+)
+
+const action = { ...one, json: Flags.json('Print {"id":ID,"action":ACTION}') }
+const actionCodesHelp = codesHelp(
+  "1 no workflow has this id, or its state does not allow it; ",
+  "; 4 it may or may not have taken effect"
+)
+
+const report = (name: string, text: string, { id, json }: { readonly id: string; readonly json: boolean }) =>
+  Effect.andThen(Console.log(json ? JSON.stringify({ id, action: name }) : `${text} ${id}`))
+
+const retry = Command.make(
+  "retry",
+  {
+    ...action,
+    fromStart: toggle("from-start", "Discard all steps and children, and run it again with its payload")
+  },
+  (flags) => use(flags.nodes, ({ retry }) => retry(flags.id, flags)).pipe(report("retry", "retrying", flags))
+).pipe(
+  Command.withDescription(
+    "Continue a failed workflow at the step that has failed, without waiting for its result. Completed steps are not repeated: " +
+      `if compensations have undone them, use --from-start. ${actionCodesHelp}`
+  ),
+  Command.withShortDescription("Continue a failed workflow")
+)
+
+const interrupt = Command.make("interrupt", action, (flags) =>
+  use(flags.nodes, ({ interrupt }) => interrupt(flags.id)).pipe(report("interrupt", "interrupting", flags))
+).pipe(
+  Command.withDescription(
+    `Ask a workflow to stop, without waiting for it. A running activity finishes, then the compensations run. ${actionCodesHelp}`
+  ),
+  Command.withShortDescription("Stop a workflow")
+)
+
+const remove = Command.make(
+  "delete",
+  {
+    ...action,
+    force: toggle("force", "Also if it, a child or its parent has not ended. No compensations run")
+  },
+  (flags) => use(flags.nodes, (all) => all.delete(flags.id, flags)).pipe(report("delete", "deleted", flags))
+).pipe(
+  Command.withDescription(
+    `Delete a workflow that has ended, with its steps, timers and children. Its key can then run again. ${actionCodesHelp}`
+  ),
+  Command.withShortDescription("Delete a workflow")
+)
+
+export const workflows = Command.make("workflows").pipe(
+  Command.withDescription(
+    "The durable workflows of an application with @effect-raft/cluster. Its nodes must listen for clients (the option `clients`)."
+  ),
+  Command.withShortDescription("List, show, retry, interrupt and delete Effect's workflows"),
+  Command.withSubcommands([list, show, retry, interrupt, remove]),
+  Command.withExamples([
+    {
+      command: "effect-raft workflows list --state failed --newer-than 1h --endpoint raft://127.0.0.1:7011",
+      description: "The failed workflows that started in the last hour"
+    }
+  ])
+)
