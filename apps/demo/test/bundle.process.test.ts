@@ -84,6 +84,12 @@ scenario("every command of the bundle works without the sources", () =>
     const address = `127.0.0.1:${peerPort}`
     yield* expectDone(["inspect", directory], /node n1 of cluster effect-raft/)
     yield* expectDone(["recover", "--directory", directory, "--address", address, "--dry-run"], /^dry run: /)
+    // Nothing listens there any more: `serve` cannot run the state machine of workflows.
+    const listed = yield* run(["workflows", "list", "-e", `raft://${address}`, "--timeout", "100"], "", {
+      program
+    })
+    expect([listed.code, listed.stderr]).toEqual([3, expect.stringContaining("No node accepted the request")])
+    tried.add("workflows")
     const restored = ["--directory", NodePath.join(root, "restored"), "--node-id", "n1"]
     yield* expectDone(["restore", backup, ...restored, "--member", `n1=${address}`], /node n1 of cluster/)
 
