@@ -285,6 +285,9 @@ importers:
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(redis@6.3.1)
     devDependencies:
+      '@effect-raft/cluster':
+        specifier: workspace:*
+        version: link:../cluster
       '@effect-raft/kv':
         specifier: workspace:*
         version: link:../kv

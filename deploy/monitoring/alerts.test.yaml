@@ -169,3 +169,32 @@ tests:
           - { labels: '{alertname="MemberNotConnected"}', value: 1 }
           - { labels: '{alertname="LeaderChangesOften"}', value: 1 }
           - { labels: '{alertname="CertificateExpires"}', value: 1 }
+
+  - name: messages that fill the store, one without a reply, and a failed workflow are reported until they are gone
+    interval: 1m
+    input_series:
+      - { series: 'raft_healthy{job="effect-raft",group="default",node="n1"}', values: 1x60 }
+      - { series: 'cluster_messages_limit_bytes{job="effect-raft",node="n1"}', values: 100x60 }
+      - { series: 'cluster_messages_bytes{job="effect-raft",node="n1"}', values: 70+1x30 50x29 }
+      - {
+          series: 'cluster_oldest_unprocessed_message_seconds{job="effect-raft",node="n1"}',
+          values: 0+60x30 0x29
+        }
+      - { series: 'cluster_workflows{job="effect-raft",node="n1",state="failed"}', values: 0x9 1x20 0x29 }
+      - { series: 'cluster_workflows{job="effect-raft",node="n1",state="completed"}', values: 500x60 }
+      # This node is cut off, and its state is old.
+      - { series: 'raft_healthy{job="effect-raft",group="default",node="n2"}', values: 0x60 }
+      - { series: 'cluster_oldest_unprocessed_message_seconds{job="effect-raft",node="n2"}', values: 0+60x60 }
+      - { series: 'cluster_workflows{job="effect-raft",node="n2",state="failed"}', values: 1x60 }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 8m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="MessagesAlmostFull"}', value: 1 }
+          - { labels: '{alertname="MessageUnprocessed"}', value: 1 }
+          - { labels: '{alertname="WorkflowsFailed"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 28m
+        exp_samples: [{ labels: '{alertname="MessagesFull"}', value: 1 }]
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: [] }

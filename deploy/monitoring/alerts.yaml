@@ -99,6 +99,34 @@ groups:
         annotations:
           summary: The store of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses new keys and locks
 
+      - alert: MessagesAlmostFull
+        expr: max by (job) (cluster_messages_bytes / cluster_messages_limit_bytes) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The messages of {{ $labels.job }} take {{ $value | humanizePercentage }} of their limit
+
+      - alert: MessagesFull
+        expr: max by (job) (cluster_messages_bytes / cluster_messages_limit_bytes) > 0.95
+        labels: { severity: critical }
+        annotations:
+          summary: The messages of {{ $labels.job }} take {{ $value | humanizePercentage }} of their limit, at which new workflows are refused
+
+      - alert: MessageUnprocessed
+        # A node that is cut off sees no replies, so its value grows. A long activity counts too: raise the limit above the longest one.
+        expr: max by (job) (cluster_oldest_unprocessed_message_seconds and on (job, node) raft_healthy == 1) > 600
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: A message of {{ $labels.job }} has been due for {{ $value | humanizeDuration }} without a reply
+
+      - alert: WorkflowsFailed
+        expr: max by (job) (cluster_workflows{state="failed"} and on (job, node) raft_healthy == 1) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Failed workflows in {{ $labels.job }}: {{ $value }}"
+
       - alert: SnapshotsFail
         # A node tries again after at most 5 minutes.
         expr: sum by (job, node, purpose) (increase(raft_snapshots_failed_total[15m])) > 0

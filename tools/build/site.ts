@@ -82,7 +82,12 @@ export const buildDashboard = (directory: string): Promise<void> =>
     script: "dashboard",
     title: "effect-raft",
     purpose: "This page shows a cluster while it runs",
-    styles: [resolve("uplot/dist/uPlot.min.css"), sharedLook, path.join(dashboard, "page/look.css")]
+    styles: [
+      resolve("uplot/dist/uPlot.min.css"),
+      sharedLook,
+      path.join(dashboard, "page/look.css"),
+      path.join(dashboard, "page/workflows/look.css")
+    ]
   })
 
 /** Prints the compressed sizes of the files that a browser loads. Returns whether they are within the limit together. */

@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process"
 import { globSync, mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSync } from "node:fs"
 import { resolve } from "node:path"
+import { gauges } from "@effect-raft/cluster/internal/http/Metrics"
 import { fromReason, ShuttingDown, StateDiverged } from "@effect-raft/core/RaftError"
 import * as RaftMetrics from "@effect-raft/core/RaftMetrics"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
@@ -33,7 +34,8 @@ const found = (files: string, pattern: RegExp): ReadonlySet<string> =>
 
 /** The metrics of a node. Some exist only after a fault; reading them here is enough. */
 const metrics = Effect.gen(function* () {
-  for (const metric of Object.values(RaftMetrics)) yield* Metric.value<number, unknown>(metric)
+  for (const metric of [...Object.values(RaftMetrics), ...Object.values(gauges)])
+    yield* Metric.value<number, unknown>(metric)
   const [place] = yield* Serving.places(1)
   const files = new Authority().issue(yield* temporaryDirectory, { name: place!.id })
   const { authorityFile, certificateFile, keyFile } = files
@@ -54,7 +56,7 @@ const metrics = Effect.gen(function* () {
 describe("the files in deploy", () => {
   scenario("name only metrics that a node has", () =>
     Effect.gen(function* () {
-      const named = found("monitoring/*", /\b(raft|kv|tls)_\w+/g)
+      const named = found("monitoring/*", /\b(raft|kv|tls|cluster)_\w+/g)
       expect(named.size).toBeGreaterThan(15)
       const existing = yield* metrics
       const unknown = [...named].filter(

@@ -26,6 +26,7 @@ import type { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "./ClusterMachine.ts"
 import * as DeadRunners from "./internal/runner/DeadRunners.ts"
 import * as RaftClusterStorage from "./RaftClusterStorage.ts"
+import * as RaftWorkflowsHttp from "./RaftWorkflowsHttp.ts"
 
 /**
  * What a process does in Effect's cluster.
@@ -115,9 +116,13 @@ export const layer = <Http extends string | NodeHttp.Options = never>({
   StartError
 > =>
   Layer.provideMerge(
-    Layer.merge(
+    Layer.mergeAll(
       layerRunner({ keepFinished, maxBytes, runner, sharding }),
-      fastFailover ? DeadRunners.layer : Layer.empty
+      fastFailover ? DeadRunners.layer : Layer.empty,
+      // With `http`, the node provides the server.
+      node.http === undefined
+        ? Layer.empty
+        : (RaftWorkflowsHttp.layer as Layer.Layer<never, never, ClusterMachine>)
     ),
     NodeRaft.layer(ClusterMachine, node)
   )

@@ -102,7 +102,7 @@ const Choice = (props: {
   readonly hello: Hello
 }) => {
   const { frame, hello, id, member } = props
-  const obstacle = obstacleTo("operator", hello)
+  const obstacle = obstacleTo("change the members and the leader", hello)
   const questions = obstacle === undefined ? questionsOf(id, member, frame) : []
   const others = frame.nodes.filter((other) => other.id !== id).map((other) => other.id)
   return (

@@ -1,4 +1,4 @@
-/** The page: a sentence, the cluster with its logs, the last two minutes, and the keys of a store. */
+/** The page: a sentence, the cluster with its logs, the last two minutes, and the keys of a store. Or the workflows. */
 import type { Frame, Hello } from "@effect-raft/dashboard/internal/Contract"
 import { Cluster } from "./Cluster.tsx"
 import * as Actions from "./actions.ts"
@@ -10,10 +10,15 @@ import { Past } from "./Past.tsx"
 import { obstacleTo } from "./sentences.ts"
 import * as state from "./state.ts"
 import { Verdict } from "./Verdict.tsx"
+import * as workflows from "./workflows/data.ts"
+import { List } from "./workflows/List.tsx"
+import { One } from "./workflows/One.tsx"
 
 export const Page = () => {
   const { value: hello } = state.hello
   const { value: frame } = state.frame
+  const { value: route } = workflows.route
+  const isCluster = route.view === "cluster"
   return (
     <>
       <header>
@@ -26,13 +31,27 @@ export const Page = () => {
           </span>
         )}
         <nav aria-label="Pages">
+          {hello?.hasWorkflows === true && (
+            <>
+              <a href="#cluster" aria-current={isCluster ? "page" : undefined}>
+                Cluster
+              </a>
+              <a href="#workflows" aria-current={isCluster ? undefined : "page"}>
+                Workflows
+              </a>
+            </>
+          )}
           <a href="./docs">API</a>
         </nav>
       </header>
       <main>
         {hello !== undefined && state.isLost.value && <Lost hello={hello} />}
-        <Verdict />
-        {hello !== undefined && frame !== undefined && (
+        {route.view === "list" && <List filter={route.filter} />}
+        {route.view === "one" && hello !== undefined && (
+          <One key={route.id} id={route.id} obstacle={obstacleTo("change workflows", hello)} />
+        )}
+        {isCluster && <Verdict />}
+        {isCluster && hello !== undefined && frame !== undefined && (
           <>
             <section class="cluster">
               <Cluster frame={frame} hello={hello} />
@@ -42,7 +61,7 @@ export const Page = () => {
               </div>
             </section>
             <Past frame={frame} />
-            {frame.keys !== null && <Keys obstacle={obstacleTo("writer", hello)} />}
+            {frame.keys !== null && <Keys obstacle={obstacleTo("change keys", hello)} />}
             <NodeDialog frame={frame} hello={hello} />
           </>
         )}

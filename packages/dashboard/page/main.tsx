@@ -4,6 +4,7 @@ import { knownLeaderOf } from "./frames.ts"
 import { Page } from "./Page.tsx"
 import * as state from "./state.ts"
 import * as store from "./store.ts"
+import * as workflows from "./workflows/data.ts"
 
 effect(() => {
   const { hello, frame, isLost } = state
@@ -15,3 +16,4 @@ effect(() => {
 render(<Page />, document.body)
 state.listen()
 store.start()
+workflows.start()

@@ -148,14 +148,19 @@ export const headline = ({ members }: Hello, frame: Frame, earlier: Frame = fram
   return `${leads}. ${inWords(spare)} ${more}${spare === 1 ? "node" : "nodes"} may fail.`
 }
 
-/** What needs a role. */
-const deeds = { writer: "change keys", operator: "change the members and the leader" }
+/** The role that each kind of change needs. */
+const roles = {
+  "change keys": "writer",
+  "change workflows": "writer",
+  "change the members and the leader": "operator"
+}
 
 /** Why this page cannot change what needs a role; `undefined` if it can. */
-export const obstacleTo = (needed: keyof typeof deeds, { isReadOnly, role }: Hello): string | undefined => {
+export const obstacleTo = (deed: keyof typeof roles, { isReadOnly, role }: Hello): string | undefined => {
+  const needed = roles[deed]
   if (isReadOnly) return "Nothing can be changed here: any other write would look like a wrong result."
   return role === "reader" || (role === "writer" && needed === "operator")
-    ? `To ${deeds[needed]}, your certificate needs the role ${needed}. It has the role ${role}.`
+    ? `To ${deed}, your certificate needs the role ${needed}. It has the role ${role}.`
     : undefined
 }
 

@@ -1,6 +1,7 @@
 /**
  * The web page of a node, for any state machine: who leads, how many nodes may fail, the logs, and the rate and latency of
- * writes. Where the node serves the key-value store, the page also shows the keys.
+ * writes. Where the node serves the key-value store, the page also shows the keys, and with
+ * `RaftWorkflowsHttp` the workflows.
  *
  * Until a page is opened, it costs a node one fiber, which wakes up at elections and membership changes. Everything else is
  * loaded at the first request, and runs while a page is open.

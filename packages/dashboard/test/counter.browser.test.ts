@@ -13,7 +13,7 @@ import * as Ports from "../../../apps/demo/src/cluster/Ports.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import { checkAccess, it } from "./browser/Browser.ts"
 
-it("the page of a counter names it, shows its nodes and writes, and has no keys", async ({
+it("the page of a counter names it, shows its nodes and writes, and has no keys or workflows", async ({
   onTestFinished,
   open
 }) => {
@@ -46,7 +46,7 @@ it("the page of a counter names it, shows its nodes and writes, and has no keys"
     .filter({ hasText: /^[1-9]/ })
     .waitFor()
   await figure("p99 commit latency").filter({ hasText: /\d/ }).waitFor()
-  assert.strictEqual(await page.getByText(/\bkeys?\b/i).count(), 0)
+  assert.strictEqual(await page.getByText(/\b(key|workflow)s?\b/i).count(), 0)
   await checkAccess(page)
   await page.close()
 })

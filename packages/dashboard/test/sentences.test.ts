@@ -187,8 +187,8 @@ it("the duration of writes is short enough for the axis of a plot", () => {
 
 it("a page says which role its certificate lacks, and nothing if it may do everything", () => {
   const obstacles = (role: Hello["role"]) =>
-    (["writer", "operator"] as const).map((needed) =>
-      Sentences.obstacleTo(needed, { ...moments.hello, role })
+    (["change keys", "change the members and the leader"] as const).map((deed) =>
+      Sentences.obstacleTo(deed, { ...moments.hello, role })
     )
   assert.deepStrictEqual(obstacles("reader"), [
     "To change keys, your certificate needs the role writer. It has the role reader.",

@@ -5,7 +5,7 @@
  * of the events are those of {@link Event}, and their data is JSON. The page needs only the types of this file: import them with `import type`,
  * because the schemas are larger than the page.
  *
- * Keys are read and written with the routes of the key-value store, as in `/docs`.
+ * Keys and workflows are read and changed with their own routes, as in `/docs`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
 import { Health, Role } from "@effect-raft/core/RaftNode"
@@ -44,6 +44,8 @@ export const Hello = Schema.Struct({
   servedBy: Schema.NullOr(Id),
   /** Whether this server has the route of {@link Fault}. */
   hasFaults: Schema.Boolean,
+  /** Whether this server has the routes of `RaftWorkflowsHttp`. */
+  hasWorkflows: Schema.Boolean,
   /** Whether this server refuses all changes of keys, members and the leader, as that of `effect-raft chaos` does. */
   isReadOnly: Schema.Boolean,
   /** The role of the certificate with which the page was opened; `null` without certificates, when every client may do everything. */

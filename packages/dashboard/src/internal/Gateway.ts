@@ -51,7 +51,7 @@ export const start = Effect.fnUntraced(function* ({ cause, cut, nodes, stateOf }
   const hub = yield* RcRef.make({
     idleTimeToLive,
     acquire: Hub.make({
-      about: { servedBy: null, hasFaults: !isReadOnly, isReadOnly },
+      about: { servedBy: null, hasFaults: !isReadOnly, hasWorkflows: false, isReadOnly },
       notes,
       processes: { stateOf, cut },
       sources: Effect.sync(() =>

@@ -36,7 +36,12 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
   const hub = yield* RcRef.make({
     acquire: Effect.flatMap(Layer.build(Layer.fresh(server.client)), (connections) =>
       Hub.make({
-        about: { servedBy: raft.nodeId, hasFaults: false, isReadOnly: false },
+        about: {
+          servedBy: raft.nodeId,
+          hasFaults: false,
+          hasWorkflows: server.hasRoute("GET", "/workflows"),
+          isReadOnly: false
+        },
         notes,
         sources: Effect.provideContext(sourcesOf(raft, own, server.url), connections)
       })

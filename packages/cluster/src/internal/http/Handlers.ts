@@ -1,0 +1,27 @@
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
+import * as Effect from "effect/Effect"
+import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
+import { type ActionError, RaftWorkflows } from "../../RaftWorkflows.ts"
+import { NotFound, Refused, WorkflowsApi } from "./Api.ts"
+
+const ofRead = (error: Exclude<ActionError, { readonly _tag: "ActionRefused" }>) =>
+  error._tag === "WorkflowNotFound" ? NotFound.make({ message: error.message }) : NodeHttp.failureOf(error)
+
+const ofAction = (error: ActionError) =>
+  error._tag === "ActionRefused" ? Refused.make({ message: error.message }) : ofRead(error)
+
+export const layer = HttpApiBuilder.group(WorkflowsApi, "workflows", (handlers) =>
+  Effect.map(RaftWorkflows, (workflows) => {
+    const { counts, runners, usage } = workflows
+    return handlers.handleAll({
+      list: ({ query: { newerThanMillis: newerThan, olderThanMillis: olderThan, ...rest } }) =>
+        Effect.mapError(workflows.list({ ...rest, newerThan, olderThan }), NodeHttp.failureOf),
+      overview: () =>
+        Effect.mapError(Effect.all({ counts, runners, usage }, { concurrency: 3 }), NodeHttp.failureOf),
+      show: ({ params }) => Effect.mapError(workflows.show(params.id), ofRead),
+      retry: ({ params, payload }) => Effect.mapError(workflows.retry(params.id, payload), ofAction),
+      interrupt: ({ params }) => Effect.mapError(workflows.interrupt(params.id), ofAction),
+      delete: ({ params, payload }) => Effect.mapError(workflows.delete(params.id, payload), ofAction)
+    })
+  })
+)
