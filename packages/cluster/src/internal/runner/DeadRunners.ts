@@ -78,7 +78,7 @@ export const layer: Layer.Layer<never, never, ClusterMachine> = Layer.effectDisc
           FiberMap.run(watchers, process, watch(address, process), { onlyIfMissing: true })
         )
       }),
-      Effect.tapError((error) => Effect.logWarning("Cannot watch the runners", error)),
+      Effect.tapError((error) => Effect.logDebug("Cannot watch the runners", error)),
       Effect.retry(Schedule.spaced("1 second")),
       Effect.forkScoped
     )

@@ -71,7 +71,12 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
           })
         )
       ),
-      Effect.tapError((error) => Effect.logWarning("Cannot follow the new messages of this runner", error)),
+      // Without a leader it fails every second, and the runner reports that itself.
+      Effect.tapError((error) =>
+        error.reason._tag === "NoLeader"
+          ? Effect.void
+          : Effect.logWarning("Cannot follow the new messages of this runner", error)
+      ),
       Effect.retry(Schedule.spaced("1 second")),
       Effect.forkScoped
     )
