@@ -1,6 +1,7 @@
 /** One of the three processes: a node of the replicated state machine, and a runner of Effect's cluster. */
 import { Layer } from "effect"
 import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { Dashboard } from "@effect-raft/dashboard"
 import { NodeRaft } from "@effect-raft/node"
 import { NodeRuntime } from "@effect/platform-node"
 import { Shop } from "./Shop.ts"
@@ -20,4 +21,5 @@ const cluster = RaftCluster.layer({
   fastFailover: true,
   sharding: { shardLockExpiration: "6 seconds" }
 })
-NodeRuntime.runMain(NodeRaft.launch(ClusterMachine, Layer.provideMerge(Shop, cluster)))
+const app = Layer.merge(Shop, Dashboard.layer).pipe(Layer.provideMerge(cluster))
+NodeRuntime.runMain(NodeRaft.launch(ClusterMachine, app))

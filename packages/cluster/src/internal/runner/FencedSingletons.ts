@@ -7,6 +7,7 @@
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Clock from "effect/Clock"
 import * as EntityId from "effect/cluster/EntityId"
+import * as ShardId from "effect/cluster/ShardId"
 import { Sharding } from "effect/cluster/Sharding"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -38,7 +39,9 @@ export const layer: Layer.Layer<Sharding, never, Sharding | LocalRunner> = Layer
     const clock = yield* Clock.Clock
 
     const registerSingleton: Sharding["Service"]["registerSingleton"] = (name, run, options) => {
-      const shard = String(sharding.getShardId(EntityId.make(name), options?.shardGroup ?? "default"))
+      const shard = ShardId.toString(
+        sharding.getShardId(EntityId.make(name), options?.shardGroup ?? "default")
+      )
       const isHeld = () => runner.holds(shard, Monotonic.millisOf(clock))
       const fenced = Effect.gen(function* () {
         yield* runWhile(Effect.scoped(Effect.andThen(run, Effect.never)), isHeld)
