@@ -111,7 +111,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: RaftNodes) =>
         ClusterMachine,
         Effect.map(
           methodsAt(() => cluster.raft(node)),
-          (methods) => untilCrash(methods, () => isCrashed)
+          (methods) => VirtualRunner.silentWhile(methods, () => isCrashed)
         )
       )
       // After a crash, the next process of a node continues at once. That of a client waits until its locks end.
@@ -209,24 +209,6 @@ const answeredTwice = ({ nodeIds, raft }: RaftNodes): string | undefined => {
   )
   return found && `request ${found.id} has two final replies`
 }
-
-type AnyMethod = (...args: ReadonlyArray<unknown>) => Effect.Effect<unknown, unknown>
-
-/** The calls of a crashed process do not reach the state machine any more. */
-const untilCrash = (
-  methods: ClusterMachine["Service"],
-  isCrashed: () => boolean
-): ClusterMachine["Service"] =>
-  Object.fromEntries(
-    Object.entries(methods).map(([name, method]) => [
-      name,
-      Object.assign(
-        (...args: ReadonlyArray<unknown>) =>
-          Effect.suspend(() => (isCrashed() ? Effect.never : (method as AnyMethod)(...args))),
-        method
-      )
-    ])
-  ) as never
 
 /** Runs one simulation for each seed, and throws if a property does not hold. */
 export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {

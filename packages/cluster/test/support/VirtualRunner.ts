@@ -4,6 +4,7 @@ import * as RunnerHealth from "effect/cluster/RunnerHealth"
 import * as Runners from "effect/cluster/Runners"
 import * as Sharding from "effect/cluster/Sharding"
 import * as ShardingConfig from "effect/cluster/ShardingConfig"
+import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type { ClusterMachine } from "../../src/ClusterMachine.ts"
@@ -30,3 +31,21 @@ export const layer = (
     ),
     options
   ).pipe(Layer.provideMerge(machine), Layer.orDie)
+
+type AnyMethod = (...args: ReadonlyArray<unknown>) => Effect.Effect<unknown, unknown>
+
+/** Calls that begin while `isSilent` never reach the state machine, as after a crash or without a quorum. */
+export const silentWhile = (
+  methods: ClusterMachine["Service"],
+  isSilent: () => boolean
+): ClusterMachine["Service"] =>
+  Object.fromEntries(
+    Object.entries(methods).map(([name, method]) => [
+      name,
+      Object.assign(
+        (...args: ReadonlyArray<unknown>) =>
+          Effect.suspend(() => (isSilent() ? Effect.never : (method as AnyMethod)(...args))),
+        method
+      )
+    ])
+  ) as never

@@ -81,6 +81,9 @@ export type Request = typeof Request.Type
 
 export type Message = Request | Signal
 
+/** Whether the entities of this type are workflows or their timers. */
+export const isWorkflowType = (entityType: string): boolean => entityType.startsWith("Workflow/")
+
 /** The primary key that Effect gives the request which runs a workflow. */
 export const runKey = (entityType: string, executionId: string): string => `${entityType}/${executionId}/run/`
 

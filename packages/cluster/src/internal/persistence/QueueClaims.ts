@@ -12,7 +12,7 @@ import type { Outcome, SettleRequest } from "./QueueRecords.ts"
 /** How long claims last that are not renewed. */
 export const ttlMillis = 30_000
 
-/** Ends a claim. If that takes longer than 30 seconds, it continues in the background. */
+/** Ends a claim. After a second it continues in the background, because a shutdown waits for it. */
 export type Settle = (outcome: Outcome) => Effect.Effect<void>
 
 export interface QueueClaims {
@@ -52,7 +52,7 @@ export const make = (machine: ClusterMachine["Service"]): Effect.Effect<QueueCla
             Effect.ensuring(Effect.sync(() => claims.delete(claimed))),
             Effect.annotateLogs({ queue: claimed.queue, id: claimed.id }),
             Effect.forkIn(scope),
-            Effect.flatMap((fiber) => limited(Fiber.await(fiber), ttlMillis)),
+            Effect.flatMap((fiber) => limited(Fiber.await(fiber), "1 second")),
             Effect.ignore
           )
       }

@@ -91,7 +91,7 @@ export const make = (
             { concurrency: "unbounded", discard: true }
           )
         ),
-        limited,
+        (returned) => limited(returned, "500 millis"),
         Effect.catch((error) => Effect.logWarning("Cannot return elements of a persisted queue", error))
       )
 

@@ -27,6 +27,7 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
     const cluster = yield* ClusterMachine
     const sharding = yield* Sharding
     const local = yield* LocalRunner
+    local.shutdown.hasBegun = sharding.isShutdown
 
     const wakeForNew = (runner: string) =>
       cluster.LastPosition.changes({ runner }).pipe(

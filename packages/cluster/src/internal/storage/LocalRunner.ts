@@ -14,6 +14,7 @@ import * as Option from "effect/Option"
 import * as SecureRandom from "effect/crypto/SecureRandom"
 import type { Message } from "../machine/Message.ts"
 import { entityKey } from "../machine/Messages.ts"
+import { Shutdown } from "./Shutdown.ts"
 
 const repeatMillis = 10 * 60 * 1000
 
@@ -57,6 +58,7 @@ export class RunnerState {
   ttlMillis = 0
   /** Open when a read has failed, until the runner reads again. */
   readonly readFailed = Latch.makeUnsafe(false)
+  readonly shutdown = new Shutdown()
   /** The highest position that was read. */
   lastRead = 0
   private readonly unanswered = new Map<string, Unanswered>()

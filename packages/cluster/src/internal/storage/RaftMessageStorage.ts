@@ -32,7 +32,7 @@ import { ClusterMachine } from "../../ClusterMachine.ts"
 import type { Message, NewReply } from "../machine/Message.ts"
 import { MessageTooLarge, ShardLost } from "../machine/MessageError.ts"
 import { addressKey, entityKey } from "../machine/Messages.ts"
-import { call, partsOf, toMillis } from "../persistence/Calls.ts"
+import { partsOf, toMillis } from "../persistence/Calls.ts"
 import * as EncodedMessage from "./EncodedMessage.ts"
 import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
 
@@ -66,6 +66,7 @@ const Transaction = Context.Reference<Array<NewReply> | undefined>("@effect-raft
 export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days", maxBytes }: Options) {
   const cluster = yield* ClusterMachine
   const runner = yield* LocalRunner
+  const { call } = runner.shutdown
   const kept = Duration.fromInput(keepFinished)
   if (Option.isNone(kept)) {
     const detail = `invalid value "${Inspectable.toStringUnknown(keepFinished)}": expected a duration such as "30 days"`
@@ -89,7 +90,7 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
           while: (error) => error instanceof RaftError && error.outcome === "unknown",
           schedule: Schedule.spaced("1 second")
         }),
-        Math.max(30_000, lockMillis)
+        { timeout: Math.max(30_000, lockMillis) }
       )
     ).pipe(
       Effect.catchIf(({ cause }) => Cause.isTimeoutError(cause), Effect.die),
@@ -110,7 +111,11 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
   const repliesTo = Effect.fnUntraced(function* (ids: ReadonlyArray<string>, all: boolean) {
     const found: Array<Reply.Encoded> = []
     for (let left = ids; left.length > 0;) {
-      const { checked, replies } = yield* call(cluster.RepliesTo({ ids: left.slice(0, maxIds), all }))
+      // One fiber polls for all callers. It has to survive, to abandon them.
+      const { checked, replies } = yield* call(
+        cluster.RepliesTo({ ids: left.slice(0, maxIds), all }),
+        all ? {} : { orElse: Effect.succeed({ checked: left.length, replies: [] }) }
+      )
       found.push(...replies.map(EncodedMessage.fromReply))
       left = left.slice(checked)
     }
@@ -120,7 +125,9 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
   const storage: MessageStorage.Encoded = {
     saveEnvelope: Effect.fnUntraced(function* ({ deliverAt, envelope, primaryKey }) {
       if (envelope._tag !== "Request") {
-        yield* call(cluster.SaveSignal({ signal: EncodedMessage.toSignal(envelope) }))
+        // A caller that is interrupted waits for this, also before the shutdown has reached Effect's cluster.
+        const timeout = envelope._tag === "Interrupt" ? "2 seconds" : undefined
+        yield* call(cluster.SaveSignal({ signal: EncodedMessage.toSignal(envelope) }), { timeout })
         return MessageStorage.SaveResultEncoded.Success()
       }
       const save = (payload: unknown) => {
@@ -292,5 +299,9 @@ export const layerWith = (
 ): Layer.Layer<MessageStorage.MessageStorage, InvalidOptions, ClusterMachine> =>
   Layer.effect(
     MessageStorage.MessageStorage,
-    Effect.map(Effect.flatMap(makeEncoded(options), MessageStorage.makeEncoded), withSizeErrors)
+    Effect.gen(function* () {
+      const { shutdown } = yield* LocalRunner
+      const storage = yield* MessageStorage.makeEncoded(yield* makeEncoded(options))
+      return shutdown.abandonWaits(withSizeErrors(storage))
+    })
   ).pipe(Layer.provide([Snowflake.layerGenerator, LocalRunner.layer]))

@@ -13,7 +13,6 @@ import * as Equal from "effect/Equal"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { ClusterMachine } from "../../ClusterMachine.ts"
-import { call } from "../persistence/Calls.ts"
 import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
 
 const make = Effect.gen(function* () {
@@ -21,6 +20,11 @@ const make = Effect.gen(function* () {
   const runner = yield* LocalRunner
   const node = yield* Effect.serviceOption(ClusterMachine.Node)
   const { renewedMillis } = runner
+  const { call } = runner.shutdown
+  // Effect's shutdown waits until these have succeeded. If the runner gives up, its locks and its registration expire instead.
+  const release = <E>(command: Effect.Effect<void, E>) => call(command, { orElse: Effect.void })
+  const lock = <E>(command: Effect.Effect<ReadonlyArray<string>, E>, timeout?: number) =>
+    call(command, { orElse: Effect.succeed([]), timeout })
 
   const renew = Effect.fnUntraced(function* (
     shards: ReadonlyArray<string>,
@@ -48,13 +52,13 @@ const make = Effect.gen(function* () {
       const previous = processes.filter((process) => process !== sender.process)
       return yield* call(cluster.RegisterRunner({ ...registration, node: nodeId, previous }))
     }),
-    unregister: (address) => call(cluster.UnregisterRunner(runner.senderAt(address))),
+    unregister: (address) => release(cluster.UnregisterRunner(runner.senderAt(address))),
     setRunnerHealth: (address, isHealthy) => call(cluster.SetRunnerHealth({ address, isHealthy })),
     acquire: Effect.fnUntraced(function* (address, shards) {
       const ttlMillis = yield* expirationMillis
       const sender = runner.senderAt(address)
       runner.ttlMillis = ttlMillis
-      return yield* renew(shards, call(cluster.AcquireShards({ ...sender, shards, ttlMillis })))
+      return yield* renew(shards, lock(cluster.AcquireShards({ ...sender, shards, ttlMillis })))
     }),
     refresh: Effect.fnUntraced(function* (address, shards) {
       const nowMillis = yield* Monotonic.currentMillis
@@ -62,17 +66,22 @@ const make = Effect.gen(function* () {
       // Before each final reply the runner asks for one shard, and has others. Until a lock expires, no runner with another address gets it.
       const isCheck = shards.length === 1 && renewedMillis.size > 1
       if (isCheck && renewedMillis.get(shards[0]!)! > sinceMillis) return shards
-      return yield* renew(shards, call(cluster.RefreshRunner({ ...runner.senderAt(address), shards })))
+      // Without shards it is a probe during an outage, which Effect limits. A shutdown would wait for the pause between two probes.
+      const timeout = shards.length === 0 ? Infinity : undefined
+      return yield* renew(
+        shards,
+        lock(cluster.RefreshRunner({ ...runner.senderAt(address), shards }), timeout)
+      )
     }),
     release: (address, shard) =>
       Effect.suspend(() => {
         renewedMillis.delete(shard)
-        return call(cluster.ReleaseShard({ ...runner.senderAt(address), shard }))
+        return release(cluster.ReleaseShard({ ...runner.senderAt(address), shard }))
       }),
     releaseAll: (address) =>
       Effect.suspend(() => {
         renewedMillis.clear()
-        return call(cluster.ReleaseAllShards(runner.senderAt(address)))
+        return release(cluster.ReleaseAllShards(runner.senderAt(address)))
       })
   })
 

@@ -1,0 +1,141 @@
+/**
+ * The calls of a runner, which must not keep its process from exiting.
+ *
+ * While Effect's cluster shuts down it saves replies and releases locks, and retries many of these calls for minutes or for ever. If
+ * the whole cluster is stopped, there is no quorum for them. So a runner that is shutting down and gets no answer **gives up**: it
+ * makes no further call. For the others that is a crash: its locks expire, and its work is replayed.
+ */
+import * as Monotonic from "@effect-raft/core/Monotonic"
+import { RaftError } from "@effect-raft/core/RaftError"
+import * as Cause from "effect/Cause"
+import type { PersistenceError } from "effect/cluster/ClusterError"
+import { Abandon } from "effect/cluster/ClusterSchema"
+import type * as MessageStorage from "effect/cluster/MessageStorage"
+import type * as Message from "effect/cluster/Message"
+import * as Reply from "effect/cluster/Reply"
+import * as Context from "effect/Context"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import type * as Rpc from "effect/rpc/Rpc"
+import { CurrentAttempt } from "effect/workflow/Activity"
+import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import { isWorkflowType } from "../machine/Message.ts"
+import * as Calls from "../persistence/Calls.ts"
+
+/** How long it waits for any answer of the state machine: three election timeouts, by default. */
+const silenceMillis = 1500
+
+/** How long it waits for the replies of other runners, which may be shutting down too. */
+const replyMillis = 1000
+
+const checkMillis = 250
+
+/** The only failure that Effect's workflows neither retry nor take for a result. */
+const abandon: Effect.Effect<never> = Effect.withFiber((fiber) => {
+  fiber.interruptUnsafe(fiber.id, Abandon.annotation)
+  return Effect.interruptible(Effect.never)
+})
+
+/** Without these flags a step retries after the interruption, and a workflow that is ending runs its compensations. */
+const markAbandoned = (context: Context.Context<never>): void => {
+  const instance = Context.getOrUndefined(context, WorkflowInstance)
+  if (instance === undefined) return
+  instance.abandoned = true
+  instance.suspended = true
+}
+
+const abandonWorkflow = Effect.contextWith((context: Context.Context<never>) => {
+  markAbandoned(context)
+  return abandon
+})
+
+/** Whether a step of a workflow calls an entity. */
+const isFromStep = <R extends Rpc.Any>({ context, envelope }: Message.OutgoingRequest<R>): boolean =>
+  Context.getOrUndefined(context, CurrentAttempt) !== undefined &&
+  !isWorkflowType(envelope.address.entityType)
+
+const abandoned = Exit.failCause(Cause.annotate(Cause.interrupt(), Abandon.annotation))
+
+export interface CallOptions<A> {
+  /** Default: 5 seconds. */
+  readonly timeout?: Duration.Input | undefined
+  /** The result after the runner has given up. Default: the caller is interrupted. */
+  readonly orElse?: Effect.Effect<A>
+}
+
+export class Shutdown {
+  /** `Sharding.isShutdown`. The storages are built before `Sharding`, so it is set later. */
+  hasBegun: Effect.Effect<boolean> = Effect.succeed(false)
+  private hasGivenUp = false
+  private answeredMillis = -Infinity
+  private repliesUntilMillis: number | undefined
+
+  /** Calls the state machine, unless the runner has given up. */
+  readonly call = <A, E>(
+    effect: Effect.Effect<A, E>,
+    { orElse = abandonWorkflow, timeout }: CallOptions<NoInfer<A>> = {}
+  ): Effect.Effect<A, PersistenceError> =>
+    Effect.suspend(() => {
+      if (this.hasGivenUp) return orElse
+      const answer = effect.pipe(
+        Effect.tap(() => Effect.map(Monotonic.currentMillis, (now) => (this.answeredMillis = now))),
+        Effect.tapError((error) => (isOutage(error) ? this.giveUpIfBegun : Effect.void))
+      )
+      return Calls.call(Effect.raceFirst(answer, this.silence), timeout).pipe(
+        Effect.catch((error) => (this.hasGivenUp ? orElse : Effect.fail(error)))
+      )
+    })
+
+  private readonly giveUpIfBegun = Effect.suspend(() =>
+    Effect.flatMap(this.hasBegun, (hasBegun) => {
+      if (!hasBegun || this.hasGivenUp) return Effect.void
+      this.hasGivenUp = true
+      return Effect.logWarning("Shutting down without a quorum: unfinished work is replayed later")
+    })
+  )
+
+  /** Fails when the runner gives up. */
+  private readonly silence = Effect.gen({ self: this }, function* () {
+    const sentMillis = yield* Monotonic.currentMillis
+    while (!this.hasGivenUp) {
+      yield* Effect.sleep(checkMillis)
+      const waitedMillis = (yield* Monotonic.currentMillis) - Math.max(sentMillis, this.answeredMillis)
+      if (waitedMillis >= silenceMillis) yield* this.giveUpIfBegun
+    }
+    return yield* new Cause.TimeoutError()
+  })
+
+  /** Abandons the calls of entities, which would keep their callers running until `entityTerminationTimeout`. */
+  abandonWaits(storage: MessageStorage.MessageStorage["Service"]): MessageStorage.MessageStorage["Service"] {
+    const isOver = Effect.gen({ self: this }, function* () {
+      if (!(yield* this.hasBegun)) return false
+      const nowMillis = yield* Monotonic.currentMillis
+      this.repliesUntilMillis ??= nowMillis + replyMillis
+      return this.hasGivenUp || nowMillis >= this.repliesUntilMillis
+    })
+    const lastReply = <R extends Rpc.Any>(request: Message.OutgoingRequest<R>) => {
+      if (isFromStep(request)) markAbandoned(request.context)
+      const { requestId } = request.envelope
+      return new Reply.WithExit<R>({ id: requestId, requestId, exit: abandoned })
+    }
+    return {
+      ...storage,
+      saveRequest: (request) =>
+        Effect.tap(storage.saveRequest(request), () =>
+          Effect.flatMap(this.hasBegun, (hasBegun) =>
+            hasBegun && isFromStep(request) ? abandonWorkflow : Effect.void
+          )
+        ),
+      // These replies are not saved.
+      repliesFor: (requests) =>
+        Effect.flatMap(isOver, (isOver) =>
+          isOver ? Effect.succeed(Array.from(requests, lastReply)) : storage.repliesFor(requests)
+        )
+    }
+  }
+}
+
+/** Whether the state machine cannot be reached, for example because the node has failed. */
+const isOutage = (error: unknown): boolean =>
+  error instanceof RaftError && error.reason._tag !== "CommandTooLarge"
