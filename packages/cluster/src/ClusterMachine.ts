@@ -225,7 +225,8 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
         entities: Schema.NullOr(Strings),
         nowMillis: Schema.Finite,
         known: Positions,
-        limit: Schema.Natural
+        limit: Schema.Natural,
+        maxDelayed: Schema.optionalKey(Schema.Natural)
       },
       success: Schema.Struct({
         messages: Schema.Array(Schema.Union([Request, Signal])),

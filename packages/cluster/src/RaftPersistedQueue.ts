@@ -6,6 +6,7 @@
  *
  * All queues together take at most 256 MiB of memory on each node. Above that, `offer` fails. Completed elements count too if the
  * program has chosen their ids, so run `PersistedQueue.layerCleanup`. `FailedElements` of `ClusterMachine` shows the failed ones.
+ * The jobs of a `DurableQueue` are accepted even then, while less than 32 MiB of them wait in that queue.
  *
  * @example
  * ```ts
@@ -35,8 +36,9 @@ import { jobId, runKey } from "./internal/machine/Message.ts"
 import { MessageTooLarge } from "./internal/machine/MessageError.ts"
 import { limited, toMillis } from "./internal/persistence/Calls.ts"
 import * as QueueClaims from "./internal/persistence/QueueClaims.ts"
-import type { Outcome } from "./internal/persistence/QueueRecords.ts"
+import type { OfferRequest, Outcome } from "./internal/persistence/QueueRecords.ts"
 import * as QueueTakers from "./internal/persistence/QueueTakers.ts"
+import { deferredKey, interruptName } from "./internal/workflows/Runs.ts"
 
 const make = Effect.gen(function* () {
   const machine = yield* ClusterMachine
@@ -49,20 +51,19 @@ const make = Effect.gen(function* () {
 
   return PersistedQueue.PersistedQueueStore.of({
     offer: ({ deduplicate, delay, element, id, isCustomId, name }) =>
-      Effect.flatMap(isJobQueue(name) ? idOfJob(machine, id) : Effect.succeed(id), (id) =>
-        machine.OfferElement({
+      Effect.flatMap(Effect.serviceOption(WorkflowInstance), (instance) => {
+        const offer = {
           queue: name,
           id,
           element: JSON.stringify(element) ?? "null",
           isCustomId,
           delayMillis: delay === undefined ? 0 : toMillis(delay),
           untilExecuted: deduplicate === "untilExecuted"
-        })
-      ).pipe(
-        limited,
-        Effect.tapError((error) => (isJobQueue(name) ? dieIfTooLarge(error) : Effect.void)),
-        Effect.mapError(failed(`Cannot add an element to the queue "${name}"`))
-      ),
+        }
+        return Option.isSome(instance) && name.startsWith("DurableQueue/")
+          ? offerJob(machine, instance.value, offer)
+          : machine.OfferElement(offer)
+      }).pipe(limited, Effect.mapError(failed(`Cannot add an element to the queue "${name}"`))),
 
     take: ({ maxAttempts, name, retryDelay }) =>
       Effect.uninterruptibleMask((restore) =>
@@ -104,18 +105,36 @@ export const layer: Layer.Layer<PersistedQueue.PersistedQueueStore, never, Clust
   make
 )
 
-const isJobQueue = (name: string): boolean => name.startsWith("DurableQueue/")
-
-/**
- * `DurableQueue` derives the id of a job from the workflow's execution id. A workflow that runs again after `keepFinished` has
- * the same one, and would wait for ever for a job that counts as done. The id of its request differs from run to run.
- */
-const idOfJob = Effect.fnUntraced(function* (machine: ClusterMachine["Service"], id: string) {
-  const instance = yield* Effect.serviceOption(WorkflowInstance)
-  if (Option.isNone(instance)) return id
-  const { executionId, workflow } = instance.value
-  const run = yield* machine.RequestWithKey({ primaryKey: runKey(`Workflow/${workflow._tag}`, executionId) })
-  return run === null ? id : jobId(id, run)
+/** Offers a job of a `DurableQueue`. Its result prevents that a replay offers it again, so its id is not kept when it completes. */
+const offerJob = Effect.fnUntraced(function* (
+  machine: ClusterMachine["Service"],
+  { executionId, interrupted, workflow }: WorkflowInstance["Service"],
+  offer: OfferRequest
+) {
+  const entityType = `Workflow/${workflow._tag}`
+  const address = { entityType, entityId: executionId }
+  // A workflow that runs again after `keepFinished` has the same execution id, and must not wait for a job of the previous run.
+  const run = yield* machine.RequestWithKey({ primaryKey: runKey(entityType, executionId) })
+  // The run is unknown if the workflow engine has another storage.
+  const job =
+    run === null
+      ? offer
+      : {
+          ...offer,
+          id: jobId(offer.id, run),
+          isCustomId: false,
+          resultKey: deferredKey(address, `${offer.queue}/${offer.id}`)
+        }
+  yield* machine.OfferElement(job).pipe(
+    Effect.tapError(dieIfTooLarge),
+    // An interrupt takes effect when the workflow suspends, which it does after the offer. Its compensations need their jobs.
+    Effect.catchTag("QueuesFull", (full) =>
+      Effect.flatMap(
+        machine.RequestWithKey({ primaryKey: deferredKey(address, interruptName) }),
+        (interrupt) => (interrupt === null || interrupted ? Effect.fail(full) : Effect.void)
+      )
+    )
+  )
 })
 
 /** `DurableQueue` repeats an offer after every error, for ever. A defect ends the workflow. */

@@ -10,7 +10,6 @@ import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
-import * as ClusterWorkflowEngine from "effect/cluster/ClusterWorkflowEngine"
 import * as Entity from "effect/cluster/Entity"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import * as Rpc from "effect/rpc/Rpc"
@@ -68,10 +67,7 @@ const Shelf = Entity.make("Shelf", [Rpc.make("Pack", { payload: {}, primaryKey: 
   .annotate(ClusterSchema.ShardGroup, () => "elsewhere")
 
 const withOrder = <R>(machine: Layer.Layer<ClusterMachine>, order: Layer.Layer<never, never, R>) =>
-  order.pipe(
-    Layer.provideMerge(ClusterWorkflowEngine.layer),
-    Layer.provideMerge(VirtualRunner.layer("one", machine))
-  )
+  order.pipe(Layer.provideMerge(VirtualRunner.layer("one", machine)))
 
 it.effect.each([
   { when: "a step ends", stepMillis: 1000, restMillis: 0, lostMillis: 0 },

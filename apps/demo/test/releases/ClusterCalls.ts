@@ -49,7 +49,7 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
   { _tag: "UnregisterRunner", address: second },
   { _tag: "SaveRequest", request: { ...sent, id: "101", primaryKey: "Order/7/1" }, ...limits },
   { _tag: "SaveRequest", request: { ...sent, id: "102", deliverAtMillis: 5_000_000 }, ...limits },
-  { _tag: "SaveRequest", request: { ...sent, id: "103" }, ...limits },
+  { _tag: "SaveRequest", request: { ...sent, id: "103", caller: "Workflow/Order/7/run/" }, ...limits },
   { _tag: "SaveRequest", request: { ...sent, id: "104", entityId: "8" }, ...limits },
   { _tag: "SaveRequest", request: { ...sent, id: "105", primaryKey: "Order/7/1" }, ...limits },
   { _tag: "SaveSignal", signal: { ...entity, id: "201", requestId: "102", replyId: null } },
@@ -87,7 +87,8 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
     element: '{"to":"ann"}',
     isCustomId: id === "2",
     delayMillis: 0,
-    untilExecuted: false
+    untilExecuted: false,
+    ...(id === "1" && { resultKey: "Workflow/Order/7/deferred/mail" })
   })),
   { _tag: "ClaimElements", queue: "mail", consumer: "c1", claim: 1, count: 2, maxAttempts: 3, ttlMillis },
   {
@@ -146,7 +147,8 @@ export const queries = [
     entities: null,
     nowMillis: 10_000_000,
     known: [7, 3, 12],
-    limit: 10
+    limit: 10,
+    maxDelayed: 5
   },
   { _tag: "UnprocessedWithIds", ids: ["102", "103"], nowMillis: 10_000_000 },
   { _tag: "LastPosition", runner: first },

@@ -306,6 +306,20 @@ describe("queues", () => {
     assert.isUndefined(queues.offer(offer("3"), at(110, 9)))
   })
 
+  it("accept jobs of workflows when they are full, while few elements of that queue wait", () => {
+    const queues = new Queues(4400)
+    for (let id = 0; id < 8; id++) queues.offer(offer(`${id}`, { queue: "other" }), at(0, id))
+    const job = (id: string) => offer(id, { resultKey: id, isCustomId: false })
+    assert.instanceOf(queues.offer(offer("1"), at(0, 8)), QueuesFull)
+    assert.isUndefined(queues.offer(job("1"), at(0, 9)))
+    assert.isUndefined(queues.offer(job("2"), at(0, 10)))
+    assert.instanceOf(queues.offer(job("3"), at(0, 11)), QueuesFull)
+    queues.claim(claimOf(1), at(0, 12))
+    assert.instanceOf(queues.offer(job("3"), at(0, 13)), QueuesFull)
+    queues.settle(settled("1", 1, { _tag: "Failed", detail: "" }), at(0, 14))
+    assert.isUndefined(queues.offer(job("3"), at(0, 15)))
+  })
+
   it("forget a completed element whose id the program has not chosen", () => {
     const queues = new Queues()
     queues.offer(offer("1", { isCustomId: false }), at(0, 1))

@@ -59,7 +59,9 @@ const newRequest = {
   /** The rest of the request as JSON: payload, headers and trace. */
   body: Schema.String,
   /** The primary key of the workflow run that may ask for the result again, if it is replayed. */
-  parent: Schema.NullOr(Schema.String)
+  parent: Schema.NullOr(Schema.String),
+  /** The primary key of the workflow run that has sent it, or that waits for the entity that has. */
+  caller: Schema.optionalKey(Schema.String)
 }
 export const NewRequest = Schema.Struct(newRequest)
 export type NewRequest = typeof NewRequest.Type
@@ -81,6 +83,10 @@ export type Request = typeof Request.Type
 
 export type Message = Request | Signal
 
+/** Whether it is a request with a time. Effect gives the time 0 to some that are not delayed. */
+export const isDelayed = (message: Message): boolean =>
+  message._tag === "Request" && (message.deliverAtMillis ?? 0) > 0
+
 /** Whether the entities of this type are workflows or their timers. */
 export const isWorkflowType = (entityType: string): boolean => entityType.startsWith("Workflow/")
 
@@ -94,7 +100,7 @@ export const jobId = (id: string, runId: string): string => `${id}/${runId}`
 export const clockType = "Workflow/-/DurableClock"
 
 export const isWorkflowRun = ({ entityType, tag }: NewRequest): boolean =>
-  entityType.startsWith("Workflow/") && entityType !== clockType && tag === "run"
+  isWorkflowType(entityType) && entityType !== clockType && tag === "run"
 
 /** A request whose run has reached its end, and will not continue. */
 export const isSettled = ({ endedMillis, replies }: Request): boolean =>
@@ -102,7 +108,8 @@ export const isSettled = ({ endedMillis, replies }: Request): boolean =>
 
 /** About how much memory it takes, in bytes. */
 export const sizeOf = (request: Request): number => {
-  let bytes = 512 + request.body.length + 3 * (request.primaryKey?.length ?? 0)
+  let bytes =
+    512 + request.body.length + 3 * (request.primaryKey?.length ?? 0) + (request.caller?.length ?? 0)
   for (const { body } of request.replies) bytes += 64 + body.length
   return bytes + 256 * request.signals.length
 }

@@ -12,6 +12,7 @@ import { Index } from "./Index.ts"
 import { Mailboxes } from "./Mailboxes.ts"
 import {
   clockType,
+  isDelayed,
   isSettled,
   isWorkflowRun,
   type Message,
@@ -44,6 +45,8 @@ export interface Wanted {
   /** The positions that it has read already. */
   readonly known: ReadonlyArray<number>
   readonly limit: number
+  /** How many of them may be delayed requests. Default: all. */
+  readonly maxDelayed?: number
 }
 
 /** The messages of one answer take about this much at most, because remote clients accept only answers of limited size. */
@@ -152,13 +155,16 @@ export class Messages {
   }
 
   /**
-   * Whether accepted work cannot end or continue without this request: a step, result or child of a running workflow, a timer, or the
-   * next run of a cron job. These are never refused, because only work that ends can be deleted.
+   * Whether accepted work cannot end or continue without this request: a step, result, child or call of a running workflow, a timer,
+   * or the next run of a cron job. These are never refused, because only work that ends can be deleted.
    */
-  private continuesWork({ entityId, entityType, parent }: NewRequest): boolean {
+  private continuesWork({ caller, entityId, entityType, parent }: NewRequest): boolean {
     if (entityType === clockType || entityType.startsWith("ClusterCron/")) return true
-    const runs = [runKey(entityType, entityId), parent].map((key) => this.withKey(key))
-    return runs.some((run) => run !== undefined && isWorkflowRun(run) && !isSettled(run))
+    // Also if the workflow has ended: a worker retries the result of its job for ever, and takes no other job meanwhile.
+    const own = this.withKey(runKey(entityType, entityId))
+    if (own !== undefined && isWorkflowRun(own)) return true
+    const waiting = this.withKey(caller ?? parent)
+    return waiting !== undefined && isWorkflowRun(waiting) && !isSettled(waiting)
   }
 
   /** Acknowledges a chunk, or interrupts a request. */
@@ -286,7 +292,15 @@ export class Messages {
     return firstOf(this.unread(wanted), wanted.limit)
   }
 
-  private *unread({ entities, known, nowMillis, runner, shards }: Wanted): Generator<Message> {
+  private *unread({
+    entities,
+    known,
+    maxDelayed = Infinity,
+    nowMillis,
+    runner,
+    shards
+  }: Wanted): Generator<Message> {
+    let room = maxDelayed
     const isKnown = new Set(known)
     const isWanted = entities === null ? undefined : new Set(entities)
     let queues = shards
@@ -299,11 +313,11 @@ export class Messages {
         const messages = this.nextUnread(queue, isKnown, isWanted)
         if (messages === undefined) continue
         turn.push(messages)
-        left.push(queue)
+        if (room > 0 || !isDelayed(messages[0]!)) left.push(queue)
       }
       // The oldest first. Otherwise a runner that has room for few messages would only ever get those of the first shards.
       turn.sort(([one], [other]) => one!.position - other!.position)
-      yield* turn.flat()
+      for (const messages of turn) if (!isDelayed(messages[0]!) || room-- > 0) yield* messages
       queues = left
     }
   }
@@ -374,7 +388,7 @@ export const entityKey = ({ entityId, entityType }: Pick<Request, "entityId" | "
 export const addressKey = (shard: string, entity: Parameters<typeof entityKey>[0]): string =>
   `${shard}\0${entityKey(entity)}`
 
-/** How much of `maxBytes` may be taken when this request is saved. Running workflows may need requests to entities. */
+/** How much of `maxBytes` may be taken when this request is saved. Entities continue for a while when workflows are refused. */
 const shareOf = (request: NewRequest): number => (isWorkflowRun(request) ? 1 : 1.125)
 
 /** Whether a finished request is deleted after a time. Users cannot do that for workflows, because of their replays. */

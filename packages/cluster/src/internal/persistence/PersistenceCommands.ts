@@ -67,7 +67,9 @@ export const commands = {
     payload: Queues.OfferRequest,
     error: QueuesFull,
     apply: (state: ClusterState, offer: Queues.OfferRequest, meta: ApplyMeta) =>
-      unless(state, state.persistence.queues.offer(offer, meta))
+      state.messages.withKey(offer.resultKey ?? null) === undefined
+        ? unless(state, state.persistence.queues.offer(offer, meta))
+        : done(state)
   },
   ClaimElements: {
     payload: Queues.ClaimRequest,

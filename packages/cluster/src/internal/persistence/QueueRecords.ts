@@ -50,7 +50,9 @@ export const OfferRequest = {
   isCustomId: Schema.Boolean,
   delayMillis: Millis,
   /** Whether the element replaces a completed or failed one with the same id. */
-  untilExecuted: Schema.Boolean
+  untilExecuted: Schema.Boolean,
+  /** For a job of a workflow: the primary key of the request with its result. If that exists, the job is not added again. */
+  resultKey: Schema.optionalKey(Schema.String)
 }
 export type OfferRequest = Schema.Struct.Type<typeof OfferRequest>
 

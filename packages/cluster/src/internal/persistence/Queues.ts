@@ -41,6 +41,8 @@ export class Queues {
   private readonly claims = new Map<string, Set<string>>()
   private readonly limitBytes: number
   private bytes = 0
+  /** The size of the pending and claimed elements of each queue. */
+  private readonly openBytes = new Map<string, number>()
 
   constructor(limitBytes = maxBytes) {
     this.limitBytes = limitBytes
@@ -58,7 +60,7 @@ export class Queues {
 
   /** Adds an element, unless there is one with its id. */
   offer(
-    { delayMillis, untilExecuted, ...offered }: OfferRequest,
+    { delayMillis, resultKey, untilExecuted, ...offered }: OfferRequest,
     { index, timestampMillis }: Time
   ): QueuesFull | undefined {
     const found = this.elements.get(keyOf(offered))
@@ -71,7 +73,9 @@ export class Queues {
       index,
       status: { _tag: "Pending" }
     })
-    if (this.bytes + bytesOf(added) > this.limitBytes) return new QueuesFull()
+    // A workflow was accepted already, so its job may wait only for the workers of its own queue.
+    const hasReserve = resultKey !== undefined && (this.openBytes.get(added.queue) ?? 0) < this.limitBytes / 8
+    if (this.bytes + bytesOf(added) > this.limitBytes && !hasReserve) return new QueuesFull()
     if (found !== undefined) this.delete(found)
     this.put(added)
     return undefined
@@ -220,13 +224,22 @@ export class Queues {
     const key = keyOf(element)
     this.forget(this.elements.get(key))
     this.elements.set(key, element)
-    this.bytes += bytesOf(element)
+    this.count(element, 1)
     const { status } = element
     if (status._tag === "Pending") this.pending.add(element)
     if (status._tag !== "Claimed") return
     const claimed = this.claims.get(status.consumer)
     if (claimed === undefined) this.claims.set(status.consumer, new Set([key]))
     else claimed.add(key)
+  }
+
+  private count(element: QueueElement, sign: 1 | -1): void {
+    const bytes = sign * bytesOf(element)
+    this.bytes += bytes
+    if (isOver(element)) return
+    const open = (this.openBytes.get(element.queue) ?? 0) + bytes
+    if (open === 0) this.openBytes.delete(element.queue)
+    else this.openBytes.set(element.queue, open)
   }
 
   /** Removes an element that is not pending. */
@@ -237,7 +250,7 @@ export class Queues {
 
   private forget(element: QueueElement | undefined): void {
     if (element === undefined) return
-    this.bytes -= bytesOf(element)
+    this.count(element, -1)
     const { status } = element
     if (status._tag !== "Claimed") return
     const claimed = this.claims.get(status.consumer)

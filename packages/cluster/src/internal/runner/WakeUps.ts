@@ -63,6 +63,14 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
       Effect.forever
     )
 
+    const readTimersLeft = local.hasTimersLeft.await.pipe(
+      Effect.andThen(Effect.sleep(noticeMillis)),
+      Effect.andThen(local.hasTimersLeft.close),
+      Effect.andThen(sharding.pollStorage),
+      Effect.forever
+    )
+    yield* Effect.forkScoped(readTimersLeft)
+
     yield* local.registered.await.pipe(
       Effect.andThen(
         Effect.suspend(() =>

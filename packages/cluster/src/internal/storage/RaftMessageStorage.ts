@@ -29,10 +29,11 @@ import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import { ClusterMachine } from "../../ClusterMachine.ts"
-import type { Message, NewReply } from "../machine/Message.ts"
+import { isDelayed, type Message, type NewReply } from "../machine/Message.ts"
 import { MessageTooLarge, ShardLost } from "../machine/MessageError.ts"
 import { addressKey, entityKey } from "../machine/Messages.ts"
 import { partsOf, toMillis } from "../persistence/Calls.ts"
+import { callerOf } from "./Caller.ts"
 import * as EncodedMessage from "./EncodedMessage.ts"
 import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
 
@@ -40,8 +41,8 @@ import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
 export interface Options {
   /**
    * How much memory the messages may take on each node. Above it, new workflows fail with a `PersistenceError` whose cause is
-   * {@link MessagesFull}. Requests to other entities may take an eighth more. Running workflows and cron jobs are never refused,
-   * so leave room for their remaining steps. Default: 256 MiB. Use the same value in all processes, because the one that sends a request decides.
+   * {@link MessagesFull}. Requests to other entities may take an eighth more. Cron jobs, running workflows and their
+   * calls of entities are never refused, so leave room for them. Default: 256 MiB. Use the same value in all processes, because the one that sends a request decides.
    */
   readonly maxBytes?: ByteSize.Input | undefined
   /**
@@ -130,9 +131,15 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
         yield* call(cluster.SaveSignal({ signal: EncodedMessage.toSignal(envelope) }), { timeout })
         return MessageStorage.SaveResultEncoded.Success()
       }
+      const caller = yield* callerOf(envelope.address, runner)
       const save = (payload: unknown) => {
         const request = EncodedMessage.toRequest({ ...envelope, payload }, primaryKey, deliverAt)
-        return call(cluster.SaveRequest({ request: { ...request, sender: runner.id }, ...limits }))
+        return call(
+          cluster.SaveRequest({
+            request: { ...request, ...(caller !== undefined && { caller }), sender: runner.id },
+            ...limits
+          })
+        )
       }
       const known = yield* Effect.catch(save(envelope.payload), (error) => {
         const tooLarge = sizeErrorOf("reply", error)
@@ -193,6 +200,7 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
       const addresses = options?.addresses?.map((one) => addressKey(ShardId.toString(one.shardId), one))
       const known = runner.positionsRead(nowMillis)
       const found: Array<Message> = []
+      let maxDelayed = runner.roomForTimers(nowMillis)
       const read = { runner: runner.process, shards, nowMillis }
       for (const entities of addresses ? partsOf(addresses, ({ length }) => length) : [null])
         for (let hasMore = true; hasMore && found.length < limit;) {
@@ -201,13 +209,16 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
               ...read,
               entities,
               known: [...known, ...found.map(({ position }) => position)],
-              limit: limit - found.length
+              limit: limit - found.length,
+              maxDelayed
             })
           ).pipe(Effect.tapError(() => runner.readFailed.open))
           found.push(...answer.messages)
+          maxDelayed -= answer.messages.filter(isDelayed).length
           hasMore = answer.hasMore
         }
       runner.hasRead(found, nowMillis)
+      if (maxDelayed === 0) runner.hasTimersLeft.openUnsafe()
       return found.map(EncodedMessage.toDelivery)
     }),
     unprocessedMessagesById: Effect.fnUntraced(function* (ids, nowMillis) {

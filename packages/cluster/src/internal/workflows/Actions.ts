@@ -182,7 +182,7 @@ const deleteRuns = (state: ClusterState, runs: ReadonlyArray<Request>): void => 
   }
 }
 
-/** The queue must forget a job too, or it would ignore the next offer as a duplicate. */
+/** The queue must forget a failed job too, or it would ignore the next offer as a duplicate. */
 const discard = ({ messages, persistence }: ClusterState, run: Request, request: Request): void => {
   const job = jobOf(request)
   if (job !== undefined) persistence.queues.deleteFinished({ queue: job.queue, id: jobId(job.id, run.id) })

@@ -24,8 +24,10 @@ export const runWithId = (messages: Messages, id: string): Request | undefined =
   return undefined
 }
 
-export const deferredKey = ({ entityId, entityType }: Request, name: string): string =>
-  `${entityType}/${entityId}/deferred/${name}`
+export const deferredKey = (
+  { entityId, entityType }: Pick<Request, "entityId" | "entityType">,
+  name: string
+): string => `${entityType}/${entityId}/deferred/${name}`
 
 /** What the engine has put into the primary key of a request: the name, and for an activity the attempt. */
 const keyOf = ({ entityId, entityType, primaryKey, tag }: Request): string =>
