@@ -7,9 +7,9 @@ const seeds = Number(process.env["SEEDS"] ?? 100)
 /** So that no test reaches the time limit, also on a busy machine. */
 const atOnce = 10
 
-describe("a singleton runs on one runner at a time, and a question has one answer", () => {
-  for (let first = 4; first <= 3 + seeds; first += atOnce) {
-    const last = Math.min(first + atOnce - 1, 3 + seeds)
+describe("a singleton runs on one runner at a time, a question has one answer, and an accepted workflow ends", () => {
+  for (let first = 3; first <= 2 + seeds; first += atOnce) {
+    const last = Math.min(first + atOnce - 1, 2 + seeds)
     it(`with seeds ${first} to ${last}`, () => void ClusterRuns.run({ first, last }))
   }
 })

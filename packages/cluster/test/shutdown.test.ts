@@ -34,10 +34,9 @@ const setUp = Effect.gen(function* () {
   )
   // A timer of a real clock is a little late. Otherwise Effect would pause after each probe of its locks that times out.
   const clock = yield* Clock.Clock
-  const late: Clock.Clock = {
-    ...clock,
-    sleep: (duration) => clock.sleep(Duration.sum(duration, Duration.millis(1)))
-  }
+  const late = Object.assign({}, clock, {
+    sleep: (duration: Duration.Duration) => clock.sleep(Duration.sum(duration, Duration.millis(1)))
+  })
   /** Starts a process. `stop` asserts that it stops in time. */
   const start = Effect.fnUntraced(function* <A, E>(layer: Layer.Layer<A, E>) {
     const scope = yield* Scope.make()
@@ -81,7 +80,11 @@ it.effect.each([
     let compensations = 0
     const order = Order.toLayer(() =>
       Activity.make({ name: "pay", execute: Effect.sleep(times.stepMillis) }).pipe(
-        Order.withCompensation(() => Effect.sync(() => void compensations++)),
+        Order.withCompensation(() =>
+          Effect.sync(() => {
+            compensations += 1
+          })
+        ),
         Effect.andThen(Effect.sleep(times.restMillis))
       )
     )
@@ -115,9 +118,11 @@ it.effect.each([
       Effect.delay(Effect.orDie(shelf("bread").Pack({})), millis)
     )
     const order = Order.toLayer(() =>
-      Order.withCompensation(Effect.void, () => Effect.sync(() => void compensations++)).pipe(
-        Effect.andThen(who === "step" ? Activity.make({ name: "pack", execute: pack }) : pack)
-      )
+      Order.withCompensation(Effect.void, () =>
+        Effect.sync(() => {
+          compensations += 1
+        })
+      ).pipe(Effect.andThen(who === "step" ? Activity.make({ name: "pack", execute: pack }) : pack))
     )
     const { context, stop } = yield* start(withOrder(machine, order))
     yield* Effect.provideContext(Order.execute({ id: 1 }, { discard: true }), context)
@@ -137,7 +142,9 @@ it.effect("a runner with a quorum saves the result of a step that ends while it 
     let payments = 0
     const pay = Effect.andThen(
       Effect.sleep(2500),
-      Effect.sync(() => void payments++)
+      Effect.sync(() => {
+        payments += 1
+      })
     )
     const order = Order.toLayer(() => Activity.make({ name: "pay", execute: pay }))
     for (let i = 0; i < 2; i++) {

@@ -2,13 +2,13 @@
 import { assert, describe, it } from "vitest"
 import * as ClusterRuns from "./support/ClusterRuns.ts"
 
-const seeds = 3
+const seeds = 2
 
 describe("under faults", () => {
-  it(`a singleton runs once, and a question has one answer, with seeds 1 to ${seeds}`, () => {
+  it(`a singleton runs once, a question has one answer, and a workflow ends, with seeds 1 to ${seeds}`, () => {
     const seen = ClusterRuns.run({ first: 1, last: seeds })
     // Otherwise the runs would show nothing.
-    for (const count of [seen.started, seen.answered, seen.repeated]) assert.isAbove(count, seeds)
-    for (const count of [seen.crashed, seen.suspended]) assert.isAbove(count, 0)
+    for (const count of [seen.started, seen.answered, seen.repeated, seen.ended]) assert.isAbove(count, seeds)
+    for (const count of [seen.crashed, seen.suspended, seen.refused]) assert.isAbove(count, 0)
   })
 })

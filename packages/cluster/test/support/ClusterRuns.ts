@@ -2,12 +2,14 @@
  * Simulates runners of Effect's cluster at the nodes of a Raft cluster, under faults of the nodes and the network.
  *
  * The clocks of the runners run up to 1 % fast or slow. Runners leave, crash and come back. Some are suspended: their timers
- * stop, and continue later, although other runners have taken over by then.
+ * stop, and continue later, although other runners have taken over by then. In every second run the store is full after a few
+ * messages.
  *
  * These properties are checked:
  *
  * - A singleton runs on one runner at a time. Runners that were suspended do not count until their singletons have ended.
  * - The same question to an entity has one answer, also if several runners have worked on it. No request has two final replies.
+ * - Every workflow that was accepted ends, when there are no more faults.
  */
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
@@ -17,15 +19,23 @@ import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
 import * as Entity from "effect/cluster/Entity"
 import * as Singleton from "effect/cluster/Singleton"
+import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"
+import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
+import * as Activity from "effect/workflow/Activity"
+import * as DurableClock from "effect/workflow/DurableClock"
+import * as Workflow from "effect/workflow/Workflow"
+import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import type { ClusterState } from "../../src/internal/machine/ClusterState.ts"
+import { isSettled, isWorkflowRun, type Request } from "../../src/internal/machine/Message.ts"
+import type { Options } from "../../src/RaftClusterStorage.ts"
 import * as VirtualRunner from "./VirtualRunner.ts"
 
 const { machine, methodsAt, nodeOf } = ClusterMachine.internals
@@ -47,11 +57,16 @@ export interface Seen {
   suspended: number
   answered: number
   repeated: number
+  /** Workflows. */
+  ended: number
+  refused: number
 }
 
 /** What all runners have seen of each other. */
 class Record {
   problem: string | undefined
+  /** The execution ids of the workflows whose start has succeeded. */
+  readonly accepted = new Set<string>()
   private readonly running = new Map<string, Life>()
   private readonly answers = new Map<string, string>()
 
@@ -90,12 +105,25 @@ const Oracle = Entity.make("Oracle", [
   }).annotate(ClusterSchema.Persisted, true)
 ])
 
+const Order = Workflow.make("Order", { payload: { id: Schema.String }, idempotencyKey: ({ id }) => id })
+
+/** Each of its steps needs room in the store. */
+const OrderLive = Order.toLayer(
+  Effect.fnUntraced(function* ({ id }) {
+    yield* DurableClock.sleep({ name: "nap", duration: "1 second", inMemoryThreshold: 0 })
+    const oracle = (yield* Oracle.client)(`oracle of ${id}`)
+    const ask = oracle.Ask({ question: id }).pipe(Effect.retry(Schedule.spaced("1 second")), Effect.orDie)
+    yield* Activity.make({ name: "ask", execute: Effect.asVoid(ask) })
+  })
+)
+
 interface RaftNodes {
   readonly nodeIds: ReadonlyArray<NodeId>
+  readonly leaders: () => ReadonlyArray<NodeId>
   readonly raft: (nodeId: NodeId) => ReturnType<Parameters<typeof methodsAt>[0]>
 }
 
-const alongside = (seen: Seen, seed: string) => (cluster: RaftNodes) =>
+const alongside = (seen: Seen, seed: string, options: Options) => (cluster: RaftNodes) =>
   Effect.gen(function* () {
     const world = yield* Clock.Clock
     const scope = yield* Effect.scope
@@ -138,11 +166,19 @@ const alongside = (seen: Seen, seed: string) => (cluster: RaftNodes) =>
             dice.within([0, 1500])
           )
       })
+      // The processes that run at the end crash.
+      yield* Scope.addFinalizer(
+        running,
+        Effect.sync(() => {
+          isCrashed = true
+          life.counts = false
+        })
+      )
       const processScope = yield* Scope.make()
       const context = yield* Layer.buildWithScope(
         Layer.fresh(
-          Layer.mergeAll(oracle, ...tasks).pipe(
-            Layer.provideMerge(VirtualRunner.layer(`runner${at}`, machineLayer, config))
+          Layer.mergeAll(oracle, OrderLive, ...tasks).pipe(
+            Layer.provideMerge(VirtualRunner.layer(`runner${at}`, machineLayer, config, options))
           )
         ),
         processScope
@@ -163,6 +199,25 @@ const alongside = (seen: Seen, seed: string) => (cluster: RaftNodes) =>
       yield* Effect.exit(ask).pipe(
         Effect.andThen(Effect.suspend(() => Effect.sleep(dice.within([1, 400])))),
         Effect.forever,
+        Effect.forkIn(processScope)
+      )
+
+      let orders = 0
+      // `Order.execute` would hash its id with a promise, which virtual time does not wait for.
+      const startOrder = WorkflowEngine.use((engine) => {
+        const id = `${life.name}/${orders++}`
+        return Effect.as(engine.execute(Order, { executionId: id, payload: { id }, discard: true }), id)
+      })
+      yield* startOrder.pipe(
+        Effect.matchCause({
+          onSuccess: (id) => void record.accepted.add(id),
+          onFailure: (cause) => {
+            if (Cause.pretty(cause).includes("new requests are refused")) seen.refused += 1
+          }
+        }),
+        Effect.andThen(Effect.suspend(() => Effect.sleep(dice.within([500, 4000])))),
+        Effect.forever,
+        Effect.provideContext(context),
         Effect.forkIn(processScope)
       )
 
@@ -197,14 +252,48 @@ const alongside = (seen: Seen, seed: string) => (cluster: RaftNodes) =>
     })
 
     for (let at = 0; at < runners; at++) yield* Effect.forkIn(runProcess(at), running)
-    return Effect.map(Scope.close(running, Exit.void), () => record.problem ?? answeredTwice(cluster))
+
+    /** One more runner, without faults, finishes what the others have left. */
+    const finish = Effect.gen(function* () {
+      const unfinished = () => {
+        const runs = requestsOf(cluster).filter(isWorkflowRun)
+        const ended = new Set(runs.filter(isSettled).map(({ entityId }) => entityId))
+        return [...record.accepted, ...runs.map(({ entityId }) => entityId)].find((id) => !ended.has(id))
+      }
+      for (let seconds = 0; seconds < 120 && unfinished() !== undefined; seconds++)
+        yield* Effect.sleep("1 second")
+      const id = unfinished()
+      if (id !== undefined) record.problem ??= `workflow ${id} was accepted, and has not ended`
+      seen.ended += record.accepted.size
+    })
+    const client = Layer.effect(
+      ClusterMachine,
+      methodsAt(() => leaderOf(cluster))
+    )
+    const last = Layer.merge(OrderLive, Oracle.toLayer({ Ask: () => Effect.succeed("last") })).pipe(
+      Layer.provide(VirtualRunner.layer("last", client, config, options))
+    )
+    // Under the faults of the nodes little is answered, so those of the runners continue for a while.
+    return Effect.sleep("5 seconds").pipe(
+      Effect.andThen(Scope.close(running, Exit.void)),
+      Effect.andThen(Effect.provide(finish, Layer.fresh(last))),
+      Effect.provideService(Clock.Clock, new NodeClock(world, 0)),
+      Effect.map(() => record.problem ?? answeredTwice(cluster))
+    )
   })
 
-const answeredTwice = ({ nodeIds, raft }: RaftNodes): string | undefined => {
-  const read = raft(nodeIds[0]!).read(({ state }) => Array.from((state as ClusterState).messages.records()), {
+/** Another node may have been removed from the cluster. */
+const leaderOf = ({ leaders, nodeIds, raft }: RaftNodes) => raft(leaders()[0] ?? nodeIds[0]!)
+
+const requestsOf = (cluster: RaftNodes): ReadonlyArray<Request> => {
+  const read = leaderOf(cluster).read(({ state }) => Array.from((state as ClusterState).messages.records()), {
     consistency: "stale"
   })
-  const found = Effect.runSync(Effect.orDie(read)).find(
+  return Effect.runSync(Effect.orDie(read))
+}
+
+const answeredTwice = (cluster: RaftNodes): string | undefined => {
+  const found = requestsOf(cluster).find(
     ({ replies }) => replies.filter(({ sequence }) => sequence === null).length > 1
   )
   return found && `request ${found.id} has two final replies`
@@ -212,7 +301,7 @@ const answeredTwice = ({ nodeIds, raft }: RaftNodes): string | undefined => {
 
 /** Runs one simulation for each seed, and throws if a property does not hold. */
 export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
-  const seen: Seen = { started: 0, crashed: 0, suspended: 0, answered: 0, repeated: 0 }
+  const seen: Seen = { started: 0, crashed: 0, suspended: 0, answered: 0, repeated: 0, ended: 0, refused: 0 }
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
     const drawn = DrawPlan.draw(String(seed), { durationMillis: 15_000, operationsPerSecond: 1, clients: 1 })
     // Locks rely on clocks that run at most 1 % fast.
@@ -227,7 +316,7 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
       },
       plan,
       {},
-      alongside(seen, plan.seed)
+      alongside(seen, plan.seed, seed % 2 === 0 ? { maxBytes: "8 KiB" } : {})
     )
     if (failure !== undefined)
       throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })

@@ -96,24 +96,30 @@ export class Shutdown {
   )
 
   /** Fails when the runner gives up. */
-  private readonly silence = Effect.gen({ self: this }, function* () {
-    const sentMillis = yield* Monotonic.currentMillis
-    while (!this.hasGivenUp) {
-      yield* Effect.sleep(checkMillis)
-      const waitedMillis = (yield* Monotonic.currentMillis) - Math.max(sentMillis, this.answeredMillis)
-      if (waitedMillis >= silenceMillis) yield* this.giveUpIfBegun
-    }
-    return yield* new Cause.TimeoutError()
-  })
+  private readonly silence = Effect.flatMap(Monotonic.currentMillis, (sentMillis) =>
+    Effect.sleep(checkMillis).pipe(
+      Effect.andThen(Monotonic.currentMillis),
+      Effect.flatMap((nowMillis) =>
+        nowMillis - Math.max(sentMillis, this.answeredMillis) >= silenceMillis
+          ? this.giveUpIfBegun
+          : Effect.void
+      ),
+      Effect.repeat({ until: () => this.hasGivenUp }),
+      Effect.andThen(Effect.suspend(() => Effect.fail(new Cause.TimeoutError())))
+    )
+  )
 
   /** Abandons the calls of entities, which would keep their callers running until `entityTerminationTimeout`. */
   abandonWaits(storage: MessageStorage.MessageStorage["Service"]): MessageStorage.MessageStorage["Service"] {
-    const isOver = Effect.gen({ self: this }, function* () {
-      if (!(yield* this.hasBegun)) return false
-      const nowMillis = yield* Monotonic.currentMillis
-      this.repliesUntilMillis ??= nowMillis + replyMillis
-      return this.hasGivenUp || nowMillis >= this.repliesUntilMillis
-    })
+    const isOver = Effect.zipWith(
+      Effect.suspend(() => this.hasBegun),
+      Monotonic.currentMillis,
+      (hasBegun, nowMillis) => {
+        if (!hasBegun) return false
+        this.repliesUntilMillis ??= nowMillis + replyMillis
+        return this.hasGivenUp || nowMillis >= this.repliesUntilMillis
+      }
+    )
     const lastReply = <R extends Rpc.Any>(request: Message.OutgoingRequest<R>) => {
       if (isFromStep(request)) markAbandoned(request.context)
       const { requestId } = request.envelope
