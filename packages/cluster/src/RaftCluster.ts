@@ -15,6 +15,7 @@ import * as RunnerAddress from "effect/cluster/RunnerAddress"
 import type { Sharding } from "effect/cluster/Sharding"
 import * as ShardingConfig from "effect/cluster/ShardingConfig"
 import type { ConfigError } from "effect/Config"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Host from "effect/net/Host"
@@ -24,6 +25,7 @@ import * as Result from "effect/Result"
 import type { SocketServerError } from "effect/socket/SocketServer"
 import type { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "./ClusterMachine.ts"
+import { toDuration } from "./internal/Options.ts"
 import * as DeadRunners from "./internal/runner/DeadRunners.ts"
 import * as RaftClusterStorage from "./RaftClusterStorage.ts"
 import * as RaftWorkflowsHttp from "./RaftWorkflowsHttp.ts"
@@ -155,6 +157,9 @@ const layerRunner = ({ runner, sharding = {}, ...storage }: RunnerOptions) =>
         const detail = `unknown option; expected one of: ${names.join(", ")}`
         return yield* new InvalidOptions({ option: `sharding.${unknown}`, detail })
       }
+      for (const [name, value] of Object.entries(sharding))
+        if (Duration.isDuration(Reflect.get(ShardingConfig.defaults, name)))
+          yield* toDuration(`sharding.${name}`, value)
       const runnerAddress = runner === false ? Option.none() : Option.some(yield* parseRunner(runner))
       // The storage answers when the runners have changed, so asking again at once costs nothing.
       const shardingConfig = { refreshAssignmentsInterval: "10 millis", ...sharding, runnerAddress } as const

@@ -3,14 +3,16 @@
  *
  * It needs only the state machine, as a node or as a client: neither the definitions of the workflows nor `Sharding`.
  */
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
-import * as Duration from "effect/Duration"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Predicate from "effect/Predicate"
 import { ClusterMachine } from "./ClusterMachine.ts"
+import { toDuration } from "./internal/Options.ts"
 import { toMillis } from "./internal/persistence/Calls.ts"
 import {
   ActionRefused,
@@ -86,7 +88,7 @@ export class RaftWorkflows extends Context.Service<
   RaftWorkflows,
   {
     /** A page of workflows, newest first. */
-    readonly list: (options?: ListOptions) => Effect.Effect<Page, RaftError>
+    readonly list: (options?: ListOptions) => Effect.Effect<Page, InvalidOptions | RaftError>
     /** The numbers of workflows by name and state, sorted by name. None is 0. */
     readonly counts: Effect.Effect<ReadonlyArray<Count>, RaftError>
     readonly show: (id: string) => Effect.Effect<Details, WorkflowNotFound | RaftError>
@@ -106,7 +108,7 @@ export class RaftWorkflows extends Context.Service<
     /**
      * Deletes a workflow with its steps, timers, finished jobs and children, so that its idempotency key can run again. It is refused while
      * the workflow, a child or its parent is running or suspended. `force` deletes it anyway, without compensations: use it if no
-     * runner has the definition any more.
+     * runner has the definition any more. It does not stop a workflow that a runner is executing.
      */
     readonly delete: (
       id: string,
@@ -132,9 +134,14 @@ export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.ef
     const list = Effect.fnUntraced(function* (options: ListOptions = {}) {
       const { cursor = null, limit = 50, name = null, newerThan, olderThan, state = null } = options
       const nowMillis = yield* Clock.currentTimeMillis
-      const ago = (age: Duration.Input | undefined) =>
-        age === undefined ? null : nowMillis - toMillis(Duration.fromInputUnsafe(age))
-      const times = { fromMillis: ago(newerThan), untilMillis: ago(olderThan) }
+      const ago = (option: string, age: Duration.Input | undefined) =>
+        age === undefined
+          ? Effect.succeed(null)
+          : Effect.map(toDuration(option, age), (duration) => nowMillis - toMillis(duration))
+      const times = {
+        fromMillis: yield* ago("newerThan", newerThan),
+        untilMillis: yield* ago("olderThan", olderThan)
+      }
       const size = limit >= 1 ? Math.floor(Math.min(limit, Number.MAX_SAFE_INTEGER)) : 1
       return yield* cluster.ListWorkflows({ name, state, ...times, cursor, limit: size })
     })

@@ -259,6 +259,34 @@ describe("RaftWorkflows", () => {
     )
   )
 
+  const slow = Activity.make({ name: "slow", execute: Effect.sleep("2 seconds") })
+  const shortNap = DurableClock.sleep({ name: "nap", duration: "2 seconds", inMemoryThreshold: 1 })
+
+  it.effect("does not give a new run the steps of one that went on after it was deleted", () =>
+    scenario(
+      { body: Effect.andThen(slow, Effect.tap(step("pay"), shortNap)) },
+      Effect.fnUntraced(function* (workflows, id, start) {
+        yield* Effect.sleep("1500 millis")
+        yield* workflows.delete(id, { force: true })
+        yield* Effect.sleep("30 seconds")
+        assert.deepStrictEqual(ran, ["pay"])
+        const { steps } = yield* until(yield* start, "completed")
+        assert.deepStrictEqual(ran, ["pay", "pay"])
+        assert.isAtLeast(steps.at(-1)!.dueMillis!, 30_000)
+      })
+    )
+  )
+
+  it.effect("refuses an invalid age", () =>
+    scenario(
+      { body: step("pay") },
+      Effect.fnUntraced(function* (workflows) {
+        const { message } = yield* Effect.flip(workflows.list({ olderThan: "1h" as never }))
+        assert.include(message, 'olderThan: invalid value "1h"')
+      })
+    )
+  )
+
   it.effect("interrupts and deletes a sleeping workflow in a full store", () =>
     scenario(
       { body: Effect.as(Effect.andThen(compensated, nap), ""), options: { maxBytes: 1 } },

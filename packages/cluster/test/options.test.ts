@@ -10,6 +10,7 @@ it.effect.each([
   [{ runner: "127.0.0.1:0" }, 'runner: invalid value "127.0.0.1:0"'],
   [{ maxBytes: "much" }, 'maxBytes: invalid value "much"'],
   [{ keepFinished: "1 fortnight" }, 'keepFinished: invalid value "1 fortnight"'],
+  [{ sharding: { shardLockExpiration: "6s" } }, 'sharding.shardLockExpiration: invalid value "6s"'],
   [{ sharding: { shardLockExpiry: "6 seconds" } }, "sharding.shardLockExpiry: unknown option"]
 ] as const)("%o is refused with a typed error", ([options, message]) =>
   Effect.gen(function* () {

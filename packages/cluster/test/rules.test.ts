@@ -360,6 +360,7 @@ describe("a finished workflow", () => {
     const clock = request(address("1", "Workflow/-/DurableClock"), "run")
     const others = [request(address("2", "Workflow/-/DurableClock"), "run"), request(address("1"))]
     save(trip, runKey("1"))
+    save(run("2"), runKey("2"))
     for (const one of [activity, clock, ...others]) {
       save(one)
       reply(one)

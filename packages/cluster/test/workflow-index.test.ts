@@ -2,7 +2,8 @@
 import { assert, describe, it } from "vitest"
 import { structure } from "../src/internal/machine/ClusterSnapshot.ts"
 import { ClusterState } from "../src/internal/machine/ClusterState.ts"
-import { type NewRequest, runKey } from "../src/internal/machine/Message.ts"
+import { clockType, type NewRequest, runKey } from "../src/internal/machine/Message.ts"
+import * as Actions from "../src/internal/workflows/Actions.ts"
 import * as Reads from "../src/internal/workflows/Reads.ts"
 import { runWithId } from "../src/internal/workflows/Runs.ts"
 import type { ListRequest } from "../src/internal/workflows/WorkflowIndex.ts"
@@ -124,5 +125,62 @@ describe("a workflow", () => {
     const { omittedSteps, payload, steps } = Reads.show(state, runWithId(state.messages, "w1")!)
     assert.deepStrictEqual([omittedSteps, payload.length, steps[0]!.error!.length], [100, 64_000, 2_000])
     assert.include(steps.at(-1), { name: "a/b", attempt: 601, state: "failed" })
+  })
+})
+
+describe("odd input", () => {
+  it("is shown and retried, however deeply it is nested", () => {
+    const state = new ClusterState()
+    const deep = (depth: number) => `${"[".repeat(depth)}{"0":1}${"]".repeat(depth)}`
+    open(state, 1, { body: `{"payload":{"0":${deep(1e5)}}}` })
+    end(state, 1, failure({ 0: "deep" }).replace('"deep"', deep(7900)))
+    const run = runWithId(state.messages, "w1")!
+    const { error, payload } = Reads.show(state, run)
+    for (const text of [error, payload]) assert.include(text, "[[[[")
+    assert.isUndefined(Actions.retry(state, run, metaAt(2e5, 2e5)))
+  })
+
+  it("cannot change the state of a workflow with a chunk after its final reply", () => {
+    const state = new ClusterState()
+    open(state, 1)
+    const reply = { requestId: "1", id: "1", sequence: null, body: failure("no"), isSuspended: false }
+    state.messages.reply([reply, { ...reply, id: "2", sequence: 0, body: "[]" }], null, metaAt(20, 2))
+    Actions.remove(state, runWithId(state.messages, "w1")!, false)
+    assert.strictEqual(state.messages.bytes, 0)
+  })
+
+  it("is not replaced by an interrupt that would get its id", () => {
+    const state = new ClusterState()
+    open(state, 1)
+    open(state, 2, { id: "3" })
+    assert.include(Actions.interrupt(state, runWithId(state.messages, "w1")!, metaAt(30, 3)), "Try again")
+    assert.strictEqual(runWithId(state.messages, "w2")?.tag, "run")
+  })
+})
+
+describe("a step, result or timer without a run", () => {
+  it("is deleted after keepFinished, unless the run has come, also after a snapshot", () => {
+    let state = new ClusterState()
+    const save = (i: number, entityType: string, entityId: string, tag: string, atMillis: number) => {
+      const primaryKey = `${entityType}/${entityId}/${tag}/`
+      const rest = { shard: "default:1", deliverAtMillis: null, body: "{}", parent: null }
+      const limits = { maxBytes: 1e6, keepFinishedMillis: 1e6 }
+      const request = { id: String(i), entityType, entityId, tag, primaryKey, ...rest }
+      state.messages.save(request, limits, metaAt(atMillis, i))
+    }
+    save(1, "Workflow/A", "deleted", "activity", 0)
+    save(2, "Workflow/A", "deleted", "deferred", 0)
+    save(3, clockType, "deleted", "run", 0)
+    save(4, "Workflow/A", "early", "deferred", 0)
+    save(5, "Workflow/A", "early", "run", 0)
+    for (const i of [1, 2, 3, 4]) end(state, i, result(null))
+    const restoring = structure.restore({ index: 0, version: 0 })
+    for (const piece of structure.snapshot(state)) restoring.add(piece)
+    state = restoring.finish(new ClusterState())
+    for (const i of [6, 7, 8]) save(i, "Counter", String(i), "add", 2e6)
+    assert.sameMembers(
+      Array.from(state.messages.records(), ({ id }) => id),
+      ["4", "5", "6", "7", "8"]
+    )
   })
 })

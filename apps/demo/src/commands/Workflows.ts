@@ -1,6 +1,7 @@
 /** `effect-raft workflows`: the durable workflows of a cluster that runs `ClusterMachine`. */
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import { type ActionError, layer, RaftWorkflows, State } from "@effect-raft/cluster/RaftWorkflows"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -15,7 +16,10 @@ import * as Flags from "../client/Flags.ts"
 import type { Nodes } from "../client/Operator.ts"
 import * as WorkflowText from "../client/WorkflowText.ts"
 
-const use = <A>(nodes: Nodes, f: (workflows: RaftWorkflows["Service"]) => Effect.Effect<A, ActionError>) =>
+const use = <A>(
+  nodes: Nodes,
+  f: (workflows: RaftWorkflows["Service"]) => Effect.Effect<A, ActionError | InvalidOptions>
+) =>
   RaftWorkflows.use(f).pipe(
     Effect.mapError(
       (error) => new ExitCode.CommandFailed({ message: error.message, exitCode: codeOf(error) })
@@ -26,7 +30,8 @@ const use = <A>(nodes: Nodes, f: (workflows: RaftWorkflows["Service"]) => Effect
     )
   )
 
-const codeOf = (error: ActionError): number => {
+const codeOf = (error: ActionError | InvalidOptions): number => {
+  if (error._tag === "InvalidOptions") return ExitCode.usage
   if (error._tag !== "RaftError") return ExitCode.failed
   if (error.outcome === "unknown") return ExitCode.outcomeUnknown
   const { reason } = error

@@ -15,7 +15,11 @@ export const layer = HttpApiBuilder.group(WorkflowsApi, "workflows", (handlers) 
     const { counts, runners, usage } = workflows
     return handlers.handleAll({
       list: ({ query: { newerThanMillis: newerThan, olderThanMillis: olderThan, ...rest } }) =>
-        Effect.mapError(workflows.list({ ...rest, newerThan, olderThan }), NodeHttp.failureOf),
+        workflows.list({ ...rest, newerThan, olderThan }).pipe(
+          // The schema has checked the ages.
+          Effect.catchTag("InvalidOptions", Effect.die),
+          Effect.mapError(NodeHttp.failureOf)
+        ),
       overview: () =>
         Effect.mapError(Effect.all({ counts, runners, usage }, { concurrency: 3 }), NodeHttp.failureOf),
       show: ({ params }) => Effect.mapError(workflows.show(params.id), ofRead),

@@ -68,6 +68,8 @@ export type NewRequest = typeof NewRequest.Type
 
 export const Request = Schema.TaggedStruct("Request", {
   ...newRequest,
+  /** Whether it came for a workflow that was deleted or had not started. Unless that starts, it expires by itself. */
+  isOrphan: Schema.optionalKey(Schema.Boolean),
   /** The index at which it was saved. */
   arrival: Schema.Natural,
   position: Schema.Natural,

@@ -7,6 +7,7 @@
  * others until they are deleted.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
+import { isOwnWork, runWithId } from "../workflows/Runs.ts"
 import { WorkflowIndex } from "../workflows/WorkflowIndex.ts"
 import { Index } from "./Index.ts"
 import { Mailboxes } from "./Mailboxes.ts"
@@ -15,6 +16,7 @@ import {
   isDelayed,
   isSettled,
   isWorkflowRun,
+  isWorkflowType,
   type Message,
   type NewReply,
   type NewRequest,
@@ -62,7 +64,7 @@ export class Messages {
   private readonly byPrimaryKey = new Map<string, string>()
   private readonly byEntity = new Index()
   private readonly finishedByType = new Index()
-  /** Finished workflows and runs of cron jobs. */
+  /** Finished workflows, orphans and runs of cron jobs. */
   private readonly expiring = new Set<string>()
   private readonly mailboxes = new Mailboxes()
   readonly workflows = new WorkflowIndex()
@@ -126,12 +128,12 @@ export class Messages {
     }
     const known = this.requests.get(request.id)
     if (known !== undefined) return isRepetition(request, known) ? known : new IdTaken({ id: known.id })
-    // A result that is older than `keepFinished` came for an earlier run, which was deleted, and must not decide this one.
-    if (isWorkflowRun(request))
-      for (const id of this.byEntity.get(entityKey(request))) {
-        const late = this.requests.get(id)!
-        if (isOld(late)) this.remove(late)
-      }
+    // Steps, timers and results older than `keepFinished` are from an earlier run, which was deleted, and must not decide this one.
+    if (isWorkflowRun(request)) {
+      for (const late of this.ofEntity(request.entityType, request.entityId))
+        if (isOld(late) || isOwnWork(late)) this.remove(late)
+      this.deleteEntity(clockType, request.entityId)
+    }
     const { bytes } = this
     const { maxBytes } = limits
     if (bytes >= shareOf(request) * maxBytes && !this.continuesWork(request))
@@ -146,12 +148,22 @@ export class Messages {
     this.restore({
       _tag: "Request",
       ...request,
+      ...(this.lacksRun(request) && { isOrphan: true }),
       arrival: index,
       position: index,
       replies: [],
       signals: [],
       ...times
     })
+  }
+
+  /** Whether it is a step, result or timer of a workflow that is not stored. */
+  private lacksRun(request: NewRequest): boolean {
+    const { entityId, entityType } = request
+    if (!isWorkflowType(entityType) || isWorkflowRun(request)) return false
+    const run =
+      entityType === clockType ? runWithId(this, entityId) : this.withKey(runKey(entityType, entityId))
+    return run === undefined
   }
 
   /**
@@ -189,7 +201,8 @@ export class Messages {
     }
     for (const { requestId, ...reply } of replies) {
       const request = this.requests.get(requestId)
-      if (request === undefined || hasReply(request, reply.id)) continue
+      // An earlier one of these replies may have ended it.
+      if (request === undefined || request.endedMillis !== null || hasReply(request, reply.id)) continue
       const next = { ...request, replies: [...request.replies, { ...reply, isAcknowledged: false }] }
       if (reply.sequence !== null) this.replace(next)
       else this.move({ ...next, signals: [], endedMillis: meta.timestampMillis })
@@ -263,6 +276,7 @@ export class Messages {
 
   /** Whether a workflow that is not finished may ask for the result again, because it is replayed from its beginning. */
   private isNeeded(request: Request): boolean {
+    if (request.isOrphan === true) return !this.lacksRun(request)
     return Array.from(this.byEntity.get(entityKey(request))).some((id) => {
       const parent = this.withKey(this.requests.get(id)!.parent)
       return parent !== undefined && !isSettled(parent)
@@ -393,7 +407,9 @@ const shareOf = (request: NewRequest): number => (isWorkflowRun(request) ? 1 : 1
 
 /** Whether a finished request is deleted after a time. Users cannot do that for workflows, because of their replays. */
 const expires = (request: Request): boolean =>
-  isSettled(request) && (isWorkflowRun(request) || request.entityType.startsWith("ClusterCron/"))
+  request.isOrphan === true
+    ? request.endedMillis !== null
+    : isSettled(request) && (isWorkflowRun(request) || request.entityType.startsWith("ClusterCron/"))
 
 const hasReply = ({ replies }: Request, id: string): boolean => replies.some((reply) => reply.id === id)
 

@@ -126,11 +126,13 @@ export const restart = (state: ClusterState, run: Request, meta: ApplyMeta): Ref
 export const interrupt = ({ messages }: ClusterState, run: Request, meta: ApplyMeta): Refusal | undefined => {
   if (isSettled(run)) return `it has ended already, and is ${stateOf(run)}`
   if (isInterrupting(messages, run)) return undefined
+  // Effect's ids begin with the time, and are far larger. Another client may have chosen any.
+  const id = String(meta.index)
+  if (messages.withIds([id]).length > 0) return `another request has the id ${id}. Try again`
   const payload = { name: interruptName, exit: { _tag: "Success", value: null } }
   messages.open(
     {
-      // No sender has this id: theirs begin with the time, and are far larger.
-      id: String(meta.index),
+      id,
       shard: run.shard,
       entityType: run.entityType,
       entityId: run.entityId,

@@ -61,6 +61,17 @@ export const parse = (json: string): unknown => Option.getOrUndefined(decodeJson
 export const field = (value: unknown, key: string): unknown =>
   Predicate.hasProperty(value, key) ? value[key] : undefined
 
+/** `JSON.stringify` throws if a value is nested too deeply for the stack, whose size may differ between nodes. */
+export const stringify = (value: unknown): string => JSON.stringify(pruned(value, 64))
+
+const pruned = (value: unknown, depth: number): unknown => {
+  if (typeof value !== "object" || value === null) return value
+  if (depth === 0) return "…"
+  return Array.isArray(value)
+    ? value.map((item) => pruned(item, depth - 1))
+    : Object.fromEntries(Object.entries(value).map(([key, item]) => [key, pruned(item, depth - 1)]))
+}
+
 /** A page has hundreds of errors, so a longer one is shown as JSON. */
 const maxParsedLength = 16_000
 
@@ -75,13 +86,11 @@ export const errorOf = ({ json, state }: Outcome, length: number): string | null
 
 const textOf = (error: unknown): string => {
   if (typeof error === "string") return error
-  if (!Predicate.isObject(error)) return JSON.stringify(error)
+  if (!Predicate.isObject(error)) return stringify(error)
   const titles = [typeof error["_tag"] === "string" ? "_tag" : "name", "message"].filter(
     (key) => typeof error[key] === "string"
   )
   const title = titles.flatMap((key) => (error[key] === "" ? [] : [error[key]])).join(": ")
   const rest = Object.entries(error).filter(([key]) => key !== "stack" && !titles.includes(key))
-  return rest.length === 0 && title !== ""
-    ? title
-    : `${title} ${JSON.stringify(Object.fromEntries(rest))}`.trim()
+  return rest.length === 0 && title !== "" ? title : `${title} ${stringify(Object.fromEntries(rest))}`.trim()
 }

@@ -7,7 +7,7 @@ import type { ClusterState } from "../machine/ClusterState.ts"
 import { clockType, isSettled, type Request } from "../machine/Message.ts"
 import type { Messages } from "../machine/Messages.ts"
 import { processOf } from "../machine/Runners.ts"
-import { cut, errorOf, field, type Outcome, outcomeOf, parse, resultOf } from "./Outcome.ts"
+import { cut, errorOf, field, type Outcome, outcomeOf, parse, resultOf, stringify } from "./Outcome.ts"
 import { deferredKey, interruptName, parentField, type StoredStep, stepsOf } from "./Runs.ts"
 import type { Details, Page, Runner, Step, Summary, Usage } from "./Views.ts"
 import { type ListRequest, nameOf } from "./WorkflowIndex.ts"
@@ -64,7 +64,7 @@ export const isInterrupting = (messages: Messages, run: Request): boolean =>
 const payloadOf = ({ body }: Request): string => {
   const payload = field(parse(body), "payload")
   const fields = Predicate.isObject(payload) ? Object.entries(payload) : []
-  return JSON.stringify(Object.fromEntries(fields.filter(([key]) => key !== parentField)))
+  return stringify(Object.fromEntries(fields.filter(([key]) => key !== parentField)))
 }
 
 const viewOf = ({ attempt, kind, name, request }: StoredStep): Step => {

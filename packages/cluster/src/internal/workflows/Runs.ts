@@ -45,6 +45,10 @@ export const jobOf = (request: Request): { readonly queue: string; readonly id: 
   return { queue, id }
 }
 
+/** Whether only the run itself causes this request, so that it cannot come before the run. */
+export const isOwnWork = (request: Request): boolean =>
+  request.tag === "activity" || (request.tag === "deferred" && keyOf(request).startsWith(timerPrefix))
+
 /** A step with the request that stores it. That of a child is its run. */
 export interface StoredStep extends Pick<Step, "attempt" | "kind" | "name"> {
   readonly request: Request
