@@ -22,7 +22,6 @@ import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import type { SocketServerError } from "effect/socket/SocketServer"
 import type { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "./ClusterMachine.ts"
 import { toDuration } from "./internal/Options.ts"
@@ -42,7 +41,10 @@ export interface RunnerOptions extends RaftClusterStorage.Options {
    * connections are Effect's: they are neither encrypted nor authenticated. With `false`, the process only sends requests.
    */
   readonly runner: string | false
-  /** Effect's other settings, such as `shardLockExpiration` and `runnerListenAddress`. */
+  /**
+   * Effect's other settings, such as `shardLockExpiration` and `runnerListenAddress`. `entityTerminationTimeout`, the time
+   * that running steps and requests get when their runner stops or their shard moves, is 2 seconds by default.
+   */
   readonly sharding?: Partial<Omit<ShardingConfig.ShardingConfig["Service"], "runnerAddress">> | undefined
 }
 
@@ -84,7 +86,7 @@ export type Services = Sharding | WorkflowEngine | MessageStorage | ClusterMachi
  * @category errors
  * @since 0.1.0
  */
-export type StartError = RaftNode.StartError | SocketServerError | ConfigError
+export type StartError = RaftNode.StartError | ConfigError
 
 /**
  * A process that is a node of the {@link ClusterMachine} and a runner. Three or five of them make a cluster.
@@ -126,7 +128,7 @@ export const layer = <Http extends string | NodeHttp.Options = never>({
         ? Layer.empty
         : (RaftWorkflowsHttp.layer as Layer.Layer<never, never, ClusterMachine>)
     ),
-    NodeRaft.layer(ClusterMachine, node)
+    Layer.catchTag(NodeRaft.layer(ClusterMachine, node), "InvalidOptions", withAllOptions)
   )
 
 /**
@@ -147,6 +149,25 @@ export const layerClient = ({
     NodeRaft.layerClient(ClusterMachine, client)
   )
 
+const shardingDefaults = {
+  // The storage answers when the runners have changed, so asking again at once costs nothing.
+  refreshAssignmentsInterval: "10 millis",
+  // Supervisors kill a process that takes Effect's 15 seconds, and its shards stand still meanwhile.
+  entityTerminationTimeout: "2 seconds"
+} as const
+
+const refuse = (option: string, detail: string) =>
+  Layer.effectContext<unknown, InvalidOptions, never>(Effect.fail(new InvalidOptions({ option, detail })))
+
+/** For an unknown option, the node lists only its own. */
+const withAllOptions = ({ detail, option }: InvalidOptions) =>
+  refuse(
+    option,
+    detail.startsWith("unknown option") && !option.includes(".")
+      ? `${detail}, runner, sharding, fastFailover, keepFinished, maxBytes`
+      : detail
+  )
+
 const layerRunner = ({ runner, sharding = {}, ...storage }: RunnerOptions) =>
   Layer.unwrap(
     Effect.gen(function* () {
@@ -161,11 +182,14 @@ const layerRunner = ({ runner, sharding = {}, ...storage }: RunnerOptions) =>
         if (Duration.isDuration(Reflect.get(ShardingConfig.defaults, name)))
           yield* toDuration(`sharding.${name}`, value)
       const runnerAddress = runner === false ? Option.none() : Option.some(yield* parseRunner(runner))
-      // The storage answers when the runners have changed, so asking again at once costs nothing.
-      const shardingConfig = { refreshAssignmentsInterval: "10 millis", ...sharding, runnerAddress } as const
+      const shardingConfig = { ...shardingDefaults, ...sharding, runnerAddress }
       return RaftClusterStorage.layer(
         NodeClusterSocket.layer({ storage: "byo", clientOnly: runner === false, shardingConfig }),
         storage
+      ).pipe(
+        Layer.catchTag("SocketServerError", ({ reason }) =>
+          refuse("runner", `cannot listen at ${runner}: ${String(reason.cause)}`)
+        )
       )
     })
   )

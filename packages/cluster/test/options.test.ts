@@ -2,6 +2,8 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RaftCluster from "../src/RaftCluster.ts"
+import * as NodeSocketServer from "@effect/platform-node/NodeSocketServer"
+import type * as NetAddress from "effect/net/NetAddress"
 
 it.effect.each([
   [{ runner: undefined }, 'runner: invalid value "undefined": expected the address'],
@@ -22,5 +24,24 @@ it.effect.each([
     const error = yield* Effect.flip(Layer.build(layer))
     assert.strictEqual(error._tag, "InvalidOptions")
     assert.include(error.message, message)
+  })
+)
+
+it.effect("the error for a misspelt option lists those of the node and of the runner", () =>
+  Effect.gen(function* () {
+    const options = { nodeId: "n1", directory: "unused", runner: false, fastFailOver: true } as const
+    const error = yield* Effect.flip(Layer.build(RaftCluster.layer(options)))
+    assert.match(error.message, /^fastFailOver: unknown option.*members.*fastFailover/)
+  })
+)
+
+it.live("a runner whose port is in use fails with a typed error", () =>
+  Effect.gen(function* () {
+    const { address } = yield* NodeSocketServer.make({ host: "127.0.0.1", port: 0 })
+    const runner = `127.0.0.1:${(address as NetAddress.InetAddress).port}`
+    const error = yield* Effect.flip(
+      Layer.build(RaftCluster.layerClient({ endpoints: ["127.0.0.1:1"], runner }))
+    )
+    assert.match(error.message, /^runner: cannot listen at 127.0.0.1:\d+: .*EADDRINUSE/)
   })
 )

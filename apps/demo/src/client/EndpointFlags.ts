@@ -94,7 +94,12 @@ export const nativeNodes = {
         "(raft://HOST:PORT/CLUSTER if the cluster's name is not effect-raft). By default those in EFFECT_RAFT_ENDPOINT"
     ),
     Flag.mapTryCatch(
-      (text) => parseAll(text, ClientEndpoint.is, "client addresses of nodes, such as raft://127.0.0.1:7011"),
+      (text) =>
+        parseAll(
+          text,
+          ClientEndpoint.is,
+          "the addresses of the nodes' option `clients`, such as raft://127.0.0.1:7201"
+        ),
       messageOf
     )
   )

@@ -117,7 +117,15 @@ const retry = Command.make(
     ...action,
     fromStart: toggle("from-start", "Discard all steps and children, and run it again with its payload")
   },
-  (flags) => use(flags.nodes, ({ retry }) => retry(flags.id, flags)).pipe(report("retry", "retrying", flags))
+  (flags) =>
+    use(flags.nodes, ({ retry, show }) => Effect.tap(show(flags.id), retry(flags.id, flags))).pipe(
+      Effect.tap(({ parent }) =>
+        parent === null
+          ? Effect.void
+          : Console.error(`If its parent has failed too, retry that next: ${parent.name} ${parent.id}`)
+      ),
+      report("retry", "retrying", flags)
+    )
 ).pipe(
   Command.withDescription(
     "Continue a failed workflow at the step that has failed, without waiting for its result. Completed steps are not repeated: " +
@@ -157,7 +165,7 @@ export const workflows = Command.make("workflows").pipe(
   Command.withSubcommands([list, show, retry, interrupt, remove]),
   Command.withExamples([
     {
-      command: "effect-raft workflows list --state failed --newer-than 1h --endpoint raft://127.0.0.1:7011",
+      command: "effect-raft workflows list --state failed --newer-than 1h --endpoint raft://127.0.0.1:7201",
       description: "The failed workflows that started in the last hour"
     }
   ])

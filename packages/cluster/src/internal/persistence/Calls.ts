@@ -1,7 +1,7 @@
 /**
  * Calls of the state machine for Effect's stores and storages.
  */
-import type * as Cause from "effect/Cause"
+import * as Cause from "effect/Cause"
 import { PersistenceError } from "effect/cluster/ClusterError"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -13,7 +13,17 @@ import * as Effect from "effect/Effect"
 export const limited = <A, E>(
   call: Effect.Effect<A, E>,
   duration: Duration.Input = "5 seconds"
-): Effect.Effect<A, E | Cause.TimeoutError> => Effect.timeout(Effect.interruptible(call), duration)
+): Effect.Effect<A, E | Cause.TimeoutError> =>
+  Effect.timeoutOrElse(Effect.interruptible(call), {
+    duration,
+    orElse: () =>
+      Effect.fail(
+        new Cause.TimeoutError(
+          `No answer within ${Duration.format(Duration.fromInputUnsafe(duration))}: the nodes have no quorum, or are overloaded or unreachable. ` +
+            "The endpoints of a client must be the nodes' addresses for `clients`"
+        )
+      )
+  })
 
 /** The same, with the error of the cluster's storages. */
 export const call = <A, E>(

@@ -80,9 +80,9 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
           })
         )
       ),
-      // Without a leader it fails every second, and the runner reports that itself.
+      // It fails every second while there is no leader or the node catches up, which the node reports itself.
       Effect.tapError((error) =>
-        error.reason._tag === "NoLeader"
+        error.reason._tag === "NoLeader" || error.reason._tag === "Lagging"
           ? Effect.void
           : Effect.logWarning("Cannot follow the new messages of this runner", error)
       ),

@@ -142,7 +142,10 @@ export class WorkflowNotFound extends Schema.TaggedError<WorkflowNotFound>()("Wo
   id: Schema.String
 }) {
   override get message() {
-    return `No workflow has the execution id "${this.id}". Finished workflows are deleted after keepFinished`
+    return (
+      `No workflow has the execution id "${this.id}". Expected a whole id, from a list or from MyWorkflow.executionId(payload). ` +
+      "Finished workflows are deleted after keepFinished"
+    )
   }
 }
 
