@@ -1,6 +1,7 @@
 /** A process stops in time, although the quorum and the other runners have stopped before it. */
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
+import * as Cron from "effect/Cron"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -9,6 +10,7 @@ import * as Option from "effect/Option"
 import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
+import * as ClusterCron from "effect/cluster/ClusterCron"
 import * as ClusterSchema from "effect/cluster/ClusterSchema"
 import * as Entity from "effect/cluster/Entity"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
@@ -27,10 +29,10 @@ const pass = (millis: number) => Effect.replicateEffect(TestClock.adjust(250), m
 
 const setUp = Effect.gen(function* () {
   const service = yield* ClusterMachine
-  const quorum = { isLost: false }
+  const quorum = { isLost: false, callsLeft: Infinity }
   const machine = Layer.succeed(
     ClusterMachine,
-    VirtualRunner.silentWhile(service, () => quorum.isLost)
+    VirtualRunner.silentWhile(service, () => quorum.isLost || quorum.callsLeft-- <= 0)
   )
   // A timer of a real clock is a little late. Otherwise Effect would pause after each probe of its locks that times out.
   const clock = yield* Clock.Clock
@@ -133,6 +135,40 @@ it.effect.each([
     const shards = [1, 2, 3, 4].map((shard) => `default:${shard}`)
     const { messages } = yield* (yield* ClusterMachine).Unprocessed({ ...open, shards })
     assert.lengthOf(messages, who === "step" ? 2 : 1)
+  }).pipe(Effect.provide(environment))
+)
+
+it.effect(
+  "a runner without a quorum stops while a step waits for a request that it has saved and not read",
+  () =>
+    Effect.gen(function* () {
+      const { machine, quorum, start } = yield* setUp
+      const Stock = Entity.make("Stock", [Rpc.make("Take")]).annotateRpcs(ClusterSchema.Persisted, true)
+      const take = Effect.flatMap(Stock.client, (stock) => {
+        quorum.callsLeft = 1
+        return Effect.orDie(stock("bread").Take())
+      })
+      const order = Order.toLayer(() => Activity.make({ name: "take", execute: Effect.delay(take, 100) }))
+      const { context, stop } = yield* start(
+        withOrder(machine, Layer.merge(order, Stock.toLayer({ Take: () => Effect.void })))
+      )
+      yield* Effect.provideContext(Order.execute({ id: 1 }, { discard: true }), context)
+      yield* pass(500)
+      yield* stop
+    }).pipe(Effect.provide(environment))
+)
+
+it.effect("a runner without a quorum stops while a cron job schedules its next run", () =>
+  Effect.gen(function* () {
+    const { machine, quorum, start } = yield* setUp
+    const execute = Effect.sync(() => {
+      quorum.isLost = true
+    })
+    const job = ClusterCron.make({ name: "job", cron: Cron.parseUnsafe("*/3 * * * * *"), execute })
+    const { stop } = yield* start(withOrder(machine, job))
+    yield* pass(2000)
+    assert.isTrue(quorum.isLost)
+    yield* stop
   }).pipe(Effect.provide(environment))
 )
 

@@ -92,6 +92,8 @@ export const isDelayed = (message: Message): boolean =>
 /** Whether the entities of this type are workflows or their timers. */
 export const isWorkflowType = (entityType: string): boolean => entityType.startsWith("Workflow/")
 
+export const isCronType = (entityType: string): boolean => entityType.startsWith("ClusterCron/")
+
 /** The primary key that Effect gives the request which runs a workflow. */
 export const runKey = (entityType: string, executionId: string): string => `${entityType}/${executionId}/run/`
 

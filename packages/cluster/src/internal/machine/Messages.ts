@@ -13,6 +13,7 @@ import { Index } from "./Index.ts"
 import { Mailboxes } from "./Mailboxes.ts"
 import {
   clockType,
+  isCronType,
   isDelayed,
   isSettled,
   isWorkflowRun,
@@ -171,7 +172,7 @@ export class Messages {
    * or the next run of a cron job. These are never refused, because only work that ends can be deleted.
    */
   private continuesWork({ caller, entityId, entityType, parent }: NewRequest): boolean {
-    if (entityType === clockType || entityType.startsWith("ClusterCron/")) return true
+    if (entityType === clockType || isCronType(entityType)) return true
     // Also if the workflow has ended: a worker retries the result of its job for ever, and takes no other job meanwhile.
     const own = this.withKey(runKey(entityType, entityId))
     if (own !== undefined && isWorkflowRun(own)) return true
@@ -409,7 +410,7 @@ const shareOf = (request: NewRequest): number => (isWorkflowRun(request) ? 1 : 1
 const expires = (request: Request): boolean =>
   request.isOrphan === true
     ? request.endedMillis !== null
-    : isSettled(request) && (isWorkflowRun(request) || request.entityType.startsWith("ClusterCron/"))
+    : isSettled(request) && (isWorkflowRun(request) || isCronType(request.entityType))
 
 const hasReply = ({ replies }: Request, id: string): boolean => replies.some((reply) => reply.id === id)
 

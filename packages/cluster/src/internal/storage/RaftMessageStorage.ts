@@ -29,7 +29,7 @@ import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import { ClusterMachine } from "../../ClusterMachine.ts"
-import { isDelayed, type Message, type NewReply } from "../machine/Message.ts"
+import { isCronType, isDelayed, type Message, type NewReply } from "../machine/Message.ts"
 import { MessageTooLarge, ShardLost } from "../machine/MessageError.ts"
 import { addressKey, entityKey } from "../machine/Messages.ts"
 import { partsOf, toMillis } from "../persistence/Calls.ts"
@@ -132,13 +132,16 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
         return MessageStorage.SaveResultEncoded.Success()
       }
       const caller = yield* callerOf(envelope.address, runner)
+      // A cron job retries its next run also when it is abandoned. It is replayed, because its reply is not saved either.
+      const options = isCronType(envelope.address.entityType) ? { orElse: Effect.succeed(null) } : {}
       const save = (payload: unknown) => {
         const request = EncodedMessage.toRequest({ ...envelope, payload }, primaryKey, deliverAt)
         return call(
           cluster.SaveRequest({
             request: { ...request, ...(caller !== undefined && { caller }), sender: runner.id },
             ...limits
-          })
+          }),
+          options
         )
       }
       const known = yield* Effect.catch(save(envelope.payload), (error) => {

@@ -13,6 +13,7 @@ import { Abandon } from "effect/cluster/ClusterSchema"
 import type * as MessageStorage from "effect/cluster/MessageStorage"
 import type * as Message from "effect/cluster/Message"
 import * as Reply from "effect/cluster/Reply"
+import type { Snowflake } from "effect/cluster/Snowflake"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -57,6 +58,12 @@ const isFromStep = <R extends Rpc.Any>({ context, envelope }: Message.OutgoingRe
 
 const abandoned = Exit.failCause(Cause.annotate(Cause.interrupt(), Abandon.annotation))
 
+/** A caller that gets its reply from an entity of this process, without the state machine. */
+interface Waiter {
+  readonly requestId: Snowflake
+  readonly stepContext: Context.Context<never> | undefined
+}
+
 export interface CallOptions<A> {
   /** Default: 5 seconds. */
   readonly timeout?: Duration.Input | undefined
@@ -68,6 +75,8 @@ export class Shutdown {
   /** `Sharding.isShutdown`. The storages are built before `Sharding`, so it is set later. */
   hasBegun: Effect.Effect<boolean> = Effect.succeed(false)
   private hasGivenUp = false
+  /** Abandons the callers that wait for a reply from this process. */
+  private abandonWaiting: Effect.Effect<void> = Effect.void
   private answeredMillis = -Infinity
   private repliesUntilMillis: number | undefined
 
@@ -91,7 +100,10 @@ export class Shutdown {
     Effect.flatMap(this.hasBegun, (hasBegun) => {
       if (!hasBegun || this.hasGivenUp) return Effect.void
       this.hasGivenUp = true
-      return Effect.logWarning("Shutting down without a quorum: unfinished work is replayed later")
+      return Effect.logWarning("Shutting down without a quorum: unfinished work is replayed later").pipe(
+        Effect.andThen(this.abandonWaiting),
+        Effect.uninterruptible
+      )
     })
   )
 
@@ -125,8 +137,33 @@ export class Shutdown {
       const { requestId } = request.envelope
       return new Reply.WithExit<R>({ id: requestId, requestId, exit: abandoned })
     }
+    const waiting = new Set<Waiter>()
+    this.abandonWaiting = Effect.suspend(() =>
+      Effect.forEach(
+        Array.from(waiting),
+        (waiter) => {
+          if (waiter.stepContext !== undefined) markAbandoned(waiter.stepContext)
+          return storage.unregisterReplyHandler(waiter.requestId, { interrupt: true })
+        },
+        { discard: true }
+      )
+    )
     return {
       ...storage,
+      registerReplyHandler: (request) =>
+        Effect.suspend(() => {
+          if (this.hasGivenUp) return abandonWorkflow
+          const isStep = request._tag === "OutgoingRequest" && isFromStep(request)
+          const waiter = {
+            requestId: request.envelope.requestId,
+            stepContext: isStep ? request.context : undefined
+          }
+          waiting.add(waiter)
+          return Effect.ensuring(
+            storage.registerReplyHandler(request),
+            Effect.sync(() => waiting.delete(waiter))
+          )
+        }),
       saveRequest: (request) =>
         Effect.tap(storage.saveRequest(request), () =>
           Effect.flatMap(this.hasBegun, (hasBegun) =>
