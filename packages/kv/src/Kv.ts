@@ -33,7 +33,6 @@ export type { Change, Changes, Reset } from "./internal/Changes.ts"
 export type { WatchOptions } from "./internal/WatchStreams.ts"
 export type { Entry, Revision } from "./internal/store/Entry.ts"
 export type { Bounds, KeyRange } from "./internal/store/KeyRange.ts"
-export { problemWith as problemWithKey } from "./internal/store/KvKey.ts"
 
 /**
  * The options of a put, with at most one condition.
@@ -140,7 +139,7 @@ export class Kv extends Context.Service<
       range: KeyRange.KeyRange,
       options?: Txn.RangeOptions & {
         readonly consistency?: Consistency
-        /** Reads an older state. Fails with `Compacted` if it is not in the history, which is a few megabytes long. */
+        /** Reads an older state. Fails with `Compacted` if it is not in the history, and with `FutureRevision` if it is not reached. */
         readonly revision?: number
       }
     ) => Effect.Effect<Txn.RangeResult, KvError.KvError>
@@ -162,6 +161,13 @@ export class Kv extends Context.Service<
       txn: Txn.Txn<Then, Else>
     ) => Effect.Effect<Txn.TxnResult<Then, Else> & { readonly revision: number }, KvError.KvError>
 
+    /**
+     * From now on, reads at an older revision fail with `Compacted` on all nodes, and so do watches that begin with the changes of an older one,
+     * as in etcd. The store never needs it: its history is bounded. Fails with `Compacted` at or below the last such revision, and with
+     * `FutureRevision` above the current one.
+     */
+    readonly compact: (revision: number) => Effect.Effect<void, KvError.KvError>
+
     /** Writes a value if the current one has the `expected` revision, or does not exist if that is `null`. */
     readonly compareAndSet: (
       key: string,
@@ -174,8 +180,8 @@ export class Kv extends Context.Service<
      * restart.
      *
      * A remote client continues at another node when its node stops. Fails with `Compacted` if the node does not have all changes after
-     * that revision: its history is only a few megabytes long. `follow` continues in that case. Fails with `Unavailable` when there is no leader
-     * for some seconds.
+     * that revision; `follow` continues in that case. Fails with `FutureRevision` if the cluster has not reached it, and with `Unavailable` when
+     * there is no leader for some seconds.
      */
     readonly watch: (
       range: KeyRange.KeyRange,

@@ -6,7 +6,7 @@ import { Forbidden, type Outcome, RaftErrorReason } from "@effect-raft/core/Raft
 import * as Schema from "effect/Schema"
 import { maxAnswerBytes } from "./internal/machine/RangeRequest.ts"
 import { maxRemovedKeys } from "./internal/machine/TxnCommand.ts"
-import { Revision } from "./internal/store/Entry.ts"
+import { Key, Revision } from "./internal/store/Entry.ts"
 import { maxLeaseKeys, maxLeases } from "./internal/store/Leases.ts"
 
 /**
@@ -16,7 +16,7 @@ import { maxLeaseKeys, maxLeases } from "./internal/store/Leases.ts"
  * @since 0.1.0
  */
 export class ConditionFailed extends Schema.TaggedError<ConditionFailed>()("ConditionFailed", {
-  key: Schema.String,
+  key: Key,
   /** The revision of the current value; `null` if there is none. */
   revision: Schema.NullOr(Revision)
 }) {
@@ -90,20 +90,31 @@ export class ValueTooLarge extends Schema.TaggedError<ValueTooLarge>()("ValueToo
  * @since 0.1.0
  */
 export class Compacted extends Schema.TaggedError<Compacted>()("Compacted", {
-  /** The first revision that the history reaches; with `future`, the current one. */
+  /** The first revision that the history reaches. */
   oldest: Schema.Natural,
   /** The current revision, if the request was for a single one. */
-  newest: Schema.optionalKey(Schema.Natural),
-  /** The revision after which a watch was to begin, if the cluster has not reached it. */
-  future: Schema.optionalKey(Schema.Natural)
+  newest: Schema.optionalKey(Schema.Natural)
 }) {
   override get message() {
-    const { future, newest, oldest } = this
-    if (future !== undefined)
-      return `Revision ${future} is after the current revision ${oldest}: it is of another cluster, or was lost in a restore or recovery. Read the current entries, and continue after the revision of the answer`
+    const { newest, oldest } = this
     const history =
       newest === undefined ? `begins at revision ${oldest}` : `has the revisions ${oldest} to ${newest}`
     return `The history ${history}. After a restore or recovery, it lacks the revisions that were lost. Read the current entries, and continue after the revision of the answer`
+  }
+}
+
+/**
+ * The store has not reached the requested revision. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class FutureRevision extends Schema.TaggedError<FutureRevision>()("FutureRevision", {
+  revision: Schema.Natural,
+  current: Schema.Natural
+}) {
+  override get message() {
+    return `Revision ${this.revision} is after the current revision ${this.current}: it is of another cluster, or was lost in a restore or recovery. Read the current entries, and continue after the revision of the answer`
   }
 }
 
@@ -225,7 +236,7 @@ export class DuplicateKey extends Schema.TaggedError<DuplicateKey>()("DuplicateK
  * @category errors
  * @since 0.1.0
  */
-export class KeyNotFound extends Schema.TaggedError<KeyNotFound>()("KeyNotFound", { key: Schema.String }) {
+export class KeyNotFound extends Schema.TaggedError<KeyNotFound>()("KeyNotFound", { key: Key }) {
   override get message() {
     return `${JSON.stringify(this.key)} has no value or lease to keep, because it does not exist. Give both`
   }
@@ -346,6 +357,7 @@ export const KvErrorReason = Schema.Union([
   LimitInvalid,
   ValueTooLarge,
   Compacted,
+  FutureRevision,
   LeaseInvalid,
   LeaseNotFound,
   LeaseFull,

@@ -66,6 +66,12 @@ const define = <Self>(historyBytes: number) =>
         error: TxnApply.TxnError,
         apply: (state, txn, { index }) => resultOf(state, TxnApply.apply(state.store, txn, index))
       },
+      /** Sets `KvState.compactedRevision`. */
+      Compact: {
+        payload: { revision: Schema.Natural },
+        error: Schema.Union([KvError.Compacted, KvError.FutureRevision]),
+        apply: (state, { revision }) => resultOf(state, KeyCommand.compact(state.store, revision))
+      },
       /** Deletes nothing, also if the store is larger. */
       SetQuota: {
         payload: { bytes: QuotaBytes },

@@ -2,6 +2,7 @@
  * A key-value store on a replicated state machine.
  */
 export * as Election from "./Election.ts"
+export * as Key from "./Key.ts"
 export * as KeyValueStore from "./KeyValueStore.ts"
 export * as Kv from "./Kv.ts"
 export * as KvError from "./KvError.ts"
@@ -11,3 +12,4 @@ export * as KvSchema from "./KvSchema.ts"
 export * as Lease from "./Lease.ts"
 export * as Lock from "./Lock.ts"
 export * as Txn from "./Txn.ts"
+export * as Watch from "./Watch.ts"

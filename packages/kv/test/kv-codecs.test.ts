@@ -125,7 +125,7 @@ describe("keys", () => {
     }
   )
 
-  it.each(["", ".", "..", "\uD800", "k".repeat(1025), "é".repeat(513), "x".repeat(1023) + "é"])(
+  it.each(["", "\udcc3\udca9", "\uD800", "k".repeat(1025), "é".repeat(513), "x".repeat(1023) + "é"])(
     "%j is invalid",
     (key) => {
       assert.isString(KvKey.problemWith(key))

@@ -280,8 +280,8 @@ describe("the machine", () => {
   })
 
   describe("a snapshot with the keys a and b", () => {
-    // The header and the quota take 32 bytes, a record 39, and a key 3.
-    const [secondRecord, firstKey] = [32 + 39, 32 + 2 * 39]
+    // The header, the quota and the compacted revision take 40 bytes, a record 39, and a key 3.
+    const [secondRecord, firstKey] = [40 + 39, 40 + 2 * 39]
     const whole = () => {
       const original = Fixture.make()
       for (const [at, key] of ["a", "b"].entries())
@@ -292,7 +292,7 @@ describe("the machine", () => {
       assert.throws(() => Machine.restoreFrom(Fixture.make(), pieces), Schema.SchemaError, reason)
 
     it("is refused if a key has two records", () => {
-      assertRefused([whole().copyWithin(secondRecord, 32, secondRecord)], /the key "[ab]" has two records/)
+      assertRefused([whole().copyWithin(secondRecord, 40, secondRecord)], /the key "[ab]" has two records/)
     })
 
     it.each([1.5, -1, NaN])("is refused if its header announces %d keys", (size) => {
@@ -304,7 +304,7 @@ describe("the machine", () => {
     it("is restored with empty pieces between its parts and at its end, and keeps none of them", () => {
       const [snapshot, reading] = [whole(), new KvSnapshot.Reading()]
       const empty = new Uint8Array()
-      for (const piece of [snapshot.subarray(0, 32), empty, snapshot.subarray(32), empty]) reading.add(piece)
+      for (const piece of [snapshot.subarray(0, 40), empty, snapshot.subarray(40), empty]) reading.add(piece)
       const { current } = reading.finish()
       assert.strictEqual(current.size, 2)
       for (const { bytes } of current.index.keptPages) assert.isAbove(bytes.byteLength, 0)

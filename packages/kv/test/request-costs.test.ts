@@ -4,7 +4,7 @@ import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
-import * as KvKey from "../src/internal/store/KvKey.ts"
+import { Bound } from "../src/internal/store/Entry.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 import { Watches } from "../src/internal/watch/Watches.ts"
@@ -29,7 +29,7 @@ it("a bound that is too long is refused in a transaction, a query and a watch", 
       Watch: {
         payload: {
           ...WatchCodec.WatchRequest.fields,
-          range: Schema.Struct({ from: Schema.String, to: Schema.NullOr(Schema.String) })
+          range: Schema.Struct({ from: Bound, to: Schema.NullOr(Bound) })
         },
         success: Schema.Uint8Array,
         open: ({ watches }, request, onReady) => watches.open(request, onReady)
@@ -38,13 +38,6 @@ it("a bound that is too long is refused in a transaction, a query and a watch", 
   }) {}
   const request = Fixture.watchRequest({ range, after: 0, entries: "None", previous: false }, Unchecked)
   assert.throws(() => Fixture.make().subscribe!(request, () => {}), tooLong)
-})
-
-it("keys are compared in the order of their UTF-8 bytes", () => {
-  const texts = ["", "a", "ab", "b", "\ud7ff", "\ue000", "\uffff", "\uffffa", "😀", "😁", "😁a", "\u{10ffff}"]
-  for (const [at, one] of texts.entries())
-    for (const [otherAt, other] of texts.entries())
-      assert.strictEqual(Math.sign(KvKey.compare(one, other)), Math.sign(at - otherAt), `${at}, ${otherAt}`)
 })
 
 it("a command with many changes wakes a watch a bounded number of times, and each watch gets its changes once", () => {

@@ -110,6 +110,7 @@ const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
   LimitInvalid: ExitCode.usage,
   ValueTooLarge: ExitCode.usage,
   Compacted: ExitCode.failed,
+  FutureRevision: ExitCode.failed,
   LeaseInvalid: ExitCode.usage,
   LeaseNotFound: ExitCode.failed,
   LeaseFull: ExitCode.failed,

@@ -5,7 +5,7 @@
  * nothing arrives for a while, so that the demo does not wait for ever.
  */
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
-import { problemWithKey } from "@effect-raft/kv/Kv"
+import * as Key from "@effect-raft/kv/Key"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Pull from "effect/Pull"
@@ -95,7 +95,7 @@ const parseLine = (line: Uint8Array): KeyValue | string => {
   const equals = line.indexOf(equalsSign)
   const key = equals < 1 ? undefined : decodeKey(line.subarray(0, equals))
   if (key === undefined) return `is not key=value: ${show(line)}`
-  const problem = problemWithKey(key)
+  const problem = Key.problemWith(key)
   if (problem !== undefined) return `cannot be stored: ${problem}`
   const value = line.slice(equals + 1)
   return value.byteLength > defaultMaxValueBytes

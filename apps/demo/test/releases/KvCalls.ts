@@ -48,7 +48,9 @@ export const commands: ReadonlyArray<KvCommand> = [
   { _tag: "Delete", key: "greeting", condition: { _tag: "IfMatch", revision: 99 } },
   txn,
   { _tag: "Put", key: "empty", value: new Uint8Array(0) },
-  { _tag: "SetQuota", bytes: 1024 ** 3 }
+  { _tag: "SetQuota", bytes: 1024 ** 3 },
+  { _tag: "Put", key: "binary/\udcff", value: text("key") },
+  { _tag: "Compact", revision: 1 }
 ]
 
 export const queries = [

@@ -40,9 +40,10 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
     if (isNoLimit(limit)) return Errors.fail(new KvError.LimitInvalid({ limit }))
     if (revision !== undefined && !isStateRevision(revision)) return Errors.invalidRevision(revision)
     const request = TxnResults.requestOf(range, options)
-    return machine
-      .Range(revision === undefined ? request : { ...request, revision }, options)
-      .pipe(Effect.mapError(Errors.ofRead), Effect.flatMap(entriesOrFailure))
+    return machine.Range(revision === undefined ? request : { ...request, revision }, options).pipe(
+      Effect.mapError(Errors.ofRead),
+      Effect.flatMap((answer) => entriesOrFailure(answer, revision))
+    )
   }
 
   const txn: Kv["Service"]["txn"] = <
@@ -94,6 +95,10 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
         rest = next
       }
     }),
+    compact: (revision) =>
+      isStateRevision(revision)
+        ? Errors.write(machine.Compact({ revision }))
+        : Errors.invalidRevision(revision),
     compareAndSet: (key, { expected, value }) =>
       put(key, value, expected === null ? { ifAbsent: true } : { ifMatch: expected }).pipe(
         Effect.map((revision): CompareAndSetResult => ({ swapped: true, revision })),
@@ -122,10 +127,18 @@ const afterRemoving = <A>(removed: number, step: Effect.Effect<A, KvError.KvErro
         )
       )
 
-const entriesOrFailure = (answer: RangeAnswer): Effect.Effect<Txn.RangeResult, KvError.KvError> =>
-  answer._tag === "Entries"
-    ? Effect.succeed(TxnResults.rangeResultOf(answer))
-    : Errors.fail(new KvError.Compacted({ oldest: answer.oldest, newest: answer.revision }))
+const entriesOrFailure = (
+  answer: RangeAnswer,
+  revision = 0
+): Effect.Effect<Txn.RangeResult, KvError.KvError> => {
+  if (answer._tag === "Entries") return Effect.succeed(TxnResults.rangeResultOf(answer))
+  const { oldest, revision: current } = answer
+  return Errors.fail(
+    revision > current
+      ? new KvError.FutureRevision({ revision, current })
+      : new KvError.Compacted({ oldest, newest: current })
+  )
+}
 
 const conditionOf = (options: PutOptions | undefined): Condition | undefined => {
   if (options?.ifAbsent === true) return { _tag: "IfAbsent" }

@@ -117,7 +117,7 @@ const checked = (machine: Machine, after: number): Effect.Effect<number, KvError
   return Effect.flatMap(revisionOf(machine), (current) =>
     after <= current
       ? Effect.succeed(after)
-      : Effect.fail(Errors.because(new KvError.Compacted({ oldest: current, future: after })))
+      : Effect.fail(Errors.because(new KvError.FutureRevision({ revision: after, current })))
   )
 }
 

@@ -316,7 +316,7 @@ const cases: ReadonlyArray<Case> = [
         const put = Txn.put("a", bytes("1"))
         const refused: ReadonlyArray<readonly [string, Effect.Effect<unknown, KvError>]> = [
           ["KeyInvalid", kv.get("")],
-          ["KeyInvalid", kv.put(".", bytes("1"))],
+          ["KeyInvalid", kv.put("\ud800", bytes("1"))],
           ["RevisionInvalid", kv.put("a", bytes("1"), { ifMatch: 0 })],
           ["RevisionInvalid", kv.put("a", bytes("1"), { lease: 1.5 })],
           ["RevisionInvalid", kv.delete("a", { ifMatch: 2 ** 53 })],
@@ -326,7 +326,9 @@ const cases: ReadonlyArray<Case> = [
           ["KeyInvalid", Stream.runDrain(kv.watch(""))],
           ["KeyInvalid", Stream.runDrain(kv.follow({ prefix: "\ud800" }))],
           ["KeyInvalid", Stream.runDrain(kv.entries({ from: "\ud800" }))],
-          ["Compacted", kv.range({}, { revision: 999_999 })],
+          ["FutureRevision", kv.range({}, { revision: 999_999 })],
+          ["FutureRevision", kv.compact(999_999)],
+          ["RevisionInvalid", kv.compact(-1)],
           ["ValueTooLarge", kv.put("a", new Uint8Array(kv.maxValueBytes + 1))],
           ["DuplicateKey", kv.txn({ then: [put, put] })],
           ["TooManyOperations", kv.txn({ then: Array.from({ length: 129 }, (_, at) => Txn.get(`${at}`)) })],

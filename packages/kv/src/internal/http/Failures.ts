@@ -37,10 +37,13 @@ export const ofRead = (
     : unavailable(error)
 
 /** The response to a failed read of a range. */
-export const ofRange = (error: KvError.KvError): ReturnType<typeof ofRead> | typeof ApiError.Compacted.Type =>
-  error.reason._tag === "Compacted"
-    ? { error: "Compacted", message: error.message, oldest: error.reason.oldest }
-    : ofRead(error)
+export const ofRange = (
+  error: KvError.KvError
+): ReturnType<typeof ofRead> | typeof ApiError.Compacted.Type => {
+  const { message, reason } = error
+  if (reason._tag === "FutureRevision") return badRequest("query", message)
+  return reason._tag === "Compacted" ? { error: "Compacted", message, oldest: reason.oldest } : ofRead(error)
+}
 
 /** The response to a failed write. */
 export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
@@ -70,6 +73,7 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
     case "KeyNotFound":
       return { error: "NotFound", message: error.message, key: reason.key }
     case "Refused":
+    case "FutureRevision":
     case "DuplicateKey":
     case "SchemaMismatch":
       return badRequest("body", error.message)

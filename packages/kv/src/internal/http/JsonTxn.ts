@@ -12,7 +12,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
-import { Key, Revision } from "../store/Entry.ts"
+import { JsonKey, Revision } from "../store/Entry.ts"
 import type { KeyRange } from "../store/KeyRange.ts"
 import * as Txn from "../../Txn.ts"
 import * as JsonEntry from "./JsonEntry.ts"
@@ -29,7 +29,7 @@ const flag = Schema.optionalKey(Schema.Boolean)
 const number = Schema.optionalKey(Schema.Natural)
 
 /** A key, all keys with a prefix, or those from `from` to before `to`. */
-const range = { key: Schema.optionalKey(Key), prefix: text, from: text, to: text }
+const range = { key: Schema.optionalKey(JsonKey), prefix: text, from: text, to: text }
 
 const rangeMistake = ({ from, key, prefix, to }: Range): string | undefined =>
   [key, prefix, from ?? to].filter((part) => part !== undefined).length === 1
@@ -112,7 +112,7 @@ const make = (values: JsonEntry.Values): Schema.Codec<JsonTxn, unknown> => {
   const Operation = Schema.Struct({
     put: Schema.optionalKey(
       Schema.Struct({
-        key: Key,
+        key: JsonKey,
         ...value,
         lease: Schema.optionalKey(Revision),
         previous: flag

@@ -17,7 +17,15 @@ import * as Parameters from "./Parameters.ts"
 import { RangeGroup } from "./RangeApi.ts"
 import { WatchGroup } from "./WatchApi.ts"
 
-const params = { key: Schema.String.annotate({ description: "1 to 1024 bytes of UTF-8, percent-encoded" }) }
+const params = {
+  key: Schema.String.annotate({ description: "1 to 1024 bytes of UTF-8, percent-encoded" }).check(
+    Schema.makeFilter((key: string) =>
+      key === "." || key === ".."
+        ? `the key "${key}" cannot be in a path, because URL libraries remove it: use POST /txn`
+        : undefined
+    )
+  )
+}
 
 const ifMatch = Schema.optionalKey(
   Parameters.RevisionFromText.annotate({ description: "Only if the current value has this revision" })

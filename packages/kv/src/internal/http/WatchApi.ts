@@ -5,14 +5,14 @@ import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as OpenApi from "effect/http-api/OpenApi"
-import { Key } from "../store/Entry.ts"
+import { JsonKey } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Parameters from "./Parameters.ts"
 
 const watch = HttpApiEndpoint.get("watch", "/watch", {
   query: Schema.Struct({
-    key: Schema.optionalKey(Key.annotate({ description: "Only this key" })),
+    key: Schema.optionalKey(JsonKey.annotate({ description: "Only this key" })),
     ...Parameters.range,
     after: Schema.optionalKey(
       Parameters.Position.annotate({

@@ -9,9 +9,9 @@
  * | 1 | 2 | length of the key in bytes |
  * | 3 | 8 | the revision to match (float64); 0 without such a condition |
  * | 11 | 0 or 8 | the lease (float64) |
- * | … | … | the key in UTF-8, and then the value |
+ * | … | … | the key, and then the value |
  *
- * Its reply is a float64. A get is the key in UTF-8, and its answer a record (`RecordFormat`), or empty.
+ * Its reply is a float64. A get is the key, and its answer a record (`RecordFormat`), or empty.
  */
 import { type BinaryCodec, ByteSlab } from "@effect-raft/core/BinaryCodec"
 import { type Entry, isRevision } from "../store/Entry.ts"

@@ -1,4 +1,4 @@
-/** The commands that write or delete one key. */
+/** The commands that write or delete one key, and compaction. */
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
 import { Key, Revision } from "../store/Entry.ts"
@@ -40,6 +40,15 @@ export const put = (store: KvStore, command: Put, index: number) => {
 /** Returns whether the key existed. */
 export const remove = (store: KvStore, { condition, key }: typeof Delete.Type, index: number) =>
   check(store, key, condition) ?? store.delete(key, index)
+
+/** The reply depends only on replicated state, and so not on how much history this node has. */
+export const compact = (store: KvStore, revision: number) => {
+  const { compactedRevision: oldest, current } = store
+  if (revision > current.revision) return new KvError.FutureRevision({ revision, current: current.revision })
+  if (revision <= oldest) return new KvError.Compacted({ oldest, newest: current.revision })
+  store.compactedRevision = revision
+  return undefined
+}
 
 const check = (store: KvStore, key: string, condition: Condition | undefined) => {
   // Only a conditional write needs the lookup.

@@ -5,9 +5,10 @@
  * | --- | --- |
  * | 8 | the number of keys (float64) |
  * | 8 | the revision of the state (float64) |
- * | 4 | the size of the preamble: the quota and the leases |
+ * | 4 | the size of the preamble: the quota, the compacted revision and the leases |
  * | 4 | the number of the format |
  * | 8 | the quota (float64) |
+ * | 8 | the compacted revision (float64) |
  * | … | the leases (`Leases.encode`) |
  * | … | the records (`RecordFormat`) in the order of their hashes |
  * | … | the keys in their own order, each after its length (`KeyOrder.packed`) |
@@ -31,14 +32,16 @@ const format = 1
 /** The size of what is before the preamble. */
 const headerBytes = 24
 
-const quotaFieldBytes = 8
+/** The quota and the compacted revision. */
+const numbersBytes = 16
 
 /** The state besides the records, encoded. */
-export const preambleOf = ({ leases, quotaBytes }: KvStore): Uint8Array => {
+export const preambleOf = ({ compactedRevision, leases, quotaBytes }: KvStore): Uint8Array => {
   const encoded = leases.encode()
-  const preamble = new Uint8Array(quotaFieldBytes + encoded.byteLength)
+  const preamble = new Uint8Array(numbersBytes + encoded.byteLength)
   viewOf(preamble).setFloat64(0, quotaBytes, true)
-  preamble.set(encoded, quotaFieldBytes)
+  viewOf(preamble).setFloat64(8, compactedRevision, true)
+  preamble.set(encoded, numbersBytes)
   return preamble
 }
 
@@ -203,11 +206,12 @@ export class Reading {
     if (!Number.isSafeInteger(this.size) || this.size < 0)
       return reject(`invalid number of keys ${this.size} in the header of the snapshot`)
     this.read.current.revision = view.getFloat64(start + 8, true)
-    const quotaBytes = length < headerBytes + quotaFieldBytes ? 0 : view.getFloat64(start + headerBytes, true)
+    const quotaBytes = length < headerBytes + numbersBytes ? 0 : view.getFloat64(start + headerBytes, true)
     if (!(quotaBytes >= 1 && quotaBytes <= maxQuotaBytes))
       return reject(`invalid quota ${quotaBytes} in the snapshot`)
     this.read.quotaBytes = quotaBytes
-    this.read.leases.restore(bytes.subarray(start + headerBytes + quotaFieldBytes, start + length))
+    this.read.compactedRevision = view.getFloat64(start + headerBytes + 8, true)
+    this.read.leases.restore(bytes.subarray(start + headerBytes + numbersBytes, start + length))
     return start + length
   }
 

@@ -37,6 +37,11 @@ export class KvState {
     return this.store.current.revision
   }
 
+  /** The revision of the last `Kv.compact`; 0 if there was none. No older state can be read. */
+  get compactedRevision(): number {
+    return this.store.compactedRevision
+  }
+
   get(key: string): Entry | undefined {
     return this.store.current.get(key)
   }
@@ -51,7 +56,7 @@ export class KvState {
   range({ revision = this.revision, ...request }: RangeRequest.RangeQuery): RangeRequest.RangeAnswer {
     const records = this.watches.recordsAt(request.range, revision)
     return records === undefined
-      ? { _tag: "NoHistory", oldest: this.watches.journal.oldestState, revision: this.revision }
+      ? { _tag: "NoHistory", oldest: this.watches.oldestState, revision: this.revision }
       : { _tag: "Entries", ...RangeRequest.read(records, request) }
   }
 }

@@ -1,6 +1,6 @@
 /** Reading the keys of a range, in a query and in a transaction. */
 import * as Schema from "effect/Schema"
-import type { Entry } from "../store/Entry.ts"
+import { Bound, type Entry } from "../store/Entry.ts"
 import type { Bounds } from "../store/KeyRange.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
@@ -11,7 +11,7 @@ const maxEntries = 10_000
 export const maxAnswerBytes = 4 * 1024 * 1024
 
 /** `KeyRange.Bounds` */
-export const Range = Schema.Struct({ from: Schema.String, to: Schema.NullOr(Schema.String) }).check(
+export const Range = Schema.Struct({ from: Bound, to: Schema.NullOr(Bound) }).check(
   Schema.makeFilter(KeyRange.problemWith)
 )
 

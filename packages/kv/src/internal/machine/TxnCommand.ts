@@ -69,7 +69,7 @@ export type Operation =
   | typeof RangeOperation.Type
   | TxnOperation
 
-const Operation: Schema.Codec<Operation> = Schema.Union([
+const Operation: Schema.Codec<Operation, unknown> = Schema.Union([
   PutOperation,
   DeleteOperation,
   RangeOperation,
@@ -93,7 +93,7 @@ export type Result =
   | ({ readonly _tag: "Range" } & RangeResult)
   | { readonly _tag: "Txn"; readonly succeeded: boolean; readonly results: ReadonlyArray<Result> }
 
-const Result: Schema.Codec<Result> = Schema.Union([
+const Result: Schema.Codec<Result, unknown> = Schema.Union([
   Schema.TaggedStruct("Put", { previous: Schema.Uint8Array }),
   Schema.TaggedStruct("Deleted", { count: Schema.Natural, previous: Schema.Uint8Array }),
   Schema.TaggedStruct("Range", RangeResult.fields),

@@ -1,5 +1,7 @@
 /** A key with its value, as every part of the store returns it. */
 import * as Schema from "effect/Schema"
+import * as SchemaTransformation from "effect/SchemaTransformation"
+import * as KeyText from "./KeyText.ts"
 import * as KvKey from "./KvKey.ts"
 
 /** The log index of a write, from 1. All writes of a transaction have the same revision. */
@@ -12,8 +14,16 @@ export const isRevision = (number: number): boolean => Number.isSafeInteger(numb
 /** Whether a number can be the revision of a state, which is 0 before the first write. */
 export const isStateRevision = (number: number): boolean => number === 0 || isRevision(number)
 
-/** A key; see `KvKey`. */
-export const Key = Schema.String.check(Schema.makeFilter((key: string) => KvKey.problemWith(key)))
+const asBytes = SchemaTransformation.transform({ decode: KeyText.fromBytes, encode: KeyText.toBytes })
+
+/** A key in JSON, which can write the escapes of `KeyText`. */
+export const JsonKey = Schema.String.check(Schema.makeFilter((key: string) => KvKey.problemWith(key)))
+
+/** A key in a command, a query or a reply. It is encoded as bytes, because the encoding of strings replaces escapes. */
+export const Key = Schema.Uint8Array.pipe(Schema.decodeTo(JsonKey, asBytes))
+
+/** As `Key`, for the bound of a range. */
+export const Bound = Schema.Uint8Array.pipe(Schema.decodeTo(Schema.String, asBytes))
 
 /** A key with its value and its history in numbers. */
 export const Entry = Schema.Struct({

@@ -2,6 +2,7 @@
  * Consecutive changes of the journal as bytes: the records, each followed by the previous one.
  */
 import type { Bounds } from "./KeyRange.ts"
+import * as KeyText from "./KeyText.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 
 const maxChanges = 128
@@ -124,15 +125,13 @@ export class Page {
   }
 }
 
-const encoder = new TextEncoder()
-
 /** The bounds of a range as bytes. */
 export class ByteRange {
   readonly from: Uint8Array
   readonly to: Uint8Array | undefined
 
   constructor({ from, to }: Bounds) {
-    this.from = encoder.encode(from)
-    this.to = to === null ? undefined : encoder.encode(to)
+    this.from = KeyText.toBytes(from)
+    this.to = to === null ? undefined : KeyText.toBytes(to)
   }
 }

@@ -2,7 +2,8 @@
  * A leaf of the `KeyOrder`. It is a slotted page: the bytes of its keys, and their offsets in the order of the keys. So there is no object for
  * a key.
  */
-import { type KeyProbe, toSortable } from "./KvKey.ts"
+import * as KeyText from "./KeyText.ts"
+import type { KeyProbe } from "./KvKey.ts"
 
 /** The length of a key, before its bytes. */
 export const lengthBytes = 2
@@ -10,12 +11,10 @@ export const lengthBytes = 2
 const maxBytes = 4 * 1024
 const maxKeys = 256
 
-const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
-
 export class KeyLeaf {
   /** The only order that may write to this leaf; others copy it first. */
   readonly owner: object
-  /** No key is before it. A text of `KvKey.toSortable`. */
+  /** No key is before it. As `KeyText.toLatin1` returns it. */
   readonly from: string
   size = 0
   private filledBytes = 0
@@ -31,7 +30,7 @@ export class KeyLeaf {
 
   /** An empty leaf for the key that is at `start` in `bytes`, after its length, and for later ones. */
   static beginningWith(owner: object, bytes: Uint8Array, start: number): KeyLeaf {
-    return new KeyLeaf(owner, toSortable(textOf(bytes, start)))
+    return new KeyLeaf(owner, KeyText.toLatin1(textOf(bytes, start)))
   }
 
   hasRoomFor(keyBytes: number): boolean {
@@ -133,4 +132,4 @@ export const isComplete = (bytes: Uint8Array, start: number): boolean =>
   start + lengthBytes <= bytes.length && start + lengthBytes + lengthAt(bytes, start) <= bytes.length
 
 const textOf = (bytes: Uint8Array, start: number): string =>
-  decoder.decode(bytes.subarray(start + lengthBytes, start + lengthBytes + lengthAt(bytes, start)))
+  KeyText.fromBytes(bytes.subarray(start + lengthBytes, start + lengthBytes + lengthAt(bytes, start)))

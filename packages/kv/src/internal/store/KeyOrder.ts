@@ -1,20 +1,19 @@
 /**
- * All keys in the order of their UTF-8 bytes, for ranges. It changes only when a key is created or deleted.
+ * All keys in the order of their bytes, for ranges. It changes only when a key is created or deleted.
  *
  * The keys are in leaves, as in a B+ tree. `fork` shares them, and the next change of a shared leaf copies it.
  */
 import { reject } from "./Invalid.ts"
 import { isComplete, KeyLeaf, lengthAt } from "./KeyLeaf.ts"
 import type { Bounds } from "./KeyRange.ts"
-import { KeyProbe, tooLong, toSortable } from "./KvKey.ts"
+import * as KeyText from "./KeyText.ts"
+import { KeyProbe, tooLong } from "./KvKey.ts"
 
 /** The place of a key, or the end of a range. */
 interface Place {
   readonly leaf: number
   readonly at: number
 }
-
-const encoder = new TextEncoder()
 
 export class KeyOrder {
   /** The number of keys. */
@@ -36,7 +35,7 @@ export class KeyOrder {
   /** Adds a key that is missing. */
   add(text: string): void {
     const key = this.probe.ofText(text)
-    const sought = toSortable(text)
+    const sought = KeyText.toLatin1(text)
     let at = this.leafOf(sought)
     while (!this.leaves[at]!.hasRoomFor(key.length)) {
       this.makeRoom(at, sought, key)
@@ -50,7 +49,7 @@ export class KeyOrder {
   /** Removes a key that exists. */
   delete(text: string): void {
     const key = this.probe.ofText(text)
-    const at = this.leafOf(toSortable(text))
+    const at = this.leafOf(KeyText.toLatin1(text))
     const leaf = this.writable(at)
     leaf.remove(leaf.find(key))
     this.size -= 1
@@ -119,8 +118,8 @@ export class KeyOrder {
 
   /** The place of the first key that is not before `bound`. */
   private placeOf(bound: string): Place {
-    const bytes = encoder.encode(bound)
-    const leaf = this.leafOf(toSortable(bound))
+    const bytes = KeyText.toBytes(bound)
+    const leaf = this.leafOf(KeyText.toLatin1(bound))
     return { leaf, at: this.leaves[leaf]!.find(new KeyProbe().in(bytes, 0, bytes.byteLength)) }
   }
 

@@ -1,4 +1,5 @@
-/** Ranges of keys, in the order of their UTF-8 bytes. */
+/** Ranges of keys, in the order of their bytes. */
+import * as KeyText from "./KeyText.ts"
 import * as KvKey from "./KvKey.ts"
 
 /**
@@ -29,12 +30,10 @@ export const mistakeIn = (range: KeyRange): string | undefined =>
 /** A bound can be a key with more characters after it. The limit keeps comparisons with it cheap. */
 const maxBoundBytes = 2 * KvKey.maxKeyBytes
 
-const encoder = new TextEncoder()
-
 const tooLong = (bound: string): string | undefined => {
   // A UTF-16 code unit takes at most 3 bytes.
   if (3 * bound.length <= maxBoundBytes) return undefined
-  const { byteLength } = encoder.encode(bound)
+  const { byteLength } = KeyText.toBytes(bound)
   return byteLength > maxBoundBytes
     ? `the bound of a range takes ${byteLength} bytes; at most ${maxBoundBytes} are allowed`
     : undefined
@@ -42,23 +41,20 @@ const tooLong = (bound: string): string | undefined => {
 
 /** Why the bounds of a range are invalid; `undefined` if they are valid. */
 export const problemWith = ({ from, to }: Bounds): string | undefined =>
-  from.isWellFormed() && (to === null || to.isWellFormed())
-    ? (tooLong(from) ?? tooLong(to ?? ""))
-    : "the bound of a range must be well-formed Unicode; this one has half of a surrogate pair"
+  tooLong(from) ?? tooLong(to ?? "") ?? KeyText.problemWith(from) ?? KeyText.problemWith(to ?? "")
+
+/** Whether the range has room for one key only, which is `from`. */
+export const isOneKey = ({ from, to }: Bounds): boolean => to === `${from}\0`
 
 /** Whether a key is in the range. */
 export const contains = ({ from, to }: Bounds, key: string): boolean =>
-  KvKey.compare(from, key) <= 0 && (to === null || KvKey.compare(key, to) < 0)
+  KeyText.compare(from, key) <= 0 && (to === null || KeyText.compare(key, to) < 0)
 
-const lastCodePoint = 0x10ffff
-
-/** The first text after all that begin with `prefix`; `null` if there is none. */
+/** The first bound after all keys that begin with the bytes of `prefix`; `null` if there is none. */
 const endOfPrefix = (prefix: string): string | null => {
-  const characters = Array.from(prefix)
-  while (characters.at(-1)?.codePointAt(0) === lastCodePoint) characters.pop()
-  const last = characters.pop()?.codePointAt(0)
-  if (last === undefined) return null
-  // Surrogates are no characters.
-  const next = last === 0xd7ff ? 0xe000 : last + 1
-  return characters.join("") + String.fromCodePoint(next)
+  const bytes = KeyText.toBytes(prefix)
+  const last = bytes.findLastIndex((byte) => byte < 0xff)
+  if (last < 0) return null
+  bytes[last]! += 1
+  return KeyText.fromBytes(bytes.subarray(0, last + 1))
 }

@@ -1,11 +1,8 @@
-/**
- * Keys: text of 1 to 1024 bytes in UTF-8, including slashes, spaces and line breaks.
- *
- * `.` and `..` are not allowed, because URL libraries remove them from a path, so no HTTP client could use them.
- */
+/** Keys: 1 to `maxKeyBytes` bytes, as the strings of `KeyText`. */
 import { reject } from "./Invalid.ts"
+import * as KeyText from "./KeyText.ts"
 
-/** The longest key, in bytes of UTF-8. */
+/** The longest key, in bytes. */
 export const maxKeyBytes = 1024
 
 /**
@@ -15,15 +12,19 @@ export const maxKeyBytes = 1024
 const roomBytes = maxKeyBytes + 4
 
 const encoder = new TextEncoder()
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 const scratch = new Uint8Array(roomBytes)
 
 /**
  * Encodes a valid key, and returns its size in bytes. Without `bytes`, the key is stored until `place` copies it, because the caller needs
  * the size to allocate a buffer.
  */
-export const encode = (key: string, bytes: Uint8Array = scratch): number =>
-  writePlain(key, bytes) ? key.length : encoder.encodeInto(key, bytes).written
+export const encode = (key: string, bytes: Uint8Array = scratch): number => {
+  if (writePlain(key, bytes)) return key.length
+  if (key.isWellFormed()) return encoder.encodeInto(key, bytes).written
+  const escaped = KeyText.toBytes(key)
+  bytes.set(escaped)
+  return escaped.byteLength
+}
 
 /** Copies the key that was last encoded without a buffer, and has `size` bytes, to `bytes` at `start`. */
 export const place = (bytes: Uint8Array, start: number, size: number): void => {
@@ -53,59 +54,22 @@ const maxBytesPerCharacter = 3
 /** Why `key` is invalid; `undefined` if it is valid. */
 export const problemWith = (key: string): string | undefined => {
   if (key.length === 0) return "a key must not be empty"
-  if (isDots(key)) return `"${key}" cannot be a key: URLs drop it from a path`
-  if (!key.isWellFormed()) return "a key must be well-formed Unicode; this one holds half of a surrogate pair"
-  if (key.length * maxBytesPerCharacter <= maxKeyBytes) return undefined
-  const { read, written } = encoder.encodeInto(key, scratch)
-  return read < key.length || written > maxKeyBytes ? tooLong(encoder.encode(key).byteLength) : undefined
+  if (key.length * maxBytesPerCharacter > maxKeyBytes) {
+    const { byteLength } = KeyText.toBytes(key)
+    if (byteLength > maxKeyBytes) return tooLong(byteLength)
+  }
+  return KeyText.problemWith(key)
 }
 
 /** Reads the key from `start` to `end`. Throws a `SchemaError` if it is invalid. */
 export const fromBytes = (bytes: Uint8Array, start: number, end: number): string => {
-  // A decoded text is well-formed, so only these checks are left.
   if (end - start > maxKeyBytes) return reject(tooLong(end - start))
-  const key = decode(bytes.subarray(start, end))
-  return key.length === 0 || isDots(key) ? reject(problemWith(key)!) : key
+  return end === start ? reject(problemWith("")!) : KeyText.fromBytes(bytes.subarray(start, end))
 }
-
-const decode = (bytes: Uint8Array): string => {
-  try {
-    return decoder.decode(bytes)
-  } catch {
-    return reject("the key is not UTF-8")
-  }
-}
-
-/*
- * Keys are ordered by their UTF-8 bytes, which is the order of code points. `<` compares UTF-16 code units, where the surrogates (U+D800 to
- * U+DFFF), which stand for characters above U+FFFF, are before U+E000 to U+FFFF. So these two functions exchange the two groups.
- */
-
-const unitsInAnotherOrder = /[\ud800-\uffff]/g
-
-/** A text for each key, so that `<` compares the texts as keys are ordered. For most keys it is the key. */
-export const toSortable = (key: string): string =>
-  key.replace(unitsInAnotherOrder, (unit) => shifted(unit, 0xe000, 0x2000, 0x800))
-
-/** Compares two texts in the order of keys, without copying them: negative if `one` is first, 0 if they are equal. */
-export const compare = (one: string, other: string): number => {
-  const common = Math.min(one.length, other.length)
-  let at = 0
-  while (at < common && one.charCodeAt(at) === other.charCodeAt(at)) at += 1
-  return at === common ? one.length - other.length : one.codePointAt(at)! - other.codePointAt(at)!
-}
-
-/** Adds `up` to a code unit before `border`, and subtracts `down` from others. */
-const shifted = (unit: string, border: number, up: number, down: number): string => {
-  const code = unit.charCodeAt(0)
-  return String.fromCharCode(code < border ? code + up : code - down)
-}
-
-const isDots = (key: string): boolean => key === "." || key === ".."
 
 /** Why a key of this size is invalid. */
 export const tooLong = (bytes: number): string =>
-  `a key takes at most ${maxKeyBytes} bytes of UTF-8; this one takes ${bytes}`
+  `a key takes at most ${maxKeyBytes} bytes; this one takes ${bytes}`
 
 /** V8 stores integers of this size without an object. */
 export const hashBits = 31

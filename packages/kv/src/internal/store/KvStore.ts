@@ -20,11 +20,11 @@ export const maxQuotaBytes = 2 * 1024 ** 3
 /** The size that all records together may have, in bytes. */
 export const QuotaBytes = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxQuotaBytes }))
 
-const encoder = new TextEncoder()
-
 export class KvStore {
   /** The most bytes that all records may take. Part of the replicated state. */
   quotaBytes: number
+  /** The state before this revision cannot be read any more. Part of the replicated state. */
+  compactedRevision = 0
   private readonly heap = new RecordHeap()
   private readonly keys = new KeyOrder()
   readonly current = new CurrentState(this.heap.current(), this.keys)
@@ -48,7 +48,7 @@ export class KvStore {
       const current = this.current.get(key)?.value
       growth +=
         value.byteLength +
-        (current === undefined ? RecordFormat.headerBytes + encoder.encode(key).length : -current.byteLength)
+        (current === undefined ? RecordFormat.headerBytes + KvKey.encode(key) : -current.byteLength)
     }
     return growth <= freeBytes
   }

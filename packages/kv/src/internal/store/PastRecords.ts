@@ -7,7 +7,7 @@ import type { Journal } from "./Journal.ts"
 import { ByteRange } from "./JournalPage.ts"
 import type { Bounds } from "./KeyRange.ts"
 import * as KeyRange from "./KeyRange.ts"
-import * as KvKey from "./KvKey.ts"
+import * as KeyText from "./KeyText.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 import type { ReadableRecords, Records } from "./Records.ts"
 
@@ -38,7 +38,7 @@ export class PastRecords implements ReadableRecords {
     }
     this.missing = Array.from(this.previous.keys())
       .filter((key) => this.existed(key) && current.bytesOf(key) === undefined)
-      .toSorted(KvKey.compare)
+      .toSorted(KeyText.compare)
   }
 
   get(key: string): Entry | undefined {
@@ -66,7 +66,7 @@ export class PastRecords implements ReadableRecords {
     const rest = missing.filter((key) => KeyRange.contains(range, key))
     let at = 0
     for (const key of current) {
-      while (at < rest.length && sign * KvKey.compare(rest[at]!, key) < 0) yield rest[at++]!
+      while (at < rest.length && sign * KeyText.compare(rest[at]!, key) < 0) yield rest[at++]!
       if (this.existed(key)) yield key
     }
     yield* rest.slice(at)

@@ -27,7 +27,7 @@ export const write = (bytes: Uint8Array, at: number, value: number): void => {
  * | 14 | 8 | createRevision |
  * | 22 | 8 | version |
  * | 30 | 8 | lease; 0 if there is none |
- * | 38 | … | the key in UTF-8, then the value |
+ * | 38 | … | the key, then the value |
  */
 
 export const headerBytes = 38
@@ -52,17 +52,6 @@ export const leaseOf = (view: DataView, start: number): number | null =>
 export const keyOf = (bytes: Uint8Array, view: DataView, start: number): string => {
   const keyStart = start + headerBytes
   return KvKey.fromBytes(bytes, keyStart, keyStart + keyLengthOf(view, start))
-}
-
-const lastAscii = 0x7f
-
-/** Throws a `SchemaError` if the key of the record at `start` is empty or not UTF-8. Most keys are ASCII, and need no decoder. */
-export const checkKey = (bytes: Uint8Array, view: DataView, start: number): void => {
-  const keyLength = keyLengthOf(view, start)
-  const keyStart = start + headerBytes
-  let all = 0
-  for (let at = keyStart; at < keyStart + keyLength; at++) all |= bytes[at]!
-  if (keyLength === 0 || all > lastAscii) keyOf(bytes, view, start)
 }
 
 /** A view of the value of the record at `start`. */

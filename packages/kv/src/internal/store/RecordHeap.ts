@@ -136,8 +136,8 @@ export class RecordHeap {
     let end = start
     for (let left = maxRecords; left > 0 && RecordFormat.isComplete(view, end); left--) {
       const lease = RecordFormat.leaseOf(view, end)
-      if (lease === null) RecordFormat.checkKey(bytes, view, end)
-      else onLeased(RecordFormat.keyOf(bytes, view, end), lease)
+      if (RecordFormat.keyLengthOf(view, end) === 0) reject("a key must not be empty")
+      if (lease !== null) onLeased(RecordFormat.keyOf(bytes, view, end), lease)
       if (this.index.set(page.seekKeyOf(end, this.probe), page, end) !== undefined)
         reject(`the key ${JSON.stringify(RecordFormat.keyOf(bytes, view, end))} has two records`)
       end += page.lengthOf(end)

@@ -13,6 +13,7 @@ import * as WatchCodec from "./WatchCodec.ts"
 /** The node of a watch. Store and journal are replaced when a snapshot is restored. */
 export interface WatchedNode extends ListedNode {
   readonly journal: Journal
+  readonly oldestState: number
   /** Calls `onReady` when the node has applied the revision after which the watch begins. */
   readonly awaitBeginning: (watch: Watch) => void
   readonly remove: (watch: Watch) => void
@@ -28,6 +29,8 @@ export class Watch implements Cursor<Uint8Array> {
   private needsEntries: boolean
   /** Whether the client learns of progress if there is no change: at the beginning, and when the node asks again. */
   private reportsProgress = true
+  /** Whether it begins before the compacted revision. A later compaction does not end it. */
+  private isTooOld: boolean
   private hasEnded = false
 
   constructor(node: WatchedNode, request: WatchCodec.WatchRequest, onReady: () => void) {
@@ -36,6 +39,7 @@ export class Watch implements Cursor<Uint8Array> {
     this.onReady = onReady
     this.reader = new ChangeReader(request.range, node.journal, request.after)
     this.needsEntries = request.entries === "First" || request.entries === "Exact"
+    this.isTooOld = !this.needsEntries && request.after < node.store.compactedRevision - 1
   }
 
   get range(): Bounds {
@@ -44,6 +48,7 @@ export class Watch implements Cursor<Uint8Array> {
 
   next(): Uint8Array | undefined {
     if (this.hasEnded) return undefined
+    if (this.isTooOld) return this.onCompacted()
     if (this.needsEntries && !this.beginListing()) return undefined
     return this.listing === undefined ? this.nextChanges() : this.nextEntries(this.listing)
   }
@@ -86,11 +91,14 @@ export class Watch implements Cursor<Uint8Array> {
 
   /** The node does not have what comes next. */
   private onCompacted(): Uint8Array | undefined {
-    const { journal } = this.node
+    const { journal, oldestState, store } = this.node
     const { entries } = this.request
+    this.isTooOld = false
     this.hasEnded = entries === "None" || entries === "Exact"
     if (this.hasEnded)
-      return WatchCodec.encodeCompacted(entries === "None" ? journal.oldest : journal.oldestState)
+      return WatchCodec.encodeCompacted(
+        entries === "None" ? Math.max(journal.oldest, store.compactedRevision - 1) : oldestState
+      )
     this.needsEntries = true
     return this.next()
   }

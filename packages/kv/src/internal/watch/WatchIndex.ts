@@ -4,6 +4,7 @@
  */
 import type { Bounds } from "../store/KeyRange.ts"
 import * as KeyRange from "../store/KeyRange.ts"
+import * as KeyText from "../store/KeyText.ts"
 import * as KvKey from "../store/KvKey.ts"
 
 export interface Watched {
@@ -11,29 +12,25 @@ export interface Watched {
 }
 
 export class WatchIndex<Watch extends Watched> {
-  /** By the hash of the key or prefix. */
-  private readonly byHash = new Map<number, Set<Watch>>()
+  /** By the hash of the key or prefix. All strings here are those of `KeyText.toLatin1`. */
+  private readonly byHash = new Map<number, Map<Watch, string>>()
   /** The number of watches whose key or prefix has a length. A longer one than a key can be matches none. */
   private readonly lengths = new Uint32Array(KvKey.maxKeyBytes + 1)
-  /** Other ranges, with bounds that can be compared with `<`. */
-  private readonly others = new Map<Watch, { readonly from: string; readonly to: string | undefined }>()
+  private readonly others = new Map<Watch, Bounds>()
 
   add(watch: Watch): void {
-    const { from, to } = watch.range
-    if (!isKey(watch.range) && !isPrefix(watch.range)) {
-      const end = to === null ? undefined : KvKey.toSortable(to)
-      return void this.others.set(watch, { from: KvKey.toSortable(from), to: end })
-    }
+    const { range } = watch
+    const from = KeyText.toLatin1(range.from)
+    if (!KeyRange.isOneKey(range) && !isPrefix(range))
+      return void this.others.set(watch, { from, to: range.to === null ? null : KeyText.toLatin1(range.to) })
     const hash = hashOf(from)
-    const watches = this.byHash.get(hash)
-    if (watches === undefined) this.byHash.set(hash, new Set([watch]))
-    else watches.add(watch)
+    this.byHash.set(hash, (this.byHash.get(hash) ?? new Map<Watch, string>()).set(watch, from))
     this.lengths[from.length]! += 1
   }
 
   delete(watch: Watch): void {
     if (this.others.delete(watch)) return
-    const { from } = watch.range
+    const from = KeyText.toLatin1(watch.range.from)
     const hash = hashOf(from)
     const watches = this.byHash.get(hash)
     if (watches?.delete(watch) !== true) return
@@ -42,25 +39,21 @@ export class WatchIndex<Watch extends Watched> {
   }
 
   /** Calls `found` for each watch whose range has the key. */
-  forEach(key: string, found: (watch: Watch) => void): void {
+  forEach(text: string, found: (watch: Watch) => void): void {
+    const key = KeyText.toLatin1(text)
     let hash = 0
     for (let length = 0; length <= key.length; length++) {
       const watches = this.lengths[length]! > 0 ? this.byHash.get(hash) : undefined
-      watches?.forEach((watch) => {
-        const { from } = watch.range
+      watches?.forEach((from, watch) => {
         const isThis = from.length === length && key.startsWith(from)
-        if (isThis && (length === key.length || !isKey(watch.range))) found(watch)
+        if (isThis && (length === key.length || !KeyRange.isOneKey(watch.range))) found(watch)
       })
       hash = nextHash(hash, key, length)
     }
-    if (this.others.size === 0) return
-    const sortable = KvKey.toSortable(key)
     for (const [watch, { from, to }] of this.others)
-      if (from <= sortable && (to === undefined || sortable < to)) found(watch)
+      if (from <= key && (to === null || key < to)) found(watch)
   }
 }
-
-const isKey = ({ from, to }: Bounds): boolean => to === `${from}\0`
 
 const isPrefix = ({ from, to }: Bounds): boolean => KeyRange.from({ prefix: from }).to === to
 

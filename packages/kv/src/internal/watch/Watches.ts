@@ -42,6 +42,11 @@ export class Watches implements WatchedNode {
     return this.watches.size
   }
 
+  /** The first revision whose state can be read. */
+  get oldestState(): number {
+    return Math.max(this.journal.oldestState, this.store.compactedRevision)
+  }
+
   open(request: WatchRequest, onReady: () => void): Watch {
     const watch = new Watch(this, request, onReady)
     this.watches.add(watch)
@@ -53,7 +58,7 @@ export class Watches implements WatchedNode {
   recordsAt(range: Bounds, revision: number): ReadableRecords | undefined {
     const { journal, store } = this
     if (revision === store.current.revision) return store.current
-    return revision >= journal.oldestState && revision < store.current.revision && journal.reaches(revision)
+    return revision >= this.oldestState && revision < store.current.revision && journal.reaches(revision)
       ? new PastRecords(store.current, journal, range, revision)
       : undefined
   }

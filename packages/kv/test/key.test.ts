@@ -1,0 +1,39 @@
+/** Keys as any bytes, compared with `Buffer`. */
+import { assert, it } from "@effect/vitest"
+import * as Key from "../src/Key.ts"
+import * as KeyRange from "../src/internal/store/KeyRange.ts"
+import { diceFrom } from "./dice.ts"
+
+const dice = diceFrom(1)
+// The borders of well-formed UTF-8, and the bytes of U+FFFD and of the byte order mark.
+const bytes = [
+  ...[0, 0x61, 0x7f, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbb, 0xbd, 0xbf],
+  ...[0xc1, 0xc2, 0xdf, 0xe0, 0xed, 0xef, 0xf0, 0xf4, 0xf5, 0xff]
+]
+const texts = ["\ud7ff", "\ue000", "\ufffd", "\ufeff", "\uffff", "😀", "\u{1f480}", "\u{10ffff}"]
+const part = () =>
+  dice(4) === 0 ? Buffer.from(texts[dice(texts.length)]!) : Buffer.of(bytes[dice(bytes.length)]!)
+const random = (maxParts: number) => Buffer.concat(Array.from({ length: dice(maxParts + 1) }, part))
+
+it("any bytes have a string that returns them, and UTF-8 has its text", () => {
+  for (let round = 0; round < 10_000; round++) {
+    const original = Buffer.concat([random(5), part()])
+    const key = Key.fromBytes(original)
+    assert.isTrue(original.equals(Key.toBytes(key)), original.toString("hex"))
+    assert.isUndefined(Key.problemWith(key))
+    const text = original.toString()
+    assert.strictEqual(key === text, original.equals(Buffer.from(text)))
+  }
+  assert.strictEqual(Key.fromBytes(Uint8Array.of(0xc3, 0xa9, 0xc3, 0x61)), "é\udcc3a")
+})
+
+it("order and prefixes are those of the bytes", () => {
+  for (let round = 0; round < 10_000; round++) {
+    const common = random(2)
+    const [one, other] = [Buffer.concat([common, random(2)]), Buffer.concat([common, random(3)])]
+    const [prefix, key] = [Key.fromBytes(one), Key.fromBytes(other)]
+    assert.strictEqual(Math.sign(Key.compare(prefix, key)), Buffer.compare(one, other))
+    const hasPrefix = other.subarray(0, one.length).equals(one)
+    assert.strictEqual(KeyRange.contains(KeyRange.from({ prefix }), key), hasPrefix)
+  }
+})
