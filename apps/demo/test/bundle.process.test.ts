@@ -64,7 +64,7 @@ scenario("every command of the bundle works without the sources", () =>
     yield* expectDone(["cas", "new", "w", "--absent", ...client], /^revision \d+\n$/)
     yield* expectDone(["delete", "new", ...client], /^/)
     yield* expectDone(["txn", '{"then":[{"get":{"key":"k"}}]}', ...client], /"succeeded": true/)
-    yield* expectDone(["lease", "grant", "10", ...client], /^\d+\n$/)
+    yield* expectDone(["lease", "grant", "10", ...client], /^[0-9a-f]{16}\n$/)
     const echo = ["--", "echo", "done"]
     yield* expectDone(["lock", "name", ...client, ...echo], /^done\n$/)
     yield* expectDone(["elect", "name", ...client, ...echo], /^done\n$/)

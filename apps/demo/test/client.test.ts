@@ -74,13 +74,13 @@ describe("the commands of a client", () => {
       const id = String((yield* client("lease", "grant", "60")).outputLines[0])
       yield* client("put", "workers/7", "ready", "--lease", id)
       expect((yield* client("lease", "list")).outputLines).toEqual([id])
-      expect((yield* client("lease", "list", "--json")).outputLines).toEqual([`{"leases":[${id}]}`])
+      expect((yield* client("lease", "list", "--json")).outputLines).toEqual([`{"leases":["${id}"]}`])
       expect((yield* client("lease", "show", id)).outputLines).toEqual([
         expect.stringMatching(/^[\d.]+ of 60 seconds remain$/),
         "workers/7"
       ])
       const status = JSON.parse(String((yield* client("lease", "show", id, "--json")).outputLines)) as unknown
-      expect(status).toMatchObject({ lease: Number(id), ttlMillis: 60_000, keys: ["workers/7"] })
+      expect(status).toMatchObject({ lease: id, ttlMillis: 60_000, keys: ["workers/7"] })
       yield* client("lease", "revoke", id)
       const gone = yield* client("lease", "show", id)
       expect([gone.code, gone.outputLines, gone.errorLines.length]).toEqual([1, [], 1])

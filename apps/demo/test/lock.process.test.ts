@@ -130,7 +130,7 @@ describe("a command with a lock", () => {
       node.kill("SIGKILL")
       yield* running.waitForOutput(/stopped/)
       expect(yield* running.ended).toBe(123)
-      expect(running.stderr()).toMatch(/^effect-raft: Lease \d+ was lost/m)
+      expect(running.stderr()).toMatch(/^effect-raft: Lease \w+ was lost/m)
     })
   )
 })

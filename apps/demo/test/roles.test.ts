@@ -115,7 +115,7 @@ describe("a client", () => {
         path: "/leases",
         type: "application/json",
         body: JSON.stringify({ ttlMillis: 3_600_000 })
-      })) as { readonly lease: number }
+      })) as { readonly lease: string }
       const record = SessionRecord.encode({ _tag: "Close", session: yield* openSession(places, operator) })
 
       const before = yield* state

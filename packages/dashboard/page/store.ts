@@ -53,7 +53,7 @@ export interface Version {
   /** `undefined` if the key was deleted. */
   readonly entry: JsonEntry | undefined
   /** The lease that the key had when it was deleted here. After other deletions the lease may have ended. */
-  readonly lease?: number | null
+  readonly lease?: string | null
 }
 
 /** Text, or bytes that are no text. */
@@ -267,7 +267,7 @@ const change = async (operation: JsonTxnOperation, done: string): Promise<void> 
   tell(`Nothing was changed yet. Press the button again to continue, although the value ${now}`)
 }
 
-type Put = Value & { readonly key: string; readonly lease?: number }
+type Put = Value & { readonly key: string; readonly lease?: string }
 
 interface JsonTxnOperation {
   readonly put?: Put

@@ -361,7 +361,7 @@ describe("a value", () => {
 
   it("keeps its lease when it is changed, and when it is deleted and brought back", async ({ open }) => {
     const key = "workers/7"
-    const server = await serve({ writes: [{ key, value: "idle", lease: 12, revision: 13 }] })
+    const server = await serve({ writes: [{ key, value: "idle", lease: "7e0000000000000c", revision: 13 }] })
     const page = await open(server.url)
     await page.getByRole("textbox", { name: `Value of ${key}` }).fill("busy")
     await page.getByRole("button", { name: "Save" }).click()
@@ -373,9 +373,9 @@ describe("a value", () => {
     await page.getByText("Saved.").waitFor()
     const operations = server.changes.map(([, body]) => (body as { readonly then: unknown }).then)
     assert.deepStrictEqual(operations, [
-      [{ put: { key, value: "busy", lease: 12 } }],
+      [{ put: { key, value: "busy", lease: "7e0000000000000c" } }],
       [{ delete: { key } }],
-      [{ put: { key, value: "idle", lease: 12 } }]
+      [{ put: { key, value: "idle", lease: "7e0000000000000c" } }]
     ])
   })
 

@@ -42,7 +42,7 @@ export type { Bounds, KeyRange } from "./internal/store/KeyRange.ts"
  */
 export type PutOptions = {
   /** The lease with which the key ends; see `lease`. Without it, the key belongs to no lease from now on. */
-  readonly lease?: Revision
+  readonly lease?: Lease.Id
 } & (
   | { readonly ifAbsent?: false; readonly ifMatch?: Revision }
   | { readonly ifAbsent: true; readonly ifMatch?: never }

@@ -8,6 +8,7 @@ import { maxAnswerBytes } from "./internal/machine/RangeRequest.ts"
 import { maxRemovedKeys } from "./internal/machine/TxnCommand.ts"
 import { Key, Revision } from "./internal/store/Entry.ts"
 import { maxLeaseKeys, maxLeases } from "./internal/store/Leases.ts"
+import { format, LeaseId } from "./internal/store/LeaseId.ts"
 
 /**
  * The condition of the write does not hold. Nothing was changed.
@@ -40,7 +41,7 @@ export class KeyInvalid extends Schema.TaggedError<KeyInvalid>()("KeyInvalid", {
 }
 
 /**
- * No value, no state and no lease can have this revision. Nothing was changed.
+ * No value and no state can have this revision. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -49,7 +50,7 @@ export class RevisionInvalid extends Schema.TaggedError<RevisionInvalid>()("Revi
   revision: Schema.Number
 }) {
   override get message() {
-    return `Invalid revision or lease id ${this.revision}: expected a positive integer, or 0 to read or watch from before the first write. For a key that does not exist, use ifAbsent, or compare with 0 in a transaction`
+    return `Invalid revision ${this.revision}: expected a positive integer, or 0 to read or watch from before the first write. For a key that does not exist, use ifAbsent, or compare with 0 in a transaction`
   }
 }
 
@@ -136,14 +137,41 @@ export class LeaseInvalid extends Schema.TaggedError<LeaseInvalid>()("LeaseInval
 }
 
 /**
+ * The id of a lease is 0, or not a signed integer of 64 bits. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class LeaseIdInvalid extends Schema.TaggedError<LeaseIdInvalid>()("LeaseIdInvalid", {
+  /** The id, in decimal. */
+  id: Schema.String
+}) {
+  override get message() {
+    return `Invalid lease id ${this.id}: expected a signed bigint of 64 bits other than 0`
+  }
+}
+
+/**
+ * There is a lease with the chosen id already. Nothing was changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class LeaseExists extends Schema.TaggedError<LeaseExists>()("LeaseExists", { lease: LeaseId }) {
+  override get message() {
+    return `Lease ${format(this.lease)} exists already. Choose another id, or let the store generate one`
+  }
+}
+
+/**
  * The lease does not exist: it has ended, was revoked, or was never granted. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
  */
-export class LeaseNotFound extends Schema.TaggedError<LeaseNotFound>()("LeaseNotFound", { lease: Revision }) {
+export class LeaseNotFound extends Schema.TaggedError<LeaseNotFound>()("LeaseNotFound", { lease: LeaseId }) {
   override get message() {
-    return `Lease ${this.lease} does not exist, or has ended. Request a new one`
+    return `Lease ${format(this.lease)} does not exist, or has ended. Request a new one`
   }
 }
 
@@ -153,9 +181,9 @@ export class LeaseNotFound extends Schema.TaggedError<LeaseNotFound>()("LeaseNot
  * @category errors
  * @since 0.1.0
  */
-export class LeaseFull extends Schema.TaggedError<LeaseFull>()("LeaseFull", { lease: Revision }) {
+export class LeaseFull extends Schema.TaggedError<LeaseFull>()("LeaseFull", { lease: LeaseId }) {
   override get message() {
-    return `Lease ${this.lease} has ${maxLeaseKeys} keys, the largest number. Request another one for more keys`
+    return `Lease ${format(this.lease)} has ${maxLeaseKeys} keys, the largest number. Request another one for more keys`
   }
 }
 
@@ -178,11 +206,11 @@ export class TooManyLeases extends Schema.TaggedError<TooManyLeases>()("TooManyL
  * @since 0.1.0
  */
 export class LeaseLost extends Schema.TaggedError<LeaseLost>()("LeaseLost", {
-  lease: Revision,
+  lease: LeaseId,
   detail: Schema.String
 }) {
   override get message() {
-    return `Lease ${this.lease} was lost: ${this.detail}`
+    return `Lease ${format(this.lease)} was lost: ${this.detail}`
   }
 }
 
@@ -359,6 +387,8 @@ export const KvErrorReason = Schema.Union([
   Compacted,
   FutureRevision,
   LeaseInvalid,
+  LeaseIdInvalid,
+  LeaseExists,
   LeaseNotFound,
   LeaseFull,
   TooManyLeases,

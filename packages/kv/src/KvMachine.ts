@@ -23,6 +23,7 @@ import { TxnCommand, TxnDone } from "./internal/machine/TxnCommand.ts"
 import { Entry, Key, Revision } from "./internal/store/Entry.ts"
 import { QuotaBytes } from "./internal/store/KvStore.ts"
 import { WatchRequest } from "./internal/watch/WatchCodec.ts"
+import { LeaseId } from "./internal/store/LeaseId.ts"
 
 export type { KvState }
 
@@ -34,7 +35,7 @@ const resultOf = <A>(state: KvState, value: A) =>
     Extract<A, Error>
   >
 
-const ofLease = { lease: Revision }
+const ofLease = { lease: LeaseId }
 
 const define = <Self>(historyBytes: number) =>
   StateMachine.Service<Self>()("effect-raft/kv/KvMachine", {
@@ -80,16 +81,17 @@ const define = <Self>(historyBytes: number) =>
           return { state }
         }
       },
-      /** The id of the lease is the revision of this command. */
+      /** Returns the id of the lease, which is generated unless the command has one. */
       LeaseGrant: {
-        payload: { ttlMillis: LeaseCommand.TtlMillis },
-        success: Revision,
-        error: KvError.TooManyLeases,
-        apply: (state, { ttlMillis }, meta) =>
-          resultOf(state, LeaseCommand.grant(state.store, ttlMillis, meta))
+        payload: LeaseCommand.Grant,
+        success: LeaseId,
+        error: Schema.Union([KvError.LeaseExists, KvError.TooManyLeases]),
+        apply: (state, grant, meta) => resultOf(state, LeaseCommand.grant(state.store, grant, meta))
       },
+      /** Returns the TTL in milliseconds. */
       LeaseKeepAlive: {
         payload: ofLease,
+        success: Schema.Int,
         error: KvError.LeaseNotFound,
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.renew(state.store, lease, meta))
       },
@@ -125,7 +127,7 @@ const define = <Self>(historyBytes: number) =>
       Revision: { success: Schema.Natural, read: (state) => state.revision },
       /** The ids of all leases, the oldest first. */
       Leases: {
-        success: Schema.Array(Revision),
+        success: Schema.Array(LeaseId),
         read: (state) => Array.from(state.store.leases.all(), ({ id }) => id)
       },
       /** The milliseconds from the last command for leases until the next lease expires; `Infinity` without leases. */

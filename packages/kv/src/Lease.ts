@@ -20,7 +20,31 @@ import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import type * as KvError from "./KvError.ts"
-import type { Revision } from "./internal/store/Entry.ts"
+import * as LeaseId from "./internal/store/LeaseId.ts"
+
+/**
+ * The id of a lease, as in etcd: a signed integer of 64 bits other than 0. The store never generates an id twice.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Id = bigint
+
+/**
+ * An id in hexadecimal without leading zeros, as in JSON, URLs, the command and the keys of locks.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const formatId: (id: Id) => string = LeaseId.format
+
+/**
+ * Parses an id as `formatId` or etcdctl prints it. Returns `undefined` if it is invalid.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const parseId: (text: string) => Id | undefined = LeaseId.parse
 
 /**
  * A lease that is renewed in the background.
@@ -30,7 +54,7 @@ import type { Revision } from "./internal/store/Entry.ts"
  */
 export interface Lease {
   /** For the option `lease` of a put. */
-  readonly id: Revision
+  readonly id: Id
   /** Never succeeds. Fails when the lease has ended, or may end soon because no renewal was confirmed. */
   readonly lost: Effect.Effect<never, KvError.KvError>
 }
@@ -42,7 +66,7 @@ export interface Lease {
  * @since 0.1.0
  */
 export interface LeaseStatus {
-  readonly lease: Revision
+  readonly lease: Id
   readonly ttlMillis: number
   /** The time until the lease ends if it is not renewed. */
   readonly remainingMillis: number
@@ -56,16 +80,22 @@ export interface LeaseStatus {
  * @since 0.1.0
  */
 export interface LeaseOperations {
-  /** Grants a lease of a second to a year, and returns its id. It ends when it is not renewed for so long. */
-  readonly grant: (ttl: Duration.Input) => Effect.Effect<Revision, KvError.KvError>
-  /** Begins the time of a lease again. */
-  readonly renew: (id: Revision) => Effect.Effect<void, KvError.KvError>
+  /**
+   * Grants a lease of a second to a year, and returns its id. It ends when it is not renewed for so long. Fails with `LeaseExists` if you choose
+   * an `id` that is in use.
+   */
+  readonly grant: (
+    ttl: Duration.Input,
+    options?: { readonly id?: Id | undefined }
+  ) => Effect.Effect<Id, KvError.KvError>
+  /** Restarts the time of a lease, and returns its TTL in milliseconds. */
+  readonly renew: (id: Id) => Effect.Effect<number, KvError.KvError>
   /** Ends a lease, and deletes its keys. */
-  readonly revoke: (id: Revision) => Effect.Effect<void, KvError.KvError>
+  readonly revoke: (id: Id) => Effect.Effect<void, KvError.KvError>
   /** The remaining time and the keys of a lease. Takes an entry of the log, like a write. */
-  readonly get: (id: Revision) => Effect.Effect<LeaseStatus, KvError.KvError>
+  readonly get: (id: Id) => Effect.Effect<LeaseStatus, KvError.KvError>
   /** The ids of all leases, the oldest first. */
-  readonly list: Effect.Effect<ReadonlyArray<Revision>, KvError.KvError>
+  readonly list: Effect.Effect<ReadonlyArray<Id>, KvError.KvError>
 }
 
 /**

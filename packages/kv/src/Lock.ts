@@ -2,7 +2,7 @@
  * Locks: of several programs, one at a time does something.
  *
  * Each program that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by the one whose key was created first;
- * each of the others waits until the key before its own is deleted or written. This is etcd's recipe, and programs in any language can take part in it.
+ * each of the others waits until the key before its own is deleted or written. This is etcd's recipe with etcd's keys, so `etcdctl lock` and etcd's clients share these locks.
  *
  * A process that was suspended believes for a moment that it still holds a lock which another one has got meanwhile. So write to this store in
  * transactions with `held.condition`, and give `held.fencingToken` to other systems, which should refuse a lower one than they have seen. See
@@ -120,7 +120,7 @@ const giveUp = Effect.fnUntraced(function* (
 const acquire = (
   kv: Kv["Service"],
   name: string,
-  lease: Revision,
+  lease: Lease.Id,
   ttl: Duration.Input,
   value: string,
   holderKey: Deferred.Deferred<string>
@@ -169,10 +169,10 @@ const keysBelow = (kv: Kv["Service"], name: string) =>
     )
   )
 
-const lost = (lease: Revision, detail: string) =>
+const lost = (lease: Lease.Id, detail: string) =>
   Effect.fail(Errors.because(new KvError.LeaseLost({ lease, detail })))
 
-const keyLost = (lease: Revision, key: string) =>
+const keyLost = (lease: Lease.Id, key: string) =>
   lost(lease, `${key} was deleted or written by another process`)
 
 /**
@@ -181,13 +181,20 @@ const keyLost = (lease: Revision, key: string) =>
  * @category functions
  * @since 0.1.0
  */
-export const heldBy = ({ createRevision, key }: Entry): Held => ({
+export const heldBy = ({ createRevision, key, revision }: Entry): Held => ({
   key,
   fencingToken: createRevision,
-  condition: Txn.hasRevision(key, createRevision)
+  // A leader that was elected by etcd's client rewrites its key to proclaim a value, and remains the leader.
+  condition: Txn.hasRevision(key, revision)
 })
 
-const keyOf = (name: string, lease: Revision | null): string => `${name}/${lease}`
+/**
+ * The key with which a lease takes part in a lock: `NAME/ID`, with the id in hexadecimal, as etcd's clients write it.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const keyOf = (name: string, lease: Lease.Id): string => `${name}/${Lease.formatId(lease)}`
 
 /**
  * The holder of a lock and the programs that wait for it, in order. Other keys with the same prefix, such as those of
@@ -198,11 +205,11 @@ const keyOf = (name: string, lease: Revision | null): string => `${name}/${lease
  */
 export const queueOf = (name: string, entries: ReadonlyArray<Entry>): ReadonlyArray<Entry> =>
   entries
-    .filter(({ key, lease }) => key === keyOf(name, lease))
+    .filter(({ key, lease }) => lease !== null && key === keyOf(name, lease))
     .toSorted((one, other) => one.createRevision - other.createRevision)
 
 /** Fails when the key of a holder was deleted or written. */
-const changeOf = (kv: Kv["Service"], held: Held, lease: Revision) =>
+const changeOf = (kv: Kv["Service"], held: Held, lease: Lease.Id) =>
   awaitChange(kv, held.key, held.fencingToken).pipe(
     Effect.retry({ while: KvError.isTransient, schedule: pauses }),
     Effect.andThen(keyLost(lease, held.key))

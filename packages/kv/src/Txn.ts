@@ -21,6 +21,7 @@
  *
  * @since 0.1.0
  */
+import type * as Lease from "./Lease.ts"
 import { requestOf, txnResultOf } from "./internal/TxnResults.ts"
 import type * as TxnCommand from "./internal/machine/TxnCommand.ts"
 import type { Entry, Revision } from "./internal/store/Entry.ts"
@@ -139,7 +140,7 @@ export type TxnResult<Then extends ReadonlyArray<Operation>, Else extends Readon
   | { readonly succeeded: false; readonly results: Results<Else> }
 
 /**
- * Compares a number of each key in a range. The comparison holds if it does for every key. A missing key has 0 in all
+ * Compares a number of each key in a range with any integer. The comparison holds if it does for every key. A missing key has 0 in all
  * numbers.
  *
  * @category functions
@@ -147,7 +148,7 @@ export type TxnResult<Then extends ReadonlyArray<Operation>, Else extends Readon
  */
 export const compare = (
   range: KeyRange.KeyRange,
-  field: "revision" | "createRevision" | "version" | "lease",
+  field: "revision" | "createRevision" | "version",
   relation: Comparison["relation"],
   to: number
 ): Comparison => ({ range: KeyRange.from(range), field, relation, to })
@@ -163,6 +164,18 @@ export const compareValue = (
   relation: Comparison["relation"],
   to: Uint8Array
 ): Comparison => ({ range: KeyRange.from(range), field: "value", relation, to })
+
+/**
+ * Compares the lease of each key in a range. A key without a lease and a missing key have `0n`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const compareLease = (
+  range: KeyRange.KeyRange,
+  relation: Comparison["relation"],
+  to: Lease.Id
+): Comparison => ({ range: KeyRange.from(range), field: "lease", relation, to })
 
 /**
  * The key has this revision, so it was not written since.
@@ -199,7 +212,7 @@ export const isMissing = (range: KeyRange.KeyRange): Comparison => compare(range
 export const put = (
   key: string,
   value: Uint8Array | "keep",
-  options: { readonly lease?: Revision | "keep"; readonly previous?: boolean } = {}
+  options: { readonly lease?: Lease.Id | "keep"; readonly previous?: boolean } = {}
 ): PutOperation => ({
   _tag: "Put",
   key,

@@ -38,7 +38,7 @@ describe("the codecs", () => {
       const condition = { _tag: "IfMatch", revision } as const
       for (const command of [
         { _tag: "Put", key: "a", value, condition },
-        { _tag: "Put", key: "a", value, lease: revision },
+        { _tag: "Put", key: "a", value, lease: 0n },
         { _tag: "Delete", key: "a", condition }
       ] as const)
         assert.throws(() => encode(command), Schema.SchemaError)
@@ -61,7 +61,7 @@ describe("the codecs", () => {
       key,
       value: new Uint8Array(100),
       condition: { _tag: "IfMatch", revision: Number.MAX_SAFE_INTEGER },
-      lease: Number.MAX_SAFE_INTEGER
+      lease: 2n ** 63n - 1n
     })
     assert.strictEqual(encoded.byteLength, 100 + KeyCodecs.maxOverheadBytes)
   })

@@ -246,7 +246,7 @@ describe("POST /txn", () => {
       /only one revision/
     ],
     ["half of a character", { then: [{ put: { key: "a", value: "\ud83d" } }] }, 400, /surrogate pair/],
-    ["a lease that does not exist", { then: [{ put: { key: "a", value: "", lease: 7 } }] }, 404, /Lease 7/],
+    ["a lease that does not exist", { then: [{ put: { key: "a", value: "", lease: "7" } }] }, 404, /Lease 7/],
     [
       "too many operations",
       { then: Array.from({ length: 129 }, () => ({ get: { key: "a" } })) },

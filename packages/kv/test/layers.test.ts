@@ -77,7 +77,7 @@ it.effect("a renewal does not wait for a session", () =>
     const [kv, node] = [Context.get(context, Kv), Context.get(context, KvMachine.Node)]
     yield* kv.get("a")
     const before = (yield* node.status).lastIndex
-    assert.strictEqual((yield* Effect.flip(kv.leases.renew(1))).reason._tag, "LeaseNotFound")
+    assert.strictEqual((yield* Effect.flip(kv.leases.renew(1n))).reason._tag, "LeaseNotFound")
     assert.strictEqual((yield* node.status).lastIndex, before + 1, "no entry has opened a session")
   })
 )

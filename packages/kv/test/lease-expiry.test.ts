@@ -24,9 +24,9 @@ const start = Effect.gen(function* () {
     )
   const grant = (ttlMillis: number) =>
     Effect.map(cluster.propose({ _tag: "LeaseGrant", ttlMillis }), (reply) =>
-      typeof reply.value === "number" ? reply.value : assert.fail(reply._tag)
+      typeof reply.value === "bigint" ? reply.value : assert.fail(reply._tag)
     )
-  const put = (key: string, lease: number) =>
+  const put = (key: string, lease: bigint) =>
     cluster.propose({ _tag: "Put", key, value: new Uint8Array(1), lease })
   const has = (key: string) => cluster.read((view) => view.get(key) !== undefined)
   const lastIndex = () => cluster.state(cluster.leaders()[0]!).log.lastIndex

@@ -94,7 +94,7 @@ describe("a lease", () => {
       const { leases } = kv()
       let isHanging = true
       const hang = Effect.onInterrupt(Effect.never, () => Effect.sync(() => (isHanging = false)))
-      const renew = (id: number) => Effect.suspend(() => (isHanging ? hang : leases.renew(id)))
+      const renew = (id: bigint) => Effect.suspend(() => (isHanging ? hang : leases.renew(id)))
       const loss = yield* watchLoss(yield* drive(LeaseHolder.hold({ ...leases, renew }, "5 seconds")))
       yield* advance("20 seconds")
       assert.isUndefined(loss())
@@ -107,7 +107,7 @@ describe("a lease", () => {
       const { leases } = kv()
       let left = 4
       const unknown = Effect.fail(because(new KvError.OutcomeUnknown({ detail: "the leader stepped down" })))
-      const renew = (id: number) => Effect.suspend(() => (left-- > 0 ? unknown : leases.renew(id)))
+      const renew = (id: bigint) => Effect.suspend(() => (left-- > 0 ? unknown : leases.renew(id)))
       const loss = yield* watchLoss(yield* drive(LeaseHolder.hold({ ...leases, renew }, "5 seconds")))
       yield* advance("6 seconds")
       assert.isUndefined(loss())
@@ -164,8 +164,8 @@ describe("a lease", () => {
         Effect.map(Effect.flip(drive(call)), (error) => ("reason" in error ? error.reason._tag : error._tag))
       assert.strictEqual(yield* reasonsOf(kv().leases.grant(999)), "LeaseInvalid")
       assert.strictEqual(yield* reasonsOf(kv().leases.grant("400 days")), "LeaseInvalid")
-      assert.strictEqual(yield* reasonsOf(kv().leases.renew(7)), "LeaseNotFound")
-      assert.strictEqual(yield* reasonsOf(kv().put("a", value, { lease: 7 })), "LeaseNotFound")
+      assert.strictEqual(yield* reasonsOf(kv().leases.renew(7n)), "LeaseNotFound")
+      assert.strictEqual(yield* reasonsOf(kv().put("a", value, { lease: 7n })), "LeaseNotFound")
     })
   )
 })

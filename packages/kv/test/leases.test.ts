@@ -16,16 +16,16 @@ const value = new Uint8Array(1)
 /** Leases as the documentation describes them: searches everything each time. */
 class Model {
   /** The lease of each key, or `null`. */
-  readonly keys = new Map<string, number | null>()
-  leases: ReadonlyArray<{ readonly id: number; readonly ttlMillis: number; readonly renewedMillis: number }> =
+  readonly keys = new Map<string, bigint | null>()
+  leases: ReadonlyArray<{ readonly id: bigint; readonly ttlMillis: number; readonly renewedMillis: number }> =
     []
 
-  end(ids: ReadonlyArray<number>): void {
+  end(ids: ReadonlyArray<bigint>): void {
     this.leases = this.leases.filter(({ id }) => !ids.includes(id))
     for (const [key, lease] of this.keys) if (lease !== null && ids.includes(lease)) this.keys.delete(key)
   }
 
-  ended(nowMillis: number, termStartMillis: number): ReadonlyArray<number> {
+  ended(nowMillis: number, termStartMillis: number): ReadonlyArray<bigint> {
     return this.leases
       .filter(
         ({ renewedMillis, ttlMillis }) =>
@@ -49,14 +49,21 @@ describe("leases", () => {
       switch (dice(8)) {
         case 0:
           if (model.leases.length === 10) break
-          store.leases.grant(revision, 1000 * (1 + dice(9)), nowMillis)
+          store.leases.grant(BigInt(revision), 1000 * (1 + dice(9)), nowMillis)
           model.leases = [
             ...model.leases,
-            { id: revision, ttlMillis: store.leases.get(revision)!.ttlMillis, renewedMillis: nowMillis }
+            {
+              id: BigInt(revision),
+              ttlMillis: store.leases.get(BigInt(revision))!.ttlMillis,
+              renewedMillis: nowMillis
+            }
           ]
           break
         case 1:
-          assert.strictEqual(store.leases.renew(lease ?? revision, nowMillis) !== undefined, lease !== null)
+          assert.strictEqual(
+            store.leases.renew(lease ?? BigInt(revision), nowMillis) !== undefined,
+            lease !== null
+          )
           model.leases = model.leases.map((each) =>
             each.id === lease ? { ...each, renewedMillis: nowMillis } : each
           )
@@ -112,25 +119,25 @@ describe("leases", () => {
   it("that end together with many keys are removed in several steps", () => {
     const store = new KvStore()
     const meta = { timestampMillis: 2000, uptimeMillis: 2000, termStartMillis: 0 }
-    for (const id of [1, 2, 3]) {
+    for (const id of [1n, 2n, 3n]) {
       store.leases.grant(id, 1000, 0)
       for (let at = 0; at < 2000; at++) store.put(`${id}/${at}`, value, 4, id)
     }
     const idsOf = (leases: ReadonlyArray<Leases.Lease>) => leases.map(({ id }) => id)
     const first = store.leases.ended(meta)
-    assert.deepStrictEqual(idsOf(first), [1, 2])
+    assert.deepStrictEqual(idsOf(first), [1n, 2n])
     for (const lease of first) store.endLease(lease, 5)
-    assert.deepStrictEqual(idsOf(store.leases.ended(meta)), [3])
+    assert.deepStrictEqual(idsOf(store.leases.ended(meta)), [3n])
   })
 
   it("refuse a key for a lease that does not exist or is full", () => {
     const leases = new Leases.Leases()
-    leases.grant(1, 1000, 0)
-    for (let at = 1; at < Leases.maxLeaseKeys; at++) leases.attach(`k${at}`, 1)
-    const problem = (...keys: ReadonlyArray<readonly [string, number | null]>) =>
+    leases.grant(1n, 1000, 0)
+    for (let at = 1; at < Leases.maxLeaseKeys; at++) leases.attach(`k${at}`, 1n)
+    const problem = (...keys: ReadonlyArray<readonly [string, bigint | null]>) =>
       leases.problemWith(keys.map(([key, lease]) => ({ key, lease })))
-    assert.isUndefined(problem(["a", 1], ["b", null], ["k1", 1]))
-    assert.deepStrictEqual(problem(["a", 1], ["b", 2]), { _tag: "LeaseNotFound", lease: 2 })
-    assert.deepStrictEqual(problem(["a", 1], ["b", 1]), { _tag: "LeaseFull", lease: 1 })
+    assert.isUndefined(problem(["a", 1n], ["b", null], ["k1", 1n]))
+    assert.deepStrictEqual(problem(["a", 1n], ["b", 2n]), { _tag: "LeaseNotFound", lease: 2n })
+    assert.deepStrictEqual(problem(["a", 1n], ["b", 1n]), { _tag: "LeaseFull", lease: 1n })
   })
 })

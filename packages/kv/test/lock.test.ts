@@ -172,9 +172,27 @@ describe("a lock", () => {
         assert.deepStrictEqual(events.toSorted(), ["a begins", "a is interrupted", "b begins", "b ends"])
         assert.match(
           (yield* Fiber.join(holder)).message,
-          /^Lease \d+ was lost: deploy\/\d+ was deleted or written/
+          /^Lease (\w{16}) was lost: deploy\/\1 was deleted or written/
         )
       })
+  )
+
+  it.effect("waits for a holder of etcd's client, also after that has proclaimed a new value", () =>
+    Effect.gen(function* () {
+      const { advance, drive, events, kv, run, task } = yield* start
+      const key = "deploy/94d7a1b2c3d4e0f"
+      const lease = yield* drive(kv().leases.grant("1 hour", { id: 0x094d_7a1b_2c3d_4e0fn }))
+      yield* drive(kv().put(key, new Uint8Array(), { lease }))
+      yield* run(Lock.withLock("deploy")(task("a", 1)))
+      yield* advance("1 second")
+      yield* drive(kv().put(key, Uint8Array.of(1), { lease }))
+      yield* advance("5 seconds")
+      assert.deepStrictEqual(events, [])
+      const { condition } = Lock.heldBy(Option.getOrThrow(yield* drive(kv().get(key))))
+      assert.isTrue((yield* drive(kv().txn({ if: [condition], then: [Txn.delete(key)] }))).succeeded)
+      yield* advance("2 seconds")
+      assert.deepStrictEqual(events, ["a begins", "a ends"])
+    })
   )
 
   it.effect("is not given to a program whose key was written while it waited", () =>

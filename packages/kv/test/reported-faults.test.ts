@@ -95,28 +95,29 @@ describe("a lease", () => {
   // etcd #6102 and #6093
   it("that ends deletes only the keys that still belong to it, also after a restore", () => {
     const node = start()
-    for (const revision of [1, 2]) node.at(revision, { _tag: "LeaseGrant", ttlMillis: 1000 })
-    for (const key of ["stays", "moves", "leaves"]) node.at(3, { _tag: "Put", key, value, lease: 1 })
-    node.at(4, { _tag: "Put", key: "moves", value, lease: 2 })
+    for (const revision of [1, 2])
+      node.at(revision, { _tag: "LeaseGrant", id: BigInt(revision), ttlMillis: 1000 })
+    for (const key of ["stays", "moves", "leaves"]) node.at(3, { _tag: "Put", key, value, lease: 1n })
+    node.at(4, { _tag: "Put", key: "moves", value, lease: 2n })
     node.put(5, "leaves")
     const restored = start()
     Machine.restoreFrom(restored, node.snapshot(), { index: 5, version: 0 })
-    restored.at(6, { _tag: "LeaseRevoke", lease: 1 })
+    restored.at(6, { _tag: "LeaseRevoke", lease: 1n })
     const keys = () => ["stays", "moves", "leaves"].filter((key) => restored.view().get(key) !== undefined)
     assert.deepStrictEqual(keys(), ["moves", "leaves"])
-    restored.at(7, { _tag: "LeaseRevoke", lease: 2 })
+    restored.at(7, { _tag: "LeaseRevoke", lease: 2n })
     assert.deepStrictEqual(keys(), ["leaves"])
   })
 
   // etcd #6558
   it("that ends deletes its keys in the same order on a node that has restored a snapshot", () => {
     const [node, restored] = [start(), start()]
-    node.at(1, { _tag: "LeaseGrant", ttlMillis: 1000 })
-    for (const key of "abcdefgh") node.at(2, { _tag: "Put", key, value, lease: 1 })
+    node.at(1, { _tag: "LeaseGrant", id: 1n, ttlMillis: 1000 })
+    for (const key of "abcdefgh") node.at(2, { _tag: "Put", key, value, lease: 1n })
     Machine.restoreFrom(restored, node.snapshot(), { index: 2, version: 0 })
     const [changes, others] = [node, restored].map(({ at, watch }) => {
       const next = watch(2)
-      at(3, { _tag: "LeaseRevoke", lease: 1 })
+      at(3, { _tag: "LeaseRevoke", lease: 1n })
       return next()
     })
     assert.deepInclude(changes, { _tag: "Changes", revision: 3 })

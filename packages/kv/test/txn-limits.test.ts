@@ -100,8 +100,8 @@ describe("a transaction changes nothing", () => {
 
   it("if its lease does not exist", () => {
     const { apply, view } = storeOf(1, 1)
-    const leased = { ...put("b"), lease: 7 } as TxnCommand.Operation
-    assert.deepStrictEqual(apply(txn([put("a"), leased])), { _tag: "LeaseNotFound", lease: 7 })
+    const leased = { ...put("b"), lease: 7n } as TxnCommand.Operation
+    assert.deepStrictEqual(apply(txn([put("a"), leased])), { _tag: "LeaseNotFound", lease: 7n })
     assert.strictEqual(view.size, 1)
   })
 

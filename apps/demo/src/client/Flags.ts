@@ -4,6 +4,7 @@
 import { messageOf } from "@effect-raft/core/RaftError"
 import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/Identity"
 import type { KeyRange } from "@effect-raft/kv/Kv"
+import * as Lease from "@effect-raft/kv/Lease"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as Option from "effect/Option"
@@ -166,6 +167,17 @@ export const key = Argument.String("key").pipe(
     `The key: text, 1 to 1024 bytes in UTF-8. Write -- before a key that starts with a dash, after all flags`
   )
 )
+
+/** Reads the id of a lease. */
+export const leaseId = (text: string): Lease.Id => {
+  const id = Lease.parseId(text)
+  if (id === undefined)
+    throw new Error("the id of a lease in hexadecimal, as `effect-raft lease grant` prints it")
+  return id
+}
+
+/** `--lease ID` */
+export const lease = Flag.String("lease").pipe(Flag.withMetavar("ID"), Flag.mapTryCatch(leaseId, messageOf))
 
 /** One key, or all keys with a prefix. */
 export const keyOrPrefix = {

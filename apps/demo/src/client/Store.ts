@@ -112,6 +112,8 @@ const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
   Compacted: ExitCode.failed,
   FutureRevision: ExitCode.failed,
   LeaseInvalid: ExitCode.usage,
+  LeaseIdInvalid: ExitCode.usage,
+  LeaseExists: ExitCode.failed,
   LeaseNotFound: ExitCode.failed,
   LeaseFull: ExitCode.failed,
   TooManyLeases: ExitCode.failed,

@@ -261,7 +261,7 @@ export const put = Command.make(
   {
     ...EndpointFlags.store,
     key: Flags.key,
-    lease: Flags.intAtLeast("lease", 1).pipe(
+    lease: Flags.lease.pipe(
       Flag.withMetavar("ID"),
       Flag.withDescription(
         "Delete the key when this lease ends (`effect-raft lease`). Without it, the key stays until it is deleted"

@@ -1,4 +1,5 @@
 /** `effect-raft lease`: leases for scripts, which renew them by themselves. */
+import * as Lease from "@effect-raft/kv/Lease"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Argument from "effect/cli/Argument"
@@ -12,10 +13,10 @@ import * as Store from "../client/Store.ts"
 const codesHelp =
   "Exit codes: 0 done; 1 the lease has ended; 2 wrong usage; 3 no node could do it; 4 it may or may not have taken effect."
 
-const json = Flags.json('Print {"lease":ID}')
+const json = Flags.json('Print {"lease":"ID"}')
 
-const printId = (lease: number, json: boolean) =>
-  Console.log(json ? JSON.stringify({ lease }) : String(lease))
+const printId = (id: Lease.Id, json: boolean) =>
+  Console.log(json ? JSON.stringify({ lease: Lease.formatId(id) }) : Lease.formatId(id))
 
 const grant = Command.make(
   "grant",
@@ -38,12 +39,8 @@ const grant = Command.make(
   Command.withShortDescription("Grant a lease, and print its id")
 )
 
-const id = Argument.Int("id").pipe(
-  Argument.withDescription("The id of the lease"),
-  Argument.filter(
-    (id) => id > 0,
-    () => "the id of a lease"
-  )
+const id = Flags.argument("id", Flags.leaseId).pipe(
+  Argument.withDescription("The id of the lease, in hexadecimal")
 )
 
 const renew = Command.make("renew", { ...EndpointFlags.store, json, id }, ({ id, json, ...nodes }) =>
@@ -68,11 +65,11 @@ const revoke = Command.make("revoke", { ...EndpointFlags.store, json, id }, ({ i
 
 const list = Command.make(
   "list",
-  { ...EndpointFlags.store, json: Flags.json('Print {"leases":[ID,...]}') },
+  { ...EndpointFlags.store, json: Flags.json('Print {"leases":["ID",...]}') },
   Effect.fnUntraced(function* ({ json, ...nodes }) {
-    const leases = yield* Store.use(nodes, (kv) => kv.leases.list)
+    const leases = (yield* Store.use(nodes, (kv) => kv.leases.list)).map(Lease.formatId)
     if (json) return yield* Console.log(JSON.stringify({ leases }))
-    yield* Effect.forEach(leases, (id) => StandardOutput.printLine(String(id)), { discard: true })
+    yield* Effect.forEach(leases, (id) => StandardOutput.printLine(id), { discard: true })
   })
 ).pipe(
   Command.withDescription(`Print the ids of all leases, the oldest first. ${codesHelp}`),
@@ -83,12 +80,12 @@ const show = Command.make(
   "show",
   {
     ...EndpointFlags.store,
-    json: Flags.json('Print {"lease":ID,"ttlMillis":N,"remainingMillis":N,"keys":[KEY,...]}'),
+    json: Flags.json('Print {"lease":"ID","ttlMillis":N,"remainingMillis":N,"keys":[KEY,...]}'),
     id
   },
   Effect.fnUntraced(function* ({ id, json, ...nodes }) {
     const status = yield* Store.use(nodes, (kv) => kv.leases.get(id))
-    if (json) return yield* Console.log(JSON.stringify(status))
+    if (json) return yield* Console.log(JSON.stringify({ ...status, lease: Lease.formatId(id) }))
     const [remaining, ttl] = [status.remainingMillis, status.ttlMillis].map((millis) => millis / 1000)
     yield* Console.log(`${remaining} of ${ttl} seconds remain`)
     yield* Effect.forEach(status.keys, (key) => StandardOutput.printLine(EntryText.ofText(key)), {

@@ -13,7 +13,9 @@ export const fromHex = (hex: string): Uint8Array => Uint8Array.from(Buffer.from(
 /** A value as it is after it was written to a file and read. */
 const toJson = (value: unknown): unknown =>
   JSON.parse(
-    JSON.stringify(value, (_key, part: unknown) => (part instanceof Uint8Array ? toHex(part) : part))
+    JSON.stringify(value, (_key, part: unknown) =>
+      part instanceof Uint8Array ? toHex(part) : typeof part === "bigint" ? `${part}n` : part
+    )
   )
 
 interface Codec<A> {

@@ -74,13 +74,13 @@ const bodies = [
 ]
 
 /** Every method on every path, a POST with every body. `lease` exists. */
-export const httpQuestions = (lease: number): Effect.Effect<ReadonlyArray<HttpQuestion>> =>
+export const httpQuestions = (lease: string): Effect.Effect<ReadonlyArray<HttpQuestion>> =>
   Effect.map(Effect.orDie(paths), (all) =>
     all
       .flatMap((path) => ["membership", "leadership"].map((name) => path.replace(":operation", name)))
       .map((path) =>
         path
-          .replace(":lease", `${lease}`)
+          .replace(":lease", lease)
           .replace(/:file\(.*\)$/, "main.js")
           .replace(/:\w+/, "k")
       )

@@ -23,7 +23,7 @@ interface Write {
   readonly value: string | undefined
   /** The value, if it is no text. */
   readonly base64?: string
-  readonly lease?: number
+  readonly lease?: string
   readonly revision: number
 }
 

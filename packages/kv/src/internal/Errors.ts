@@ -48,6 +48,8 @@ export const invalidKey = (detail: string) => fail(new KvError.KeyInvalid({ deta
 
 export const invalidRevision = (revision: number) => fail(new KvError.RevisionInvalid({ revision }))
 
+export const invalidLease = (id: bigint) => fail(new KvError.LeaseIdInvalid({ id: String(id) }))
+
 /** Fails for a transaction that is refused before it is proposed. */
 export const invalidTxn = (problem: TxnProblem): Effect.Effect<never, KvError.KvError> => {
   switch (problem._tag) {
@@ -55,6 +57,8 @@ export const invalidTxn = (problem: TxnProblem): Effect.Effect<never, KvError.Kv
       return invalidKey(problem.message)
     case "RevisionInvalid":
       return invalidRevision(problem.revision)
+    case "LeaseIdInvalid":
+      return invalidLease(problem.id)
     case "LimitInvalid":
       return fail(new KvError.LimitInvalid({ limit: problem.limit }))
     case "DuplicateKey":

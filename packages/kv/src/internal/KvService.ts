@@ -15,6 +15,7 @@ import * as TxnCommand from "./machine/TxnCommand.ts"
 import { isRevision, isStateRevision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 import * as KvKey from "./store/KvKey.ts"
+import * as LeaseId from "./store/LeaseId.ts"
 
 export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["Service"] => {
   const leases = LeaseHolder.operations(machine)
@@ -27,8 +28,8 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
       return Errors.fail(new KvError.ValueTooLarge({ bytes, maxBytes: maxValueBytes }))
     const condition = conditionOf(options)
     const lease = options?.lease
-    const invalid = [options?.ifMatch, lease].find(isInvalidRevision)
-    if (invalid !== undefined) return Errors.invalidRevision(invalid)
+    if (isInvalidRevision(options?.ifMatch)) return Errors.invalidRevision(options.ifMatch)
+    if (lease !== undefined && !LeaseId.isValid(lease)) return Errors.invalidLease(lease)
     const payload = condition === undefined ? { key, value } : { key, value, condition }
     return Errors.write(machine.Put(lease === undefined ? payload : { ...payload, lease }), bytes)
   }

@@ -12,7 +12,7 @@ import * as KvError from "../KvError.ts"
 import type { KvMachine } from "../KvMachine.ts"
 import type { Lease, LeaseOperations } from "../Lease.ts"
 import * as Errors from "./Errors.ts"
-import { isRevision } from "./store/Entry.ts"
+import * as LeaseId from "./store/LeaseId.ts"
 import { maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
 
 /**
@@ -41,14 +41,15 @@ const millisOf = (ttl: Duration.Input): number =>
 
 export const operations = (machine: KvMachine["Service"]): LeaseOperations => {
   const withId =
-    <A>(command: (payload: { readonly lease: number }) => Parameters<typeof Errors.write<A>>[0]) =>
-    (lease: number) =>
-      isRevision(lease) ? Errors.write(command({ lease })) : Errors.invalidRevision(lease)
+    <A>(command: (payload: { readonly lease: bigint }) => Parameters<typeof Errors.write<A>>[0]) =>
+    (lease: bigint) =>
+      LeaseId.isValid(lease) ? Errors.write(command({ lease })) : Errors.invalidLease(lease)
   return {
-    grant: (ttl) => {
+    grant: (ttl, { id } = {}) => {
+      if (id !== undefined && !LeaseId.isValid(id)) return Errors.invalidLease(id)
       const ttlMillis = Math.ceil(millisOf(ttl))
       return ttlMillis >= minTtlMillis && ttlMillis <= maxTtlMillis
-        ? Errors.write(machine.LeaseGrant({ ttlMillis }))
+        ? Errors.write(machine.LeaseGrant(id === undefined ? { ttlMillis } : { ttlMillis, id }))
         : Errors.fail(new KvError.LeaseInvalid({ ttlMillis }))
     },
     // In a session, it would wait behind commands with large replies, and the lease would be lost meanwhile.

@@ -34,12 +34,13 @@ const toWrite = (sketch: typeof Sketch.Type): KvWrite => {
 /** A write of one key. */
 export const write = Arbitrary.map(Arbitrary.schema(Sketch), toWrite)
 
+const FewLeases = Schema.Literals([1n, -2n, 2n ** 63n - 1n, 0x7e00_0000_0000_0002n])
 const LeaseSketch = Schema.Union([
-  Schema.TaggedStruct("LeaseGrant", { ttlMillis: LeaseCommand.TtlMillis }),
-  Schema.TaggedStruct("LeaseKeepAlive", { lease: Revision }),
-  Schema.TaggedStruct("LeaseRevoke", { lease: Revision }),
+  Schema.TaggedStruct("LeaseGrant", { ttlMillis: LeaseCommand.TtlMillis, id: Schema.optionalKey(FewLeases) }),
+  Schema.TaggedStruct("LeaseKeepAlive", { lease: FewLeases }),
+  Schema.TaggedStruct("LeaseRevoke", { lease: FewLeases }),
   Schema.TaggedStruct("LeaseExpire", {}),
-  Schema.TaggedStruct("Put", { key: FewKeys, value: Value, lease: Revision })
+  Schema.TaggedStruct("Put", { key: FewKeys, value: Value, lease: FewLeases })
 ])
 /** A write or a command for leases. */
 export const command = Arbitrary.map(

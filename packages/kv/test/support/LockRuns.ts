@@ -200,7 +200,7 @@ const crash = (seen: Seen) =>
   Effect.gen(function* () {
     const kv = yield* Kv
     const lease = yield* kv.leases.grant(ttlMillis)
-    yield* kv.put(`lock/${lease}`, new Uint8Array(), { lease })
+    yield* kv.put(Lock.keyOf("lock", lease), new Uint8Array(), { lease })
     seen.crashed += 1
   })
 

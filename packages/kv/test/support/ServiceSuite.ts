@@ -8,6 +8,7 @@ import { getText, Kv, putText } from "../../src/Kv.ts"
 import type { KvError } from "../../src/KvError.ts"
 import * as Lock from "../../src/Lock.ts"
 import * as Txn from "../../src/Txn.ts"
+import * as Lease from "../../src/Lease.ts"
 
 type Store = Kv["Service"]
 
@@ -318,7 +319,7 @@ const cases: ReadonlyArray<Case> = [
           ["KeyInvalid", kv.get("")],
           ["KeyInvalid", kv.put("\ud800", bytes("1"))],
           ["RevisionInvalid", kv.put("a", bytes("1"), { ifMatch: 0 })],
-          ["RevisionInvalid", kv.put("a", bytes("1"), { lease: 1.5 })],
+          ["LeaseIdInvalid", kv.put("a", bytes("1"), { lease: 2n ** 63n })],
           ["RevisionInvalid", kv.delete("a", { ifMatch: 2 ** 53 })],
           ["RevisionInvalid", kv.compareAndSet("a", { expected: 0, value: bytes("1") })],
           ["KeyInvalid", kv.range({ prefix: "\ud800" })],
@@ -333,9 +334,9 @@ const cases: ReadonlyArray<Case> = [
           ["DuplicateKey", kv.txn({ then: [put, put] })],
           ["TooManyOperations", kv.txn({ then: Array.from({ length: 129 }, (_, at) => Txn.get(`${at}`)) })],
           ["KeyNotFound", kv.txn({ then: [put, Txn.put("b", "keep")] })],
-          ["RevisionInvalid", kv.txn({ then: [put, Txn.put("b", bytes("1"), { lease: 0 })] })],
-          ["RevisionInvalid", kv.txn({ then: [Txn.txn({ if: [Txn.hasRevision("a", -1)] })] })],
-          ["LeaseNotFound", kv.txn({ then: [put, Txn.put("b", bytes("1"), { lease: 999_999 })] })]
+          ["LeaseIdInvalid", kv.txn({ then: [put, Txn.put("b", bytes("1"), { lease: 0n })] })],
+          ["RevisionInvalid", kv.txn({ then: [Txn.txn({ if: [Txn.hasRevision("a", 1.5)] })] })],
+          ["LeaseNotFound", kv.txn({ then: [put, Txn.put("b", bytes("1"), { lease: 999_999n })] })]
         ]
         for (const [reason, call] of refused) assert.strictEqual((yield* failureOf(call))[0], reason)
         assert.strictEqual((yield* kv.range({})).count, 0)
@@ -361,7 +362,7 @@ const cases: ReadonlyArray<Case> = [
       Effect.gen(function* () {
         const first = yield* kv.put("a", bytes("1"))
         for (const revision of invalidNumbers)
-          yield* assertRefused("RevisionInvalid", `Invalid revision or lease id ${revision}`, [
+          yield* assertRefused("RevisionInvalid", `Invalid revision ${revision}`, [
             kv.range({}, { revision }),
             Stream.runHead(kv.watch({}, { after: revision }))
           ])
@@ -376,15 +377,41 @@ const cases: ReadonlyArray<Case> = [
     name: "a number that cannot be the id of a lease is refused",
     program: ({ leases }) =>
       Effect.forEach(
-        [0, ...invalidNumbers],
+        [0n, 2n ** 63n, -(2n ** 63n) - 1n],
         (id) =>
-          assertRefused("RevisionInvalid", `Invalid revision or lease id ${id}`, [
+          assertRefused("LeaseIdInvalid", `Invalid lease id ${id}`, [
+            leases.grant("1 minute", { id }),
             leases.renew(id),
             leases.revoke(id),
             leases.get(id)
           ]),
         { discard: true }
       )
+  },
+  {
+    name: "a lease can have any id that is not in use, and a generated id avoids the chosen ones",
+    program: (kv) =>
+      Effect.gen(function* () {
+        const generated = yield* kv.leases.grant("1 minute")
+        // Also the ids that the next entries of the log would generate.
+        const chosen = [1n, -(2n ** 63n), 2n ** 63n - 1n, ...[16n, 17n, 18n].map((n) => generated + n)]
+        for (const id of chosen) {
+          assert.strictEqual(yield* kv.leases.grant("1 hour", { id }), id)
+          assert.strictEqual(Lease.parseId(Lease.formatId(id)), id)
+        }
+        const ids = [generated, ...chosen]
+        while (ids.length < 20) ids.push(yield* kv.leases.grant("1 minute"))
+        assert.strictEqual(new Set(ids).size, 20)
+        assert.deepStrictEqual(yield* kv.leases.list, ids)
+        assert.strictEqual((yield* failureOf(kv.leases.grant("1 minute", { id: 1n })))[0], "LeaseExists")
+        assert.strictEqual(yield* kv.leases.renew(1n), 3_600_000)
+
+        const lease = 2n ** 63n - 1n
+        yield* kv.put("a", bytes("1"), { lease })
+        assert.strictEqual(Option.getOrThrow(yield* kv.get("a")).lease, lease)
+        const holds = [Txn.compareLease("a", ">", lease - 1n), Txn.compareLease("b", "=", 0n)]
+        assert.isTrue((yield* kv.txn({ if: [...holds, Txn.compare("b", "version", ">", -1)] })).succeeded)
+      })
   },
   {
     name: "a ttl that is no duration is refused",

@@ -123,7 +123,7 @@ export class StoreModel {
     return this.entries.find((entry) => entry.key === key)
   }
 
-  private put(key: string, value: Uint8Array, lease: number | null, revision: number): void {
+  private put(key: string, value: Uint8Array, lease: bigint | null, revision: number): void {
     const current = this.find(key)
     const createRevision = current?.createRevision ?? revision
     const entry = { key, value, revision, createRevision, version: (current?.version ?? 0) + 1, lease }
@@ -160,7 +160,7 @@ const holds = (
     return found.length > 0 && relations.every((order) => isRelated(order, relation))
   }
   const numbers = found.length === 0 ? [0] : found.map((entry) => entry[field] ?? 0)
-  return numbers.every((number) => isRelated(number - to, relation))
+  return numbers.every((number) => isRelated(Number(number) - Number(to), relation))
 }
 
 const isRelated = (order: number, relation: TxnCommand.Comparison["relation"]): boolean =>

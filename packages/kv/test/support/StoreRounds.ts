@@ -39,6 +39,7 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
     const relation = (["=", "!=", "<", ">"] as const)[dice(4)]!
     const field = (["value", "revision", "createRevision", "version", "lease"] as const)[dice(5)]!
     if (field === "value") return { range: range(), field, relation, to: value() }
+    if (field === "lease") return { range: range(), field, relation, to: BigInt(dice(3) - 1) }
     // Numbers that occur, so that some comparisons hold.
     const entry = model.entries[dice(model.entries.length + 1)]
     return { range: range(), field, relation, to: entry?.[field] ?? dice(3) }

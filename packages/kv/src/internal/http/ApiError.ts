@@ -7,6 +7,7 @@ import { apiError, type BadRequest, Forbidden, OutcomeUnknown, Unavailable } fro
 import * as Schema from "effect/Schema"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import { Revision } from "../store/Entry.ts"
+import { LeaseId } from "../store/LeaseId.ts"
 
 export { BadRequest, Forbidden, RefuseBadRequests, Unavailable } from "@effect-raft/node/NodeHttp"
 
@@ -38,7 +39,7 @@ export const LeaseNotFound = apiError(
   404,
   "LeaseNotFound",
   "The lease has ended, was revoked, or was never granted; nothing was changed.",
-  { lease: Revision }
+  { lease: LeaseId }
 )
 
 /** 413: a limit of the store is reached. */

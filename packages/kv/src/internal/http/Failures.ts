@@ -59,6 +59,8 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
       return valueTooLarge(reason.bytes, reason.maxBytes)
     case "LimitInvalid":
     case "LeaseInvalid":
+    case "LeaseIdInvalid":
+    case "LeaseExists":
       return badRequest("body", error.message)
     case "LeaseNotFound":
     case "LeaseLost":
@@ -95,7 +97,7 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
 }
 
 /** The body of a 404. */
-export const leaseNotFound = (lease: number): typeof ApiError.LeaseNotFound.Type => ({
+export const leaseNotFound = (lease: bigint): typeof ApiError.LeaseNotFound.Type => ({
   error: "LeaseNotFound",
   message: new KvError.LeaseNotFound({ lease }).message,
   lease

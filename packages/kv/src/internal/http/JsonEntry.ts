@@ -4,6 +4,7 @@ import * as Base64 from "effect/encoding/Base64"
 import type { Entry } from "../store/Entry.ts"
 import { Revision } from "../store/Entry.ts"
 import type { Change } from "../Changes.ts"
+import * as LeaseId from "../store/LeaseId.ts"
 
 /** The form of values: `text` is UTF-8. */
 export type Values = "base64" | "text"
@@ -17,7 +18,8 @@ export const JsonEntry = Schema.Struct({
   revision: Revision,
   createRevision: Revision,
   version: Revision,
-  lease: Schema.NullOr(Revision)
+  /** The id in hexadecimal. */
+  lease: Schema.NullOr(Schema.String)
 }).annotate({ identifier: "Entry" })
 /**
  * An entry as JSON.
@@ -55,10 +57,11 @@ const valueOf = (value: Uint8Array, values: Values) => {
  * @category json
  * @since 0.1.0
  */
-export const of = ({ key, value, ...numbers }: Entry, values: Values): JsonEntry => ({
+export const of = ({ key, lease, value, ...numbers }: Entry, values: Values): JsonEntry => ({
   key,
   ...valueOf(value, values),
-  ...numbers
+  ...numbers,
+  lease: lease === null ? null : LeaseId.format(lease)
 })
 
 /**

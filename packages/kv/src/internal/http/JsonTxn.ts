@@ -12,11 +12,12 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
-import { JsonKey, Revision } from "../store/Entry.ts"
+import { JsonKey } from "../store/Entry.ts"
 import type { KeyRange } from "../store/KeyRange.ts"
 import * as Txn from "../../Txn.ts"
 import * as JsonEntry from "./JsonEntry.ts"
 import { deletionMistake } from "./Parameters.ts"
+import * as LeaseId from "../store/LeaseId.ts"
 
 /** Exactly one of these names must be there; else the text says which ones are possible. */
 const oneOf =
@@ -69,7 +70,7 @@ export interface Operation {
     readonly key: string
     readonly value?: Uint8Array
     readonly base64?: Uint8Array
-    readonly lease?: number
+    readonly lease?: bigint
     readonly previous?: boolean
   }
   readonly get?: Range & { readonly limit?: number; readonly keysOnly?: boolean }
@@ -83,7 +84,7 @@ export interface Comparison extends Range {
   readonly revision?: number
   readonly createRevision?: number
   readonly version?: number
-  readonly lease?: number
+  readonly lease?: bigint
   readonly relation?: Txn.Comparison["relation"]
 }
 
@@ -105,7 +106,7 @@ const make = (values: JsonEntry.Values): Schema.Codec<JsonTxn, unknown> => {
     revision: number,
     createRevision: number,
     version: number,
-    lease: number,
+    lease: Schema.optionalKey(LeaseId.OrZero),
     relation: Schema.optionalKey(Schema.Literals(["=", "!=", "<", ">"]))
   }).check(Schema.makeFilter(rangeMistake), Schema.makeFilter(oneOf(compared)))
 
@@ -114,7 +115,7 @@ const make = (values: JsonEntry.Values): Schema.Codec<JsonTxn, unknown> => {
       Schema.Struct({
         key: JsonKey,
         ...value,
-        lease: Schema.optionalKey(Revision),
+        lease: Schema.optionalKey(LeaseId.LeaseId),
         previous: flag
       }).check(Schema.makeFilter(oneOf(["value", "base64"])))
     ),
@@ -168,9 +169,8 @@ const comparisonOf = (comparison: Comparison): Txn.Comparison => {
   const { base64, relation = "=", value = base64 } = comparison
   const keys = rangeOf(comparison)
   if (value !== undefined) return Txn.compareValue(keys, relation, value)
-  const field = (["revision", "createRevision", "version", "lease"] as const).find(
-    (name) => name in comparison
-  )!
+  if (comparison.lease !== undefined) return Txn.compareLease(keys, relation, comparison.lease)
+  const field = (["revision", "createRevision", "version"] as const).find((name) => name in comparison)!
   return Txn.compare(keys, field, relation, comparison[field]!)
 }
 

@@ -16,6 +16,7 @@ import { MachineGroup } from "./MachineApi.ts"
 import * as Parameters from "./Parameters.ts"
 import { RangeGroup } from "./RangeApi.ts"
 import { WatchGroup } from "./WatchApi.ts"
+import { LeaseId } from "../store/LeaseId.ts"
 
 const params = {
   key: Schema.String.annotate({ description: "1 to 1024 bytes of UTF-8, percent-encoded" }).check(
@@ -37,9 +38,11 @@ const PutQuery = Schema.Struct({
     Schema.Literals(["true", "false"]).annotate({ description: "Only if the key does not exist" })
   ),
   lease: Schema.optionalKey(
-    Parameters.RevisionFromText.annotate({
-      description: "The lease with which the key ends; without it, the key belongs to none from now on"
-    })
+    LeaseId.pipe(
+      Schema.annotateEncoded({
+        description: "The lease with which the key ends; without it, the key belongs to none from now on"
+      })
+    )
   )
 }).check(
   Schema.makeFilter(({ ifAbsent, ifMatch }) =>
@@ -82,7 +85,7 @@ const entryHeaders = {
     description: "The number of writes since the key was created"
   }),
   lease: Schema.optionalKey(
-    Parameters.RevisionFromText.annotate({ description: "The lease of the key, if it has one" })
+    LeaseId.pipe(Schema.annotateEncoded({ description: "The lease of the key, if it has one" }))
   )
 }
 

@@ -5,12 +5,13 @@ import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as OpenApi from "effect/http-api/OpenApi"
-import { Revision } from "../store/Entry.ts"
+import { LeaseId } from "../store/LeaseId.ts"
 import * as ApiError from "./ApiError.ts"
-import * as Parameters from "./Parameters.ts"
 
-const params = { lease: Parameters.RevisionFromText.annotate({ description: "The id of the lease" }) }
-const success = Schema.Struct({ lease: Revision })
+const params = {
+  lease: LeaseId.pipe(Schema.annotateEncoded({ description: "The id of the lease, in hexadecimal" }))
+}
+const success = Schema.Struct({ lease: LeaseId })
 
 const grant = HttpApiEndpoint.post("grant", "/leases", {
   payload: Schema.Struct({
@@ -26,14 +27,14 @@ const grant = HttpApiEndpoint.post("grant", "/leases", {
   .annotate(NodeHttp.Role, "writer")
 
 const list = HttpApiEndpoint.get("list", "/leases", {
-  success: Schema.Struct({ leases: Schema.Array(Revision) }),
+  success: Schema.Struct({ leases: Schema.Array(LeaseId) }),
   error: ApiError.Unavailable
 }).annotate(OpenApi.Summary, "The ids of all leases, the oldest first")
 
 const show = HttpApiEndpoint.get("show", "/leases/:lease", {
   params,
   success: Schema.Struct({
-    lease: Revision,
+    lease: LeaseId,
     ttlMillis: Schema.Natural,
     remainingMillis: Schema.Finite.annotate({
       description: "The time until the lease ends if it is not renewed, by the clock of the node that answers"

@@ -8,7 +8,7 @@
  * | 0 | 1 | condition: 0 none, 1 if absent, 2 if match; 4 more if it names a lease |
  * | 1 | 2 | length of the key in bytes |
  * | 3 | 8 | the revision to match (float64); 0 without such a condition |
- * | 11 | 0 or 8 | the lease (float64) |
+ * | 11 | 0 or 8 | the lease (int64) |
  * | … | … | the key, and then the value |
  *
  * Its reply is a float64. A get is the key, and its answer a record (`RecordFormat`), or empty.
@@ -19,6 +19,7 @@ import { reject } from "../store/Invalid.ts"
 import * as KvKey from "../store/KvKey.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
 import type { Condition, Put } from "./KeyCommand.ts"
+import * as LeaseId from "../store/LeaseId.ts"
 
 const headerBytes = 11
 const numberBytes = 8
@@ -42,7 +43,7 @@ export const put: BinaryCodec<Put> = {
     bytes[1] = keyBytes & 0xff
     bytes[2] = keyBytes >>> 8
     RecordFormat.write(bytes, 3, condition?._tag === "IfMatch" ? condition.revision : 0)
-    if (lease !== undefined) RecordFormat.write(bytes, headerBytes, lease)
+    if (lease !== undefined) viewOf(bytes).setBigInt64(headerBytes, checkLease(lease), true)
     KvKey.place(bytes, keyStart, keyBytes)
     bytes.set(value, keyStart + keyBytes)
     return bytes
@@ -57,7 +58,9 @@ export const put: BinaryCodec<Put> = {
     const value = bytes.subarray(keyEnd)
     const condition = decodeCondition(bytes)
     const decoded = condition === undefined ? { key, value } : { key, value, condition }
-    return hasLease ? { ...decoded, lease: readRevision(bytes, headerBytes) } : decoded
+    return hasLease
+      ? { ...decoded, lease: checkLease(viewOf(bytes).getBigInt64(headerBytes, true)) }
+      : decoded
   }
 }
 
@@ -73,6 +76,8 @@ const decodeCondition = (bytes: Uint8Array): Condition | undefined => {
       return reject(`invalid condition ${bytes[0]}`)
   }
 }
+
+const checkLease = (id: bigint): bigint => (LeaseId.isValid(id) ? id : reject(`invalid lease id ${id}`))
 
 const readRevision = (bytes: Uint8Array, at: number): number => {
   const number = RecordFormat.read(bytes, at)
@@ -134,11 +139,9 @@ export const entry: BinaryCodec<Entry | null> = {
     const value = values.take(stored.byteLength)
     value.set(stored)
     const decoded = RecordFormat.entryOf(view, 0, RecordFormat.keyOf(bytes, view, 0), value)
-    const { createRevision, lease, revision, version } = decoded
+    const { createRevision, revision, version } = decoded
     const isValid = isRevision(revision) && isRevision(createRevision) && isRevision(version)
-    return isValid && (lease === null || isRevision(lease))
-      ? decoded
-      : reject("the numbers of the record are invalid")
+    return isValid ? decoded : reject("the numbers of the record are invalid")
   }
 }
 

@@ -4,6 +4,7 @@ import * as KvError from "../../KvError.ts"
 import { Key, Revision } from "../store/Entry.ts"
 import type { KvStore } from "../store/KvStore.ts"
 import * as LeaseCommand from "./LeaseCommand.ts"
+import { LeaseId } from "../store/LeaseId.ts"
 
 /** The key must not exist. */
 export const IfAbsent = Schema.TaggedStruct("IfAbsent", {})
@@ -19,7 +20,7 @@ export const Put = Schema.Struct({
   value: Schema.Uint8Array,
   condition: Schema.optionalKey(Condition),
   /** The lease that the key belongs to from now on. Default: none. */
-  lease: Schema.optionalKey(Revision)
+  lease: Schema.optionalKey(LeaseId)
 })
 export type Put = typeof Put.Type
 

@@ -2,14 +2,15 @@
 import { type ApplyMeta, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
-import { Key, Revision } from "../store/Entry.ts"
+import { Key } from "../store/Entry.ts"
 import type { KvStore } from "../store/KvStore.ts"
 import { type Lease, type Leases, maxLeases, maxTtlMillis, minTtlMillis } from "../store/Leases.ts"
+import { LeaseId } from "../store/LeaseId.ts"
 
 export const TtlMillis = Schema.Int.check(Schema.isBetween({ minimum: minTtlMillis, maximum: maxTtlMillis }))
 
 export const LeaseStatus = Schema.Struct({
-  lease: Revision,
+  lease: LeaseId,
   ttlMillis: Schema.Int,
   /** The time until the lease expires if it is not renewed. */
   remainingMillis: Schema.Finite,
@@ -21,19 +22,23 @@ const leasesAt = ({ leases }: KvStore, meta: ApplyMeta): Leases => {
   return leases
 }
 
-export const grant = (store: KvStore, ttlMillis: number, meta: ApplyMeta): number | KvError.TooManyLeases => {
+export const Grant = Schema.Struct({ ttlMillis: TtlMillis, id: Schema.optionalKey(LeaseId) })
+
+/** Returns the id. */
+export const grant = (store: KvStore, { id: chosen, ttlMillis }: typeof Grant.Type, meta: ApplyMeta) => {
   const leases = leasesAt(store, meta)
-  if (leases.size === maxLeases) return new KvError.TooManyLeases()
-  leases.grant(meta.index, ttlMillis, meta.uptimeMillis)
-  return meta.index
+  const id = chosen ?? leases.generateId(meta.index)
+  if (id !== undefined && leases.get(id) !== undefined) return new KvError.LeaseExists({ lease: id })
+  if (id === undefined || leases.size === maxLeases) return new KvError.TooManyLeases()
+  leases.grant(id, ttlMillis, meta.uptimeMillis)
+  return id
 }
 
-export const renew = (store: KvStore, lease: number, meta: ApplyMeta) =>
-  leasesAt(store, meta).renew(lease, meta.uptimeMillis) === undefined
-    ? new KvError.LeaseNotFound({ lease })
-    : undefined
+/** Returns the TTL. */
+export const renew = (store: KvStore, lease: LeaseId, meta: ApplyMeta) =>
+  leasesAt(store, meta).renew(lease, meta.uptimeMillis)?.ttlMillis ?? new KvError.LeaseNotFound({ lease })
 
-export const revoke = (store: KvStore, id: number, meta: ApplyMeta) => {
+export const revoke = (store: KvStore, id: LeaseId, meta: ApplyMeta) => {
   const lease = leasesAt(store, meta).get(id)
   if (lease === undefined) return new KvError.LeaseNotFound({ lease: id })
   store.endLease(lease, meta.index)
@@ -44,7 +49,7 @@ export const expire = (store: KvStore, meta: ApplyMeta): void => {
   for (const lease of leasesAt(store, meta).ended(meta)) store.endLease(lease, meta.index)
 }
 
-export const get = (store: KvStore, id: number, meta: ApplyMeta) => {
+export const get = (store: KvStore, id: LeaseId, meta: ApplyMeta) => {
   const lease = leasesAt(store, meta).get(id)
   return lease === undefined ? new KvError.LeaseNotFound({ lease: id }) : statusOf(lease, meta)
 }

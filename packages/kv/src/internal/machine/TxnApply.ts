@@ -74,7 +74,7 @@ class Decisions {
       if (this.compared > TxnCommand.maxRemovedKeys) return false
       if (!holdsFor(this.records.get(key)!, comparison)) return false
     }
-    return !isEmpty || (comparison.field !== "value" && relates(0 - comparison.to, comparison.relation))
+    return !isEmpty || (comparison.field !== "value" && relates(-Number(comparison.to), comparison.relation))
   }
 }
 
@@ -82,7 +82,9 @@ const holdsFor = (entry: Entry, comparison: TxnCommand.Comparison): boolean =>
   relates(
     comparison.field === "value"
       ? compareBytes(entry.value, comparison.to)
-      : (entry[comparison.field] ?? 0) - comparison.to,
+      : comparison.field === "lease"
+        ? Number((entry.lease ?? 0n) - comparison.to)
+        : entry[comparison.field] - comparison.to,
     comparison.relation
   )
 

@@ -5,10 +5,11 @@
  * through its operations, which is known before anything is changed. No key is written twice on a path.
  */
 import * as Schema from "effect/Schema"
-import { isRevision, Key, Revision } from "../store/Entry.ts"
+import { Key } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as KvKey from "../store/KvKey.ts"
 import { isNoLimit, Range, RangeRequest, RangeResult } from "./RangeRequest.ts"
+import * as LeaseId from "../store/LeaseId.ts"
 
 /** The most operations of a transaction, with those of nested ones, and the most comparisons. */
 const maxOperations = 128
@@ -23,10 +24,11 @@ const Relation = Schema.Literals(["=", "!=", "<", ">"])
 export const Comparison = Schema.Union([
   Schema.Struct({
     range: Range,
-    field: Schema.Literals(["revision", "createRevision", "version", "lease"]),
+    field: Schema.Literals(["revision", "createRevision", "version"]),
     relation: Relation,
-    to: Schema.Natural
+    to: Schema.Finite
   }),
+  Schema.Struct({ range: Range, field: Schema.Literal("lease"), relation: Relation, to: Schema.BigInt }),
   Schema.Struct({
     range: Range,
     field: Schema.Literal("value"),
@@ -42,7 +44,7 @@ export const PutOperation = Schema.TaggedStruct("Put", {
   /** `null` keeps the value; then the key must exist. */
   value: Schema.NullOr(Schema.Uint8Array),
   /** The lease that the key belongs to from now on; `null` for none. "keep" does not change it; then the key must exist. */
-  lease: Schema.Union([Schema.NullOr(Revision), Schema.Literal("keep")]),
+  lease: Schema.Union([Schema.NullOr(Schema.BigInt), Schema.Literal("keep")]),
   /** Whether the result has the previous entry. */
   previous: Schema.Boolean
 })
@@ -115,6 +117,7 @@ export type TxnDone = typeof TxnDone.Type
 export type TxnProblem =
   | { readonly _tag: "KeyInvalid"; readonly message: string }
   | { readonly _tag: "RevisionInvalid"; readonly revision: number; readonly message: string }
+  | { readonly _tag: "LeaseIdInvalid"; readonly id: bigint; readonly message: string }
   | { readonly _tag: "LimitInvalid"; readonly limit: number; readonly message: string }
   | { readonly _tag: "TooManyOperations"; readonly message: string }
   | { readonly _tag: "DuplicateKey"; readonly key: string; readonly message: string }
@@ -127,9 +130,11 @@ export const problemWith = (txn: Txn): TxnProblem | undefined => {
     return tooMany(`a transaction can have ${maxOperations} comparisons, with those of nested ones`)
   const invalid = invalidKeyIn(txn)
   if (invalid !== undefined) return { _tag: "KeyInvalid", message: invalid }
-  const revision = invalidRevisionIn(txn)
-  if (revision !== undefined)
-    return { _tag: "RevisionInvalid", revision, message: `invalid revision ${revision}` }
+  const number = invalidNumberIn(txn)
+  if (typeof number === "bigint")
+    return { _tag: "LeaseIdInvalid", id: number, message: `invalid lease id ${number}` }
+  if (number !== undefined)
+    return { _tag: "RevisionInvalid", revision: number, message: `invalid revision ${number}` }
   const limit = limitsIn(txn).find(isNoLimit)
   if (limit !== undefined) return { _tag: "LimitInvalid", limit, message: `invalid limit ${limit}` }
   const key = writtenTwice(txn.then, noWrites()) ?? writtenTwice(txn.else, noWrites())
@@ -153,18 +158,16 @@ const invalidKeyIn = (txn: Txn): string | undefined => {
   return ranges.map(KeyRange.problemWith).find((problem) => problem !== undefined)
 }
 
-/** A lease, or a revision in a comparison, that cannot exist. */
-const invalidRevisionIn = (txn: Txn): number | undefined => {
-  const leases = [...txn.then, ...txn.else].map((operation) => operation._tag === "Put" && operation.lease)
-  // A missing key has 0.
-  const compared = txn.if.map(({ to }) => to !== 0 && to)
-  const numbers = [...leases, ...compared].filter((number) => typeof number === "number")
-  return (
-    numbers.find((number) => !isRevision(number)) ??
-    nestedIn(txn)
-      .map(invalidRevisionIn)
-      .find((number) => number !== undefined)
-  )
+const invalidNumberIn = (txn: Txn): number | bigint | undefined => {
+  for (const { field, to } of txn.if)
+    if (field === "lease" ? !LeaseId.isInt64(to) : field !== "value" && !Number.isInteger(to))
+      return to as number
+  for (const operation of [...txn.then, ...txn.else])
+    if (operation._tag === "Put" && typeof operation.lease === "bigint" && !LeaseId.isValid(operation.lease))
+      return operation.lease
+  return nestedIn(txn)
+    .map(invalidNumberIn)
+    .find((number) => number !== undefined)
 }
 
 const limitsIn = (txn: Txn): ReadonlyArray<number | undefined> =>

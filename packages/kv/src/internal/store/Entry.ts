@@ -3,6 +3,7 @@ import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as KeyText from "./KeyText.ts"
 import * as KvKey from "./KvKey.ts"
+import { LeaseId } from "./LeaseId.ts"
 
 /** The log index of a write, from 1. All writes of a transaction have the same revision. */
 export const Revision = Schema.Natural.check(Schema.isGreaterThan(0))
@@ -35,7 +36,7 @@ export const Entry = Schema.Struct({
   createRevision: Revision,
   /** The number of writes since the key was created, from 1. */
   version: Revision,
-  /** The lease that the key belongs to, which is the revision of the command that granted it. */
-  lease: Schema.NullOr(Revision)
+  /** The lease that the key belongs to. */
+  lease: Schema.NullOr(LeaseId)
 })
 export type Entry = typeof Entry.Type

@@ -59,7 +59,7 @@ export class KvStore {
   }
 
   /** Puts a copy of `value` under `key`. The lease must exist. */
-  put(key: string, value: Uint8Array, revision: number, lease: number | null = null): void {
+  put(key: string, value: Uint8Array, revision: number, lease: bigint | null = null): void {
     this.current.revision = revision
     this.leases.attach(key, lease)
     if (this.heap.put(key, value, revision, lease)) this.keys.add(key)

@@ -6,7 +6,7 @@
  */
 import { hasLeaseEnded, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/StateMachine"
 import { reject } from "./Invalid.ts"
-import * as RecordFormat from "./RecordFormat.ts"
+import { format, type LeaseId } from "./LeaseId.ts"
 
 /** The shortest and the longest duration: a second and a year. */
 export const minTtlMillis = 1000
@@ -18,9 +18,10 @@ export const maxLeases = 100_000
 /** The largest number of keys of a lease, and of keys that one command deletes because their leases have ended. */
 export const maxLeaseKeys = 4096
 
+const firstGeneratedId = 0x7e00_0000_0000_0000n
+
 export interface Lease {
-  /** The revision of the command that granted it. */
-  readonly id: number
+  readonly id: LeaseId
   readonly ttlMillis: number
   /** The `uptimeMillis` of the command that granted or last renewed it. */
   readonly renewedMillis: number
@@ -29,7 +30,7 @@ export interface Lease {
 
 export interface LeaseProblem {
   readonly _tag: "LeaseNotFound" | "LeaseFull"
-  readonly lease: number
+  readonly lease: LeaseId
 }
 
 interface MutableLease extends Lease {
@@ -37,12 +38,12 @@ interface MutableLease extends Lease {
   readonly keys: Set<string>
 }
 
-/** The size of a lease in a snapshot: id, duration and time of the last renewal, as float64. Its keys are in their records. */
+/** The size of a lease in a snapshot: id (int64), duration and time of the last renewal (float64). Its keys are in their records. */
 const leaseBytes = 24
 
 export class Leases {
-  /** By id, in ascending order. */
-  private readonly leases = new Map<number, MutableLease>()
+  /** By id, in the order in which they were granted. */
+  private readonly leases = new Map<LeaseId, MutableLease>()
   private readonly ofKeys = new Map<string, MutableLease>()
   /** The time of the last command for leases. It is not in snapshots, so no reply may depend on it. */
   time: LeaseTime = { timestampMillis: 0, termStartMillis: -Infinity, uptimeMillis: 0 }
@@ -52,7 +53,7 @@ export class Leases {
     return this.leases.size
   }
 
-  get(id: number): Lease | undefined {
+  get(id: LeaseId): Lease | undefined {
     return this.leases.get(id)
   }
 
@@ -61,19 +62,29 @@ export class Leases {
     return this.leases.values()
   }
 
-  grant(id: number, ttlMillis: number, nowMillis: number): void {
+  /**
+   * An unused id for the lease that the log entry `index` grants. Its low 53 bits are the index, so no id is generated twice. Its high bits
+   * keep it away from the small numbers that clients choose, and change if a client has chosen this id all the same.
+   */
+  generateId(index: number): LeaseId | undefined {
+    for (let id = firstGeneratedId + BigInt(index); id > 0n; id -= 1n << 53n)
+      if (!this.leases.has(id)) return id
+    return undefined
+  }
+
+  grant(id: LeaseId, ttlMillis: number, nowMillis: number): void {
     this.leases.set(id, { id, ttlMillis, renewedMillis: nowMillis, keys: new Set() })
   }
 
   /** Renews a lease. Returns it, or `undefined` if it does not exist. */
-  renew(id: number, nowMillis: number): Lease | undefined {
+  renew(id: LeaseId, nowMillis: number): Lease | undefined {
     const lease = this.leases.get(id)
     if (lease !== undefined) lease.renewedMillis = nowMillis
     return lease
   }
 
   /** Removes a lease without keys. */
-  remove(id: number): void {
+  remove(id: LeaseId): void {
     this.leases.delete(id)
   }
 
@@ -82,9 +93,9 @@ export class Leases {
    * same time, there is still no room for another one.
    */
   problemWith(
-    keys: Iterable<{ readonly key: string; readonly lease: number | null }>
+    keys: Iterable<{ readonly key: string; readonly lease: LeaseId | null }>
   ): LeaseProblem | undefined {
-    const added = new Map<number, number>()
+    const added = new Map<LeaseId, number>()
     for (const { key, lease: id } of keys) {
       if (id === null) continue
       const lease = this.leases.get(id)
@@ -98,7 +109,7 @@ export class Leases {
   }
 
   /** Moves a key to a lease, which must exist, or to none. */
-  attach(key: string, id: number | null): void {
+  attach(key: string, id: LeaseId | null): void {
     // Most stores have no leases, and then a write costs nothing more.
     if (id === null && this.ofKeys.size === 0) return
     this.ofKeys.get(key)?.keys.delete(key)
@@ -134,7 +145,7 @@ export class Leases {
     const view = new DataView(bytes.buffer)
     let at = 0
     for (const { id, renewedMillis, ttlMillis } of this.leases.values()) {
-      view.setFloat64(at, id, true)
+      view.setBigInt64(at, id, true)
       view.setFloat64(at + 8, ttlMillis, true)
       view.setFloat64(at + 16, renewedMillis, true)
       at += leaseBytes
@@ -144,12 +155,10 @@ export class Leases {
 
   /** Adds the leases of a snapshot. */
   restore(bytes: Uint8Array): void {
+    if (bytes.byteLength % leaseBytes !== 0) reject("a lease in the snapshot is cut off")
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
     for (let at = 0; at < bytes.byteLength; at += leaseBytes)
-      this.grant(
-        RecordFormat.read(bytes, at),
-        RecordFormat.read(bytes, at + 8),
-        RecordFormat.read(bytes, at + 16)
-      )
+      this.grant(view.getBigInt64(at, true), view.getFloat64(at + 8, true), view.getFloat64(at + 16, true))
     // An estimate until the next command.
     let uptimeMillis = 0
     for (const { renewedMillis } of this.leases.values()) uptimeMillis = Math.max(uptimeMillis, renewedMillis)
@@ -157,8 +166,8 @@ export class Leases {
   }
 
   /** Adds a key of a snapshot to its lease. */
-  restoreKey(key: string, id: number): void {
-    if (!this.leases.has(id)) reject(`the lease ${id} of ${JSON.stringify(key)} is missing`)
+  restoreKey(key: string, id: LeaseId): void {
+    if (!this.leases.has(id)) reject(`the lease ${format(id)} of ${JSON.stringify(key)} is missing`)
     this.attach(key, id)
   }
 }

@@ -57,7 +57,7 @@ export class Page {
   }
 
   /** Appends the record of a new key, and returns its offset. */
-  write(key: KeyProbe, value: Uint8Array, revision: number, lease: number | null = null): number {
+  write(key: KeyProbe, value: Uint8Array, revision: number, lease: bigint | null = null): number {
     const start = this.filledBytes
     const keyStart = start + RecordFormat.headerBytes
     const valueStart = keyStart + key.length

@@ -26,7 +26,7 @@ export const write = (bytes: Uint8Array, at: number, value: number): void => {
  * | 6 | 8 | revision |
  * | 14 | 8 | createRevision |
  * | 22 | 8 | version |
- * | 30 | 8 | lease; 0 if there is none |
+ * | 30 | 8 | lease (int64); 0 if there is none |
  * | 38 | … | the key, then the value |
  */
 
@@ -45,8 +45,11 @@ const valueLengthOf = (view: DataView, start: number): number => view.getUint32(
 export const revisionOf = (view: DataView, start: number): number => view.getFloat64(start + revisionAt, true)
 
 /** The lease of the record at `start`; `null` if it has none. */
-export const leaseOf = (view: DataView, start: number): number | null =>
-  view.getFloat64(start + leaseAt, true) || null
+export const leaseOf = (view: DataView, start: number): bigint | null =>
+  // Most records have no lease, and a bigint is allocated.
+  (view.getInt32(start + leaseAt, true) | view.getInt32(start + leaseAt + 4, true)) === 0
+    ? null
+    : view.getBigInt64(start + leaseAt, true)
 
 /** The key of the record at `start`; `view` is of the same bytes. Throws a `SchemaError` if it is invalid. */
 export const keyOf = (bytes: Uint8Array, view: DataView, start: number): string => {
@@ -75,7 +78,7 @@ export interface Header {
   readonly revision: number
   readonly createRevision: number
   readonly version: number
-  readonly lease: number | null
+  readonly lease: bigint | null
 }
 
 export const writeHeader = (view: DataView, start: number, header: Header): void => {
@@ -84,7 +87,7 @@ export const writeHeader = (view: DataView, start: number, header: Header): void
   view.setFloat64(start + revisionAt, header.revision, true)
   view.setFloat64(start + createRevisionAt, header.createRevision, true)
   view.setFloat64(start + versionAt, header.version, true)
-  view.setFloat64(start + leaseAt, header.lease ?? 0, true)
+  view.setBigInt64(start + leaseAt, header.lease ?? 0n, true)
 }
 
 /** Makes the record at `start` the next version of a previous record of the same key. */

@@ -36,7 +36,7 @@ export type OnChange = (
 ) => void
 
 /** Called with each restored key that has a lease. */
-type OnLeased = (key: string, lease: number) => void
+type OnLeased = (key: string, lease: bigint) => void
 
 export class RecordHeap {
   onChange: OnChange | undefined
@@ -68,7 +68,7 @@ export class RecordHeap {
   }
 
   /** Puts a copy of `value` under `key`. Returns whether the key is new. */
-  put(key: string, value: Uint8Array, revision: number, lease: number | null = null): boolean {
+  put(key: string, value: Uint8Array, revision: number, lease: bigint | null = null): boolean {
     const sought = this.probe.ofText(key)
     if (sought.length === 0) throw new RangeError(`invalid key "${key}"`)
     const page = this.pageFor(RecordFormat.headerBytes + sought.length + value.byteLength)
