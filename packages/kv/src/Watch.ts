@@ -71,11 +71,15 @@ export const open = (
   const problem = KeyRange.problemWith(bounds)
   if (problem !== undefined) throw new RangeError(`Invalid range: ${problem}`)
   const watch = state.watches.open({ range: bounds, after, previous, entries: "None" }, onReady)
+  const decode = WatchCodec.decoder()
   return {
     next: () => {
-      const bytes = watch.next()
-      // No entries were requested.
-      return bytes === undefined ? undefined : (WatchCodec.decode(bytes) as Event)
+      for (let bytes = watch.next(); bytes !== undefined; bytes = watch.next()) {
+        const item = decode(bytes)
+        // No entries were requested.
+        if (item !== undefined) return item as Event
+      }
+      return undefined
     },
     close: () => watch.close()
   }

@@ -1,5 +1,6 @@
 /** The journal of changes, compared with an array of all changes. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Key from "../src/Key.ts"
 import type { Entry } from "../src/internal/store/Entry.ts"
 import { Journal } from "../src/internal/store/Journal.ts"
 import { ByteRange } from "../src/internal/store/JournalPage.ts"
@@ -7,10 +8,8 @@ import * as KeyRange from "../src/internal/store/KeyRange.ts"
 import * as RecordFormat from "../src/internal/store/RecordFormat.ts"
 import { diceFrom } from "./dice.ts"
 
-const encoder = new TextEncoder()
-
 const recordOf = (entry: Entry): Uint8Array => {
-  const key = encoder.encode(entry.key)
+  const key = Key.toBytes(entry.key)
   const bytes = new Uint8Array(RecordFormat.headerBytes + key.byteLength + entry.value.byteLength)
   const header = { ...entry, keyLength: key.byteLength, valueLength: entry.value.byteLength }
   RecordFormat.writeHeader(new DataView(bytes.buffer), 0, header)
@@ -33,7 +32,7 @@ interface Change {
   readonly previous: Entry | undefined
 }
 
-const keys = ["a", "a/1", "a/2", "b", "ключ", "\u{1F511}"]
+const keys = ["a", "a/1", "a/2", "b", "ключ", "\u{1F511}", "\udcff"]
 
 /** A store that writes all changes to a journal and to an array. */
 const storeWith = (maxBytes: number, dice: (sides: number) => number) => {
@@ -152,7 +151,7 @@ describe("the journal", () => {
       deleted.map(({ entry, previous, key }) => [key, entry, previous?.key]),
       [
         ["a", undefined, "a"],
-        ["b", undefined, undefined],
+        ["b", undefined, "b"],
         ["c", undefined, undefined]
       ]
     )

@@ -8,6 +8,7 @@ import * as KvKey from "../src/internal/store/KvKey.ts"
 import * as Commands from "./support/Commands.ts"
 import * as Fixture from "./support/Fixture.ts"
 import type { KvCommand } from "../src/KvMachine.ts"
+import * as Key from "../src/Key.ts"
 
 const { command: codec } = Fixture.machine
 const encode = (command: KvCommand) => codec.encode(command)
@@ -48,7 +49,7 @@ describe("the codecs", () => {
   it.prop("a command that is truncated in its key is refused", [Commands.write], ([{ key }]) => {
     const command = { key, value: new Uint8Array(1) }
     const encoded = KeyCodecs.put.encode(command)
-    const keyEnd = 11 + bytes(command.key).byteLength
+    const keyEnd = 11 + Key.toBytes(command.key).byteLength
     for (let length = 0; length < keyEnd; length++) {
       assert.throws(() => KeyCodecs.put.decode(encoded.subarray(0, length)), Schema.SchemaError)
     }

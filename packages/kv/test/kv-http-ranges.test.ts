@@ -10,13 +10,13 @@ const txn = ({ ask }: Serving, body: unknown, query = "?values=text") =>
   ask("POST", `/txn${query}`, { headers: json, body: JSON.stringify(body) })
 
 describe("GET /kv", () => {
-  it.live("says which revisions there are, if it is asked for a later one", () =>
+  it.live("says what the current revision is, if it is asked for a later one", () =>
     serving((node) =>
       Effect.gen(function* () {
         yield* put(node, "a")
         const answer = yield* node.ask("GET", "/kv?revision=999")
-        assert.strictEqual(answer.status, 410)
-        assert.match((answer.json as { readonly message: string }).message, /has the revisions 0 to 1\./)
+        assert.strictEqual(answer.status, 400)
+        assert.match((answer.json as { readonly message: string }).message, /after the current revision \d+/)
       })
     )
   )

@@ -121,7 +121,7 @@ describe("leases", () => {
     const meta = { timestampMillis: 2000, uptimeMillis: 2000, termStartMillis: 0 }
     for (const id of [1n, 2n, 3n]) {
       store.leases.grant(id, 1000, 0)
-      for (let at = 0; at < 2000; at++) store.put(`${id}/${at}`, value, 4, id)
+      for (let at = 0; at < 7000; at++) store.put(`${id}/${at}`, value, 4, id)
     }
     const idsOf = (leases: ReadonlyArray<Leases.Lease>) => leases.map(({ id }) => id)
     const first = store.leases.ended(meta)

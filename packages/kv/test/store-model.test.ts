@@ -3,11 +3,12 @@ import { assert, describe, it } from "@effect/vitest"
 import * as StoreRounds from "./support/StoreRounds.ts"
 
 describe("the machine", () => {
-  it("answers puts, deletions, transactions and ranges as a list of entries does, also after a restore", () => {
+  it("answers puts, deletions, compactions, transactions and ranges as a list of entries does, also after a restore", () => {
     const counts = [1, 2, 3, 4].map((seed) => StoreRounds.run(seed, 400))
     const total = (what: string) => counts.reduce((sum, count) => sum + (count[what] ?? 0), 0)
     for (const what of ["Txn Done true", "Txn Done false", "Entries", "NoHistory", "restored", "refused"])
       assert.isAbove(total(what), 10, what)
-    assert.isAbove(total("Txn KeyNotFound"), 5)
+    for (const what of ["Txn KeyNotFound", "Compact Done", "Compact Compacted", "Compact FutureRevision"])
+      assert.isAbove(total(what), 5, what)
   })
 })

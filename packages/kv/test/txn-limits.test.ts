@@ -68,23 +68,23 @@ describe("a transaction is refused before the log", () => {
 })
 
 describe("a transaction changes nothing", () => {
-  it("if it removes more than 4,096 keys", () => {
-    const { apply, view } = storeOf(4097, 1)
-    assert.deepStrictEqual(apply(txn([put("a"), remove("k", "l")])), { _tag: "RangeTooLarge", count: 4097 })
-    assert.strictEqual(view.size, 4097)
+  it("if it removes more than 20,000 keys", () => {
+    const { apply, view } = storeOf(20_001, 1)
+    assert.deepStrictEqual(apply(txn([put("a"), remove("k", "l")])), { _tag: "RangeTooLarge", count: 20_001 })
+    assert.strictEqual(view.size, 20_001)
     assert.strictEqual(apply(txn([remove("k100001", "l")]))._tag, "Done")
     assert.strictEqual(view.size, 1)
   })
 
-  it("if it compares more than 4,096 keys", () => {
-    const { apply, view } = storeOf(4097, 1)
+  it("if it compares more than 20,000 keys", () => {
+    const { apply, view } = storeOf(20_001, 1)
     const depending = (from: string, relation: ">" | "=") =>
       apply({
         ...txn([put("a")], [put("b")]),
         if: [{ range: { from, to: null }, field: "version", relation, to: 0 }]
       })
-    assert.deepStrictEqual(depending("", ">"), { _tag: "RangeTooLarge", count: 4097 })
-    assert.strictEqual(view.size, 4097)
+    assert.deepStrictEqual(depending("", ">"), { _tag: "RangeTooLarge", count: 20_001 })
+    assert.strictEqual(view.size, 20_001)
     // The first key decides it.
     assert.deepInclude(depending("", "=").value, { succeeded: false })
     assert.deepInclude(depending("k100001", ">").value, { succeeded: true })

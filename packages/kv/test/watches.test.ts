@@ -15,10 +15,12 @@ import { HistoryModel, type Write } from "./support/HistoryModel.ts"
 
 type Dice = (sides: number) => number
 
-const keys = ["a", "a/1", "a/2", "b", "b/1", "ключ", "\u{1F511}"]
+const keys = ["a", "a/1", "a/2", "b", "b/1", "ключ", "\u{1F511}", "\udcd0", "\udcd0\udcff", "\udcff"]
 const ranges: ReadonlyArray<KeyRange.KeyRange> = [
   ...["a", "b/1", { prefix: "a" }, { prefix: "a/" }, { prefix: "" }],
-  ...[{ from: "a/2" }, { from: "a", to: "b" }, { prefix: "none" }]
+  ...[{ from: "a/2" }, { from: "a", to: "b" }, { prefix: "none" }],
+  // The first byte of "ключ".
+  ...[{ prefix: "\udcd0" }, { from: "\udc80", to: "\udcff" }, "\udcff"]
 ]
 
 class Node {
@@ -204,8 +206,8 @@ const checkPast = (model: HistoryModel, { watches }: Node, range: KeyRange.Bound
   const records = watches.recordsAt(range, revision)
   const { journal, store } = watches
   const isThere = revision >= journal.oldestState && revision <= store.current.revision
-  assert.strictEqual(records !== undefined, isThere)
-  if (records === undefined) return
+  assert.strictEqual(typeof records !== "number", isThere)
+  if (typeof records === "number") return
   const expected = model.entriesAt(range, revision)
   const entriesOf = (keys: Iterable<string>): ReadonlyArray<Entry | undefined> =>
     Array.from(keys, (key) => records.get(key))

@@ -68,9 +68,9 @@ const flags = {
   historyMebibytes: Flags.intBetween("history", 1, 1024).pipe(
     Flag.withMetavar("MIB"),
     Flag.withDescription(
-      "The memory for recent changes, from which watches continue and older revisions are read; 8 by default, at most 1,024. It holds at most 16,384 changes"
+      "The memory for recent changes, from which watches continue and older revisions are read; 64 by default, at most 1,024. It is allocated as it is used"
     ),
-    Flag.withDefault(8)
+    Flag.withDefault(64)
   ),
   quotaMebibytes: Flags.intBetween("quota", 1, 2048).pipe(
     Flag.withMetavar("MIB"),

@@ -115,8 +115,8 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
   }
 }
 
-/** The most keys that a step of `deleteAll` removes, if no others are created meanwhile. */
-const keysOfStep = TxnCommand.maxRemovedKeys / 2
+/** The most keys that a step of `deleteAll` removes, if no others are created meanwhile. Few, because a step delays other commands. */
+const keysOfStep = 2048
 
 /** Once a step of `deleteAll` has removed keys, no later failure may say that the call had no effect. */
 const afterRemoving = <A>(removed: number, step: Effect.Effect<A, KvError.KvError>) =>

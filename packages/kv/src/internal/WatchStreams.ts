@@ -137,12 +137,22 @@ const items = <A>(
   machine: Machine,
   request: () => WatchCodec.WatchRequest,
   take: (item: WatchCodec.Item) => Effect.Effect<ReadonlyArray<A>, KvError.KvError>
-): Stream.Stream<A, KvError.KvError> =>
-  machine.Watch(request, { isMiss: WatchCodec.isCompacted }).pipe(
+): Stream.Stream<A, KvError.KvError> => {
+  let decode = WatchCodec.decoder()
+  const subscribe = () => {
+    // The next node sends an incomplete revision again.
+    decode = WatchCodec.decoder()
+    return request()
+  }
+  return machine.Watch(subscribe, { isMiss: WatchCodec.isCompacted }).pipe(
     Stream.mapError(Errors.ofRead),
-    Stream.mapEffect((bytes) => take(WatchCodec.decode(bytes))),
+    Stream.mapEffect((bytes) => {
+      const item = decode(bytes)
+      return item === undefined ? nothing : take(item)
+    }),
     Stream.flattenIterable
   )
+}
 
 const nothing = Effect.succeed([])
 

@@ -8,7 +8,7 @@ import * as LeaseCommand from "../../src/internal/machine/LeaseCommand.ts"
 export type KvWrite = Extract<KvCommand, { readonly _tag: "Put" | "Delete" }>
 
 // Few keys and low revisions, so that some conditions hold.
-const FewKeys = Schema.Literals(["a", "b", "a/b", "ключ", "\u{1F511}"])
+const FewKeys = Schema.Literals(["a", "b", "a/b", "ключ", "\u{1F511}", "a\udcff"])
 const Revision = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 12 }))
 const IfMatch = Schema.TaggedStruct("IfMatch", { revision: Revision })
 const Value = Schema.Array(Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 255 })))
@@ -40,9 +40,10 @@ const LeaseSketch = Schema.Union([
   Schema.TaggedStruct("LeaseKeepAlive", { lease: FewLeases }),
   Schema.TaggedStruct("LeaseRevoke", { lease: FewLeases }),
   Schema.TaggedStruct("LeaseExpire", {}),
-  Schema.TaggedStruct("Put", { key: FewKeys, value: Value, lease: FewLeases })
+  Schema.TaggedStruct("Put", { key: FewKeys, value: Value, lease: FewLeases }),
+  Schema.TaggedStruct("Compact", { revision: Revision })
 ])
-/** A write or a command for leases. */
+/** A write, a compaction or a command for leases. */
 export const command = Arbitrary.map(
   Arbitrary.schema(Schema.Union([Sketch, LeaseSketch])),
   (sketch): KvCommand => {

@@ -1,4 +1,5 @@
 /** The state of a store and its changes at each revision, kept in the simplest way. */
+import * as Key from "../../src/Key.ts"
 import type { Entry } from "../../src/internal/store/Entry.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import type { Change } from "../../src/internal/Changes.ts"
@@ -58,6 +59,6 @@ export class HistoryModel {
   entriesAt(range: KeyRange.Bounds, revision: number): ReadonlyArray<Entry> {
     const { entries } = this.states.findLast((state) => state.revision <= revision)!
     const found = Array.from(entries.values()).filter(({ key }) => KeyRange.contains(range, key))
-    return found.toSorted((one, other) => Buffer.compare(Buffer.from(one.key), Buffer.from(other.key)))
+    return found.toSorted((one, other) => Buffer.compare(Key.toBytes(one.key), Key.toBytes(other.key)))
   }
 }

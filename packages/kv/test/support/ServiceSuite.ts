@@ -9,6 +9,7 @@ import type { KvError } from "../../src/KvError.ts"
 import * as Lock from "../../src/Lock.ts"
 import * as Txn from "../../src/Txn.ts"
 import * as Lease from "../../src/Lease.ts"
+import type { KeyRange } from "../../src/internal/store/KeyRange.ts"
 
 type Store = Kv["Service"]
 
@@ -217,7 +218,7 @@ const cases: ReadonlyArray<Case> = [
       })
   },
   {
-    name: "thousands of keys are removed in several steps, but not by one transaction",
+    name: "thousands of keys are removed in several steps",
     program: (kv) =>
       Effect.gen(function* () {
         for (let first = 0; first < 4200; first += 100)
@@ -225,13 +226,72 @@ const cases: ReadonlyArray<Case> = [
             then: Array.from({ length: 100 }, (_, at) => Txn.put(`k${10_000 + first + at}`, bytes("v")))
           })
         yield* kv.put("other", bytes("v"))
-        const removal = kv.txn({ then: [Txn.delete({ prefix: "k" })] })
-        const [tag, message] = yield* failureOf(removal)
-        assert.strictEqual(tag, "RangeTooLarge")
-        assert.match(message, /4200 keys; at most 4096 are allowed\. To remove more, use deleteAll/)
         assert.strictEqual(yield* kv.deleteAll({ prefix: "k" }), 4200)
         const left = yield* Stream.runCollect(kv.entries({}))
         assert.deepStrictEqual(pairs(Array.from(left)), [["other", "v"]])
+      })
+  },
+  {
+    name: "keys are any bytes, in byte order",
+    program: (kv) =>
+      Effect.gen(function* () {
+        const keys = [".", "a\udc80", "a\udcc3", "aé", "a\udcff", "\udcff\udcff"]
+        const after = yield* kv.put("z", bytes("v"))
+        yield* kv.txn({ then: keys.slice(2).map((key) => Txn.put(key, bytes("v"))) })
+        for (const key of keys.slice(0, 2)) yield* kv.put(key, bytes("v"))
+        const keysOf = (range: KeyRange) =>
+          Effect.map(kv.range(range), ({ entries }) => entries.map(({ key }) => key))
+        assert.deepStrictEqual(yield* keysOf({ to: "z" }), keys.slice(0, 5))
+        // The first byte of "é".
+        assert.deepStrictEqual(yield* keysOf({ prefix: "a\udcc3" }), ["a\udcc3", "aé"])
+        assert.deepStrictEqual((yield* kv.range({ from: "a\udcff" }, { limit: 1 })).next, {
+          from: "a\udcff\0",
+          to: null
+        })
+        assert.isTrue(Option.isSome(yield* kv.get("a\udc80")))
+        const [, message] = yield* failureOf(kv.put("a\udc80", bytes("v"), { ifAbsent: true }))
+        assert.include(message, JSON.stringify("a\udc80"))
+        assert.isTrue(yield* kv.delete("\udcff\udcff"))
+        const seen = yield* Stream.runCollect(Stream.take(kv.watch({ prefix: "\udcff" }, { after }), 2))
+        assert.deepStrictEqual(seen[1]!.changes, [{ _tag: "Delete", key: "\udcff\udcff" }])
+      })
+  },
+  {
+    name: "compaction ends reads before its revision, and watches that begin before it",
+    program: (kv) =>
+      Effect.gen(function* () {
+        const first = yield* kv.put("a", bytes("1"))
+        yield* kv.put("a", bytes("2"))
+        const floor = yield* kv.put("a", bytes("3"))
+        const last = yield* kv.put("a", bytes("4"))
+        yield* kv.compact(floor)
+        const refused: ReadonlyArray<Effect.Effect<unknown, KvError>> = [
+          kv.compact(floor),
+          kv.range("a", { revision: floor - 1 }),
+          Stream.runDrain(kv.watch("a", { after: first }))
+        ]
+        for (const call of refused) assert.strictEqual((yield* failureOf(call))[0], "Compacted")
+        const { entries } = yield* kv.range("a", { revision: floor })
+        assert.deepStrictEqual(pairs(entries), [["a", "3"]])
+        const seen = yield* Stream.runCollect(Stream.take(kv.watch("a", { after: floor - 1 }), 2))
+        assert.deepStrictEqual(
+          seen.map(({ revision }) => revision),
+          [floor, last]
+        )
+      })
+  },
+  {
+    name: "a watch gets a revision of several megabytes at once",
+    program: (kv) =>
+      Effect.gen(function* () {
+        let after = 0
+        for (let at = 0; at < 6; at++) after = yield* kv.put(`k${at}`, new Uint8Array(900_000))
+        yield* kv.txn({ then: [Txn.delete({ prefix: "k" })] })
+        const { changes } = Option.getOrThrow(yield* Stream.runHead(kv.watch({}, { after, previous: true })))
+        assert.deepStrictEqual(
+          changes.map(({ previous }) => previous?.value.byteLength),
+          Array(6).fill(900_000)
+        )
       })
   },
   {

@@ -1,6 +1,7 @@
 /**
  * The store as a list of entries, written as simply as possible: what each command must answer, and what a range has at each revision.
  */
+import * as Key from "../../src/Key.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"
 import * as RangeRequest from "../../src/internal/machine/RangeRequest.ts"
 import type * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
@@ -20,8 +21,10 @@ type Result =
   | ({ readonly _tag: "Range" } & RangeAnswer)
   | { readonly _tag: "Txn"; readonly succeeded: boolean; readonly results: ReadonlyArray<Result> }
 
+const bytesOf = (text: string | Uint8Array) => (typeof text === "string" ? Key.toBytes(text) : text)
+
 const compare = (one: string | Uint8Array, other: string | Uint8Array) =>
-  Buffer.compare(Buffer.from(one), Buffer.from(other))
+  Buffer.compare(bytesOf(one), bytesOf(other))
 
 const isIn = (key: string, { from, to }: Bounds) =>
   compare(from, key) <= 0 && (to === null || compare(key, to) < 0)
@@ -31,6 +34,8 @@ export class StoreModel {
   readonly states: Array<{ readonly revision: number; readonly entries: ReadonlyArray<Entry> }> = [
     { revision: 0, entries: [] }
   ]
+
+  compactedRevision = 0
 
   get entries(): ReadonlyArray<Entry> {
     return this.states.at(-1)!.entries
@@ -61,6 +66,14 @@ export class StoreModel {
       }
       case "Txn":
         return this.txn(command, index)
+      case "Compact": {
+        const { revision } = command
+        if (revision > this.revision) return { _tag: "FutureRevision", revision, current: this.revision }
+        if (revision <= this.compactedRevision)
+          return { _tag: "Compacted", oldest: this.compactedRevision, newest: this.revision }
+        this.compactedRevision = revision
+        return { _tag: "Done", value: undefined }
+      }
       default:
         throw new Error(`${command._tag} is not part of this model`)
     }

@@ -10,8 +10,8 @@ import { diceFrom } from "../dice.ts"
 import { readable, StoreModel } from "./StoreModel.ts"
 import * as Fixture from "./Fixture.ts"
 
-// In the order of UTF-16 code units, the last character comes before the one before it.
-const letters = ["a", "b", "c", "\uffff", "\u{1f511}"]
+// In the order of UTF-16 code units, the last four have another order. Two of them are bytes that are not UTF-8.
+const letters = ["a", "b", "\udcef", "\uffff", "\u{1f511}", "\udcff"]
 
 const { machine } = Fixture
 
@@ -64,6 +64,7 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
   const command = (): KvCommand => {
     const current = model.entries[dice(model.entries.length + 1)]
     const condition = isOneOf(4) ? { _tag: "IfMatch" as const, revision: current?.revision ?? 1 } : undefined
+    if (isOneOf(12)) return { _tag: "Compact", revision: Math.max(0, model.revision + 5 - dice(40)) }
     switch (dice(4)) {
       case 0:
         return {
@@ -106,7 +107,9 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
       const at = isOneOf(3) ? model.states[dice(model.states.length)]! : model.states.at(-1)!
       const answer = instance.view().range({ ...asked, revision: at.revision })
       count(answer._tag)
-      if (answer._tag === "NoHistory") assert.isBelow(at.revision, firstRevision)
+      const oldest = Math.max(firstRevision, model.compactedRevision)
+      if (at.revision < oldest)
+        assert.deepStrictEqual(answer, { _tag: "NoHistory", oldest, revision: model.revision })
       else
         assert.deepStrictEqual(readable(answer), {
           _tag: "Entries",

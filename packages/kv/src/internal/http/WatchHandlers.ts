@@ -39,7 +39,9 @@ export const layer = HttpApiBuilder.group(
         return machine
           .Watch(() => request)
           .pipe(
-            Stream.map((item) => write(WatchCodec.decode(item))),
+            Stream.map(WatchCodec.decoder()),
+            Stream.filter((item) => item !== undefined),
+            Stream.map(write),
             Stream.takeWhile((text) => text !== undefined),
             // A client keeps a foreign id until it has all of the reset.
             Stream.prepend([WatchEvents.retry + (isForeign ? "" : WatchEvents.position(revision, cluster))])

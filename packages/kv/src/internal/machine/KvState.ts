@@ -55,8 +55,8 @@ export class KvState {
   /** @internal */
   range({ revision = this.revision, ...request }: RangeRequest.RangeQuery): RangeRequest.RangeAnswer {
     const records = this.watches.recordsAt(request.range, revision)
-    return records === undefined
-      ? { _tag: "NoHistory", oldest: this.watches.oldestState, revision: this.revision }
+    return typeof records === "number"
+      ? { _tag: "NoHistory", oldest: records, revision: this.revision }
       : { _tag: "Entries", ...RangeRequest.read(records, request) }
   }
 }

@@ -16,7 +16,7 @@ const maxOperations = 128
 /** How deep transactions can be nested. */
 const maxDepth = 8
 /** The most keys that one command removes, and that all its comparisons look at. */
-export const maxRemovedKeys = 4096
+export const maxRemovedKeys = 20_000
 
 const Relation = Schema.Literals(["=", "!=", "<", ">"])
 

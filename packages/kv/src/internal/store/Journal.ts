@@ -4,26 +4,28 @@
  * Each change is stored with the new record and the one that it replaced, so it needs nothing else of the store. The changes are in pages. At
  * the limit the oldest page is reused. The journal is neither replicated nor part of snapshots.
  */
-import { type ByteRange, type Change, Page } from "./JournalPage.ts"
+import { bisect, type ByteRange, type Change, JournalPage } from "./JournalPage.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 
-/** The number of pages, unless large changes need larger ones. With the number of changes in a page, it limits how long a search takes. */
-const maxPages = 128
+/** Pages are allocated as they are needed. A small journal has smaller ones, and a large change has one of its own. */
+const maxPageBytes = 64 * 1024
+const minPages = 128
 
 /** In more changes of a complete page than this, a key is found faster by sorting them once. */
 const maxCompared = 8
 
-/** The replaced records of one revision take at most this part of the limit, and at most so many bytes, so that a client can receive them at once. */
-const previousPart = 1 / 4
-const maxPreviousBytes = 4 * 1024 * 1024
+/** The replaced records of one revision take at most this part of the limit, so that they do not push out its own changes. */
+const previousPart = 1 / 2
 
 export class Journal {
   /** All changes after this revision are here. */
   oldest: number
   /** The number of the next change. Changes have consecutive numbers. */
   end = 0
+  /** The size of all pages so far, including those that were dropped. */
+  writtenBytes = 0
   private readonly maxBytes: number
-  private pages: Array<Page> = []
+  private pages: Array<JournalPage> = []
   private bytes = 0
   /** The last revision with a change whose previous record is missing. */
   private incomplete = 0
@@ -53,13 +55,17 @@ export class Journal {
     return Math.max(this.oldest, this.incomplete)
   }
 
-  /**
-   * Whether all changes after this revision are here. After the restore of a backup, clients can know revisions of the lost cluster. There were
-   * other changes before them, and none of this cluster has such a revision (`storage-file/admin/Restore`).
-   */
+  /** Whether all changes after this revision are here. */
   reaches(revision: number): boolean {
-    const isLost = revision > this.beginning && revision < this.beginningIndex
-    return revision >= this.oldest && !isLost
+    return revision >= this.oldest && !this.isLost(revision)
+  }
+
+  /**
+   * After the restore of a backup, clients can know revisions of the lost cluster. There were other changes before them, and none of this
+   * cluster has such a revision (`storage-file/admin/Restore`).
+   */
+  isLost(revision: number): boolean {
+    return revision > this.beginning && revision < this.beginningIndex
   }
 
   /** Adds a change of a key: its record, `undefined` if it was deleted, and the one before, `undefined` if the key is new. */
@@ -69,7 +75,7 @@ export class Journal {
       this.previousBytes = 0
     }
     this.previousBytes += previous?.byteLength ?? 0
-    const isComplete = this.previousBytes <= Math.min(this.maxBytes * previousPart, maxPreviousBytes)
+    const isComplete = this.previousBytes <= this.maxBytes * previousPart
     if (!isComplete) this.incomplete = revision
     this.write(record ?? RecordFormat.deletionOf(previous!, revision), isComplete ? previous : undefined)
     this.end += 1
@@ -82,20 +88,21 @@ export class Journal {
   }
 
   /** A page with room for a change; `undefined` if the change is larger than the limit. */
-  private pageFor(bytes: number): Page | undefined {
+  private pageFor(bytes: number): JournalPage | undefined {
     const last = this.pages.at(-1)
     if (last?.hasRoomFor(bytes) === true) return last
-    const pageBytes = Math.max(bytes, Math.floor(this.maxBytes / maxPages))
-    let dropped: Page | undefined
+    const pageBytes = Math.max(bytes, Math.min(maxPageBytes, Math.floor(this.maxBytes / minPages)))
+    this.writtenBytes += pageBytes
+    let dropped: JournalPage | undefined
     while (this.pages.length > 0 && this.bytes + pageBytes > this.maxBytes) dropped = this.dropOldest()
     if (pageBytes > this.maxBytes) return undefined
-    const page = dropped?.bytes.byteLength === pageBytes ? dropped : new Page(pageBytes)
+    const page = dropped?.bytes.byteLength === pageBytes ? dropped : new JournalPage(pageBytes)
     this.pages.push(page.begin(this.end))
     this.bytes += pageBytes
     return page
   }
 
-  private dropOldest(): Page {
+  private dropOldest(): JournalPage {
     const page = this.pages.shift()!
     this.bytes -= page.bytes.byteLength
     this.oldest = page.revisionAt(page.size - 1)
@@ -104,11 +111,8 @@ export class Journal {
 
   /** The number of the first change after a revision, which must not be before `oldest`. */
   after(revision: number): number {
-    const page = this.pages.find((page) => page.revisionAt(page.size - 1) > revision)
-    if (page === undefined) return this.end
-    let at = 0
-    while (page.revisionAt(at) <= revision) at++
-    return page.first + at
+    const { end, first } = this
+    return first + bisect(end - first, (at) => this.revisionAt(first + at) > revision)
   }
 
   /** Whether the change with this number is here, and all others of its revision. */
@@ -119,6 +123,10 @@ export class Journal {
   revisionAt(number: number): number {
     const page = this.pageOf(number)
     return page.revisionAt(number - page.first)
+  }
+
+  isLastOfRevision(number: number): boolean {
+    return number + 1 === this.end || this.revisionAt(number + 1) > this.revisionAt(number)
   }
 
   keyAt(number: number): string {
@@ -136,15 +144,31 @@ export class Journal {
     for (let number = from; number < to;) {
       const page = this.pageOf(number)
       const [start, end] = [number - page.first, Math.min(to - page.first, page.size)]
-      const isLong = end - start > maxCompared && page !== this.pages.at(-1)
-      const found = isLong ? page.findSorted(range, start, end) : page.find(range, start, end)
+      // In a range with many changes the next one is near, and the sorted page would list them all.
+      const near = page === this.pages.at(-1) ? end : Math.min(end, start + maxCompared)
+      let found = page.find(range, start, near)
+      if (found === near && near < end) found = page.findSorted(range, near, end)
       if (found < end) return page.first + found
       number = page.first + end
     }
     return to
   }
 
-  private pageOf(number: number): Page {
-    return this.pages.findLast((page) => page.first <= number)!
+  /** The numbers of all changes in the range after a revision. It sorts no pages, which would take too long for one turn. */
+  findAll(range: ByteRange, revision: number): ReadonlyArray<number> {
+    const found: Array<number> = []
+    for (let number = this.after(revision); number < this.end;) {
+      const page = this.pageOf(number)
+      for (let at = number - page.first; at < page.size; at++)
+        if (page.isWithin(range, at)) found.push(page.first + at)
+      number = page.first + page.size
+    }
+    return found
+  }
+
+  private pageOf(number: number): JournalPage {
+    const { pages } = this
+    const last = pages.at(-1)!
+    return number >= last.first ? last : pages[bisect(pages.length, (at) => pages[at]!.first > number) - 1]!
   }
 }

@@ -5,7 +5,19 @@ import type { Bounds } from "./KeyRange.ts"
 import * as KeyText from "./KeyText.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 
-const maxChanges = 128
+/** The first index below `length` from which on `holds` is true; `length` if there is none. */
+export const bisect = (length: number, holds: (at: number) => boolean): number => {
+  let low = 0
+  let high = length
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (holds(middle)) high = middle
+    else low = middle + 1
+  }
+  return low
+}
+
+const maxChanges = 1024
 
 /** A change as bytes. They are views, for use before the next write. */
 export interface Change {
@@ -15,19 +27,20 @@ export interface Change {
   readonly previous: Uint8Array | undefined
 }
 
-export class Page {
+export class JournalPage {
   readonly bytes: Uint8Array
   /** The number of its first change. */
   first = 0
   size = 0
   private readonly view: DataView
   /** The offset of each change, and the end of the last one. */
-  private readonly starts = new Uint32Array(maxChanges + 1)
+  private readonly starts: Uint32Array
   /** The places of the changes in the order of their keys, of a complete page that was searched. */
-  private sorted: Uint8Array | undefined
+  private sorted: Uint16Array | undefined
 
   constructor(bytes: number) {
     this.bytes = new Uint8Array(bytes)
+    this.starts = new Uint32Array(Math.min(maxChanges, Math.floor(bytes / RecordFormat.headerBytes)) + 1)
     this.view = new DataView(this.bytes.buffer)
   }
 
@@ -80,7 +93,8 @@ export class Page {
   findSorted({ from: start, to: end }: ByteRange, from: number, to: number): number {
     const sorted = (this.sorted ??= this.sort())
     let found = to
-    for (let place = this.placeOf(start, sorted); place < sorted.length; place++) {
+    const first = bisect(sorted.length, (place) => this.compareKey(sorted[place]!, start) >= 0)
+    for (let place = first; place < sorted.length; place++) {
       const at = sorted[place]!
       if (end !== undefined && this.compareKey(at, end) >= 0) break
       if (at >= from && at < found) found = at
@@ -88,28 +102,16 @@ export class Page {
     return found
   }
 
-  private isWithin({ from, to }: ByteRange, at: number): boolean {
+  isWithin({ from, to }: ByteRange, at: number): boolean {
     return this.compareKey(at, from) >= 0 && (to === undefined || this.compareKey(at, to) < 0)
   }
 
-  private sort(): Uint8Array {
+  private sort(): Uint16Array {
     const keys = Array.from({ length: this.size }, (_, at) => {
       const start = this.starts[at]! + RecordFormat.headerBytes
       return this.bytes.subarray(start, start + RecordFormat.keyLengthOf(this.view, this.starts[at]!))
     })
-    return Uint8Array.from(keys.keys()).sort((one, other) => this.compareKey(one, keys[other]!))
-  }
-
-  /** The place of the first key that is not before `bound`. */
-  private placeOf(bound: Uint8Array, sorted: Uint8Array): number {
-    let low = 0
-    let high = sorted.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (this.compareKey(sorted[middle]!, bound) < 0) low = middle + 1
-      else high = middle
-    }
-    return low
+    return Uint16Array.from(keys.keys()).sort((one, other) => this.compareKey(one, keys[other]!))
   }
 
   /** Compares the key of a change with `other`: negative if it is first, 0 if they are equal. */

@@ -3,6 +3,7 @@
  */
 import * as Schema from "effect/Schema"
 import { KeyOrder } from "./KeyOrder.ts"
+import * as KeyText from "./KeyText.ts"
 import * as KvKey from "./KvKey.ts"
 import { type Lease, Leases } from "./Leases.ts"
 import * as RecordFormat from "./RecordFormat.ts"
@@ -77,7 +78,7 @@ export class KvStore {
   /** Removes a lease and its keys. */
   endLease({ id, keys }: Lease, revision: number): void {
     // Sorted, so that watches get the same on every node: after a restore the set has another order.
-    for (const key of Array.from(keys).toSorted()) this.delete(key, revision)
+    for (const key of Array.from(keys).toSorted(KeyText.compare)) this.delete(key, revision)
     this.leases.remove(id)
   }
 

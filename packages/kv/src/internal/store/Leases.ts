@@ -16,7 +16,7 @@ export const maxTtlMillis = 365 * 24 * 60 * 60 * 1000
 export const maxLeases = 100_000
 
 /** The largest number of keys of a lease, and of keys that one command deletes because their leases have ended. */
-export const maxLeaseKeys = 4096
+export const maxLeaseKeys = 20_000
 
 const firstGeneratedId = 0x7e00_0000_0000_0000n
 

@@ -11,6 +11,9 @@ import * as KeyText from "./KeyText.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 import type { ReadableRecords, Records } from "./Records.ts"
 
+/** The most changes of the range that a read undoes. More would block the event loop for too long. */
+const maxUndone = 16_384
+
 export class PastRecords implements ReadableRecords {
   readonly revision: number
   readonly keys: ReadableRecords["keys"] = {
@@ -25,13 +28,21 @@ export class PastRecords implements ReadableRecords {
   /** The keys that existed, but do not exist now, in order. */
   private readonly missing: ReadonlyArray<string>
 
-  /** `revision` must not be before `journal.oldestState`. */
-  constructor(current: Records, journal: Journal, range: Bounds, revision: number) {
+  /**
+   * The records at `revision`, which must not be before `journal.oldestState`. If the range has had too many changes since, it returns the
+   * first revision that can be read instead.
+   */
+  static at(current: Records, journal: Journal, range: Bounds, revision: number): PastRecords | number {
+    const changes = journal.findAll(new ByteRange(range), revision)
+    return changes.length > maxUndone
+      ? journal.revisionAt(changes.at(-maxUndone - 1)!)
+      : new PastRecords(current, journal, changes, revision)
+  }
+
+  private constructor(current: Records, journal: Journal, changes: ReadonlyArray<number>, revision: number) {
     this.current = current
     this.revision = revision
-    const bytes = new ByteRange(range)
-    const next = (from: number) => journal.find(bytes, from, journal.end)
-    for (let at = next(journal.after(revision)); at < journal.end; at = next(at + 1)) {
+    for (const at of changes) {
       const key = journal.keyAt(at)
       // The first change of a key has the record that it had at `revision`.
       if (!this.previous.has(key)) this.previous.set(key, journal.changeAt(at).previous)

@@ -14,13 +14,17 @@ const maxNoted = 8
 /** How many changes it searches at once. */
 const maxSearched = 1024
 
+/** A larger revision is read in parts, so that an item of the stream stays small. */
+const maxPartBytes = 1024 * 1024
+
 /** There is no change now; it continues searching with the next call; or changes are missing in the journal. */
 export type NoChanges = "None" | "Searching" | "Compacted"
 
-/** All changes of a revision in the range. */
+/** The changes of a revision in the range. With `hasMore`, the next read continues the revision. */
 export interface ChangesAt {
   readonly revision: number
   readonly changes: ReadonlyArray<Change>
+  readonly hasMore: boolean
 }
 
 export class ChangeReader {
@@ -28,7 +32,7 @@ export class ChangeReader {
   revision: number
   private readonly range: ByteRange
   private readonly journal: Journal
-  private readonly isCompacted: boolean
+  private isCompacted: boolean
   /** The part of the journal to be searched, which is before the changes in `noted`. */
   private from: number
   private to: number
@@ -37,6 +41,8 @@ export class ChangeReader {
   private notedRevision = 0
   /** The first change after those in `noted`, if there were too many. */
   private missed: number | undefined
+  /** The next change of a revision that was read in part. */
+  private rest: number | undefined
 
   /** Begins after `revision`, which the node may not have applied yet. */
   constructor(range: Bounds, journal: Journal, revision: number) {
@@ -50,7 +56,19 @@ export class ChangeReader {
 
   /** Whether all changes so far were read. */
   get isAtEnd(): boolean {
-    return !this.isCompacted && this.from >= this.to && this.noted.length === 0 && this.missed === undefined
+    return (
+      !this.isCompacted &&
+      this.from >= this.to &&
+      this.noted.length === 0 &&
+      (this.missed ?? this.rest) === undefined
+    )
+  }
+
+  /** The range has no changes after `revision`, although the journal cannot show that. */
+  skipToEnd(): void {
+    this.isCompacted = false
+    this.from = this.to
+    this.missed = undefined
   }
 
   /** Notes the last change in the journal, which is in the range. */
@@ -69,8 +87,8 @@ export class ChangeReader {
   /** Reads the changes of the next revision. */
   read(): ChangesAt | NoChanges {
     if (this.isCompacted) return "Compacted"
-    if (this.from < this.to) return this.search()
-    const next = this.noted.shift()
+    if (this.rest === undefined && this.from < this.to) return this.search()
+    const next = this.rest ?? this.noted.shift()
     if (next !== undefined) return this.journal.has(next) ? this.take(next) : "Compacted"
     if (this.missed === undefined) return "None"
     this.from = this.missed
@@ -92,12 +110,18 @@ export class ChangeReader {
   private take(number: number): ChangesAt {
     const { journal } = this
     const revision = journal.revisionAt(number)
-    const changes = [journal.changeAt(number)]
-    let next = number + 1
-    for (; next < journal.end && journal.revisionAt(next) === revision; next++)
-      if (journal.find(this.range, next, next + 1) === next) changes.push(journal.changeAt(next))
-    this.from = next
-    this.revision = revision
-    return { revision, changes }
+    const end = journal.isLastOfRevision(number) ? number + 1 : journal.after(revision)
+    const changes: Array<Change> = []
+    let next = number
+    for (let bytes = 0; next < end && bytes < maxPartBytes; next = journal.find(this.range, next + 1, end)) {
+      const change = journal.changeAt(next)
+      changes.push(change)
+      bytes += change.record.byteLength + (change.previous?.byteLength ?? 0)
+    }
+    const hasMore = next < end
+    this.rest = hasMore ? next : undefined
+    this.from = end
+    if (!hasMore) this.revision = revision
+    return { revision, changes, hasMore }
   }
 }

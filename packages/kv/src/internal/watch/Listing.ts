@@ -12,7 +12,7 @@ import * as WatchCodec from "./WatchCodec.ts"
 
 const maxItemBytes = 64 * 1024
 
-/** How often the journal may drop half of its changes before the next item is read. */
+/** How many quarters of the history may be written before the next item is read. */
 const maxUnread = 8
 
 /** The most forks of a node: each can keep all records that were replaced since. */
@@ -21,8 +21,8 @@ export const maxForks = 64
 /** The state of a node. */
 export interface ListedNode {
   readonly store: KvStore
-  /** The records of a range at a revision; `undefined` if the node does not have them. */
-  readonly recordsAt: (range: Bounds, revision: number) => ReadableRecords | undefined
+  /** The records of a range at a revision; a number if the node does not have them. */
+  readonly recordsAt: (range: Bounds, revision: number) => ReadableRecords | number
   /** The number of listings that have a fork. */
   forks: number
 }
@@ -35,7 +35,7 @@ export class Listing {
   private range: Bounds
   private fork: Records | undefined
   private endFork: (() => void) | undefined
-  /** The number of calls of `onDropped` since the last item. */
+  /** The number of calls of `onQuarter` since the last item. */
   private unread = 0
 
   constructor(node: ListedNode, range: Bounds, revision: number) {
@@ -47,7 +47,7 @@ export class Listing {
   /** The next item; `undefined` if the node does not have the records any more. Throws `Overloaded` if there are too many forks. */
   next(): Uint8Array | undefined {
     const records = this.fork ?? this.node.recordsAt(this.range, this.revision)
-    if (records === undefined) return undefined
+    if (typeof records === "number") return undefined
     this.unread = 0
     const found: Array<Uint8Array> = []
     let bytes = 0
@@ -83,8 +83,8 @@ export class Listing {
     }
   }
 
-  /** The journal has dropped half of its changes. A fork takes more and more memory, so it ends if it is not read. */
-  onDropped(): void {
+  /** Another quarter of the history was written. A fork takes more and more memory, so it ends if it is not read. */
+  onQuarter(): void {
     this.unread += 1
     if (this.unread > maxUnread) this.close()
   }

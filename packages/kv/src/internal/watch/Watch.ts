@@ -5,7 +5,7 @@
  */
 import type { Cursor } from "@effect-raft/core/StateMachine"
 import type { Journal } from "../store/Journal.ts"
-import type { Bounds } from "../store/KeyRange.ts"
+import { type Bounds, isOneKey } from "../store/KeyRange.ts"
 import { ChangeReader } from "./ChangeReader.ts"
 import { type ListedNode, Listing } from "./Listing.ts"
 import * as WatchCodec from "./WatchCodec.ts"
@@ -18,6 +18,12 @@ export interface WatchedNode extends ListedNode {
   readonly awaitBeginning: (watch: Watch) => void
   readonly remove: (watch: Watch) => void
 }
+
+/**
+ * The restore of a backup skips about this many revisions or more. A client that is so far behind may have seen writes that were lost, of
+ * which the records show nothing.
+ */
+const restoreGap = 1_000_000_000
 
 export class Watch implements Cursor<Uint8Array> {
   readonly request: WatchCodec.WatchRequest
@@ -82,11 +88,22 @@ export class Watch implements Cursor<Uint8Array> {
         this.onReady()
         return undefined
       case "Compacted":
-        return this.onCompacted()
+        if (!this.isUnchangedKey()) return this.onCompacted()
+        this.reader.skipToEnd()
+        return this.nextProgress()
       default:
         this.reportsProgress = false
-        return WatchCodec.encodeChanges(found.revision, found.changes, this.request.previous)
+        return WatchCodec.encodeChanges(found.revision, found.changes, this.request.previous, found.hasMore)
     }
+  }
+
+  /** Whether it watches one key, whose record shows that the client has missed nothing. A missing key may have been deleted meanwhile. */
+  private isUnchangedKey(): boolean {
+    const { journal, store } = this.node
+    const { revision } = this.reader
+    if (!isOneKey(this.range) || journal.isLost(revision)) return false
+    const written = store.current.revisionOf(this.range.from)
+    return written !== undefined && written <= revision && store.current.revision - revision < restoreGap
   }
 
   /** The node does not have what comes next. */
@@ -127,10 +144,12 @@ export class Watch implements Cursor<Uint8Array> {
     this.onReady()
   }
 
-  /** The journal has dropped many changes since the last call. A client that knows a revision from `recent` on can continue for a while. */
-  onDropped(recent: number): void {
-    this.listing?.onDropped()
-    if (this.reader.revision < recent) this.onReady()
+  /** Another quarter of the history was written, which began at the revision `recent`. A client that is behind that gets a progress notice. */
+  onQuarter(recent: number): void {
+    this.listing?.onQuarter()
+    if (this.reader.revision >= recent) return
+    this.reportsProgress = true
+    this.onReady()
   }
 
   /** The state was restored from a snapshot. `before` is the revision of the previous state. */

@@ -9,6 +9,7 @@
  * | 1 entries | that of the state | in the order of their keys. More items with entries follow |
  * | 2 last entries | that of the state | in the order of their keys |
  * | 3 compacted | the first one after which the node has all changes | none |
+ * | 4 part of the changes | as 0 | as 0. More items with changes of this revision follow |
  */
 import * as Schema from "effect/Schema"
 import { Range } from "../machine/RangeRequest.ts"
@@ -50,7 +51,7 @@ export type Item =
   | { readonly _tag: "Compacted"; readonly oldest: number }
 
 const headerBytes = 9
-const kinds = { changes: 0, entries: 1, lastEntries: 2, compacted: 3 }
+const kinds = { changes: 0, entries: 1, lastEntries: 2, compacted: 3, part: 4 }
 const hasPrevious = new Uint8Array([1])
 const hasNoPrevious = new Uint8Array([0])
 
@@ -70,10 +71,11 @@ const itemOf = (kind: number, revision: number, parts: ReadonlyArray<Uint8Array>
 export const encodeChanges = (
   revision: number,
   changes: ReadonlyArray<RawChange>,
-  withPrevious: boolean
+  withPrevious: boolean,
+  hasMore = false
 ): Uint8Array =>
   itemOf(
-    kinds.changes,
+    hasMore ? kinds.part : kinds.changes,
     revision,
     changes.flatMap(({ previous, record }) =>
       withPrevious && previous !== undefined ? [record, hasPrevious, previous] : [record, hasNoPrevious]
@@ -91,7 +93,21 @@ export const encodeCompacted = (oldest: number): Uint8Array => itemOf(kinds.comp
 /** Whether an item says that the node lacks the requested history. */
 export const isCompacted = (bytes: Uint8Array): boolean => bytes[0] === kinds.compacted
 
-/** Decodes an item. Values are views of its bytes. */
+/** A decoder for the items of one subscription. It joins the parts of a revision, and returns `undefined` until it has all. */
+export const decoder = (): ((bytes: Uint8Array) => Item | undefined) => {
+  let parts: Array<ReadonlyArray<Change>> = []
+  return (bytes) => {
+    if (bytes[0] === kinds.part) return void parts.push(changesIn(new Reader(bytes)))
+    const item = decode(bytes)
+    if (parts.length === 0) return item
+    const before = parts
+    parts = []
+    // Anything else means that the rest was compacted.
+    return item._tag === "Changes" ? { ...item, changes: [...before, item.changes].flat() } : item
+  }
+}
+
+/** Decodes an item that is not a part. Values are views of its bytes. */
 export const decode = (bytes: Uint8Array): Item => {
   const revision = RecordFormat.read(bytes, 1)
   switch (bytes[0]) {

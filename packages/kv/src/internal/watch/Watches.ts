@@ -27,8 +27,6 @@ export class Watches implements WatchedNode {
   private readonly index = new WatchIndex<Watch>()
   /** Watches that begin at a revision that the node has not applied yet. */
   private readonly waiting = new Set<Watch>()
-  /** When the journal has dropped this change, the watches are told. */
-  private middle = 0
 
   /** Keeps at most `historyBytes` of changes. */
   constructor(store: KvStore, historyBytes: number) {
@@ -54,13 +52,13 @@ export class Watches implements WatchedNode {
     return watch
   }
 
-  /** The records of a range at a revision, for reads before the next write; `undefined` if the node does not have them. */
-  recordsAt(range: Bounds, revision: number): ReadableRecords | undefined {
-    const { journal, store } = this
+  /** The records of a range at a revision, for reads before the next write; else the first revision at which the node has them. */
+  recordsAt(range: Bounds, revision: number): ReadableRecords | number {
+    const { journal, oldestState, store } = this
     if (revision === store.current.revision) return store.current
-    return revision >= this.oldestState && revision < store.current.revision && journal.reaches(revision)
-      ? new PastRecords(store.current, journal, range, revision)
-      : undefined
+    return revision >= oldestState && revision < store.current.revision && journal.reaches(revision)
+      ? PastRecords.at(store.current, journal, range, revision)
+      : oldestState
   }
 
   awaitBeginning(watch: Watch): void {
@@ -85,6 +83,7 @@ export class Watches implements WatchedNode {
   private follow(store: KvStore, index?: number): Journal {
     const journal = new Journal(this.historyBytes, store.current.revision, index)
     let [lastRevision, changes] = [0, 0]
+    let quarter = { writtenBytes: 0, revision: store.current.revision }
     store.onChange = (key, revision, record, previous) => {
       journal.add(revision, record, previous)
       if (this.watches.size === 0) return
@@ -93,9 +92,11 @@ export class Watches implements WatchedNode {
       if (changes <= maxLookups) this.index.forEach(key, (watch) => watch.note(revision))
       else if (changes === maxLookups + 1) for (const watch of this.watches) watch.search(revision)
       if (this.waiting.size > 0) this.wake(revision)
-      if (journal.first > this.middle) this.onDropped()
+      if (journal.writtenBytes - quarter.writtenBytes < this.historyBytes / 4) return
+      // So every client knows a revision in the newer half of the history, from which it can resume at any node.
+      for (const watch of this.watches) watch.onQuarter(quarter.revision)
+      quarter = { writtenBytes: journal.writtenBytes, revision }
     }
-    this.middle = 0
     return journal
   }
 
@@ -105,13 +106,5 @@ export class Watches implements WatchedNode {
       this.waiting.delete(watch)
       watch.onReady()
     }
-  }
-
-  /** Half of the changes that were there at the last call are gone. Clients must know a revision that will still be there at the next one. */
-  private onDropped(): void {
-    const { end, first, oldest } = this.journal
-    this.middle = Math.floor((first + end) / 2)
-    const recent = first < end ? this.journal.revisionAt(Math.floor((first + 3 * end) / 4)) : oldest
-    for (const watch of this.watches) watch.onDropped(recent)
   }
 }
