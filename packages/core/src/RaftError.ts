@@ -152,6 +152,22 @@ export class Forbidden extends Schema.TaggedError<Forbidden>()("Forbidden", {
 }
 
 /**
+ * The state machine's `authorize` does not allow the request for this caller. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class AccessDenied extends Schema.TaggedError<AccessDenied>()("AccessDenied", {
+  /** The client has not said who it is; its password or token is wrong or has expired; or the user lacks a permission. */
+  kind: Schema.Literals(["Unauthenticated", "InvalidCredentials", "PermissionDenied"]),
+  detail: Schema.String
+}) {
+  override get message() {
+    return `Access denied: ${this.detail}`
+  }
+}
+
+/**
  * The leader rejected the membership change. The call had no effect.
  *
  * @category errors
@@ -472,7 +488,8 @@ export const RaftErrorReason = Schema.Union([
   StateDiverged,
   DuplicateNode,
   InvariantBroken,
-  Lagging
+  Lagging,
+  AccessDenied
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 

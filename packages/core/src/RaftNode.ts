@@ -10,6 +10,7 @@ import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
 import type { BackupHeader } from "./Backup.ts"
+import type { Caller } from "./Caller.ts"
 import type { InvalidOptions, RaftConfig } from "./RaftConfig.ts"
 import type { IncompatibleSchema, MachineFailure, BinaryTooOld, RaftError } from "./RaftError.ts"
 import type { LogSummary } from "./internal/LogSummary.ts"
@@ -154,6 +155,12 @@ export interface RaftNode<State, Command> {
    * a mutable one.
    */
   readonly read: <A>(f: (state: State) => A, options?: QueryOptions) => Effect.Effect<A, RaftError>
+
+  /**
+   * Fails with `AccessDenied` unless the state machine's `authorize` lets this caller do everything. Linearizable by
+   * default. Succeeds at once if the machine has no `authorize`.
+   */
+  readonly authorize: (caller: Caller, options?: QueryOptions) => Effect.Effect<void, RaftError>
 
   /**
    * Appends a command to the leader's log and returns its position at once: `Start` in the MIT 6.824 labs. It may not be

@@ -13,8 +13,9 @@ import type * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import type * as Stream from "effect/Stream"
+import type { Caller } from "./Caller.ts"
 import type { ClientOptions, InvalidOptions } from "./RaftConfig.ts"
-import type { RaftError } from "./RaftError.ts"
+import type { AccessDenied, RaftError } from "./RaftError.ts"
 import type * as RaftNode from "./RaftNode.ts"
 import * as MachineLayers from "./internal/MachineLayers.ts"
 import type { Channel } from "./internal/machine/Channel.ts"
@@ -193,6 +194,12 @@ export const Service =
        * and Schemas until every member supports this version; see the guide "Rolling upgrade".
        */
       readonly previous?: Previous
+      /**
+       * Why a client may not do everything; `undefined` if it may. It guards backups, membership, leadership, the dashboard,
+       * sessions, and all methods; a method with its own `authorize` can admit other callers too. Both must be deterministic,
+       * and must not throw or change the state. See the module `Caller`. Default: every client may do everything.
+       */
+      readonly authorize?: NoInfer<(state: D.StateOf<S>, caller: Caller) => AccessDenied | undefined>
       /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */
       readonly commands: D.Payloads<CP> &
         D.Successes<CA> &

@@ -3,6 +3,7 @@
  */
 export * as Backup from "./Backup.ts"
 export * as BinaryCodec from "./BinaryCodec.ts"
+export * as Caller from "./Caller.ts"
 export * as CertificateRole from "./CertificateRole.ts"
 export * as Identity from "./Identity.ts"
 export * as Leadership from "./Leadership.ts"

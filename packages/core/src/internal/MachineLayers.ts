@@ -12,12 +12,14 @@ import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import * as Backup from "../Backup.ts"
 import * as BinaryCodec from "../BinaryCodec.ts"
+import type { Caller } from "../Caller.ts"
 import type { ClientOptions } from "../RaftConfig.ts"
 import { fromReason, type RaftError } from "../RaftError.ts"
 import type * as RaftNode from "../RaftNode.ts"
 import * as Raft from "./Raft.ts"
 import * as RaftClient from "./RaftClient.ts"
 import * as Session from "./Session.ts"
+import * as Authorization from "./machine/Authorization.ts"
 import * as Changes from "./machine/Changes.ts"
 import * as Channel from "./machine/Channel.ts"
 import type { AnySchemas, Tagged } from "./machine/Codecs.ts"
@@ -28,6 +30,7 @@ import type { Reply } from "./machine/Implementation.ts"
 import * as Memory from "./machine/Memory.ts"
 import * as Methods from "./machine/Methods.ts"
 import { toNumbers } from "./machine/Settings.ts"
+import * as CallerHeader from "./model/CallerHeader.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
 import { CommandFailed, type RemoteMachine } from "./model/Machine.ts"
 import { ResolvedConfig } from "./model/ResolvedConfig.ts"
@@ -89,7 +92,12 @@ export const make = (name: string, definition: Implementation.AnyDefinition) => 
   const internals: Internals<unknown> = {
     machine: implementation.machine,
     methodsAt: (raft, options = {}) => Effect.map(accessAt(implementation, raft, options), methodsOf),
-    nodeOf: (raft) => nodeOf(implementation, raft, raft.propose),
+    nodeOf: (raft) =>
+      nodeOf(
+        implementation,
+        raft,
+        authorized(implementation, () => raft, raft.propose)
+      ),
     implementation,
     resultOf: implementation.resultOf,
     commands: definition.commands,
@@ -143,19 +151,53 @@ const copied: BinaryCodec.BinaryCodec<Uint8Array> = {
   decode: (reply) => reply.slice()
 }
 
+/** Proposes a command on behalf of the current caller. A refusal is confirmed, because this node may be behind. */
+const authorized = (
+  implementation: Implementation.Implementation,
+  raft: () => UntypedRaft,
+  propose: Methods.Access["propose"]
+): Methods.Access["propose"] => {
+  const { guard } = implementation.machine
+  if (guard === undefined) return propose
+  return (command, options) =>
+    Authorization.withCaller(implementation, (caller) => {
+      if (caller === undefined) return propose(command, options)
+      const check = (history: History<unknown>) => guard(history, caller, () => command)
+      const send = () => propose({ ...command, "~caller": caller }, options)
+      return Effect.flatMap(raft().readStale(check), ({ value }) =>
+        value === undefined
+          ? send()
+          : Effect.flatMap(raft().read(check), (refusal) =>
+              refusal === undefined ? send() : Effect.fail(fromReason(refusal))
+            )
+      )
+    })
+}
+
+const subscribeAt =
+  (implementation: Implementation.Implementation, raft: () => UntypedRaft): Channel.Channel["subscribe"] =>
+  ({ request }) =>
+    Authorization.streamWithCaller(implementation, (caller) =>
+      raft().subscribe(caller === undefined ? request() : CallerHeader.insert(caller, request()))
+    )
+
 const accessAt = (
   implementation: Implementation.Implementation,
   raft: () => UntypedRaft,
   options: ExactlyOnce
 ) => {
   const call = <A, E>(f: (raft: UntypedRaft) => Effect.Effect<A, E>) => Effect.suspend(() => f(raft()))
-  const follow = <A>(f: (node: UntypedRaft) => Stream.Stream<A, RaftError>) =>
-    Stream.suspend(() => {
+  const follow = <A>(f: (node: UntypedRaft, caller: Caller | undefined) => Stream.Stream<A, RaftError>) =>
+    Authorization.streamWithCaller(implementation, (caller) => {
       const node = raft()
-      return Stream.interruptWhen(f(node), node.outdated)
+      return Stream.interruptWhen(f(node, caller), node.outdated)
     })
-  const queriesAt = ({ config, read }: UntypedRaft) =>
-    Methods.localQueries(implementation, read, config.maxCommandBytes)
+  const queriesAt = ({ config, read }: UntypedRaft, caller: Caller | undefined, query: Tagged) =>
+    Methods.localQueries(
+      implementation,
+      Authorization.checkedRead(implementation, read, caller, query),
+      config.maxCommandBytes
+    )
   const sessions: UntypedRaft["sessions"] = {
     open: call(({ sessions }) => sessions.open),
     propose: (request) => call(({ sessions }) => sessions.propose(request)),
@@ -173,12 +215,19 @@ const accessAt = (
       }
     )
   return Effect.map(proposerOf(sessions, proposeWithoutSession, options), (propose): Methods.Access => ({
-    propose,
-    query: (query, options) => Effect.suspend(() => queriesAt(raft()).query(query, options)),
+    propose: authorized(implementation, raft, propose),
+    query: (query, options) =>
+      Authorization.withCaller(implementation, (caller) =>
+        queriesAt(raft(), caller, query).query(query, options)
+      ),
     changes: (after) =>
-      follow((node) => Changes.fromNode(implementation, after, (look) => node.read(look, stale))),
-    answers: (query) => follow((node) => queriesAt(node).answers(query)),
-    subscribe: ({ request }) => Stream.suspend(() => raft().subscribe(request())),
+      follow((node, caller) =>
+        Changes.fromNode(implementation, after, (look) =>
+          Authorization.checkedRead(implementation, node.read, caller)(look, stale)
+        )
+      ),
+    answers: (query) => follow((node, caller) => queriesAt(node, caller, query).answers(query)),
+    subscribe: subscribeAt(implementation, raft),
     attributes: () => {
       const { groupId, nodeId } = raft()
       return { "raft.group": groupId, "raft.node": nodeId }
@@ -197,53 +246,63 @@ const inSteps = (pieces: Iterable<Uint8Array>): Stream.Stream<Uint8Array> =>
   )
 
 const nodeOf = (
-  { machine, stateOf }: Implementation.Implementation,
+  implementation: Implementation.Implementation,
   raft: UntypedRaft,
   propose: Methods.Access["propose"]
-): RaftNode.RaftNode<unknown, Tagged> => ({
-  nodeId: raft.nodeId,
-  groupId: raft.groupId,
-  machineName: machine.name,
-  config: {
-    electionTimeout: Duration.millis(raft.config.electionTimeoutMillis),
-    requestTimeout: Duration.millis(raft.config.requestTimeoutMillis),
-    maxCommandBytes: raft.config.maxCommandBytes
-  },
-  status: raft.status,
-  statusChanges: raft.changes,
-  log: raft.log,
-  attributesOf: raft.attributesOf,
-  clientAddressOf: (nodeId) => raft.attributesOf(nodeId)[clientAttribute],
-  read: (f, options?: QueryOptions) => raft.read((history) => f(stateOf(history.current)), options),
-  submit: raft.submit,
-  committed: ({ from }) => raft.committed({ from: from as LogIndex }),
-  changeMembership: raft.changeMembership,
-  transferLeadership: raft.transferLeadership,
-  backup: Effect.gen(function* () {
-    const { clusterName, groupId, nodeId } = yield* raft.status
-    const { meta, pieces } = yield* raft.snapshot
-    const takenAtMillis = yield* Clock.currentTimeMillis
-    const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis, snapshot: meta }
-    const bytes = Backup.encode(header, inSteps(pieces))
-    return { header, bytes: Stream.provide(bytes, Digest.layerWebCrypto) }
-  }),
-  outdated: raft.outdated,
-  failure: raft.failure,
-  channel: {
-    propose: (bytes, options) =>
-      Channel.tryCommand(() => machine.command.decode(bytes)).pipe(
-        Effect.flatMap((command) => propose(command, options)),
-        Effect.map(machine.reply.encode)
-      ),
-    query: (bytes, options) =>
-      Effect.flatMap(
-        raft.read(
-          (history) => Result.try({ try: () => machine.ask!(history, bytes), catch: Channel.invalidQuery }),
-          options
+): RaftNode.RaftNode<unknown, Tagged> => {
+  const { machine, stateOf } = implementation
+  return {
+    nodeId: raft.nodeId,
+    groupId: raft.groupId,
+    machineName: machine.name,
+    config: {
+      electionTimeout: Duration.millis(raft.config.electionTimeoutMillis),
+      requestTimeout: Duration.millis(raft.config.requestTimeoutMillis),
+      maxCommandBytes: raft.config.maxCommandBytes
+    },
+    status: raft.status,
+    statusChanges: raft.changes,
+    log: raft.log,
+    attributesOf: raft.attributesOf,
+    clientAddressOf: (nodeId) => raft.attributesOf(nodeId)[clientAttribute],
+    read: (f, options?: QueryOptions) => raft.read((history) => f(stateOf(history.current)), options),
+    authorize: (caller, options) =>
+      implementation.definition.authorize === undefined || !CallerHeader.isChecked(caller)
+        ? Effect.void
+        : Authorization.checkedRead(implementation, raft.read, caller)(() => undefined, options),
+    submit: raft.submit,
+    committed: ({ from }) => raft.committed({ from: from as LogIndex }),
+    changeMembership: raft.changeMembership,
+    transferLeadership: raft.transferLeadership,
+    backup: Effect.gen(function* () {
+      const { clusterName, groupId, nodeId } = yield* raft.status
+      const { meta, pieces } = yield* raft.snapshot
+      const takenAtMillis = yield* Clock.currentTimeMillis
+      const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis, snapshot: meta }
+      const bytes = Backup.encode(header, inSteps(pieces))
+      return { header, bytes: Stream.provide(bytes, Digest.layerWebCrypto) }
+    }),
+    outdated: raft.outdated,
+    failure: raft.failure,
+    channel: {
+      propose: (bytes, options) =>
+        Channel.tryCommand(() => machine.command.decode(bytes)).pipe(
+          Effect.flatMap((command) => propose(command, options)),
+          Effect.map(machine.reply.encode)
         ),
-        (answer) => Effect.fromResult(answer)
-      ),
-    subscribe: ({ request }) => Stream.suspend(() => raft.subscribe(request()))
-  },
-  clientService: raft.clientService
-})
+      query: (bytes, options) =>
+        Effect.flatMap(
+          Authorization.withCaller(implementation, (caller) =>
+            raft.read(
+              (history) =>
+                Result.try({ try: () => machine.ask!(history, bytes, caller), catch: Channel.invalidQuery }),
+              options
+            )
+          ),
+          (answer) => Effect.fromResult(answer)
+        ),
+      subscribe: subscribeAt(implementation, () => raft)
+    },
+    clientService: raft.clientService
+  }
+}

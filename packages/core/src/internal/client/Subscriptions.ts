@@ -164,4 +164,8 @@ const stateAfter = ({ _tag }: RaftErrorReason) =>
 
 /** Whether the request itself failed. Otherwise another node may serve it. */
 const isRefusal = ({ _tag }: RaftErrorReason): boolean =>
-  _tag === "InvalidQuery" || _tag === "AnswerTooLarge" || _tag === "Overloaded" || _tag === "Unreachable"
+  _tag === "AccessDenied" ||
+  _tag === "InvalidQuery" ||
+  _tag === "AnswerTooLarge" ||
+  _tag === "Overloaded" ||
+  _tag === "Unreachable"

@@ -3,7 +3,14 @@
  */
 import * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
-import { fromReason, InvalidCommand, InvalidQuery, messageOf, type RaftError } from "../../RaftError.ts"
+import {
+  AccessDenied,
+  fromReason,
+  InvalidCommand,
+  InvalidQuery,
+  messageOf,
+  type RaftError
+} from "../../RaftError.ts"
 import * as Answers from "./Answers.ts"
 import * as Changes from "./Changes.ts"
 import type { CommandOptions, QueryOptions } from "./Definition.ts"
@@ -43,7 +50,7 @@ export const tryQuery = <A>(code: () => A): Effect.Effect<A, RaftError> =>
   Effect.try({ try: code, catch: invalidQuery })
 
 export const invalidQuery = (cause: unknown): RaftError =>
-  fromReason(new InvalidQuery({ detail: messageOf(cause) }))
+  fromReason(cause instanceof AccessDenied ? cause : new InvalidQuery({ detail: messageOf(cause) }))
 
 /** How the methods reach a state machine at the other end of a channel. */
 export const toAccess = (

@@ -6,13 +6,18 @@
  */
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../BinaryCodec.ts"
+import type { Caller } from "../../Caller.ts"
+import { AccessDenied, fromReason, RaftError } from "../../RaftError.ts"
 import { ByteSlab } from "../model/ByteSlab.ts"
+import * as CallerHeader from "../model/CallerHeader.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import type { AnyStruct, MethodCodecs, PlainSchema } from "./Definition.ts"
 
 /** A command or query as a value. */
 export interface Tagged {
   readonly _tag: string
+  /** The client on whose behalf a node has proposed a command. */
+  readonly "~caller"?: Caller
 }
 
 /** What the definition of a method says about its values. */
@@ -42,11 +47,15 @@ export interface Exit {
   readonly value: unknown
 }
 
-/** A byte that says whether the success or the error follows, and then that. */
+const denial = BinaryCodec.fromSchema(AccessDenied)
+
+/** A byte that says whether the success (0), the error (1) or an `AccessDenied` (2) follows, and then that. */
 export const ofExit = (schemas: AnySchemas): BinaryCodec.BinaryCodec<Exit> => {
   const [success, error] = [ofSuccess(schemas), ofSchema(schemas.error)]
   return {
     encode: ({ isError, value }) => {
+      if (isError && value instanceof RaftError && value.reason._tag === "AccessDenied")
+        return Uint8Array.of(2, ...denial.encode(value.reason))
       const body = (isError ? error : success).encode(value)
       const bytes = new Uint8Array(1 + body.byteLength)
       bytes[0] = isError ? 1 : 0
@@ -54,6 +63,7 @@ export const ofExit = (schemas: AnySchemas): BinaryCodec.BinaryCodec<Exit> => {
       return bytes
     },
     decode: (bytes) => {
+      if (bytes[0] === 2) return { isError: true, value: fromReason(denial.decode(bytes.subarray(1))) }
       const isError = bytes[0] === 1
       return { isError, value: (isError ? error : success).decode(bytes.subarray(1)) }
     }
@@ -127,31 +137,41 @@ export const ofMethods = (
   const byTag = new Map(all.map((method) => [method.tag, method]))
   const byId = new Map(all.map((method) => [method.id, method]))
   for (const { id, tag } of all) {
-    const other = id === marker ? "~Newer" : byId.get(id)!.tag
+    const other = id === marker || id === CallerHeader.marker ? "~Newer" : byId.get(id)!.tag
     if (other !== tag) throw new Error(`${machine}: "${tag}" and "${other}" have the same hash; rename one`)
   }
   const unknown = (what: string) =>
     new Error(`${machine} has no such ${kind} (${what}); expected one of: ${[...byTag.keys()].join(", ")}`)
+  const decode = (bytes: Uint8Array, caller?: Caller): Tagged => {
+    const headerBytes = wordAt(bytes, 0) === marker ? 12 : 4
+    if (bytes.byteLength < headerBytes) throw unknown(`${bytes.byteLength} bytes are too few for a name`)
+    const since = headerBytes === 4 ? 0 : wordAt(bytes, 4)
+    if (since > version) return { _tag: "~Newer", since } as Newer
+    const id = wordAt(bytes, headerBytes - 4)
+    const method = byId.get(since * 2 ** 32 + id)
+    if (method === undefined) throw unknown(`hash ${id.toString(16)}`)
+    const payload = method.codec.decode(bytes.subarray(headerBytes))
+    return caller === undefined
+      ? { _tag: method.tag, ...payload }
+      : { _tag: method.tag, "~caller": caller, ...payload }
+  }
   return {
     encode: (value) => {
       const method = byTag.get(value._tag)
       if (method === undefined) throw unknown(`"${value._tag}"`)
       const { codec, header } = method
       const payload = codec.encode(value)
-      const bytes = slab.take(header.byteLength + payload.byteLength)
-      bytes.set(header)
-      bytes.set(payload, header.byteLength)
+      const caller = value["~caller"] && CallerHeader.encode(value["~caller"])
+      const start = caller?.byteLength ?? 0
+      const bytes = slab.take(start + header.byteLength + payload.byteLength)
+      if (caller !== undefined) bytes.set(caller)
+      bytes.set(header, start)
+      bytes.set(payload, start + header.byteLength)
       return bytes
     },
     decode: (bytes) => {
-      const headerBytes = wordAt(bytes, 0) === marker ? 12 : 4
-      if (bytes.byteLength < headerBytes) throw unknown(`${bytes.byteLength} bytes are too few for a name`)
-      const since = headerBytes === 4 ? 0 : wordAt(bytes, 4)
-      if (since > version) return { _tag: "~Newer", since }
-      const id = wordAt(bytes, headerBytes - 4)
-      const method = byId.get(since * 2 ** 32 + id)
-      if (method === undefined) throw unknown(`hash ${id.toString(16)}`)
-      return { _tag: method.tag, ...method.codec.decode(bytes.subarray(headerBytes)) }
+      const parts = kind === "command" ? CallerHeader.split(bytes) : undefined
+      return parts === undefined ? decode(bytes) : decode(parts.rest, parts.caller)
     }
   }
 }

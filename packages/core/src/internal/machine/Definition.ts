@@ -5,7 +5,9 @@
 import type * as Effect from "effect/Effect"
 import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
-import type { RaftError } from "../../RaftError.ts"
+import type { Caller } from "../../Caller.ts"
+import type { CertificateRole } from "../../CertificateRole.ts"
+import type { AccessDenied, RaftError } from "../../RaftError.ts"
 import type { ApplyMeta, Restoration, SnapshotOrigin } from "../model/Machine.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 
@@ -154,18 +156,23 @@ export type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & Pla
 export type Appliers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
+    readonly authorize?: RuleAt<State, P, K>
+    /** The role that a client's certificate needs for this command. Default: `writer`. */
+    readonly role?: CertificateRole
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: ApplyMeta) => Out[K]
   }
 }
 export type Readers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
+    readonly authorize?: RuleAt<State, P, K>
     readonly read: (state: State, payload: Payload<At<P, K>>) => Out[K]
   }
 }
 export type Openers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
+    readonly authorize?: RuleAt<State, P, K>
     /**
      * Throws if the payload is invalid. Call `onReady`, also from a handler, when `next` may have an item again. A client
      * that resumes may be ahead of this node: then the cursor has no item until the node has caught up.
@@ -173,6 +180,11 @@ export type Openers<State, P, A, Out> = {
     readonly open: (state: State, payload: Payload<At<P, K>>, onReady: () => void) => Out[K]
   }
 }
+
+/** Decides about a caller whom the machine's own `authorize` refuses. */
+type RuleAt<State, P, K> = NoInfer<
+  (state: State, payload: Payload<At<P, K>>, caller: Caller) => AccessDenied | undefined
+>
 
 type CodecsAt<P, A, K> = NoInfer<MethodCodecs<Payload<At<P, K>>, Success<At<A, K>>>>
 

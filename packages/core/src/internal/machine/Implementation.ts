@@ -11,7 +11,9 @@
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
-import { VersionNotActive } from "../../RaftError.ts"
+import type { Caller } from "../../Caller.ts"
+import type { CertificateRole } from "../../CertificateRole.ts"
+import { type AccessDenied, fromReason, VersionNotActive } from "../../RaftError.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import * as SchemaSignature from "./SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
@@ -23,6 +25,7 @@ import {
   verified
 } from "../model/Machine.ts"
 import type * as Signature from "../model/Signature.ts"
+import * as Authorization from "./Authorization.ts"
 import * as Codecs from "./Codecs.ts"
 import type { AnySchemas, Tagged } from "./Codecs.ts"
 import type { Cursor, PlainSchema, Structure } from "./Definition.ts"
@@ -50,12 +53,18 @@ export interface AnyDefinition {
   readonly initial?: unknown
   readonly previous?: { readonly internals: { readonly implementation: Implementation } }
   readonly migrate?: (previous: unknown) => unknown
+  readonly authorize?: (state: unknown, caller: Caller) => AccessDenied | undefined
   readonly commands: Readonly<Record<string, AnyCommand>>
   readonly queries?: Readonly<Record<string, AnyQuery>>
   readonly streams?: Readonly<Record<string, AnyStream>>
 }
 
-interface AnyCommand extends AnySchemas {
+interface AnyRule {
+  readonly authorize?: (state: unknown, payload: object, caller: Caller) => AccessDenied | undefined
+}
+
+interface AnyCommand extends AnySchemas, AnyRule {
+  readonly role?: CertificateRole
   readonly apply: (
     state: unknown,
     payload: object,
@@ -63,11 +72,11 @@ interface AnyCommand extends AnySchemas {
   ) => { readonly state?: unknown; readonly success?: unknown; readonly error?: unknown }
 }
 
-interface AnyQuery extends AnySchemas {
+interface AnyQuery extends AnySchemas, AnyRule {
   readonly read: (state: unknown, payload: object) => unknown
 }
 
-interface AnyStream extends Omit<AnySchemas, "error"> {
+interface AnyStream extends Omit<AnySchemas, "error">, AnyRule {
   readonly open: (state: unknown, payload: object, onReady: () => void) => Cursor<unknown>
 }
 
@@ -97,6 +106,8 @@ export interface Implementation {
   readonly answer: (at: StateAt<unknown>, query: Tagged) => Uint8Array
   /** Decodes the answer to a query, or an item of a stream. */
   readonly decodeAnswer: (tag: string, bytes: Uint8Array) => Codecs.Exit
+  /** Decodes the payload of a request for a stream of the definition. */
+  readonly decodeStream: (payload: Uint8Array) => Tagged
   /** The request that subscribes to a stream of the definition. */
   readonly streamRequest: (stream: Tagged) => Uint8Array
   readonly openStream: (at: StateAt<unknown>, payload: Uint8Array, onReady: () => void) => Subscription
@@ -177,7 +188,12 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   const apply: Implementation["apply"] = (state, command, meta) => {
     if (meta.machineVersion < version) return at(meta.machineVersion).apply(state, command, meta)
     const tag = command._tag
-    const { _tag: handler, ...payload } = current("command", command)
+    const method = current("command", command)
+    const { _tag: handler, "~caller": _, ...payload } = method
+    const caller = command["~caller"]
+    const denial = caller && Authorization.denialOf(implementation, { state, version }, caller, () => method)
+    if (denial !== undefined)
+      return { state, result: { tag, version, isError: true, value: fromReason(denial) } }
     lastHandler.name = handler
     const outcome = withoutStackTraces(() => commands[handler]!.apply(state, payload, meta))
     return outcome.error === undefined
@@ -230,6 +246,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
     apply,
     answer,
     openStream,
+    decodeStream: codecs.stream.decode,
     streamRequest: (asked) =>
       RemoteStreams.request.encode({ _tag: "Stream", payload: codecs.stream.encode(asked) }),
     resultOf: (tag, reply) =>
@@ -267,8 +284,11 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
       reply: { encode: encodeReply, decode: (bytes) => bytes.slice() },
       queries: { query: codecs.query, answer: BinaryCodec.bytes },
       lastHandler,
-      ask: (history, bytes) => {
+      guard: Authorization.guardOf(definition, () => implementation),
+      ask: (history, bytes, caller) => {
         const asked = codecs.query.decode(bytes)
+        const denial = caller && Authorization.denialOf(implementation, history.current, caller, () => asked)
+        if (denial !== undefined) throw denial
         return asked._tag === stateQuery
           ? RemoteState.firstItem(history, implementation.stateCodec)
           : answer(history.current, asked)
@@ -289,7 +309,7 @@ const signatureOf = ({ commands, state }: AnyDefinition): Signature.Signature =>
 const formatIssue = (issue: SchemaIssue.Issue): string =>
   SchemaIssue.makeFormatterDefault()(issue).replaceAll(/\s*\n\s*/g, " ")
 
-const methodKeys = ["payload", "success", "error", "codecs", "apply", "read", "open"]
+const methodKeys = ["payload", "success", "error", "codecs", "authorize", "role", "apply", "read", "open"]
 
 /** Node runs TypeScript without checking its types, so these mistakes can reach a running program. */
 const checkMethod = (where: string, schemas: AnySchemas): void => {

@@ -5,8 +5,10 @@
 import * as Bytes from "effect/Bytes"
 import { memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
+import * as CallerHeader from "../model/CallerHeader.ts"
 import type { Instance, Restoration, Subscription } from "../model/Machine.ts"
 import * as StateDigest from "../model/StateDigest.ts"
+import * as Authorization from "./Authorization.ts"
 import type { Tagged } from "./Codecs.ts"
 import type { PlainSchema, Structure, StructureRestoration } from "./Definition.ts"
 import { History, type StateAt } from "./History.ts"
@@ -74,10 +76,8 @@ export const make = (implementation: Implementation): Running => {
   }
 }
 
-const subscriptionsOf = (
-  { answer, machine, openStream, stateCodec }: Implementation,
-  history: History<unknown>
-) => {
+const subscriptionsOf = (implementation: Implementation, history: History<unknown>) => {
+  const { answer, decodeStream, machine, openStream, stateCodec } = implementation
   let latest: { query: Uint8Array; of: StateAt<unknown>; answer: Uint8Array } | undefined
   /** Most streams have the same query, so its answer is computed once. */
   const answerNow = (bytes: Uint8Array, asked: Tagged): Uint8Array => {
@@ -86,8 +86,8 @@ const subscriptionsOf = (
       latest = { query: bytes, of: current, answer: answer(current, asked) }
     return latest.answer
   }
-  return (bytes: Uint8Array, onReady: () => void): Subscription => {
-    const request = RemoteStreams.request.decode(bytes)
+  type Request = ReturnType<typeof RemoteStreams.request.decode>
+  const open = (request: Request, onReady: () => void): Subscription => {
     switch (request._tag) {
       case "Stream":
         return openStream(history.current, request.payload, onReady)
@@ -100,6 +100,30 @@ const subscriptionsOf = (
         return RemoteState.openChanges(history, stateCodec, request, onReady)
       case "State":
         return RemoteState.openState(history, stateCodec, request.index, onReady)
+    }
+  }
+  const methodOf = (request: Request): Tagged | undefined => {
+    if (request._tag === "Stream") return decodeStream(request.payload)
+    return request._tag === "Answers" ? machine.queries!.query.decode(request.query) : undefined
+  }
+  return (bytes: Uint8Array, onReady: () => void): Subscription => {
+    const parts = CallerHeader.split(bytes)
+    const request = RemoteStreams.request.decode(parts?.rest ?? bytes)
+    if (parts === undefined) return open(request, onReady)
+    const { caller } = parts
+    const method = methodOf(request)
+    const check = () => {
+      const denial = Authorization.denialOf(implementation, history.current, caller, () => method)
+      if (denial !== undefined) throw denial
+    }
+    check()
+    const subscription = open(request, onReady)
+    return {
+      next: () => {
+        check()
+        return subscription.next()
+      },
+      close: () => subscription.close()
     }
   }
 }

@@ -5,6 +5,8 @@
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
+import type { Caller } from "../../Caller.ts"
+import type { RaftErrorReason } from "../../RaftError.ts"
 import { LogIndex } from "./LogIndex.ts"
 import type { Signature } from "./Signature.ts"
 import type * as StateDigest from "./StateDigest.ts"
@@ -228,8 +230,23 @@ export interface Machine<Command, Reply, View> {
   /** The machine writes the name of each handler here before it calls it, for the warning about a slow one. */
   readonly lastHandler?: { name: string | undefined }
   /** Answers an encoded query; throws if it is invalid. Absent if the state machine supports no queries. */
-  readonly ask?: ((view: View, query: Uint8Array) => Uint8Array) | undefined
+  readonly ask?: ((view: View, query: Uint8Array, caller?: Caller) => Uint8Array) | undefined
+  /**
+   * Absent if every client may do everything. Otherwise the commands and the requests for streams of a client begin with
+   * a `CallerHeader`, and `ask` and subscriptions throw `AccessDenied`.
+   */
+  readonly guard?: Guard<Command, View> | undefined
 }
+
+/**
+ * Why a caller may not propose a command, or without one, use the whole node. It keeps refused commands out of the log;
+ * `apply` checks again. `command` is called only if it is needed.
+ */
+export type Guard<Command, View> = (
+  view: View,
+  caller: Caller,
+  command?: () => Command
+) => RaftErrorReason | undefined
 
 /**
  * The command was committed, but the state machine threw on it, and its state is unchanged. With `isApplied` the

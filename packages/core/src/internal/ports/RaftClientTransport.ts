@@ -9,6 +9,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import { AnswerTooLarge, type Overloaded, type RaftErrorReason } from "../../RaftError.ts"
 import type { ClusterId } from "../model/ClusterIdentity.ts"
@@ -146,6 +147,8 @@ export interface AcceptOptions {
    * are allowed.
    */
   readonly role?: CertificateRole
+  /** Who the client has proved to be, for a state machine with `authorize`. Default: anonymous. */
+  readonly caller?: Caller
   /** Called for every answer, possibly before `take` has returned. Must be fast and must not throw. */
   readonly answer: (answer: ClientAnswer) => void
 }

@@ -26,8 +26,10 @@ import {
   type AcceptOptions
 } from "../ports/RaftClientTransport.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import { anonymous, type Caller } from "../../Caller.ts"
 import * as CertificateRole from "../../CertificateRole.ts"
 import {
+  AccessDenied,
   Forbidden,
   InvalidCommand,
   InvalidQuery,
@@ -37,6 +39,7 @@ import {
 } from "../../RaftError.ts"
 import type { Proposal } from "../calls/Proposals.ts"
 import * as NodeState from "../consensus/NodeState.ts"
+import * as CallerHeader from "../model/CallerHeader.ts"
 import { until } from "../model/Condition.ts"
 import type { Machine } from "../model/Machine.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
@@ -47,6 +50,7 @@ import type { RunningNode } from "../node/RunningNode.ts"
 import * as SessionOperations from "../sessions/SessionOperations.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import * as AwaitLeader from "./AwaitLeader.ts"
+import * as ClientGuard from "./ClientGuard.ts"
 import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
 
 /** The attribute by which a node tells its peers the address at which its clients connect. */
@@ -127,6 +131,8 @@ export const make = <Command, Reply, View>(
 class ServedConnection<Command, Reply, View> implements AcceptedConnection {
   private readonly options: Options<Command, Reply, View>
   private readonly client: AcceptOptions
+  /** `undefined` if there is nothing to check. */
+  private readonly caller: Caller | undefined
   private readonly shared: Shared
   /** The fibers of the pending requests end with it. */
   private readonly scope = Scope.makeUnsafe()
@@ -142,6 +148,8 @@ class ServedConnection<Command, Reply, View> implements AcceptedConnection {
   constructor(options: Options<Command, Reply, View>, client: AcceptOptions, shared: Shared) {
     this.options = options
     this.client = client
+    const caller = options.machine.guard && (client.caller ?? anonymous)
+    this.caller = CallerHeader.isChecked(caller) ? caller : undefined
     this.shared = shared
     this.streams = options.streams.accept(client)
   }
@@ -150,7 +158,8 @@ class ServedConnection<Command, Reply, View> implements AcceptedConnection {
     const { maxClientRequests } = this.options.config
     const { role } = this.client
     const queries: Record<QueryConsistency, Array<QueryRequest>> = { stale: [], linearizable: [] }
-    for (const request of requests) {
+    for (const sent of requests) {
+      const request = this.caller === undefined ? sent : ClientGuard.withCaller(sent, this.caller)
       if (isStreamRequest(request)) {
         this.streams.take(request)
         continue
@@ -189,8 +198,11 @@ class ServedConnection<Command, Reply, View> implements AcceptedConnection {
     const proposal = proposalOf(request, { config, machine, machineVersion: node.machineVersion })
     if ("_tag" in proposal) return this.failed(request.id, proposal)
     const proposed = node.propose(proposal, Spans.fromTraceParent(request.traceParent))
+    const { caller } = this
+    const admitted =
+      caller === undefined ? proposed : ClientGuard.admit(this.options, caller, request, proposed)
     return this.fork(
-      Effect.match(this.shared.whenLed(proposed, proposal.payload.byteLength), {
+      Effect.match(this.shared.whenLed(admitted, proposal.payload.byteLength), {
         onSuccess: (applied) => {
           const bytes = encodeApplied(machine, proposal.kind, applied)
           if (bytes instanceof Uint8Array) this.done(request.id, bytes, true)
@@ -236,7 +248,7 @@ class ServedConnection<Command, Reply, View> implements AcceptedConnection {
         this.hasRoom.closeUnsafe()
         return false
       }
-      const answer = room === "Now" ? evaluate(this.options.machine, view, request.query) : room
+      const answer = room === "Now" ? evaluate(this.options.machine, view, request.query, this.caller) : room
       if (answer instanceof Uint8Array) this.done(request.id, answer)
       else this.failed(request.id, answer)
       return true
@@ -293,14 +305,15 @@ const utf8 = new TextEncoder()
 const evaluate = <Command, Reply, View>(
   machine: Machine<Command, Reply, View>,
   view: View,
-  query: Uint8Array
-): Uint8Array | InvalidQuery => {
+  query: Uint8Array,
+  caller: Caller | undefined
+): Uint8Array | InvalidQuery | AccessDenied => {
   if (machine.ask === undefined)
     return new InvalidQuery({ detail: `${machine.name} does not support queries` })
   try {
-    return machine.ask(view, query)
+    return machine.ask(view, query, caller)
   } catch (cause) {
-    return new InvalidQuery({ detail: messageOf(cause) })
+    return cause instanceof AccessDenied ? cause : new InvalidQuery({ detail: messageOf(cause) })
   }
 }
 

@@ -19,7 +19,14 @@ import {
   type SubscribeRequest
 } from "../ports/RaftClientTransport.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
-import { InvalidQuery, messageOf, Overloaded, type RaftErrorReason, ShuttingDown } from "../../RaftError.ts"
+import {
+  AccessDenied,
+  InvalidQuery,
+  messageOf,
+  Overloaded,
+  type RaftErrorReason,
+  ShuttingDown
+} from "../../RaftError.ts"
 import type { Subscription } from "../model/Machine.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
@@ -169,7 +176,7 @@ export class ConnectionStreams {
       stream.subscription = subscribe(request, stream.onReady)
       return undefined
     } catch (cause) {
-      return new InvalidQuery({ detail: messageOf(cause) })
+      return reasonOf(cause)
     }
   }
 
@@ -234,7 +241,7 @@ export class ConnectionStreams {
     try {
       item = stream.next()
     } catch (cause) {
-      this.end(stream, cause instanceof Overloaded ? cause : new InvalidQuery({ detail: messageOf(cause) }))
+      this.end(stream, reasonOf(cause))
     }
     const excess = item === undefined ? undefined : excessOf(item, this.client, false)
     if (excess !== undefined) this.end(stream, excess)
@@ -243,6 +250,12 @@ export class ConnectionStreams {
     return creditOf(item ?? nothing)
   }
 }
+
+/** Why a stream ends when its subscription throws. */
+const reasonOf = (cause: unknown): RaftErrorReason =>
+  cause instanceof Overloaded || cause instanceof AccessDenied
+    ? cause
+    : new InvalidQuery({ detail: messageOf(cause) })
 
 const nothing = new Uint8Array(0)
 

@@ -100,13 +100,16 @@ export const encode = (record: SessionRecord): Uint8Array => {
 /** The length of a command's record before the command. */
 export const commandHeadBytes = 1 + counts[codes.Command]! * 8
 
+/** Whether a payload is long enough to be the record of a command, and says that it is. */
+export const isCommand = (payload: Uint8Array): boolean =>
+  payload[0] === codes.Command && payload.byteLength >= commandHeadBytes
+
 /** Why a payload is invalid, or `undefined`. */
 export const problemOf = (payload: Uint8Array): string | undefined => {
   const count = payload.byteLength === 0 ? undefined : counts[payload[0]!]
   if (count === undefined) return `unknown kind of record: ${payload[0] ?? "(empty)"}`
   const headBytes = 1 + count * 8
-  const isCommand = payload[0] === codes.Command
-  if (payload.byteLength < headBytes || (!isCommand && payload.byteLength > headBytes))
+  if (payload.byteLength < headBytes || (!isCommand(payload) && payload.byteLength > headBytes))
     return `expected ${headBytes} bytes, got ${payload.byteLength}`
   const view = viewOf(payload)
   for (let i = 0; i < count; i++) {

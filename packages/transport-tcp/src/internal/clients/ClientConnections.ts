@@ -159,6 +159,7 @@ const exchange = Effect.fnUntraced(function* (
         isDrained: () => outbox.bytes < drainedBytes && connection.isOpen(),
         maxAnswerBytes,
         role: connection.proof.role,
+        caller: connection.proof.caller,
         answer: (answer) => {
           if (answer._tag === "Done" || answer._tag === "Failed") client.unanswered -= 1
           outbox.offer(ClientFrame.answerToItem(answer))

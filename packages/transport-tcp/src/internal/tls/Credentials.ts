@@ -10,6 +10,7 @@ import * as NodeCrypto from "node:crypto"
 import type { X509Certificate } from "node:crypto"
 import * as NodeFs from "node:fs/promises"
 import * as Tls from "node:tls"
+import * as Caller from "@effect-raft/core/Caller"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -293,16 +294,24 @@ export interface Proof {
   readonly mismatchWith: (nodeId: NodeId) => string | undefined
   /** What a trusted certificate allows. */
   readonly role: CertificateRole.CertificateRole
+  /** The owner of a trusted certificate. */
+  readonly caller: Caller.Caller
 }
 
 /** Without TLS no certificate is required. */
-export const notRequired: Proof = { distrust: undefined, mismatchWith: () => undefined, role: "node" }
+export const notRequired: Proof = {
+  distrust: undefined,
+  mismatchWith: () => undefined,
+  role: "node",
+  caller: Caller.anonymous
+}
 
 /** A certificate is required, and it is missing or rejected. */
 export const rejectedProof = (distrust: string): Proof => ({
   distrust,
   mismatchWith: () => distrust,
-  role: "reader"
+  role: "reader",
+  caller: Caller.anonymous
 })
 
 /**
@@ -334,7 +343,8 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
         ? undefined
         : `its certificate (${namesOf(certificate)}) has the role ${role}, which is not for nodes`
     },
-    role
+    role,
+    caller: Caller.ofCertificate(certificate, roleOf)
   }
 }
 

@@ -1,0 +1,60 @@
+/** Checks the requests of a remote client, for a state machine with a `guard`. */
+import * as Effect from "effect/Effect"
+import type { Caller } from "../../Caller.ts"
+import { AccessDenied, type RaftErrorReason } from "../../RaftError.ts"
+import * as CallerHeader from "../model/CallerHeader.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import type { ClientRequest, ProposalRequest } from "../ports/RaftClientTransport.ts"
+import * as SessionRecord from "../sessions/SessionRecord.ts"
+
+/** Adds the caller to a command, or to a request for a stream. */
+export const withCaller = (request: ClientRequest, caller: Caller): ClientRequest => {
+  if (request._tag === "Propose") return { ...request, command: CallerHeader.insert(caller, request.command) }
+  if (request._tag === "Subscribe")
+    return { ...request, request: CallerHeader.insert(caller, request.request) }
+  return request._tag === "Session" && SessionRecord.isCommand(request.record)
+    ? { ...request, record: CallerHeader.insert(caller, request.record, SessionRecord.commandHeadBytes) }
+    : request
+}
+
+/**
+ * Runs `proposed` unless the caller may not send this valid request. A refusal is confirmed, because this node may be behind.
+ *
+ * A session belongs to whoever names it, and keeps replies. So only callers who may do everything can use sessions.
+ */
+export const admit = <Command, Reply, View, A>(
+  { machine, node }: { readonly machine: Machine<Command, Reply, View>; readonly node: RunningNode<View> },
+  caller: Caller,
+  request: ProposalRequest,
+  proposed: Effect.Effect<A, RaftErrorReason>
+): Effect.Effect<A, RaftErrorReason> => {
+  const check = node.look((view) => {
+    const refusal = request._tag === "Propose" ? undefined : machine.guard!(view, caller)
+    if (refusal !== undefined) return ofSession(refusal)
+    const bytes = commandIn(request)
+    return bytes && machine.guard!(view, caller, () => machine.command.decode(bytes))
+  })
+  return Effect.flatMap(check, (first) =>
+    first === undefined
+      ? proposed
+      : Effect.flatMap(Effect.andThen(node.confirmRead({ mayUseLease: false }), check), (refusal) =>
+          refusal === undefined ? proposed : Effect.fail(refusal)
+        )
+  )
+}
+
+const commandIn = (request: ProposalRequest): Uint8Array | undefined => {
+  if (request._tag === "Propose") return request.command
+  return request._tag === "Session" && SessionRecord.isCommand(request.record)
+    ? request.record.subarray(SessionRecord.commandHeadBytes)
+    : undefined
+}
+
+const ofSession = (refusal: RaftErrorReason): RaftErrorReason =>
+  refusal._tag === "AccessDenied" && refusal.kind === "PermissionDenied"
+    ? new AccessDenied({
+        kind: refusal.kind,
+        detail: `${refusal.detail}. Sessions need that; use a client with exactlyOnce: false`
+      })
+    : refusal
