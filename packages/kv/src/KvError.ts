@@ -2,7 +2,7 @@
  * The error of key-value operations: `KvError`, with a tagged `reason`, as `RaftError`. `outcome` says whether a failed write may have
  * taken effect.
  */
-import { Forbidden, type Outcome, RaftErrorReason } from "@effect-raft/core/RaftError"
+import { AccessDenied, Forbidden, type Outcome, RaftErrorReason } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
 import { maxAnswerBytes } from "./internal/machine/RangeRequest.ts"
 import { maxRemovedKeys } from "./internal/machine/TxnCommand.ts"
@@ -402,6 +402,7 @@ export const KvErrorReason = Schema.Union([
   StoreFull,
   SchemaMismatch,
   Forbidden,
+  AccessDenied,
   Refused,
   Unavailable,
   OutcomeUnknown

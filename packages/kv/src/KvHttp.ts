@@ -12,8 +12,10 @@ import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type { HttpClient } from "effect/http/HttpClient"
+import { Auth } from "./Auth.ts"
 import type { Kv } from "./Kv.ts"
 import { KvMachine } from "./KvMachine.ts"
+import * as Authentication from "./internal/http/Authentication.ts"
 import * as Client from "./internal/http/Client.ts"
 import * as JsonTxn from "./internal/http/JsonTxn.ts"
 import * as KeyHandlers from "./internal/http/KeyHandlers.ts"
@@ -55,6 +57,7 @@ export { KvApi as api } from "./internal/http/KvApi.ts"
  */
 export const layer: Layer.Layer<never, never, Kv | KvMachine | RaftNode.Of<KvMachine> | NodeHttp.NodeHttp> =
   Layer.provide(NodeHttp.layerApi(KvApi), [
+    Authentication.layer,
     KeyHandlers.layer,
     RangeHandlers.layer,
     LeaseHandlers.layer,
@@ -62,7 +65,7 @@ export const layer: Layer.Layer<never, never, Kv | KvMachine | RaftNode.Of<KvMac
     MachineHandlers.layer,
     Metrics.layerGauges
     // Otherwise only the first of several nodes in a process would get the routes.
-  ]).pipe(Layer.fresh)
+  ]).pipe(Layer.provide(Auth.layer), Layer.fresh)
 
 /**
  * `KvMachine` through the HTTP API of the nodes at `endpoints`, for a network in which the native protocol does not get

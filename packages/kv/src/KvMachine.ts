@@ -13,6 +13,8 @@ import * as ByteSize from "effect/ByteSize"
 import * as Schema from "effect/Schema"
 import * as KvError from "./KvError.ts"
 import * as Maintenance from "./internal/Maintenance.ts"
+import * as AuthMethods from "./internal/auth/AuthMethods.ts"
+import * as Rules from "./internal/auth/Rules.ts"
 import * as KeyCodecs from "./internal/machine/KeyCodecs.ts"
 import * as KeyCommand from "./internal/machine/KeyCommand.ts"
 import { KvState, structure } from "./internal/machine/KvState.ts"
@@ -41,7 +43,9 @@ const define = <Self>(historyBytes: number) =>
   StateMachine.Service<Self>()("effect-raft/kv/KvMachine", {
     state: structure,
     initial: () => new KvState(historyBytes),
+    authorize: Rules.everything,
     commands: {
+      AuthChange: AuthMethods.change,
       Put: {
         payload: KeyCommand.Put,
         success: Revision,
@@ -52,6 +56,7 @@ const define = <Self>(historyBytes: number) =>
           KvError.StoreFull
         ]),
         codecs: { payload: KeyCodecs.put, success: KeyCodecs.revision },
+        authorize: Rules.writeKey,
         apply: (state, put, { index }) => resultOf(state, KeyCommand.put(state.store, put, index))
       },
       /** Returns whether the key existed. */
@@ -59,12 +64,14 @@ const define = <Self>(historyBytes: number) =>
         payload: KeyCommand.Delete,
         success: Schema.Boolean,
         error: KvError.ConditionFailed,
+        authorize: Rules.writeKey,
         apply: (state, remove, { index }) => resultOf(state, KeyCommand.remove(state.store, remove, index))
       },
       Txn: {
         payload: TxnCommand,
         success: TxnDone,
         error: TxnApply.TxnError,
+        authorize: Rules.txn,
         apply: (state, txn, { index }) => resultOf(state, TxnApply.apply(state.store, txn, index))
       },
       /** Sets `KvState.compactedRevision`. */
@@ -76,6 +83,7 @@ const define = <Self>(historyBytes: number) =>
       /** Deletes nothing, also if the store is larger. */
       SetQuota: {
         payload: { bytes: QuotaBytes },
+        role: "operator",
         apply: (state, { bytes }) => {
           state.store.quotaBytes = bytes
           return { state }
@@ -86,6 +94,7 @@ const define = <Self>(historyBytes: number) =>
         payload: LeaseCommand.Grant,
         success: LeaseId,
         error: Schema.Union([KvError.LeaseExists, KvError.TooManyLeases]),
+        authorize: Rules.grantLease,
         apply: (state, grant, meta) => resultOf(state, LeaseCommand.grant(state.store, grant, meta))
       },
       /** Returns the TTL in milliseconds. */
@@ -93,11 +102,13 @@ const define = <Self>(historyBytes: number) =>
         payload: ofLease,
         success: Schema.Int,
         error: KvError.LeaseNotFound,
+        authorize: Rules.changeLease,
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.renew(state.store, lease, meta))
       },
       LeaseRevoke: {
         payload: ofLease,
         error: KvError.LeaseNotFound,
+        authorize: Rules.changeLease,
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.revoke(state.store, lease, meta))
       },
       /** Deletes expired leases with their keys. If these are too many, it has to be repeated. */
@@ -112,19 +123,30 @@ const define = <Self>(historyBytes: number) =>
         payload: ofLease,
         success: LeaseCommand.LeaseStatus,
         error: KvError.LeaseNotFound,
+        authorize: Rules.readLease,
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.get(state.store, lease, meta))
       }
     },
     queries: {
+      AuthStatus: AuthMethods.status,
+      AuthNames: AuthMethods.names,
+      AuthUser: AuthMethods.user,
+      AuthRole: AuthMethods.role,
       Get: {
         payload: { key: Key },
         success: Schema.NullOr(Entry),
         codecs: { payload: KeyCodecs.get, success: KeyCodecs.entry },
+        authorize: Rules.readKey,
         read: (state, { key }) => state.get(key) ?? null
       },
-      Range: { payload: RangeQuery.fields, success: RangeAnswer, read: (state, query) => state.range(query) },
+      Range: {
+        payload: RangeQuery.fields,
+        success: RangeAnswer,
+        authorize: Rules.readRange,
+        read: (state, query) => state.range(query)
+      },
       /** The revision of the last write or deletion; 0 if there was none. */
-      Revision: { success: Schema.Natural, read: (state) => state.revision },
+      Revision: { success: Schema.Natural, authorize: Rules.anyUser, read: (state) => state.revision },
       /** The ids of all leases, the oldest first. */
       Leases: {
         success: Schema.Array(LeaseId),
@@ -139,7 +161,9 @@ const define = <Self>(historyBytes: number) =>
         payload: WatchRequest.fields,
         success: Schema.Uint8Array,
         codecs: { success: BinaryCodec.bytes },
-        open: (state, request, onReady) => state.watches.open(request, onReady)
+        authorize: Rules.readRange,
+        open: (state, request, onReady) =>
+          AuthMethods.woken(state, state.watches.open(request, onReady), onReady)
       }
     }
   })

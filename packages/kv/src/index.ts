@@ -1,6 +1,7 @@
 /**
  * A key-value store on a replicated state machine.
  */
+export * as Auth from "./Auth.ts"
 export * as Election from "./Election.ts"
 export * as Key from "./Key.ts"
 export * as KeyValueStore from "./KeyValueStore.ts"

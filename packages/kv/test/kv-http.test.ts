@@ -97,10 +97,11 @@ describe("documents", () => {
         assert.sameMembers(Object.keys(paths), described)
         const key = paths["/kv/{key}"]!
         assert.sameMembers(Object.keys(key), ["get", "put", "delete"])
-        assert.sameMembers(Object.keys(key["get"]!.responses), ["200", "400", "404", "503"])
+        assert.sameMembers(Object.keys(key["get"]!.responses), ["200", "400", "401", "403", "404", "503"])
         assert.sameMembers(Object.keys(key["put"]!.responses), [
           "200",
           "400",
+          "401",
           "403",
           "404",
           "412",
@@ -111,6 +112,7 @@ describe("documents", () => {
         assert.sameMembers(Object.keys(key["delete"]!.responses), [
           "200",
           "400",
+          "401",
           "403",
           "404",
           "412",

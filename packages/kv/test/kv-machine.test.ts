@@ -280,8 +280,8 @@ describe("the machine", () => {
   })
 
   describe("a snapshot with the keys a and b", () => {
-    // The header, the quota and the compacted revision take 40 bytes, a record 39, and a key 3.
-    const [secondRecord, firstKey] = [40 + 39, 40 + 2 * 39]
+    // The header and the preamble take 44 bytes, a record 39, and a key 3.
+    const [secondRecord, firstKey] = [44 + 39, 44 + 2 * 39]
     const whole = () => {
       const original = Fixture.make()
       for (const [at, key] of ["a", "b"].entries())

@@ -251,6 +251,9 @@ const ofOperation = (
       return new AdminError({ kind: "Unavailable", message })
     case "BadRequest":
     case "Forbidden":
+    case "Unauthenticated":
+    case "InvalidCredentials":
+    case "PermissionDenied":
       return new AdminError({ kind: "Invalid", message })
   }
 }

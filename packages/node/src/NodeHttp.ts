@@ -23,14 +23,16 @@ import type { Options, Security } from "./internal/http/Settings.ts"
 export {
   apiError,
   BadRequest,
+  type Denial,
+  denialOf,
   failureOf,
   Forbidden,
   OutcomeUnknown,
   RefuseBadRequests,
   Unavailable
 } from "./internal/http/ApiError.ts"
-export { CrossSite, RestOfPath, Role, type Rules } from "./internal/http/Rules.ts"
-export { Node, ReserveBytes, Server } from "./internal/http/Service.ts"
+export { Access, CrossSite, RestOfPath, Role, type Rules } from "./internal/http/Rules.ts"
+export { type Authenticator, Node, ReserveBytes, Server } from "./internal/http/Service.ts"
 export type { Options, Security } from "./internal/http/Settings.ts"
 
 /**
@@ -59,9 +61,10 @@ export type NodeHttp = Server | Node | RefuseBadRequests
  * }) {}
  *
  * const increment = HttpApiEndpoint.post("increment", "/increment", {
- *   error: [NodeHttp.BadRequest, NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
+ *   error: [NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
  * }).annotate(NodeHttp.Role, "writer")
- * const api = HttpApi.make("counter").add(HttpApiGroup.make("counter").add(increment))
+ * const group = HttpApiGroup.make("counter").add(increment).middleware(NodeHttp.RefuseBadRequests)
+ * const api = HttpApi.make("counter").add(group)
  *
  * const handlers = HttpApiBuilder.group(api, "counter", (handlers) =>
  *   Effect.map(Counter, (counter) =>

@@ -7,10 +7,12 @@ import { ClusterId } from "@effect-raft/core/Identity"
 import * as Config from "effect/Config"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import * as Flag from "effect/cli/Flag"
 import * as ClientEndpoint from "./ClientEndpoint.ts"
 import { isHttpUrl, millisAtLeast } from "./Flags.ts"
 import * as TlsFlags from "./TlsFlags.ts"
+import * as UserFlag from "./UserFlag.ts"
 
 /** The first node of `effect-raft up`. */
 const defaultEndpoint = "http://127.0.0.1:7101"
@@ -79,7 +81,8 @@ export const httpNodes = {
     Flag.withDescription("How long to retry, for all endpoints together; 10000 by default"),
     Flag.withDefault(10_000)
   ),
-  tls: TlsFlags.flags("This client's")
+  tls: TlsFlags.flags("This client's"),
+  user: UserFlag.flag
 }
 
 /** As {@link httpNodes}, for commands that read or write a key. */
@@ -87,7 +90,7 @@ export const store = { ...httpNodes, endpoints: anyEndpoints }
 
 /** As {@link httpNodes}, for a state machine that has only the native protocol. `effect-raft up` runs none, so there is no default. */
 export const nativeNodes = {
-  ...httpNodes,
+  ...Struct.omit(httpNodes, ["user"]),
   endpoints: givenEndpoints.pipe(
     Flag.withDescription(
       "The client address of any node, or of several, separated by commas: raft://HOST:PORT " +

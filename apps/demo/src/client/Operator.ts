@@ -4,12 +4,14 @@
 import * as Admin from "@effect-raft/node/Admin"
 import type { EndpointsInvalid } from "@effect-raft/node/Endpoint"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import type * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as ClientEndpoint from "./ClientEndpoint.ts"
 import * as ExitCode from "./ExitCode.ts"
 import type * as TlsFlags from "./TlsFlags.ts"
+import * as UserFlag from "./UserFlag.ts"
 
 /** The nodes to ask, and the time limit for all attempts. All nodes that answer must belong to one cluster. */
 export interface Nodes {
@@ -19,6 +21,7 @@ export interface Nodes {
   readonly timeoutMillis?: number
   /** The flags that name this client's certificate. */
   readonly tls?: TlsFlags.Flags
+  readonly user?: UserFlag.User | undefined
 }
 
 /** The default timeout for a node's status. */
@@ -26,14 +29,14 @@ export const statusMillis = 1_000
 
 /** Calls the admin API. `lookAt` is the command that shows whether a request with a lost answer has taken effect. */
 export const use = <A, R>(
-  { clusterId, endpoints, timeoutMillis, tls }: Nodes,
+  { clusterId, endpoints, timeoutMillis, tls, user }: Nodes,
   f: (admin: Admin.Admin) => Effect.Effect<A, Admin.AdminError | ExitCode.CommandFailed, R>,
   lookAt = "effect-raft status"
 ) =>
   Admin.make({ endpoints, clusterId, timeout: timeoutMillis }).pipe(
     Effect.flatMap(f),
     Effect.mapError((error) => (error._tag === "CommandFailed" ? error : failureOf(error, lookAt))),
-    Effect.provide(ClientEndpoint.layerHttp(tls))
+    Effect.provide(Layer.provide(UserFlag.layer(user), ClientEndpoint.layerHttp(tls)))
   )
 
 const exitCodes = { Invalid: ExitCode.usage, Refused: ExitCode.failed, Unavailable: ExitCode.unavailable }

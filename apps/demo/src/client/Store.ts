@@ -16,6 +16,7 @@ import * as ClientEndpoint from "./ClientEndpoint.ts"
 import * as ExitCode from "./ExitCode.ts"
 import { failureOf, type Nodes, statusMillis } from "./Operator.ts"
 import type * as TlsFlags from "./TlsFlags.ts"
+import * as UserFlag from "./UserFlag.ts"
 
 /** Calls the store at these nodes. */
 export const use = <A>(
@@ -32,16 +33,27 @@ export const run = <A, R>(
   effect: Effect.Effect<A, KvError | ExitCode.CommandFailed, R | Kv>,
   graceMillis = 50
 ): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Kv>> =>
-  commonCluster(nodes, graceMillis).pipe(
+  requireHttpForUser(nodes).pipe(
+    Effect.andThen(commonCluster(nodes, graceMillis)),
     Effect.flatMap((clusterId) => Effect.provide(effect, layer({ ...nodes, clusterId }))),
     Effect.mapError((error) => withTlsHint(commandFailed(error), nodes.tls))
   )
+
+const requireHttpForUser = ({ endpoints, user }: Nodes): Effect.Effect<void, ExitCode.CommandFailed> =>
+  user !== undefined && endpoints.every(ClientEndpoint.is)
+    ? Effect.fail(
+        ExitCode.misuse(
+          "the native protocol identifies a user only by a certificate: give --tls-cert instead of --user, or an HTTP endpoint"
+        )
+      )
+    : Effect.void
 
 const layer = ({
   clusterId,
   endpoints,
   timeoutMillis,
-  tls
+  tls,
+  user
 }: Nodes): Layer.Layer<Kv, Endpoint.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed> =>
   Kv.layer.pipe(
     Layer.provide(
@@ -55,6 +67,7 @@ const layer = ({
             exactlyOnce: false
           })
         : KvHttp.layerClient({ endpoints, clusterId, timeout: timeoutMillis }).pipe(
+            Layer.provide(UserFlag.layer(user)),
             Layer.provide(ClientEndpoint.layerHttp(tls))
           )
     )
@@ -127,6 +140,7 @@ const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
   StoreFull: ExitCode.failed,
   SchemaMismatch: ExitCode.failed,
   Forbidden: ExitCode.usage,
+  AccessDenied: ExitCode.usage,
   Refused: ExitCode.usage,
   Unavailable: ExitCode.unavailable,
   OutcomeUnknown: ExitCode.outcomeUnknown

@@ -39,7 +39,9 @@ const codeOf = (error: ActionError | InvalidOptions): number => {
   const isRefused =
     reason._tag === "Unreachable"
       ? reason.waitedMillis === 0
-      : ["Forbidden", "InvalidCommand", "InvalidQuery", "IncompatibleSchema"].includes(reason._tag)
+      : ["Forbidden", "AccessDenied", "InvalidCommand", "InvalidQuery", "IncompatibleSchema"].includes(
+          reason._tag
+        )
   return isRefused ? ExitCode.usage : ExitCode.unavailable
 }
 

@@ -27,6 +27,26 @@ const txn: KvCommand = {
   else: [{ _tag: "Range", range: all }]
 }
 
+const password = new Uint8Array(48).fill(1)
+const tasks = KeyRange.from({ prefix: "tasks/" })
+
+/** They end with authentication disabled, so that tests can read the recorded store. */
+const authChanges: ReadonlyArray<Extract<KvCommand, { _tag: "AuthChange" }>["change"]> = [
+  { _tag: "AddUser", user: "root", password },
+  { _tag: "AddUser", user: "ann", password: null },
+  { _tag: "ChangePassword", user: "ann", password },
+  { _tag: "GrantRole", user: "root", role: "root" },
+  { _tag: "AddRole", role: "tasks" },
+  { _tag: "GrantPermission", role: "tasks", permission: { range: tasks, access: "read" } },
+  { _tag: "RevokePermission", role: "tasks", range: all },
+  { _tag: "GrantRole", user: "ann", role: "tasks" },
+  { _tag: "RevokeRole", user: "ann", role: "root" },
+  { _tag: "DeleteUser", user: "missing" },
+  { _tag: "DeleteRole", role: "missing" },
+  { _tag: "Enable", secret: new Uint8Array(32).fill(2) },
+  { _tag: "Disable" }
+]
+
 export const commands: ReadonlyArray<KvCommand> = [
   { _tag: "Put", key: "greeting", value: text("hello") },
   { _tag: "Put", key: "städte/köln", value: Uint8Array.of(0, 255) },
@@ -49,6 +69,7 @@ export const commands: ReadonlyArray<KvCommand> = [
   txn,
   { _tag: "Put", key: "empty", value: new Uint8Array(0) },
   { _tag: "SetQuota", bytes: 1024 ** 3 },
+  ...authChanges.map((change) => ({ _tag: "AuthChange" as const, change })),
   { _tag: "Put", key: "binary/\udcff", value: text("key") },
   { _tag: "Compact", revision: 1 }
 ]
@@ -57,6 +78,10 @@ export const queries = [
   { _tag: "Get", key: "greeting" },
   { _tag: "Get", key: "missing" },
   { _tag: "Revision" },
+  { _tag: "AuthStatus" },
+  { _tag: "AuthNames" },
+  { _tag: "AuthUser", name: "ann" },
+  { _tag: "AuthRole", name: "tasks" },
   { _tag: "Leases" },
   { _tag: "NextExpiry" },
   { _tag: "Range", range: all },

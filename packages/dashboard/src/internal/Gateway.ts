@@ -18,6 +18,7 @@ import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { Fault, type Link, type Refusal } from "./Contract.ts"
 import * as Events from "./Events.ts"
+import * as GatewayAccess from "./GatewayAccess.ts"
 import * as Hub from "./Hub.ts"
 import * as Notes from "./Notes.ts"
 import * as Remote from "./Remote.ts"
@@ -63,11 +64,12 @@ export const start = Effect.fnUntraced(function* ({ cause, cut, nodes, stateOf }
       )
     })
   })
+  const guarded = GatewayAccess.make(() => nodes().filter(({ id }) => stateOf(id) === undefined))
   const { files, page } = yield* Site.make()
-  yield* Routes.add("page", page)
-  yield* Routes.add("files", files)
-  yield* Routes.add("events", Events.make(server, hub))
-  if (!isReadOnly) yield* Routes.add("faults", onFault(cause, notes, yield* Effect.scope))
+  yield* Routes.add("page", guarded(page))
+  yield* Routes.add("files", guarded(files))
+  yield* Routes.add("events", guarded(Events.make(server, hub)))
+  if (!isReadOnly) yield* Routes.add("faults", guarded(onFault(cause, notes, yield* Effect.scope)))
   yield* Routes.add("others", passOn({ nodes, hub, stopping: server.stopping, isReadOnly }))
 })
 

@@ -34,6 +34,7 @@ export const reports = (url: string) =>
 /** The headers of the admin API and the store's routes. All others belong to one connection, or to the server's own name. */
 const requestHeaders = [
   "accept",
+  "authorization",
   "content-type",
   "if-match",
   "if-none-match",
@@ -47,6 +48,7 @@ const responseHeaders = [
   "lease",
   "retry-after",
   "version",
+  "www-authenticate",
   Endpoint.clusterHeader
 ]
 

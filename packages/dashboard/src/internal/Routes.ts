@@ -26,7 +26,8 @@ const routes = {
   page: ["GET", "/", {}],
   files: ["GET", filesPath, {}],
   events: ["GET", "/events", stream],
-  reports: ["GET", "/reports", stream],
+  // Nodes have no password for each other. A report has nothing beyond `/status` and `/metrics`.
+  reports: ["GET", "/reports", { ...stream, access: "open" }],
   leader: ["POST", "/leader/:operation", json],
   faults: ["POST", "/faults", json],
   others: ["*", "/*", {}]

@@ -26,8 +26,10 @@ const api = HttpApi.make("total").add(
   HttpApiGroup.make("total").add(
     HttpApiEndpoint.post("add", "/add", {
       payload: Schema.Struct({ by: Schema.Int }),
-      error: [NodeHttp.BadRequest, NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
-    }).annotate(NodeHttp.Role, "writer"),
+      error: [NodeHttp.Unavailable, NodeHttp.OutcomeUnknown]
+    })
+      .middleware(NodeHttp.RefuseBadRequests)
+      .annotate(NodeHttp.Role, "writer"),
     HttpApiEndpoint.post("unannotated", "/unannotated"),
     HttpApiEndpoint.get("secret", "/secret")
       .annotate(NodeHttp.Role, "operator")

@@ -3,7 +3,14 @@
  * effect: `none` or `unknown`.
  */
 
-import { apiError, type BadRequest, Forbidden, OutcomeUnknown, Unavailable } from "@effect-raft/node/NodeHttp"
+import {
+  apiError,
+  type BadRequest,
+  type Denial,
+  Forbidden,
+  OutcomeUnknown,
+  Unavailable
+} from "@effect-raft/node/NodeHttp"
 import * as Schema from "effect/Schema"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import { Revision } from "../store/Entry.ts"
@@ -70,4 +77,4 @@ export const ofWrites = [
 ] as const
 
 /** The errors of a write. */
-export type WriteFailure = (typeof BadRequest | (typeof ofWrites)[number])["Type"]
+export type WriteFailure = Denial | (typeof BadRequest | (typeof ofWrites)[number])["Type"]

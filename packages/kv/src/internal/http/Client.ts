@@ -15,8 +15,11 @@ import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import type * as Redacted from "effect/Redacted"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
+import * as HttpClient from "effect/http/HttpClient"
+import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import type * as ApiError from "./ApiError.ts"
 import { KvApi } from "./KvApi.ts"
 import * as Refusals from "./Refusals.ts"
@@ -36,6 +39,8 @@ export interface ClientOptions {
    * Default: that of the first node that answers.
    */
   readonly clusterId?: string | undefined
+  /** Who the client is, for a store with authentication. Without TLS, the password is sent in plain text. */
+  readonly user?: { readonly name: string; readonly password: string | Redacted.Redacted<string> } | undefined
   /** The timeout of a call, including all attempts. Default: 10 seconds. */
   readonly timeout?: Duration.Input | undefined
   /** The timeout for one node. It must be longer than the node's `requestTimeout`. Default: 5 seconds. */
@@ -51,7 +56,7 @@ export const make = Effect.fnUntraced(function* (options: ClientOptions) {
   const pin = { clusterId: options.clusterId }
   const endpoints = yield* Effect.forEach(options.endpoints, (url) =>
     Effect.map(Endpoint.make(KvApi, url, pin), explained)
-  )
+  ).pipe(Effect.updateService(HttpClient.HttpClient, (client) => asUser(client, options.user)))
   if (endpoints.length === 0) return yield* new Endpoint.EndpointsInvalid({ detail: "there is none" })
   let current = 0
   /** When the first call was sent to the current node since its last answer. */
@@ -137,6 +142,11 @@ export const make = Effect.fnUntraced(function* (options: ClientOptions) {
   } satisfies Channel
 })
 
+const asUser = (client: HttpClient.HttpClient, user: ClientOptions["user"]): HttpClient.HttpClient =>
+  user === undefined
+    ? client
+    : HttpClient.mapRequest(client, HttpClientRequest.basicAuth(user.name, user.password))
+
 /** A node of another state machine has only the admin API. */
 const explained = ({ request, url }: Endpoint.Endpoint<typeof KvApi>): Endpoint.Endpoint<typeof KvApi> => ({
   url,
@@ -187,6 +197,10 @@ const reasonOf = (failure: Failure, isWrite: boolean, waitedMillis: number): Raf
       return Schema.decodeSync(RaftError.OutcomeUnknown)({ ...failure, _tag: "OutcomeUnknown", detail })
     case "Forbidden":
       return new RaftError.Forbidden({ role: failure.role, needed: failure.needed })
+    case "Unauthenticated":
+    case "InvalidCredentials":
+    case "PermissionDenied":
+      return new RaftError.AccessDenied({ kind: failure.error, detail })
     case "BadRequest":
       return refused()
     default:

@@ -2,6 +2,7 @@
  * The error responses of the HTTP API.
  */
 import type { Forbidden } from "@effect-raft/core/RaftError"
+import { type Denial, denialOf } from "@effect-raft/node/NodeHttp"
 import * as KvError from "../../KvError.ts"
 import type * as ApiError from "./ApiError.ts"
 
@@ -28,13 +29,17 @@ const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbid
   needed
 })
 
+/** The response to a request that could not be checked, or that its caller may not make. */
+export const ofAccess = (error: KvError.KvError): Denial | typeof ApiError.Unavailable.Type =>
+  error.reason._tag === "AccessDenied" ? denialOf(error.reason) : unavailable(error)
+
 /** The response to a failed read. */
 export const ofRead = (
   error: KvError.KvError
-): typeof ApiError.BadRequest.Type | typeof ApiError.Unavailable.Type =>
+): typeof ApiError.BadRequest.Type | ReturnType<typeof ofAccess> =>
   error.reason._tag === "KeyInvalid" || error.reason._tag === "Refused"
     ? badRequest(error.reason._tag === "KeyInvalid" ? "path" : "query", error.reason.detail)
-    : unavailable(error)
+    : ofAccess(error)
 
 /** The response to a failed read of a range. */
 export const ofRange = (
@@ -79,6 +84,8 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
     case "DuplicateKey":
     case "SchemaMismatch":
       return badRequest("body", error.message)
+    case "AccessDenied":
+      return denialOf(reason)
     case "Forbidden":
       return forbidden(reason)
     case "Compacted":

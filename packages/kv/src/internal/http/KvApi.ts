@@ -135,6 +135,7 @@ class KeysGroup extends HttpApiGroup.make("keys")
  */
 export class KvApi extends HttpApi.make("effect-raft-kv")
   .add(KeysGroup, RangeGroup, WatchGroup, LeaseGroup, MachineGroup)
+  .annotate(NodeHttp.Access, "caller")
   .annotate(
     OpenApi.Description,
     "A linearizable key-value store. Every node answers every request. Keys are percent-encoded in the path; slashes need not be."

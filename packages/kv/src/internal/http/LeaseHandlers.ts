@@ -8,11 +8,12 @@ import * as Effect from "effect/Effect"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { Kv } from "../../Kv.ts"
 import { KvMachine } from "../../KvMachine.ts"
+import * as Rules from "../auth/Rules.ts"
 import * as LeaseCommand from "../machine/LeaseCommand.ts"
 import type { Leases } from "../store/Leases.ts"
+import * as Authentication from "./Authentication.ts"
 import * as Failures from "./Failures.ts"
 import { KvApi } from "./KvApi.ts"
-import * as Errors from "../Errors.ts"
 
 export const layer = HttpApiBuilder.group(
   KvApi,
@@ -20,20 +21,21 @@ export const layer = HttpApiBuilder.group(
   Effect.fnUntraced(function* (handlers) {
     const { leases } = yield* Kv
     const node = yield* KvMachine.Node
-    const read = <A>(f: (leases: Leases) => A) =>
-      Effect.mapError(
-        node.read(({ store }) => f(store.leases)),
-        (error) => Failures.unavailable(Errors.ofRead(error))
-      )
+    const read = <Payload, A>(rule: Rules.Rule<Payload>, payload: Payload, f: (leases: Leases) => A) =>
+      Authentication.read(
+        node,
+        (state, caller) => rule(state, payload, caller),
+        ({ store }) => f(store.leases)
+      ).pipe(Effect.mapError(Failures.ofAccess))
     return handlers.handleAll({
       grant: ({ payload: { ttlMillis } }) =>
         Effect.mapBoth(leases.grant(ttlMillis), {
           onSuccess: (lease) => ({ lease }),
           onFailure: Failures.ofWrite
         }),
-      list: () => read((all) => ({ leases: Array.from(all.all(), ({ id }) => id) })),
+      list: () => read(Rules.onlyRoot, {}, (all) => ({ leases: Array.from(all.all(), ({ id }) => id) })),
       show: Effect.fnUntraced(function* ({ params }) {
-        const found = yield* read((all) => {
+        const found = yield* read(Rules.readLease, params, (all) => {
           const lease = all.get(params.lease)
           return lease && LeaseCommand.statusOf(lease, all.time)
         })

@@ -5,7 +5,7 @@ import * as Stream from "effect/Stream"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { KvMachine } from "../../KvMachine.ts"
 import * as Failures from "./Failures.ts"
-import { alive, aliveMillis, end, item } from "./Frames.ts"
+import { alive, aliveMillis, denied, end, item } from "./Frames.ts"
 import { KvApi } from "./KvApi.ts"
 import * as MachineApi from "./MachineApi.ts"
 import * as Metrics from "./Metrics.ts"
@@ -35,7 +35,12 @@ export const layer = HttpApiBuilder.group(
         )
       )
       .handle("subscribe", ({ payload }) => {
-        const items = Stream.map(channel.subscribe({ request: () => payload }), item)
+        const items = channel.subscribe({ request: () => payload }).pipe(
+          Stream.map(item),
+          Stream.catch((error) =>
+            error.reason._tag === "AccessDenied" ? Stream.succeed(denied(error.reason)) : Stream.fail(error)
+          )
+        )
         return Effect.succeed(
           server.stream(WatchResponse.bodyOf(items, { alive, aliveMillis, end }), MachineApi.contentType)
         )

@@ -4,7 +4,7 @@
  */
 import { trackMisses } from "@effect-raft/core/RaftClientTransport"
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import { RaftError, Unreachable } from "@effect-raft/core/RaftError"
+import { AccessDenied, RaftError, Unreachable } from "@effect-raft/core/RaftError"
 import type { Channel } from "@effect-raft/core/StateMachine"
 import type { Endpoint } from "@effect-raft/node/Endpoint"
 import type * as Duration from "effect/Duration"
@@ -43,6 +43,11 @@ export const make = ({
 
   const framesOf = ({ request, url }: Endpoint<typeof KvApi>, payload: Uint8Array) =>
     Stream.unwrap(request(({ machine }) => machine.subscribe({ payload }), attemptTimeoutMillis)).pipe(
+      Stream.mapError((failure): Failure =>
+        "error" in failure && (failure.error === "InvalidCredentials" || failure.error === "Unauthenticated")
+          ? new AccessDenied({ kind: failure.error, detail: failure.message })
+          : failure
+      ),
       Stream.timeoutOrElse({
         duration: silenceMillis,
         orElse: () => Stream.fail({ message: `${url} has sent nothing for ${silenceMillis} ms` })
@@ -51,9 +56,10 @@ export const make = ({
       Stream.concat(Stream.fail({ message: `${url} has closed the connection` })),
       // The first one only shows that the node answers. The next one comes after a second at the latest.
       Stream.drop(1),
-      Stream.mapEffect((frame) =>
-        frame._tag === "End" ? Effect.fail({ message: frame.reason }) : Effect.succeed(frame)
-      )
+      Stream.mapEffect((frame) => {
+        if (frame._tag === "AccessDenied") return Effect.fail<Failure>(frame)
+        return frame._tag === "End" ? Effect.fail({ message: frame.reason }) : Effect.succeed(frame)
+      })
     )
 
   return ({ isMiss, request }) =>
@@ -82,9 +88,12 @@ export const make = ({
       })
       return attempt.pipe(
         misses.orLastMiss,
-        Stream.retry(($) => Schedule.while($(policy), () => !refusals.isByAll())),
+        Stream.retry(($) =>
+          Schedule.while($(policy), ({ input }) => !(input instanceof AccessDenied || refusals.isByAll()))
+        ),
         Stream.filter((bytes) => bytes !== noItem),
         Stream.mapError((last) => {
+          if (last instanceof AccessDenied) return new RaftError({ reason: last })
           const failure = refusals.settle(last)
           const waitedMillis = Refusals.isRefusal(failure) ? 0 : timeoutMillis
           return new RaftError({ reason: new Unreachable({ detail: failure.message, waitedMillis }) })

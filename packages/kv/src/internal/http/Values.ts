@@ -1,13 +1,16 @@
 /** Reads a value for a request to this node, with a bound on the memory of all copies. */
+import type { Caller } from "@effect-raft/core/Caller"
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as KvError from "../../KvError.ts"
-import type { KvMachine } from "../../KvMachine.ts"
+import type { KvMachine, KvState } from "../../KvMachine.ts"
 import * as Errors from "../Errors.ts"
+import * as Rules from "../auth/Rules.ts"
 import type { Entry } from "../store/Entry.ts"
 import * as KvKey from "../store/KvKey.ts"
+import * as Authentication from "./Authentication.ts"
 
 type Node = (typeof KvMachine.Node)["Service"]
 
@@ -21,18 +24,17 @@ export const get = (
 ): Effect.Effect<Option.Option<Entry>, KvError.KvError> => {
   const detail = KvKey.problemWith(key)
   if (detail !== undefined) return Errors.fail(new KvError.KeyInvalid({ detail }))
-  return Effect.matchEffect(
-    node.read((state) => {
-      const stored = state.get(key)
-      if (stored === undefined) return Option.none()
-      return stored.value.byteLength > largeValueBytes ? stored.value.byteLength : copyOf(stored)
-    }, options),
-    {
-      onSuccess: (found) => (typeof found === "number" ? getLarge(node, key, found) : Effect.succeed(found)),
-      onFailure: (error) => Effect.fail(Errors.ofRead(error))
-    }
+  const small = (state: KvState) => {
+    const stored = state.get(key)
+    if (stored === undefined) return Option.none()
+    return stored.value.byteLength > largeValueBytes ? stored.value.byteLength : copyOf(stored)
+  }
+  return Effect.flatMap(Authentication.read(node, mayRead(key), small, options), (found) =>
+    typeof found === "number" ? getLarge(node, key, found) : Effect.succeed(found)
   )
 }
+
+const mayRead = (key: string) => (state: KvState, caller: Caller) => Rules.readKey(state, { key }, caller)
 
 /** Copies a value of about this size from the current state, which is at least as recent as that of the read before. */
 const getLarge = Effect.fnUntraced(function* (node: Node, key: string, bytes: number) {
@@ -41,12 +43,8 @@ const getLarge = Effect.fnUntraced(function* (node: Node, key: string, bytes: nu
     return yield* Errors.fail(
       new KvError.Unavailable({ detail: "this node has no memory for the value now" })
     )
-  return yield* Effect.mapError(
-    node.read((state) => Option.flatMap(Option.fromUndefinedOr(state.get(key)), copyOf), {
-      consistency: "stale"
-    }),
-    Errors.ofRead
-  )
+  const copy = (state: KvState) => Option.flatMap(Option.fromUndefinedOr(state.get(key)), copyOf)
+  return yield* Authentication.read(node, mayRead(key), copy, { consistency: "stale" })
 })
 
 const copyOf = (entry: Entry): Option.Option<Entry> =>

@@ -1,9 +1,11 @@
 /** The handler of `GET /watch`. */
+import * as Caller from "@effect-raft/core/Caller"
 import { short } from "@effect-raft/core/Identity"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
+import { Auth } from "../../Auth.ts"
 import { KvMachine } from "../../KvMachine.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as WatchCodec from "../watch/WatchCodec.ts"
@@ -17,9 +19,11 @@ export const layer = HttpApiBuilder.group(
   "watches",
   Effect.fnUntraced(function* (handlers) {
     const server = yield* NodeHttp.Server
+    const auth = yield* Auth
     const machine = yield* KvMachine
     const node = yield* KvMachine.Node
     return handlers.handle("watch", ({ headers, query: { after, key, values = "base64", ...range } }) => {
+      const keys = key ?? Parameters.rangeOf(range)
       const last = headers["last-event-id"] ?? after
       // A browser does not connect again after an error status, so the reads are part of the stream.
       const events = Effect.gen(function* () {
@@ -31,7 +35,7 @@ export const layer = HttpApiBuilder.group(
         const isForeign = ofCluster !== cluster || revision > current
         const write = WatchEvents.writer(values, cluster)
         const request: WatchCodec.WatchRequest = {
-          range: KeyRange.from(key ?? Parameters.rangeOf(range)),
+          range: KeyRange.from(keys),
           after: isForeign ? current : revision,
           entries: isForeign ? "First" : "IfCompacted",
           previous: false
@@ -52,7 +56,13 @@ export const layer = HttpApiBuilder.group(
         aliveMillis: WatchEvents.aliveMillis,
         end: WatchEvents.comment
       })
-      return Effect.succeed(server.stream(Stream.encodeText(body), "text/event-stream"))
+      // Only a refusal gets an error status. The stream checks again, before each event.
+      return Caller.Current.use((caller = Caller.anonymous) => auth.requireRead(caller, keys)).pipe(
+        Effect.catch(({ reason }) =>
+          reason._tag === "AccessDenied" ? Effect.fail(NodeHttp.denialOf(reason)) : Effect.void
+        ),
+        Effect.map(() => server.stream(Stream.encodeText(body), "text/event-stream"))
+      )
     })
   })
 )

@@ -5,10 +5,12 @@
  * | --- | --- |
  * | 8 | the number of keys (float64) |
  * | 8 | the revision of the state (float64) |
- * | 4 | the size of the preamble: the quota, the compacted revision and the leases |
+ * | 4 | the size of the preamble: from the quota to the leases |
  * | 4 | the number of the format |
  * | 8 | the quota (float64) |
  * | 8 | the compacted revision (float64) |
+ * | 4 | the size of the users and roles |
+ * | … | the users and roles (`AuthState`) |
  * | … | the leases (`Leases.encode`) |
  * | … | the records (`RecordFormat`) in the order of their hashes |
  * | … | the keys in their own order, each after its length (`KeyOrder.packed`) |
@@ -16,6 +18,7 @@
  * So a node that restores a snapshot appends everything to its indexes. The bytes can be divided anywhere, and storage and network do so.
  */
 import { digestOf } from "@effect-raft/core/StateMachine"
+import * as AuthState from "../auth/AuthState.ts"
 import type { HashIndex } from "../store/HashIndex.ts"
 import { reject } from "../store/Invalid.ts"
 import { lengthBytes } from "../store/KeyLeaf.ts"
@@ -32,16 +35,18 @@ const format = 1
 /** The size of what is before the preamble. */
 const headerBytes = 24
 
-/** The quota and the compacted revision. */
-const numbersBytes = 16
+/** The quota, the compacted revision and the size of the users and roles. */
+const numbersBytes = 20
 
 /** The state besides the records, encoded. */
-export const preambleOf = ({ compactedRevision, leases, quotaBytes }: KvStore): Uint8Array => {
+export const preambleOf = ({ auth, compactedRevision, leases, quotaBytes }: KvStore): Uint8Array => {
   const encoded = leases.encode()
-  const preamble = new Uint8Array(numbersBytes + encoded.byteLength)
+  const preamble = new Uint8Array(numbersBytes + auth.bytes.byteLength + encoded.byteLength)
   viewOf(preamble).setFloat64(0, quotaBytes, true)
   viewOf(preamble).setFloat64(8, compactedRevision, true)
-  preamble.set(encoded, numbersBytes)
+  viewOf(preamble).setUint32(16, auth.bytes.byteLength, true)
+  preamble.set(auth.bytes, numbersBytes)
+  preamble.set(encoded, numbersBytes + auth.bytes.byteLength)
   return preamble
 }
 
@@ -211,7 +216,11 @@ export class Reading {
       return reject(`invalid quota ${quotaBytes} in the snapshot`)
     this.read.quotaBytes = quotaBytes
     this.read.compactedRevision = view.getFloat64(start + headerBytes + 8, true)
-    this.read.leases.restore(bytes.subarray(start + headerBytes + numbersBytes, start + length))
+    const rest = bytes.subarray(start + headerBytes + numbersBytes, start + length)
+    const authBytes = view.getUint32(start + headerBytes + 16, true)
+    if (authBytes > rest.byteLength) return reject("the users and roles are cut off")
+    this.read.auth = AuthState.decode(rest.subarray(0, authBytes))
+    this.read.leases.restore(rest.subarray(authBytes))
     return start + length
   }
 

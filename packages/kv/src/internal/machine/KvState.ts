@@ -16,6 +16,7 @@ import * as RangeRequest from "./RangeRequest.ts"
 export class KvState {
   /** @internal Not replicated: this node's watches, with its history. They outlive a restore. */
   readonly watches: Watches
+  private readonly authListeners = new Set<() => void>()
 
   /** @internal */
   constructor(historyBytes: number) {
@@ -44,6 +45,17 @@ export class KvState {
 
   get(key: string): Entry | undefined {
     return this.store.current.get(key)
+  }
+
+  /** @internal Calls `listener` when users or roles may have changed, until the returned function is called. */
+  onAuthChange(listener: () => void): () => void {
+    this.authListeners.add(listener)
+    return () => void this.authListeners.delete(listener)
+  }
+
+  /** @internal */
+  authChanged(): void {
+    for (const listener of this.authListeners) listener()
   }
 
   /** The size of all records, its limit, and the numbers of leases and of this node's watches. */
@@ -76,6 +88,7 @@ export const structure: Structure<KvState> = {
       add: (piece) => reading.add(piece),
       finish: (state) => {
         state.watches.restored(reading.finish(), index)
+        state.authChanged()
         return state
       }
     }

@@ -9,6 +9,7 @@ import { type Lease, Leases } from "./Leases.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 import { type OnChange, RecordHeap } from "./RecordHeap.ts"
 import { Records } from "./Records.ts"
+import * as AuthState from "../auth/AuthState.ts"
 
 /** The current state, for reads. A write changes it. */
 class CurrentState extends Records {
@@ -26,6 +27,8 @@ export class KvStore {
   quotaBytes: number
   /** The state before this revision cannot be read any more. Part of the replicated state. */
   compactedRevision = 0
+  /** Users and roles. Part of the replicated state. */
+  auth: AuthState.AuthState = AuthState.initial
   private readonly heap = new RecordHeap()
   private readonly keys = new KeyOrder()
   readonly current = new CurrentState(this.heap.current(), this.keys)

@@ -10,7 +10,7 @@ import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as OpenApi from "effect/http-api/OpenApi"
 import * as ApiError from "../http/ApiError.ts"
-import { CrossSite, Role } from "../http/Rules.ts"
+import { Access, CrossSite, Role } from "../http/Rules.ts"
 
 /**
  * One member of the cluster.
@@ -81,15 +81,16 @@ export const ProbeFailed = Schema.Struct({ status: Schema.tag("unavailable") }).
 /** The bytes of a backup (see `Backup` in the core). */
 export const backupContentType = "application/vnd.effect-raft.backup"
 
-const status = HttpApiEndpoint.get("status", "/status", { success: Status }).annotate(
-  OpenApi.Summary,
-  "The status of this node"
-)
+const status = HttpApiEndpoint.get("status", "/status", { success: Status })
+  .annotate(OpenApi.Summary, "The status of this node")
+  .annotate(Access, "open")
 
-const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, error: Unhealthy }).annotate(
-  OpenApi.Summary,
-  "Whether this node knows a leader and is up to date, and its disk works. For load balancers"
-)
+const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, error: Unhealthy })
+  .annotate(
+    OpenApi.Summary,
+    "Whether this node knows a leader and is up to date, and its disk works. For load balancers"
+  )
+  .annotate(Access, "open")
 
 const livez = HttpApiEndpoint.get("livez", "/livez", { success: ProbeOk, error: ProbeFailed })
   .annotate(OpenApi.Summary, "Whether this node runs. If not, restart it")
@@ -103,7 +104,9 @@ const metrics = HttpApiEndpoint.get("metrics", "/metrics", {
   success: Schema.String.pipe(
     HttpApiSchema.asText({ contentType: "text/plain; version=0.0.4; charset=utf-8" })
   )
-}).annotate(OpenApi.Summary, "Metrics for Prometheus")
+})
+  .annotate(OpenApi.Summary, "Metrics for Prometheus")
+  .annotate(Access, "open")
 
 const backup = HttpApiEndpoint.get("backup", "/backup", {
   success: HttpApiSchema.StreamUint8Array({ contentType: backupContentType }),

@@ -25,8 +25,8 @@ export const add = Effect.fnUntraced(function* (table: RouteTable, machineName: 
   }
   const spec = cached((api) => Effect.sync(() => HttpServerResponse.jsonUnsafe(OpenApi.fromApi(api))))
   const page = cached((api) => Scope.provide(HttpRouter.toHttpEffect(HttpApiSwagger.layer(api)), scope))
-  yield* table.add(HttpRouter.route("GET", "/openapi.json", spec))
-  yield* table.add(HttpRouter.route("GET", "/docs", Effect.flatten(page)))
+  yield* table.add(HttpRouter.route("GET", "/openapi.json", spec), { access: "open" })
+  yield* table.add(HttpRouter.route("GET", "/docs", Effect.flatten(page)), { access: "open" })
 })
 
 /** The application's APIs come first. */

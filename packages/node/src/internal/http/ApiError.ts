@@ -3,7 +3,7 @@
  * effect: `none` or `unknown`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
-import type { RaftError } from "@effect-raft/core/RaftError"
+import type { AccessDenied, RaftError } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as HttpApiMiddleware from "effect/http-api/HttpApiMiddleware"
@@ -54,6 +54,38 @@ export const Forbidden = apiError(
   }
 )
 
+const Unauthenticated = Schema.Struct({
+  error: Schema.Literals(["Unauthenticated", "InvalidCredentials"]),
+  message: Schema.String,
+  outcome: Schema.tag("none")
+})
+  .annotate({ identifier: "Unauthenticated", description: "The credentials are missing, wrong or expired." })
+  .pipe(HttpApiSchema.status(401))
+
+const PermissionDenied = apiError(403, "PermissionDenied", "The user may not do this; nothing was changed.", {
+  outcome: Schema.tag("none")
+})
+
+/**
+ * The body of a 401 or 403 from the state machine's `authorize`. {@link RefuseBadRequests} declares it.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export type Denial = typeof Unauthenticated.Type | typeof PermissionDenied.Type
+
+/**
+ * The response to a call that the state machine's `authorize` has refused.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export const denialOf = ({ detail, kind }: AccessDenied): Denial => ({
+  error: kind,
+  message: detail,
+  outcome: "none"
+})
+
 const UnavailableBody = apiError(
   503,
   "Unavailable",
@@ -102,14 +134,15 @@ export const OutcomeUnknown = apiError(
 )
 
 /**
- * The middleware that answers with `BadRequest` if a request does not match the schemas of its endpoint.
+ * The middleware that answers with `BadRequest` if a request does not match the schemas of its endpoint. It also declares
+ * the {@link Denial} that any endpoint can answer with.
  *
  * @category errors
  * @since 0.1.0
  */
 export class RefuseBadRequests extends HttpApiMiddleware.Service<RefuseBadRequests>()(
   "@effect-raft/node/NodeHttp/RefuseBadRequests",
-  { error: BadRequest }
+  { error: [BadRequest, Unauthenticated, PermissionDenied] }
 ) {}
 
 const parts = { Params: "path", Query: "query", Headers: "headers", Payload: "body" } as const
@@ -126,16 +159,18 @@ export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(Refu
 )
 
 /**
- * The response to a failed call: 504 if it may have taken effect, 400 if its payload is invalid, otherwise 503.
+ * The response to a failed call: 504 if it may have taken effect, 400 if its payload is invalid, 401 or 403 if
+ * the caller may not make it, otherwise 503.
  *
  * @category errors
  * @since 0.1.0
  */
 export const failureOf = (
   error: RaftError
-): typeof BadRequest.Type | typeof Unavailable.Type | typeof OutcomeUnknown.Type => {
+): typeof BadRequest.Type | Denial | typeof Unavailable.Type | typeof OutcomeUnknown.Type => {
   const { message, outcome, reason } = error
   if (outcome === "unknown") return outcomeUnknown(error)
+  if (reason._tag === "AccessDenied") return denialOf(reason)
   return reason._tag === "InvalidCommand" || reason._tag === "InvalidQuery"
     ? { error: "BadRequest", message, in: "body" }
     : unavailable(error)
@@ -154,6 +189,13 @@ export const unavailable = ({ message, reason }: RaftError): typeof Unavailable.
   outcome: "none",
   reason: reason._tag
 })
+
+export const starting: typeof Unavailable.Type = {
+  error: "Unavailable",
+  message: "the node is starting, and does not serve this path yet",
+  outcome: "none",
+  reason: "Starting"
+}
 
 /** 421: only the leader can do this. `leader` and `url` are `null` if unknown. */
 export const NotLeader = apiError(421, "NotLeader", "Only the leader can do this; nothing was changed.", {

@@ -18,7 +18,8 @@ import { HttpServerError } from "effect/http/HttpServerError"
 import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as NetAddress from "effect/net/NetAddress"
-import type * as ApiError from "./ApiError.ts"
+import * as ApiError from "./ApiError.ts"
+import type * as Callers from "./Callers.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RouteTable from "./RouteTable.ts"
 import * as Rules from "./Rules.ts"
@@ -93,10 +94,11 @@ export interface Options {
   readonly ownNames: ReadonlyArray<string>
   readonly roleOf: ReturnType<typeof Permissions.roles>
   readonly isStarting: () => boolean
+  readonly admit: Callers.Admit
 }
 
 /** Checks a request by the rules of its route, and then runs the route. */
-export const make = ({ isStarting, ownNames, roleOf, table }: Options) =>
+export const make = ({ admit, isStarting, ownNames, roleOf, table }: Options) =>
   Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
     const { headers, method, url } = request
     const raw = RouteTable.pathOf(url)
@@ -115,7 +117,7 @@ export const make = ({ isStarting, ownNames, roleOf, table }: Options) =>
     // Otherwise each invalid byte would become U+FFFD, which is after almost all keys: `DELETE /kv?to=%E9` would delete them.
     if (RouteTable.decode(query) === undefined) return Effect.succeed(notUtf8("query", query))
     if (found === undefined) return Effect.succeed(notRouted(method, raw, table.methodsAt(path)))
-    const handle = withBodyLimit(found.handle)
+    const handle = admit(request, found, withBodyLimit(found.handle))
     return path === raw
       ? handle
       : Effect.provideService(
@@ -159,15 +161,10 @@ const bodyTooLarge = HttpServerResponse.jsonUnsafe(
   { status: 413 }
 )
 
-const starting = HttpServerResponse.jsonUnsafe(
-  {
-    error: "Unavailable",
-    message: "the node is starting, and does not serve this path yet",
-    outcome: "none",
-    reason: "Starting"
-  } satisfies typeof ApiError.Unavailable.Type,
-  { status: 503, headers: { "retry-after": "1" } }
-)
+const starting = HttpServerResponse.jsonUnsafe(ApiError.starting, {
+  status: 503,
+  headers: { "retry-after": "1" }
+})
 
 const notUtf8 = (part: "path" | "query", text: string) =>
   HttpServerResponse.jsonUnsafe(

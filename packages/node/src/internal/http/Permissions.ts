@@ -10,7 +10,7 @@ import type * as ApiError from "./ApiError.ts"
 import type { Rules } from "./Rules.ts"
 
 /** The part of Node's `TLSSocket` that is needed. */
-interface TlsSocket {
+export interface TlsSocket {
   readonly authorized: boolean
   readonly getPeerX509Certificate: () =>
     | (CertificateRole.Certificate & { readonly validToDate: Date })
@@ -18,7 +18,7 @@ interface TlsSocket {
   readonly getX509Certificate: () => CertificateRole.Certificate | undefined
 }
 
-const socketOf = ({ source }: HttpServerRequest): TlsSocket | undefined => {
+export const socketOf = ({ source }: HttpServerRequest): TlsSocket | undefined => {
   const { socket } = source as { readonly socket?: Partial<TlsSocket> }
   return socket?.getPeerX509Certificate === undefined ? undefined : (socket as TlsSocket)
 }

@@ -18,6 +18,11 @@ export interface Rules {
    * connections. Default: `reader` for GET, HEAD and OPTIONS, otherwise `operator`.
    */
   readonly role: CertificateRole | "anyone"
+  /**
+   * Who may use the route if the state machine has `authorize`. `admin`: callers who may do everything. `caller`: the
+   * handler decides; the machine's methods check `Caller.Current` by themselves. `open`: anyone. Default: `admin`.
+   */
+  readonly access: "admin" | "caller" | "open"
   /** Whether a page of another site may send the request. Default: true for GET, HEAD and OPTIONS, otherwise false. */
   readonly crossSite: boolean
   /** The content types that a body may have; empty for any. Default: for a POST endpoint, those of its payload. */
@@ -31,6 +36,14 @@ export interface Rules {
  * @since 0.1.0
  */
 export class Role extends Context.Service<Role, Rules["role"]>()("@effect-raft/node/NodeHttp/Role") {}
+
+/**
+ * The annotation for {@link Rules.access}, on an endpoint, a group or an API.
+ *
+ * @category annotations
+ * @since 0.1.0
+ */
+export class Access extends Context.Service<Access, Rules["access"]>()("@effect-raft/node/NodeHttp/Access") {}
 
 /**
  * The annotation for {@link Rules.crossSite}, on an endpoint, a group or an API.
@@ -53,8 +66,8 @@ export class RestOfPath extends Context.Service<RestOfPath, true>()(
   "@effect-raft/node/NodeHttp/RestOfPath"
 ) {}
 
-const read: Rules = { role: "reader", crossSite: true, contentTypes: [] }
-const change: Rules = { role: "operator", crossSite: false, contentTypes: [] }
+const read: Rules = { role: "reader", access: "admin", crossSite: true, contentTypes: [] }
+const change: Rules = { role: "operator", access: "admin", crossSite: false, contentTypes: [] }
 
 /** The rules of a route without annotations, and of a request without a route. */
 export const defaultsOf = (method: string): Rules =>
@@ -65,6 +78,7 @@ export const ofEndpoint = (
   annotations: Context.Context<never>
 ): Rules => ({
   role: Context.getOrUndefined(annotations, Role) ?? defaultsOf(method).role,
+  access: Context.getOrUndefined(annotations, Access) ?? defaultsOf(method).access,
   crossSite: Context.getOrUndefined(annotations, CrossSite) ?? defaultsOf(method).crossSite,
   // A form can POST without a CORS preflight, but cannot set these types. Other methods always have a preflight.
   contentTypes: method === "POST" ? Array.from(payload.keys()) : []

@@ -20,13 +20,14 @@ import * as AdminApi from "../admin/Api.ts"
 import * as Docs from "../admin/Docs.ts"
 import * as Handlers from "../admin/Handlers.ts"
 import * as ApiError from "./ApiError.ts"
+import * as Callers from "./Callers.ts"
 import * as ClusterHeader from "./ClusterHeader.ts"
 import * as Guard from "./Guard.ts"
 import * as HttpServer from "./HttpServer.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RouteTable from "./RouteTable.ts"
 import * as Rules from "./Rules.ts"
-import { Node, Server } from "./Service.ts"
+import { type Authenticator, Node, Server } from "./Service.ts"
 import type { Settings } from "./Settings.ts"
 
 /** A server with the admin API of a node. */
@@ -71,9 +72,16 @@ const prepare = Effect.fnUntraced(function* (settings: Settings) {
 
   const listen = Effect.fnUntraced(function* (node?: RaftNode.Any) {
     const platform = yield* Layer.build(NodeHttpServer.layerHttpServices)
-    const roleOf = Permissions.roles(yield* CertificateRole.RoleOf)
+    const roleIn = yield* CertificateRole.RoleOf
+    const roleOf = Permissions.roles(roleIn)
+    const isStarting = yield* IsStarting
+    let authenticator: Authenticator | undefined
+    const admit: Callers.Admit =
+      node === undefined
+        ? (_request, _rules, handle) => handle
+        : Callers.make({ node, roleOf: roleIn, authenticator: () => authenticator, isStarting })
     const ownNames = [new URL(settings.urlAt(0)).host, ...settings.allowedHosts].map(Guard.nameOf)
-    const guarded = Guard.make({ table, ownNames, roleOf, isStarting: yield* IsStarting })
+    const guarded = Guard.make({ table, ownNames, roleOf, isStarting, admit })
     const stopping = yield* Latch.make()
     const listener = yield* HttpServer.make({
       ...settings,
@@ -95,6 +103,7 @@ const prepare = Effect.fnUntraced(function* (settings: Settings) {
       addApi: addApi(table),
       addRoute: table.add,
       hasRoute: (method, path) => table.find(method, path) !== undefined,
+      authenticateWith: (given) => Effect.sync(() => void (authenticator = given)),
       stopping: stopping.await,
       stream: (body, contentType) =>
         HttpServerResponse.stream(Stream.interruptWhen(body, stopping.await), {

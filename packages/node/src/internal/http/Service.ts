@@ -1,6 +1,7 @@
 /**
  * The services through which layers add routes to the HTTP server of a node.
  */
+import type { Caller } from "@effect-raft/core/Caller"
 import type { CertificateRole } from "@effect-raft/core/CertificateRole"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Context from "effect/Context"
@@ -15,7 +16,21 @@ import type { HttpClient } from "effect/http/HttpClient"
 import type * as HttpRouter from "effect/http/HttpRouter"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import type { HttpServerResponse } from "effect/http/HttpServerResponse"
+import type { Denial, Unavailable } from "./ApiError.ts"
 import type { Rules } from "./Rules.ts"
+
+/**
+ * Finds the caller of a request with the header `Authorization`. `connection` is the same object for all requests on a
+ * connection, and `owner` is the caller that the client's certificate proves.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Authenticator = (request: {
+  readonly authorization: string
+  readonly connection: object
+  readonly owner: Caller
+}) => Effect.Effect<Caller, Denial | typeof Unavailable.Type>
 
 /**
  * A running HTTP server.
@@ -38,6 +53,8 @@ export class Server extends Context.Service<
     readonly addRoute: (route: HttpRouter.Route<unknown>, rules?: Partial<Rules>) => Effect.Effect<void>
     /** Whether the server has a route for such a request. */
     readonly hasRoute: (method: string, path: string) => boolean
+    /** Sets who checks the header `Authorization`. Without one, only certificates identify callers. */
+    readonly authenticateWith: (authenticator: Authenticator) => Effect.Effect<void>
     /** Completes when the server begins to stop. It then waits two seconds for open responses. */
     readonly stopping: Effect.Effect<void>
     /** An uncached response without an end of its own, such as server-sent events. It ends at `stopping`. */

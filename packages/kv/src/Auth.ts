@@ -1,0 +1,152 @@
+/**
+ * Users, roles and permissions for key ranges, as in etcd's Auth service. They are part of the replicated state. Once
+ * enabled, they hold on every API of the store; see docs/guides/auth.md.
+ *
+ * The node's own process is trusted: `Kv` and the methods here are checked only while `Caller.Current` is provided.
+ *
+ * @since 0.1.0
+ */
+import type { Caller } from "@effect-raft/core/Caller"
+import { type InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Context from "effect/Context"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type * as Redacted from "effect/Redacted"
+import type { Bounds, KeyRange, Kv } from "./Kv.ts"
+import type { KvError } from "./KvError.ts"
+import type { KvMachine } from "./KvMachine.ts"
+import type { AuthError } from "./internal/auth/AuthError.ts"
+import * as AuthService from "./internal/auth/AuthService.ts"
+
+export { AuthError } from "./internal/auth/AuthError.ts"
+
+/**
+ * A password. Only its scrypt hash is stored.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Password = string | Redacted.Redacted<string>
+
+/**
+ * What a role allows for the keys of a range.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Permission {
+  readonly range: Bounds
+  readonly access: "read" | "write" | "readwrite"
+}
+
+/**
+ * What a client has presented. A token counts before a password, and a password before a certificate.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Credentials {
+  readonly token?: string | undefined
+  readonly user?: { readonly name: string; readonly password: Password } | undefined
+  /** The name in a verified certificate, as `Caller.ofCertificate` finds it. */
+  readonly certificateName?: string | undefined
+  /** The role that this certificate names. */
+  readonly role?: Caller["role"]
+}
+
+type Result<A = void> = Effect.Effect<A, AuthError | KvError>
+
+/**
+ * Manages users and roles, and checks clients. A `KvError` with the reason `AccessDenied` means that the caller may not do
+ * this. All changes need the role root, and a certificate with the role `operator` if the client has one.
+ *
+ * @example
+ * ```ts
+ * import { Effect } from "effect"
+ * import { Auth } from "@effect-raft/kv/Auth"
+ *
+ * const setUp = Effect.gen(function* () {
+ *   const { enable, roles, users } = yield* Auth
+ *   yield* users.add("root", "a long password")
+ *   yield* users.grantRole("root", "root")
+ *   yield* roles.add("shop")
+ *   yield* roles.grantPermission("shop", "readwrite", { prefix: "shop/" })
+ *   yield* users.add("shop", "another long password")
+ *   yield* users.grantRole("shop", "shop")
+ *   yield* enable
+ * })
+ * ```
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class Auth extends Context.Service<
+  Auth,
+  {
+    /** `revision` is 1 in a new store, and one more after each change of users or roles. */
+    readonly status: Effect.Effect<{ readonly enabled: boolean; readonly revision: number }, KvError>
+    /** Needs the user root with the role root. */
+    readonly enable: Result
+    /** Also ends all tokens. */
+    readonly disable: Result
+
+    /** A name has 1 to 255 bytes of UTF-8. All users, roles and permissions together can take 512 KiB. */
+    readonly users: {
+      readonly list: Result<ReadonlyArray<string>>
+      /** A user may read itself. */
+      readonly get: (name: string) => Result<{ readonly roles: ReadonlyArray<string> }>
+      /** With `null` or an empty password, only a certificate with this common name identifies the user. */
+      readonly add: (name: string, password: Password | null) => Result
+      /** Ends the user's tokens, and the watches that were opened with the previous password. */
+      readonly changePassword: (name: string, password: Password | null) => Result
+      readonly delete: (name: string) => Result
+      /** The role root allows everything, and need not be added first. */
+      readonly grantRole: (name: string, role: string) => Result
+      readonly revokeRole: (name: string, role: string) => Result
+    }
+
+    readonly roles: {
+      readonly list: Result<ReadonlyArray<string>>
+      /** A user may read its own roles. */
+      readonly get: (name: string) => Result<{ readonly permissions: ReadonlyArray<Permission> }>
+      readonly add: (name: string) => Result
+      /** Also revokes it from all users. */
+      readonly delete: (name: string) => Result
+      /** Replaces a permission for the same range. */
+      readonly grantPermission: (name: string, access: Permission["access"], range: KeyRange) => Result
+      /** The range must be the one that was granted. */
+      readonly revokePermission: (name: string, range: KeyRange) => Result
+    }
+
+    /** Checks a password, and returns a token that every node accepts until it expires. */
+    readonly authenticate: (name: string, password: Password) => Result<string>
+    /** Who a client is. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
+    readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError>
+    /** The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect. */
+    readonly kvOf: (caller: Caller) => Kv["Service"]
+    /** Fails unless the caller may do everything. Linearizable. */
+    readonly requireRoot: (caller: Caller) => Effect.Effect<void, KvError>
+    /** Fails unless the caller is a user, or authentication is disabled, as far as this node knows. */
+    readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError>
+    /** Fails unless the caller may read the range, as far as this node knows. */
+    readonly requireRead: (caller: Caller, range: KeyRange) => Effect.Effect<void, KvError>
+    /** Never succeeds. Fails like `requireRead`, or later, before this node applies a write that the caller may not see. */
+    readonly whilePermitted: (caller: Caller, range: KeyRange) => Effect.Effect<never, KvError>
+  }
+>()("effect-raft/kv/Auth") {
+  /** On a node of the store. Its tokens last an hour. The permissions hold without this layer too. */
+  static readonly layer: Layer.Layer<Auth, never, Kv | KvMachine | RaftNode.Of<KvMachine>> = Layer.fresh(
+    Layer.effect(
+      Auth,
+      Effect.suspend(() => AuthService.make(3_600_000))
+    )
+  )
+
+  /** Like `layer`, with the time after which its tokens expire. */
+  static readonly layerWith = (options: {
+    readonly tokenTtl: Duration.Input
+  }): Layer.Layer<Auth, InvalidOptions, Kv | KvMachine | RaftNode.Of<KvMachine>> =>
+    Layer.effect(Auth, Effect.flatMap(toMillis("tokenTtl", options.tokenTtl), AuthService.make))
+}

@@ -1,0 +1,95 @@
+/**
+ * Checks passwords and tokens on a node. What this node's state accepts is enough, because each call checks the caller's
+ * epoch again. What it refuses is confirmed with the leader, because the node may be behind.
+ */
+import type { Caller } from "@effect-raft/core/Caller"
+import type { Consistency } from "@effect-raft/core/StateMachine"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Redacted from "effect/Redacted"
+import type { Auth, Credentials } from "../../Auth.ts"
+import type { KvError } from "../../KvError.ts"
+import type { KvMachine } from "../../KvMachine.ts"
+import * as Errors from "../Errors.ts"
+import { AuthError } from "./AuthError.ts"
+import type { AuthState, User } from "./AuthState.ts"
+import { invalidCredentials } from "./Rules.ts"
+import type * as SecretsModule from "./Secrets.ts"
+
+type Check = (auth: AuthState) => Effect.Effect<User | undefined, KvError>
+
+const wrongPassword = "wrong user or password"
+
+export const make = (
+  node: (typeof KvMachine.Node)["Service"],
+  Secrets: typeof SecretsModule,
+  tokenTtlMillis: number
+): Pick<Auth["Service"], "authenticate" | "identify"> => {
+  const read = (consistency: Consistency) =>
+    Effect.mapError(
+      node.read(({ store }) => store.auth, { consistency }),
+      Errors.ofRead
+    )
+
+  const byPassword =
+    (name: string, password: string | Redacted.Redacted<string>): Check =>
+    ({ users }) => {
+      const user = users.get(name)
+      return Effect.map(Secrets.verify(textOf(password), user?.password ?? null), (isRight) =>
+        isRight ? user : undefined
+      )
+    }
+
+  const byToken =
+    (token: string): Check =>
+    ({ data: { secret }, users }) =>
+      Effect.map(Clock.currentTimeMillis, (nowMillis) => {
+        const { expiresMillis, name } = Secrets.claimsOf(token)
+        const user = users.get(name)
+        if (secret === null || user === undefined || user.password === null) return undefined
+        const isSigned = Secrets.isSame(token, Secrets.tokenOf(secret, user, expiresMillis))
+        return isSigned && nowMillis < expiresMillis ? user : undefined
+      })
+
+  /** `undefined` while authentication is disabled. */
+  const userBy = Effect.fnUntraced(function* (check: Check, refusal: string) {
+    const local = yield* read("stale")
+    const known = local.isEnabled ? yield* check(local) : undefined
+    if (known !== undefined) return known
+    // Without a leader, the caller stays anonymous, which is enough for a stale read.
+    const latest = yield* local.isEnabled
+      ? read("linearizable")
+      : Effect.orElseSucceed(read("linearizable"), () => local)
+    if (!latest.isEnabled) return undefined
+    const user = latest === local ? undefined : yield* check(latest)
+    return user ?? (yield* Errors.fail(invalidCredentials(refusal)))
+  })
+
+  const identify = ({ certificateName, role, token, user }: Credentials): Effect.Effect<Caller, KvError> => {
+    const owner: Caller = { name: certificateName ?? null, epoch: 0, role }
+    const found =
+      token === undefined
+        ? user && userBy(byPassword(user.name, user.password), wrongPassword)
+        : userBy(byToken(token), "the token is invalid or has expired")
+    return found === undefined
+      ? Effect.succeed(owner)
+      : Effect.map(found, (proved) =>
+          proved === undefined ? owner : { name: proved.name, epoch: proved.epoch, role }
+        )
+  }
+
+  const authenticate: Auth["Service"]["authenticate"] = Effect.fnUntraced(function* (name, password) {
+    const auth = yield* read("linearizable")
+    const { secret } = auth.data
+    if (secret === null)
+      return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
+    const user = yield* byPassword(name, password)(auth)
+    if (user === undefined) return yield* Errors.fail(invalidCredentials(wrongPassword))
+    return Secrets.tokenOf(secret, user, Math.ceil((yield* Clock.currentTimeMillis) + tokenTtlMillis))
+  })
+
+  return { authenticate, identify }
+}
+
+export const textOf = (password: string | Redacted.Redacted<string>): string =>
+  typeof password === "string" ? password : Redacted.value(password)

@@ -1,0 +1,103 @@
+/**
+ * Finds out who sends a request, and lets the state machine's `authorize` decide about the routes that need it.
+ */
+import * as Caller from "@effect-raft/core/Caller"
+import type * as CertificateRole from "@effect-raft/core/CertificateRole"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Effect from "effect/Effect"
+import * as Function from "effect/Function"
+import * as Stream from "effect/Stream"
+import * as HttpBody from "effect/http/HttpBody"
+import type { HttpServerRequest } from "effect/http/HttpServerRequest"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as ApiError from "./ApiError.ts"
+import * as Permissions from "./Permissions.ts"
+import type { Rules } from "./Rules.ts"
+import type { Authenticator } from "./Service.ts"
+
+type Response = HttpServerResponse.HttpServerResponse
+type Refusal = Effect.Error<ReturnType<Authenticator>>
+
+/** Runs the handler of a route on behalf of the request's caller. */
+export type Admit = <E, R>(
+  request: HttpServerRequest,
+  rules: Rules,
+  handle: Effect.Effect<Response, E, R>
+) => Effect.Effect<Response, E, R>
+
+export interface Options {
+  readonly node: RaftNode.Any
+  readonly roleOf: CertificateRole.RoleOf
+  readonly authenticator: () => Authenticator | undefined
+  readonly isStarting: () => boolean
+}
+
+export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admit => {
+  const ownerAt = Function.memoize((socket: Permissions.TlsSocket) => {
+    const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined
+    return certificate === undefined ? Caller.anonymous : Caller.ofCertificate(certificate, roleOf)
+  })
+
+  const identify = (request: HttpServerRequest): Effect.Effect<Caller.Caller, Refusal> => {
+    const socket = Permissions.socketOf(request)
+    const owner = socket === undefined ? Caller.anonymous : ownerAt(socket)
+    const { authorization } = request.headers
+    if (authorization === undefined) return Effect.succeed(owner)
+    const { socket: connection = request } = request.source as { readonly socket?: object }
+    // The layer that checks passwords may be built after the server listens.
+    return (
+      authenticator()?.({ authorization, connection, owner }) ??
+      (isStarting() ? Effect.fail(ApiError.starting) : Effect.succeed(owner))
+    )
+  }
+
+  const authorize = (caller: Caller.Caller, isRead: boolean) =>
+    // A read shows only what this node knows, and must work without a leader.
+    Effect.mapError(node.authorize(caller, { consistency: isRead ? "stale" : "linearizable" }), refusalOf)
+
+  const isAuthorized = (caller: Caller.Caller) =>
+    Effect.match(authorize(caller, true), { onSuccess: () => true, onFailure: () => false })
+
+  return (request, { access, role }, handle) => {
+    if (access === "open" || role === "anyone") return handle
+    const isRead = request.method === "GET" || request.method === "HEAD"
+    const admitted =
+      access === "admin"
+        ? Effect.tap(identify(request), (caller) => authorize(caller, isRead))
+        : identify(request)
+    return Effect.matchEffect(admitted, {
+      onFailure: (refusal) => Effect.succeed(responseTo(refusal)),
+      onSuccess: (caller) =>
+        Effect.map(Effect.provideService(handle, Caller.Current, caller), (response) => {
+          const { body, status } = response
+          if (status === 401) return HttpServerResponse.setHeaders(response, challenge)
+          if (body._tag !== "Stream") return response
+          // Also before the first chunk, because a backup has a later state than the one that has admitted the caller.
+          const chunks =
+            access === "admin" ? Stream.takeWhileEffect(body.stream, () => isAuthorized(caller)) : body.stream
+          const stream = Stream.provideService(chunks, Caller.Current, caller)
+          return HttpServerResponse.setBody(
+            response,
+            HttpBody.stream(stream, body.contentType, body.contentLength)
+          )
+        })
+    })
+  }
+}
+
+const refusalOf = (error: RaftError): Refusal =>
+  error.reason._tag === "AccessDenied" ? ApiError.denialOf(error.reason) : ApiError.unavailable(error)
+
+/** Makes a browser ask for a password. */
+const challenge = { "www-authenticate": 'Basic realm="effect-raft", charset="UTF-8"' }
+
+const responses = {
+  Unauthenticated: { status: 401, headers: challenge },
+  InvalidCredentials: { status: 401, headers: challenge },
+  PermissionDenied: { status: 403 },
+  Unavailable: { status: 503, headers: { "retry-after": "1" } }
+}
+
+const responseTo = (refusal: Refusal): Response =>
+  HttpServerResponse.jsonUnsafe(refusal, responses[refusal.error])
