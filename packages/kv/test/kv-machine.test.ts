@@ -292,7 +292,7 @@ describe("the machine", () => {
       assert.throws(() => Machine.restoreFrom(Fixture.make(), pieces), Schema.SchemaError, reason)
 
     it("is refused if a key has two records", () => {
-      assertRefused([whole().copyWithin(secondRecord, 40, secondRecord)], /the key "[ab]" has two records/)
+      assertRefused([whole().copyWithin(secondRecord, 44, secondRecord)], /the key "[ab]" has two records/)
     })
 
     it.each([1.5, -1, NaN])("is refused if its header announces %d keys", (size) => {
