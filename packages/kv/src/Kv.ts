@@ -152,13 +152,14 @@ export class Kv extends Context.Service<
 
     /**
      * Applies operations together, depending on comparisons: see the module `Txn`. `revision` is that of the state afterwards, and of all its
-     * writes.
+     * writes. If neither branch has a write, it is a read with this `consistency`, and takes no entry of the log.
      */
     readonly txn: <
       const Then extends ReadonlyArray<Txn.Operation> = readonly [],
       const Else extends ReadonlyArray<Txn.Operation> = readonly []
     >(
-      txn: Txn.Txn<Then, Else>
+      txn: Txn.Txn<Then, Else>,
+      options?: { readonly consistency?: Consistency }
     ) => Effect.Effect<Txn.TxnResult<Then, Else> & { readonly revision: number }, KvError.KvError>
 
     /**

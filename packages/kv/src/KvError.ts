@@ -4,7 +4,7 @@
  */
 import { AccessDenied, Forbidden, type Outcome, RaftErrorReason } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
-import { maxAnswerBytes } from "./internal/machine/RangeRequest.ts"
+import { maxResultBytes, maxScannedKeys } from "./internal/machine/RangeRequest.ts"
 import { maxRemovedKeys } from "./internal/machine/TxnCommand.ts"
 import { Key, Revision } from "./internal/store/Entry.ts"
 import { maxLeaseKeys, maxLeases } from "./internal/store/Leases.ts"
@@ -271,22 +271,22 @@ export class KeyNotFound extends Schema.TaggedError<KeyNotFound>()("KeyNotFound"
 }
 
 /**
- * The transaction removes or compares too many keys. Nothing was changed.
+ * The request removes, compares, sorts or filters too many keys. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
  */
 export class RangeTooLarge extends Schema.TaggedError<RangeTooLarge>()("RangeTooLarge", {
-  /** The number of keys that it removes, or has compared so far. */
+  /** The number of keys that it removes, or has looked at so far. */
   count: Schema.Natural
 }) {
   override get message() {
-    return `The transaction removes or compares ${this.count} keys; at most ${maxRemovedKeys} are allowed. To remove more, use deleteAll, which does it in several steps`
+    return `The request covers ${this.count} keys; it can remove or compare ${maxRemovedKeys}, and sort or filter ${maxScannedKeys}. Use smaller ranges. To remove more, use deleteAll, which does it in several steps`
   }
 }
 
 /**
- * The previous entries that the transaction returns are too large. Nothing was changed.
+ * The previous entries and `complete` ranges of an answer, or the values to sort by, are too large. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -295,7 +295,7 @@ export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("Result
   bytes: Schema.Natural
 }) {
   override get message() {
-    return `The previous entries take ${this.bytes} bytes; an answer has at most ${maxAnswerBytes}. Request fewer of them`
+    return `The entries take ${this.bytes} bytes or more; a request can return ${maxScannedKeys} entries, and return or sort ${maxResultBytes} bytes. Request fewer of them`
   }
 }
 

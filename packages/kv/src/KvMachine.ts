@@ -19,8 +19,10 @@ import * as KeyCodecs from "./internal/machine/KeyCodecs.ts"
 import * as KeyCommand from "./internal/machine/KeyCommand.ts"
 import { KvState, structure } from "./internal/machine/KvState.ts"
 import * as LeaseCommand from "./internal/machine/LeaseCommand.ts"
+import * as RangeRead from "./internal/machine/RangeRead.ts"
 import { RangeAnswer, RangeQuery } from "./internal/machine/RangeRequest.ts"
 import * as TxnApply from "./internal/machine/TxnApply.ts"
+import * as TxnCodecs from "./internal/machine/TxnCodecs.ts"
 import { TxnCommand, TxnDone } from "./internal/machine/TxnCommand.ts"
 import { Entry, Key, Revision } from "./internal/store/Entry.ts"
 import { QuotaBytes } from "./internal/store/KvStore.ts"
@@ -36,6 +38,11 @@ const resultOf = <A>(state: KvState, value: A) =>
     Exclude<A, Error>,
     Extract<A, Error>
   >
+
+const answerOf = <A>(value: A) =>
+  (value instanceof Error ? { error: value } : value) as
+    | Exclude<A, Error>
+    | { readonly error: Extract<A, Error> }
 
 const ofLease = { lease: LeaseId }
 
@@ -72,6 +79,7 @@ const define = <Self>(historyBytes: number) =>
         success: TxnDone,
         error: TxnApply.TxnError,
         authorize: Rules.txn,
+        codecs: { payload: TxnCodecs.txn, success: TxnCodecs.txnDone },
         apply: (state, txn, { index }) => resultOf(state, TxnApply.apply(state.store, txn, index))
       },
       /** Sets `KvState.compactedRevision`. */
@@ -143,7 +151,18 @@ const define = <Self>(historyBytes: number) =>
         payload: RangeQuery.fields,
         success: RangeAnswer,
         authorize: Rules.readRange,
-        read: (state, query) => state.range(query)
+        error: RangeRead.Refusal,
+        codecs: { payload: TxnCodecs.rangeQuery, success: TxnCodecs.rangeAnswer },
+        read: (state, query) => answerOf(state.range(query))
+      },
+      /** A transaction without writes. */
+      ReadTxn: {
+        payload: TxnCommand,
+        success: TxnDone,
+        error: TxnApply.TxnError,
+        codecs: { payload: TxnCodecs.readOnlyTxn, success: TxnCodecs.txnDone },
+        authorize: Rules.txn,
+        read: (state, txn) => answerOf(TxnApply.apply(state.store, txn, state.revision))
       },
       /** The revision of the last write or deletion; 0 if there was none. */
       Revision: { success: Schema.Natural, authorize: Rules.anyUser, read: (state) => state.revision },

@@ -4,6 +4,9 @@
  * All comparisons, also those of nested transactions, are decided on the state before the transaction. Operations see the writes of those before
  * them. All writes have the same revision, so a transaction can write a key only once.
  *
+ * As in etcd, a transaction has at most 128 comparisons and 128 operations in each branch, and a nested one what the longest of these three lists
+ * leaves. All together are at most 1,024, nested 8 deep.
+ *
  * @example
  * ```ts
  * import { Txn } from "@effect-raft/kv"
@@ -79,12 +82,27 @@ export interface Txn<Then extends ReadonlyArray<Operation>, Else extends Readonl
  * @since 0.1.0
  */
 export interface RangeOptions {
-  /** The most entries. At most 10,000, which is also the default. With 0, the keys are only counted. */
-  readonly limit?: number
-  /** Whether the last key comes first. Default: false. */
-  readonly reverse?: boolean
+  /** The most entries. Default: as many as fit, which is 10,000 and 4 MiB without `complete`. With 0, the keys are only counted. */
+  readonly limit?: number | undefined
+  /**
+   * Default: `"key"`. Equal entries are in the order of their keys. Any other order, and each filter, looks at the whole range, and fails with
+   * `RangeTooLarge` above 50,000 keys.
+   */
+  readonly sortBy?: "key" | "version" | "createRevision" | "revision" | "value" | undefined
+  /** Whether the order is descending. Default: false. */
+  readonly reverse?: boolean | undefined
   /** Whether the entries have empty values. Default: false. */
-  readonly keysOnly?: boolean
+  readonly keysOnly?: boolean | undefined
+  /**
+   * Returns all entries that `limit` allows. If the whole answer had more than 50,000 entries or 12 MiB, the call fails with `ResultTooLarge`,
+   * and changes nothing. Default: false.
+   */
+  readonly complete?: boolean | undefined
+  /** A filter: only entries with at least this `revision`. All filters include their bound. */
+  readonly minRevision?: number | undefined
+  readonly maxRevision?: number | undefined
+  readonly minCreateRevision?: number | undefined
+  readonly maxCreateRevision?: number | undefined
 }
 
 /**
@@ -97,22 +115,24 @@ export interface RangeResult {
   /** The revision of the state. A watch with `after: revision` has every later change. */
   readonly revision: number
   readonly entries: ReadonlyArray<Entry>
-  /** The number of keys in the range. */
+  /** The number of keys in the range, before the filters. */
   readonly count: number
-  /** The rest of the range, or `null` if all entries are there. An answer has at most 4 MiB. */
+  /** Whether more entries pass the filters than were returned. Always false with `limit: 0`, as for etcd's `count_only`. */
+  readonly more: boolean
+  /** The rest of the range; `null` if all entries are there, or if they are not sorted by key. */
   readonly next: KeyRange.Bounds | null
 }
 
 /**
- * The result of an operation.
+ * The result of an operation. `revision` is that of the state after it: that of the transaction from its first write on.
  *
  * @category models
  * @since 0.1.0
  */
 export type ResultOf<Op> = Op extends PutOperation
-  ? { readonly previous: Entry | null }
+  ? { readonly revision: number; readonly previous: Entry | null }
   : Op extends DeleteOperation
-    ? { readonly count: number; readonly previous: ReadonlyArray<Entry> }
+    ? { readonly revision: number; readonly count: number; readonly previous: ReadonlyArray<Entry> }
     : Op extends RangeOperation
       ? RangeResult
       : Op extends NestedTxn<infer Then, infer Else>

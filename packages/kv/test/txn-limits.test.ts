@@ -44,11 +44,17 @@ describe("a transaction is refused before the log", () => {
   it.each([
     ["with more than 128 operations", txn(keys(129)), "TooManyOperations"],
     [
-      "with more than 128 operations, some of them nested",
-      txn([txn(keys(100)), txn(keys(27))]),
+      "whose nested transaction has more operations than its parent leaves",
+      txn([txn(keys(127))], keys(2)),
       "TooManyOperations"
     ],
-    ["with 128 operations", txn(keys(128)), undefined],
+    ["whose nested transaction has as many as its parent leaves", txn([txn(keys(126))], keys(2)), undefined],
+    ["with 128 operations in each branch", txn(keys(128), keys(128)), undefined],
+    [
+      "with more than 1,024 operations in all",
+      txn(Array.from({ length: 32 }, () => txn(keys(32)))),
+      "TooManyOperations"
+    ],
     ["nested 9 deep", nested(9), "TooManyOperations"],
     ["nested 8 deep", nested(8), undefined],
     ["that writes a key twice", txn([put("a"), put("a")]), "DuplicateKey"],
@@ -90,12 +96,36 @@ describe("a transaction changes nothing", () => {
     assert.deepInclude(depending("k100001", ">").value, { succeeded: true })
   })
 
-  it("if its previous entries take more than 4 MiB", () => {
-    const { apply, view } = storeOf(5, 1024 * 1024)
+  it("if its previous entries take more than 12 MiB", () => {
+    const { apply, view } = storeOf(12, 1024 * 1024)
     const operation = { _tag: "Delete", range: all, previous: true } as const
     assert.strictEqual(apply(txn([operation]))._tag, "ResultTooLarge")
-    assert.strictEqual(view.size, 5)
+    assert.strictEqual(view.size, 12)
     assert.strictEqual(apply(txn([{ ...operation, previous: false }]))._tag, "Done")
+  })
+
+  it("if a complete range, with the writes before it, takes more than 12 MiB", () => {
+    const { apply, view } = storeOf(11, 1024 * 1024)
+    const range = { _tag: "Range", range: all, complete: true } as const
+    assert.strictEqual(apply(txn([put("a", 1024 * 1024), range]))._tag, "ResultTooLarge")
+    assert.strictEqual(view.size, 11)
+    const { results } = apply(txn([put("a", 1024 * 1024), remove("k100000"), range]))
+      .value as TxnCommand.TxnDone
+    assert.deepInclude(results[2], { count: 11, more: false, next: null })
+  })
+
+  it("if it sorts or filters more than 50,000 keys, or sorts by more than 12 MiB of values", () => {
+    const { apply, view } = storeOf(1000, 13_000)
+    const first = { _tag: "Range", range: all, sortBy: "createRevision", limit: 1 } as const
+    const filtered = { _tag: "Range", range: all, minRevision: 1, limit: 1 } as const
+    const fifty = Array.from({ length: 50 }, () => first)
+    assert.deepStrictEqual(apply(txn([...fifty, filtered, put("a")])), {
+      _tag: "RangeTooLarge",
+      count: 51_000
+    })
+    assert.strictEqual(apply(txn([put("a"), { ...first, sortBy: "value" }]))._tag, "ResultTooLarge")
+    assert.strictEqual(view.size, 1000)
+    assert.strictEqual(apply(txn(fifty))._tag, "Done")
   })
 
   it("if its lease does not exist", () => {

@@ -86,7 +86,14 @@ export const queries = [
   { _tag: "NextExpiry" },
   { _tag: "Range", range: all },
   { _tag: "Range", range: KeyRange.from({ prefix: "tasks/" }), limit: 1, isReversed: true, keysOnly: true },
-  { _tag: "Range", range: all, revision: 1 }
+  { _tag: "Range", range: all, revision: 1 },
+  { _tag: "Range", range: all, sortBy: "createRevision", maxCreateRevision: 6, complete: true },
+  {
+    _tag: "ReadTxn",
+    if: [{ range: all, field: "lease", relation: ">", to: -1n }],
+    then: [{ _tag: "Range", range: all, limit: 1 }],
+    else: []
+  }
 ]
 
 export const subscriptions: ReadonlyArray<Uint8Array> = (

@@ -50,8 +50,14 @@ export const invalidRevision = (revision: number) => fail(new KvError.RevisionIn
 
 export const invalidLease = (id: bigint) => fail(new KvError.LeaseIdInvalid({ id: String(id) }))
 
-/** Fails for a transaction that is refused before it is proposed. */
-export const invalidTxn = (problem: TxnProblem): Effect.Effect<never, KvError.KvError> => {
+/** Runs a query of the state machine that can be refused. */
+export const read = <A>(
+  query: Effect.Effect<A, RaftError | KvError.KvErrorReason>
+): Effect.Effect<A, KvError.KvError> =>
+  Effect.mapError(query, (error) => (error._tag === "RaftError" ? ofRead(error) : because(error)))
+
+/** Fails for a transaction or a range that is refused before it is sent. */
+export const invalidRequest = (problem: TxnProblem): Effect.Effect<never, KvError.KvError> => {
   switch (problem._tag) {
     case "KeyInvalid":
       return invalidKey(problem.message)

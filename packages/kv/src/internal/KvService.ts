@@ -10,7 +10,7 @@ import * as LeaseHolder from "./LeaseHolder.ts"
 import * as TxnResults from "./TxnResults.ts"
 import * as WatchStreams from "./WatchStreams.ts"
 import type { Condition } from "./machine/KeyCommand.ts"
-import { isNoLimit, type RangeAnswer } from "./machine/RangeRequest.ts"
+import { problemWith as rangeProblem, type RangeAnswer } from "./machine/RangeRequest.ts"
 import * as TxnCommand from "./machine/TxnCommand.ts"
 import { isRevision, isStateRevision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
@@ -37,12 +37,13 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
   const range: Kv["Service"]["range"] = (range, options = {}) => {
     const problem = KeyRange.mistakeIn(range)
     if (problem !== undefined) return Errors.invalidKey(problem)
-    const { limit, revision } = options
-    if (isNoLimit(limit)) return Errors.fail(new KvError.LimitInvalid({ limit }))
+    const { revision } = options
     if (revision !== undefined && !isStateRevision(revision)) return Errors.invalidRevision(revision)
     const request = TxnResults.requestOf(range, options)
+    const invalid = rangeProblem(request)
+    if (invalid !== undefined) return Errors.invalidRequest(invalid)
     return machine.Range(revision === undefined ? request : { ...request, revision }, options).pipe(
-      Effect.mapError(Errors.ofRead),
+      Errors.read,
       Effect.flatMap((answer) => entriesOrFailure(answer, revision))
     )
   }
@@ -51,13 +52,17 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
     const Then extends ReadonlyArray<Txn.Operation>,
     const Else extends ReadonlyArray<Txn.Operation>
   >(
-    parts: Txn.Txn<Then, Else>
+    parts: Txn.Txn<Then, Else>,
+    options?: Parameters<Kv["Service"]["txn"]>[1]
   ) =>
     Effect.suspend(() => {
       const { _tag, ...payload }: TxnCommand.TxnOperation = Txn.txn(parts)
       const problem = TxnCommand.problemWith(payload)
-      if (problem !== undefined) return Errors.invalidTxn(problem)
-      return Effect.map(Errors.write(machine.Txn(payload)), (done) => ({
+      if (problem !== undefined) return Errors.invalidRequest(problem)
+      const call = TxnCommand.isReadOnly(payload)
+        ? Errors.read(machine.ReadTxn(payload, options))
+        : Errors.write(machine.Txn(payload))
+      return Effect.map(call, (done) => ({
         ...TxnResults.txnResultOf<Then, Else>(done),
         revision: done.revision
       }))

@@ -7,19 +7,28 @@ import * as KeyRange from "./store/KeyRange.ts"
 /** The request for a range. */
 export const requestOf = (
   range: KeyRange.KeyRange,
-  { keysOnly, limit, reverse }: RangeOptions = {}
-): RangeRequest.RangeRequest => ({
-  range: KeyRange.from(range),
-  ...(limit === undefined ? {} : { limit }),
-  ...(reverse === undefined ? {} : { isReversed: reverse }),
-  ...(keysOnly === undefined ? {} : { keysOnly })
-})
+  options: RangeOptions = {}
+): RangeRequest.RangeRequest => {
+  const request: Record<string, unknown> = { range: KeyRange.from(range) }
+  for (const name of optionNames) if (options[name] !== undefined) request[name] = options[name]
+  if (options.reverse !== undefined) request["isReversed"] = options.reverse
+  return request as RangeRequest.RangeRequest
+}
+
+const optionNames = ["limit", "sortBy", "keysOnly", "complete", ...RangeRequest.filterNames] as const
 
 /** The result of a range. */
-export const rangeResultOf = ({ count, next, records, revision }: RangeRequest.RangeResult): RangeResult => ({
+export const rangeResultOf = ({
+  count,
+  more,
+  next,
+  records,
+  revision
+}: RangeRequest.RangeResult): RangeResult => ({
   revision,
   entries: RangeRequest.entriesOf(records),
   count,
+  more,
   next
 })
 
@@ -36,9 +45,13 @@ export const txnResultOf = <
 const resultOf = (result: TxnCommand.Result): unknown => {
   switch (result._tag) {
     case "Put":
-      return { previous: RangeRequest.entriesOf(result.previous)[0] ?? null }
+      return { revision: result.revision, previous: RangeRequest.entriesOf(result.previous)[0] ?? null }
     case "Deleted":
-      return { count: result.count, previous: RangeRequest.entriesOf(result.previous) }
+      return {
+        revision: result.revision,
+        count: result.count,
+        previous: RangeRequest.entriesOf(result.previous)
+      }
     case "Range":
       return rangeResultOf(result)
     case "Txn":

@@ -171,7 +171,10 @@ const cases: ReadonlyArray<Case> = [
         assert.deepStrictEqual(pairs(range.entries), [["a", "6"]])
         assert.deepStrictEqual([removed.count, pairs(removed.previous)], [1, [["b", "7"]]])
         // The comparison sees the state before the transaction.
-        assert.deepStrictEqual(nested, { succeeded: true, results: [{ previous: null }] })
+        assert.deepStrictEqual(nested, {
+          succeeded: true,
+          results: [{ revision: removed.revision, previous: null }]
+        })
         const after = yield* kv.range({})
         assert.deepStrictEqual(
           after.entries.map(({ key, revision }) => [key, revision]),
@@ -471,6 +474,30 @@ const cases: ReadonlyArray<Case> = [
         assert.strictEqual(Option.getOrThrow(yield* kv.get("a")).lease, lease)
         const holds = [Txn.compareLease("a", ">", lease - 1n), Txn.compareLease("b", "=", 0n)]
         assert.isTrue((yield* kv.txn({ if: [...holds, Txn.compare("b", "version", ">", -1)] })).succeeded)
+      })
+  },
+  {
+    name: "a range can be sorted and filtered, also in a transaction, which is a read if it has no writes",
+    program: (kv) =>
+      Effect.gen(function* () {
+        const [c, a] = [yield* kv.put("c", bytes("1")), yield* kv.put("a", bytes("3"))]
+        const b = yield* kv.put("b", bytes("2"))
+        const keysOf = ({ count, entries, more }: Txn.RangeResult) => [
+          entries.map(({ key }) => key).join(""),
+          count,
+          more
+        ]
+        for (const [options, expected] of [
+          [{ sortBy: "createRevision", limit: 1 }, ["c", 3, true]],
+          [{ sortBy: "createRevision", reverse: true, maxCreateRevision: a, limit: 2 }, ["ac", 3, false]],
+          [{ sortBy: "value", keysOnly: true, minRevision: c }, ["cba", 3, false]],
+          [{ sortBy: "version", reverse: true, complete: true }, ["abc", 3, false]]
+        ] as const) {
+          const { results, revision } = yield* kv.txn({ then: [Txn.range({}, options)] })
+          assert.deepStrictEqual(keysOf(yield* kv.range({}, options)), [...expected])
+          assert.deepStrictEqual([keysOf(results[0]!), revision], [[...expected], b])
+        }
+        assert.strictEqual((yield* failureOf(kv.range({}, { minRevision: NaN })))[0], "RevisionInvalid")
       })
   },
   {

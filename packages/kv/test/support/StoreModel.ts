@@ -12,12 +12,18 @@ export interface RangeAnswer {
   readonly revision: number
   readonly count: number
   readonly entries: ReadonlyArray<Entry>
+  readonly more: boolean
   readonly next: Bounds | null
 }
 
 type Result =
-  | { readonly _tag: "Put"; readonly previous: ReadonlyArray<Entry> }
-  | { readonly _tag: "Deleted"; readonly count: number; readonly previous: ReadonlyArray<Entry> }
+  | { readonly _tag: "Put"; readonly revision: number; readonly previous: ReadonlyArray<Entry> }
+  | {
+      readonly _tag: "Deleted"
+      readonly revision: number
+      readonly count: number
+      readonly previous: ReadonlyArray<Entry>
+    }
   | ({ readonly _tag: "Range" } & RangeAnswer)
   | { readonly _tag: "Txn"; readonly succeeded: boolean; readonly results: ReadonlyArray<Result> }
 
@@ -79,9 +85,21 @@ export class StoreModel {
     }
   }
 
-  range({ isReversed, keysOnly, limit = 10_000, range }: RangeRequest.RangeRequest, entries = this.entries) {
-    const all = entries.filter(({ key }) => isIn(key, range))
-    if (isReversed === true) all.reverse()
+  range(request: RangeRequest.RangeRequest, entries = this.entries) {
+    const { isReversed, keysOnly, limit = 10_000, range, sortBy = "key" } = request
+    const within = entries.filter(({ key }) => isIn(key, range))
+    const order = (one: Entry, other: Entry) =>
+      sortBy === "key" || sortBy === "value"
+        ? compare(one[sortBy], other[sortBy])
+        : one[sortBy] - other[sortBy]
+    const all = within
+      .filter(({ revision: at }) => at >= (request.minRevision ?? at) && at <= (request.maxRevision ?? at))
+      .filter(
+        ({ createRevision: at }) =>
+          at >= (request.minCreateRevision ?? at) && at <= (request.maxCreateRevision ?? at)
+      )
+      .toSorted((one, other) => (isReversed === true ? order(other, one) : order(one, other)))
+    const more = limit > 0 && limit < all.length
     const taken = all.slice(0, limit)
     const last = taken.at(-1)?.key
     const rest =
@@ -91,9 +109,10 @@ export class StoreModel {
           ? { ...range, to: last }
           : { ...range, from: `${last}\0` }
     return {
-      count: all.length,
+      count: within.length,
       entries: keysOnly === true ? taken.map((entry) => ({ ...entry, value: new Uint8Array(0) })) : taken,
-      next: taken.length < all.length ? rest : null
+      more,
+      next: (limit === 0 ? within.length > 0 : more && sortBy === "key") ? rest : null
     }
   }
 
@@ -115,11 +134,20 @@ export class StoreModel {
             const current = this.find(operation.key)
             const lease = operation.lease === "keep" ? current!.lease : operation.lease
             this.put(operation.key, operation.value ?? current!.value, lease, index)
-            return { _tag: "Put", previous: operation.previous && current !== undefined ? [current] : [] }
+            return {
+              _tag: "Put",
+              revision: index,
+              previous: operation.previous && current !== undefined ? [current] : []
+            }
           }
           case "Delete": {
             const removed = this.remove(operation.range, index)
-            return { _tag: "Deleted", count: removed.length, previous: operation.previous ? removed : [] }
+            return {
+              _tag: "Deleted",
+              revision: this.revision,
+              count: removed.length,
+              previous: operation.previous ? removed : []
+            }
           }
           case "Range":
             return { _tag: "Range", revision: this.revision, ...this.range(operation) }

@@ -3,7 +3,7 @@ import * as Machine from "@effect-raft/core/internal/model/Machine"
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert } from "@effect/vitest"
 import type { KvCommand } from "../../src/KvMachine.ts"
-import type { RangeRequest } from "../../src/internal/machine/RangeRequest.ts"
+import { filterNames, type RangeRequest, sortFields } from "../../src/internal/machine/RangeRequest.ts"
 import * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
 import type { Bounds } from "../../src/internal/store/KeyRange.ts"
 import { diceFrom } from "../dice.ts"
@@ -31,7 +31,14 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
     range: range(),
     ...(isOneOf(2) ? { limit: dice(6) } : {}),
     ...(isOneOf(2) ? { isReversed: isOneOf(2) } : {}),
-    ...(isOneOf(3) ? { keysOnly: true } : {})
+    ...(isOneOf(3) ? { keysOnly: true } : {}),
+    ...(isOneOf(2) ? { sortBy: sortFields[dice(sortFields.length)]!, complete: isOneOf(2) } : {}),
+    ...(isOneOf(3)
+      ? {
+          [filterNames[dice(filterNames.length)]!]:
+            model.entries[dice(model.entries.length + 1)]?.revision ?? -1
+        }
+      : {})
   })
   const model = new StoreModel()
 

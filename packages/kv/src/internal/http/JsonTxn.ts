@@ -202,10 +202,11 @@ export const RangeResult = Schema.Struct({
 })
 
 export const ofRange = (
-  { entries, next, ...rest }: Txn.RangeResult,
+  { count, entries, next, revision }: Txn.RangeResult,
   values: JsonEntry.Values
 ): typeof RangeResult.Type => ({
-  ...rest,
+  revision,
+  count,
   entries: entries.map((entry) => JsonEntry.of(entry, values)),
   next: next === null ? null : { from: next.from, ...(next.to === null ? {} : { to: next.to }) }
 })

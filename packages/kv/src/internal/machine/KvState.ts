@@ -5,7 +5,8 @@ import { KvStore } from "../store/KvStore.ts"
 import type { Records } from "../store/Records.ts"
 import { Watches } from "../watch/Watches.ts"
 import * as KvSnapshot from "./KvSnapshot.ts"
-import * as RangeRequest from "./RangeRequest.ts"
+import * as RangeRead from "./RangeRead.ts"
+import type * as RangeRequest from "./RangeRequest.ts"
 
 /**
  * The state of the store, as `RaftNode.read` passes it. Values of `get` may be kept, but not changed.
@@ -65,11 +66,14 @@ export class KvState {
   }
 
   /** @internal */
-  range({ revision = this.revision, ...request }: RangeRequest.RangeQuery): RangeRequest.RangeAnswer {
+  range({
+    revision = this.revision,
+    ...request
+  }: RangeRequest.RangeQuery): RangeRequest.RangeAnswer | RangeRead.Refusal {
     const records = this.watches.recordsAt(request.range, revision)
-    return typeof records === "number"
-      ? { _tag: "NoHistory", oldest: records, revision: this.revision }
-      : { _tag: "Entries", ...RangeRequest.read(records, request) }
+    if (typeof records === "number") return { _tag: "NoHistory", oldest: records, revision: this.revision }
+    const result = RangeRead.read(records, request)
+    return result instanceof Error ? result : { _tag: "Entries", ...result }
   }
 }
 

@@ -1,35 +1,66 @@
-/** Reading the keys of a range, in a query and in a transaction. */
+/** The request for a range and its answer, in a query and in a transaction. */
 import * as Schema from "effect/Schema"
 import { Bound, type Entry } from "../store/Entry.ts"
-import type { Bounds } from "../store/KeyRange.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
-import type { ReadableRecords } from "../store/Records.ts"
 
-/** The most entries of an answer, and the most bytes of their records. One entry is always there, however large. */
-const maxEntries = 10_000
-export const maxAnswerBytes = 4 * 1024 * 1024
+/** The most entries of a page, and the most bytes of their records. One entry is always there, however large. */
+export const maxPageEntries = 10_000
+export const maxPageBytes = 4 * 1024 * 1024
+
+/** The most bytes of records in an answer that cannot be cut short. A remote client accepts answers of 16 MiB. */
+export const maxResultBytes = 12 * 1024 * 1024
+
+/** The most keys that one request sorts, filters or returns. Each takes a lookup, which blocks the event loop. */
+export const maxScannedKeys = 50_000
+
+export const sortFields = ["key", "version", "createRevision", "revision", "value"] as const
+
+export const filterNames = ["minRevision", "maxRevision", "minCreateRevision", "maxCreateRevision"] as const
 
 /** `KeyRange.Bounds` */
 export const Range = Schema.Struct({ from: Bound, to: Schema.NullOr(Bound) }).check(
   Schema.makeFilter(KeyRange.problemWith)
 )
 
-/** The keys of a range, in order. */
+/** See `Txn.RangeOptions`. */
 export const RangeRequest = Schema.Struct({
   range: Range,
-  /** The most entries. Default: `maxEntries`, which is also the highest limit. */
   limit: Schema.optionalKey(Schema.Natural),
-  /** Whether the last key comes first. */
+  sortBy: Schema.optionalKey(Schema.Literals(sortFields)),
   isReversed: Schema.optionalKey(Schema.Boolean),
-  /** Whether the entries have no values. */
-  keysOnly: Schema.optionalKey(Schema.Boolean)
+  keysOnly: Schema.optionalKey(Schema.Boolean),
+  complete: Schema.optionalKey(Schema.Boolean),
+  minRevision: Schema.optionalKey(Schema.Finite),
+  maxRevision: Schema.optionalKey(Schema.Finite),
+  minCreateRevision: Schema.optionalKey(Schema.Finite),
+  maxCreateRevision: Schema.optionalKey(Schema.Finite)
 })
 export type RangeRequest = typeof RangeRequest.Type
 
-/** Whether a caller has given a limit that is not a number of entries. */
-export const isNoLimit = (limit: number | undefined): limit is number =>
-  limit !== undefined && !(Number.isSafeInteger(limit) && limit >= 0)
+/** Why a request is refused before it is sent. */
+export type Problem =
+  | { readonly _tag: "KeyInvalid"; readonly message: string }
+  | { readonly _tag: "RevisionInvalid"; readonly revision: number; readonly message: string }
+  | { readonly _tag: "LimitInvalid"; readonly limit: number; readonly message: string }
+
+export const keyProblem = (message: string | undefined): Problem | undefined =>
+  message === undefined ? undefined : { _tag: "KeyInvalid", message }
+
+/** Filters and comparisons accept any integer, as in etcd. */
+export const integerProblem = (revision: number): Problem | undefined =>
+  Number.isInteger(revision)
+    ? undefined
+    : { _tag: "RevisionInvalid", revision, message: `invalid revision ${revision}` }
+
+export const problemWith = (request: RangeRequest): Problem | undefined => {
+  const { limit = 0, range } = request
+  let problem = keyProblem(KeyRange.problemWith(range))
+  if (!(Number.isSafeInteger(limit) && limit >= 0))
+    problem ??= { _tag: "LimitInvalid", limit, message: `invalid limit ${limit}` }
+  for (const name of filterNames) problem ??= integerProblem(request[name] ?? 0)
+  return problem
+}
 
 export const RangeResult = Schema.Struct({
   /** The revision of the state. */
@@ -38,7 +69,9 @@ export const RangeResult = Schema.Struct({
   count: Schema.Natural,
   /** The entries that were returned, as records (`RecordFormat`). */
   records: Schema.Uint8Array,
-  /** The rest of the range, if there are more entries. */
+  /** Whether entries were left out for lack of room. */
+  more: Schema.Boolean,
+  /** The rest of the range, if there are more entries in the order of their keys. */
   next: Schema.NullOr(Range)
 })
 export type RangeResult = typeof RangeResult.Type
@@ -56,45 +89,6 @@ export const RangeAnswer = Schema.Union([
   Schema.TaggedStruct("NoHistory", { oldest: Schema.Natural, revision: Schema.Natural })
 ])
 export type RangeAnswer = typeof RangeAnswer.Type
-
-/** What an answer has room for. All ranges of a transaction share it. */
-export class Room {
-  entries = maxEntries
-  bytes = maxAnswerBytes
-}
-
-/** Reads a range, and takes its entries from `room`. One entry that is larger than an answer can be alone in it. */
-export const read = (
-  records: ReadableRecords,
-  { isReversed = false, keysOnly = false, limit = maxEntries, range }: RangeRequest,
-  room = new Room()
-): RangeResult => {
-  const maxFound = Math.min(limit, room.entries)
-  const found: Array<Uint8Array> = []
-  let bytes = 0
-  let next: Bounds | null = null
-  let last = ""
-  for (const key of isReversed ? records.keys.withinReversed(range) : records.keys.within(range)) {
-    const record = keysOnly ? RecordFormat.withoutValue(records.bytesOf(key)!) : records.bytesOf(key)!
-    const canBeLarge = found.length === 0 && room.bytes === maxAnswerBytes
-    const isFull = !canBeLarge && bytes + record.byteLength > room.bytes
-    if (found.length >= maxFound || isFull) {
-      next = restOf(range, found.length === 0 ? undefined : last, isReversed)
-      break
-    }
-    found.push(record)
-    bytes += record.byteLength
-    last = key
-  }
-  room.entries -= found.length
-  room.bytes = Math.max(0, room.bytes - bytes)
-  return { revision: records.revision, count: records.keys.count(range), records: joined(found), next }
-}
-
-const restOf = (range: Bounds, last: string | undefined, isReversed: boolean): Bounds => {
-  if (last === undefined) return range
-  return isReversed ? { from: range.from, to: last } : { from: `${last}\0`, to: range.to }
-}
 
 /** Copies records one after the other. */
 export const joined = (parts: ReadonlyArray<Uint8Array>): Uint8Array => {

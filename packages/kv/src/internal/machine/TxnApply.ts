@@ -1,10 +1,13 @@
-/** How a transaction is applied: first its path is found, then the limits are checked, and then all operations are applied, or none. */
+/** How a transaction is applied: first its path is found, then its limits are checked and its results computed, and only then is anything written. */
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
 import type { Entry } from "../store/Entry.ts"
+import * as KeyRange from "../store/KeyRange.ts"
 import type { KvStore } from "../store/KvStore.ts"
 import type { Records } from "../store/Records.ts"
 import * as LeaseCommand from "./LeaseCommand.ts"
+import { PendingRecords } from "./PendingRecords.ts"
+import * as RangeRead from "./RangeRead.ts"
 import * as RangeRequest from "./RangeRequest.ts"
 import * as TxnCommand from "./TxnCommand.ts"
 
@@ -41,9 +44,10 @@ export const apply = (
   const writes = writesOf(path)
   const problem = problemWith(store, writes)
   if (problem !== undefined) return problem
-  const previousBytes = previousBytesOf(store.current, writes)
-  if (previousBytes > RangeRequest.maxAnswerBytes) return new KvError.ResultTooLarge({ bytes: previousBytes })
-  const results = new Application(store, revision, previousBytes).results(path)
+  const pending = new PendingRecords(store, revision)
+  const results = new Evaluation(store.current, pending).results(path)
+  if (results instanceof Error) return results
+  pending.commit()
   return { revision: store.current.revision, succeeded: path.succeeded, results }
 }
 
@@ -68,7 +72,7 @@ class Decisions {
 
   private holds(comparison: TxnCommand.Comparison): boolean {
     let isEmpty = true
-    for (const key of this.records.keys.within(comparison.range)) {
+    for (const key of RangeRead.keysOf(this.records, comparison.range)) {
       isEmpty = false
       this.compared += 1
       if (this.compared > TxnCommand.maxRemovedKeys) return false
@@ -81,7 +85,7 @@ class Decisions {
 const holdsFor = (entry: Entry, comparison: TxnCommand.Comparison): boolean =>
   relates(
     comparison.field === "value"
-      ? compareBytes(entry.value, comparison.to)
+      ? RangeRead.compareBytes(entry.value, comparison.to)
       : comparison.field === "lease"
         ? Number((entry.lease ?? 0n) - comparison.to)
         : entry[comparison.field] - comparison.to,
@@ -99,12 +103,6 @@ const relates = (order: number, relation: TxnCommand.Comparison["relation"]): bo
     case ">":
       return order > 0
   }
-}
-
-const compareBytes = (one: Uint8Array, other: Uint8Array): number => {
-  const common = Math.min(one.byteLength, other.byteLength)
-  for (let at = 0; at < common; at++) if (one[at] !== other[at]) return one[at]! - other[at]!
-  return one.byteLength - other.byteLength
 }
 
 const writesOf = ({ steps }: Path): ReadonlyArray<Write> =>
@@ -131,60 +129,72 @@ const problemWith = (store: KvStore, writes: ReadonlyArray<Write>): typeof TxnEr
   )
 }
 
-/** The size of the previous records that the results have. */
-const previousBytesOf = (records: Records, writes: ReadonlyArray<Write>): number => {
-  let bytes = 0
-  for (const write of writes) {
-    if (!write.previous) continue
-    const keys = write._tag === "Put" ? [write.key] : records.keys.within(write.range)
-    for (const key of keys) bytes += records.bytesOf(key)?.byteLength ?? 0
-  }
-  return bytes
-}
+class Evaluation {
+  private readonly current: Records
+  private readonly pending: PendingRecords
+  private readonly usage = new RangeRead.Usage()
 
-class Application {
-  private readonly store: KvStore
-  private readonly revision: number
-  /** For the results of ranges. */
-  private readonly room = new RangeRequest.Room()
-
-  constructor(store: KvStore, revision: number, previousBytes: number) {
-    this.store = store
-    this.revision = revision
-    this.room.bytes -= previousBytes
+  constructor(current: Records, pending: PendingRecords) {
+    this.current = current
+    this.pending = pending
   }
 
-  results({ steps }: Path): ReadonlyArray<TxnCommand.Result> {
-    return steps.map((step) => this.result(step))
+  results({ steps }: Path): ReadonlyArray<TxnCommand.Result> | RangeRead.Refusal {
+    const results: Array<TxnCommand.Result> = []
+    for (const step of steps) {
+      const result = this.result(step)
+      if (result instanceof Error) return result
+      results.push(result)
+    }
+    return results
   }
 
-  private result(step: Step): TxnCommand.Result {
+  private result(step: Step): TxnCommand.Result | RangeRead.Refusal {
     switch (step._tag) {
-      case "Path":
-        return { _tag: "Txn", succeeded: step.path.succeeded, results: this.results(step.path) }
+      case "Path": {
+        const results = this.results(step.path)
+        return results instanceof Error ? results : { _tag: "Txn", succeeded: step.path.succeeded, results }
+      }
       case "Put":
         return this.put(step)
       case "Delete":
         return this.delete(step)
-      case "Range":
-        return { _tag: "Range", ...RangeRequest.read(this.store.current, step, this.room) }
+      case "Range": {
+        const { pending, usage } = this
+        // A range is merged with all writes before it.
+        const merged = KeyRange.isOneKey(step.range) ? 0 : pending.writes.size
+        const result = usage.scan(merged) ?? RangeRead.read(pending, step, usage)
+        return result instanceof Error ? result : { _tag: "Range", ...result }
+      }
     }
   }
 
-  private put({ key, lease, previous, value }: typeof TxnCommand.PutOperation.Type): TxnCommand.Result {
-    const { current } = this.store
-    const record = previous ? current.bytesOf(key)?.slice() : undefined
-    const kept = value === null || lease === "keep" ? current.get(key) : undefined
-    this.store.put(key, value ?? kept!.value, this.revision, lease === "keep" ? kept!.lease : lease)
-    return { _tag: "Put", previous: record ?? nothing }
+  private put({ key, lease, previous: hasPrevious, value }: typeof TxnCommand.PutOperation.Type) {
+    const previous = hasPrevious ? this.recordsOf([key]) : nothing
+    if (previous instanceof Error) return previous
+    const kept = value === null || lease === "keep" ? this.current.get(key) : undefined
+    this.pending.writes.set(key, {
+      value: value ?? kept!.value,
+      lease: lease === "keep" ? kept!.lease : lease
+    })
+    return { _tag: "Put", revision: this.pending.revision, previous } as const
   }
 
-  private delete({ previous, range }: typeof TxnCommand.DeleteOperation.Type): TxnCommand.Result {
-    const { current } = this.store
-    const keys = Array.from(current.keys.within(range))
-    const records = previous ? RangeRequest.joined(keys.map((key) => current.bytesOf(key)!)) : nothing
-    for (const key of keys) this.store.delete(key, this.revision)
-    return { _tag: "Deleted", count: keys.length, previous: records }
+  private delete({ previous: hasPrevious, range }: typeof TxnCommand.DeleteOperation.Type) {
+    const { writes } = this.pending
+    // No put of the transaction is in this range, but deletions may overlap.
+    const keys = Array.from(RangeRead.keysOf(this.current, range)).filter((key) => !writes.has(key))
+    const previous = hasPrevious ? this.recordsOf(keys) : nothing
+    if (previous instanceof Error) return previous
+    for (const key of keys) writes.set(key, undefined)
+    return { _tag: "Deleted", revision: this.pending.revision, count: keys.length, previous } as const
+  }
+
+  /** A copy of the current records of those keys that exist. */
+  private recordsOf(keys: ReadonlyArray<string>): Uint8Array | RangeRead.Refusal {
+    const records = keys.flatMap((key) => this.current.bytesOf(key) ?? [])
+    const bytes = records.reduce((total, { byteLength }) => total + byteLength, 0)
+    return this.usage.answer(records.length, bytes) ?? RangeRequest.joined(records)
   }
 }
 

@@ -8,17 +8,28 @@ import * as Schema from "effect/Schema"
 import { Key } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as KvKey from "../store/KvKey.ts"
-import { isNoLimit, Range, RangeRequest, RangeResult } from "./RangeRequest.ts"
+import {
+  integerProblem,
+  keyProblem,
+  type Problem,
+  problemWith as rangeProblem,
+  Range,
+  RangeRequest,
+  RangeResult
+} from "./RangeRequest.ts"
 import * as LeaseId from "../store/LeaseId.ts"
 
-/** The most operations of a transaction, with those of nested ones, and the most comparisons. */
+/** The most comparisons, and the most operations of a branch. As in etcd, a nested transaction has what its parent leaves. */
 const maxOperations = 128
+/** The most comparisons and operations of a transaction with all nested ones. etcd's rule alone allows hundreds of thousands. */
+const maxTotal = 1024
 /** How deep transactions can be nested. */
-const maxDepth = 8
+export const maxDepth = 8
 /** The most keys that one command removes, and that all its comparisons look at. */
 export const maxRemovedKeys = 20_000
 
-const Relation = Schema.Literals(["=", "!=", "<", ">"])
+export const relations = ["=", "!=", "<", ">"] as const
+const Relation = Schema.Literals(relations)
 
 /** Holds if it holds for each key of the range. A missing key has 0 in all numbers; a comparison of its value fails. */
 export const Comparison = Schema.Union([
@@ -82,22 +93,32 @@ const Operation: Schema.Codec<Operation, unknown> = Schema.Union([
   })
 ])
 
+/** `TxnCodecs` refuses what `problemWith` finds. */
 export const TxnCommand = Schema.Struct({
   if: Schema.Array(Comparison),
   then: Schema.Array(Operation),
   else: Schema.Array(Operation)
-}).check(Schema.makeFilter((txn: Txn) => problemWith(txn)?.message))
+})
 
-/** What the operations of a transaction returned, in their order. Previous entries and those of a range are records. */
+/** What the operations of a transaction returned, in their order. `revision` is that of the state after one. Entries are records. */
 export type Result =
-  | { readonly _tag: "Put"; readonly previous: Uint8Array }
-  | { readonly _tag: "Deleted"; readonly count: number; readonly previous: Uint8Array }
+  | { readonly _tag: "Put"; readonly revision: number; readonly previous: Uint8Array }
+  | {
+      readonly _tag: "Deleted"
+      readonly revision: number
+      readonly count: number
+      readonly previous: Uint8Array
+    }
   | ({ readonly _tag: "Range" } & RangeResult)
   | { readonly _tag: "Txn"; readonly succeeded: boolean; readonly results: ReadonlyArray<Result> }
 
 const Result: Schema.Codec<Result, unknown> = Schema.Union([
-  Schema.TaggedStruct("Put", { previous: Schema.Uint8Array }),
-  Schema.TaggedStruct("Deleted", { count: Schema.Natural, previous: Schema.Uint8Array }),
+  Schema.TaggedStruct("Put", { revision: Schema.Natural, previous: Schema.Uint8Array }),
+  Schema.TaggedStruct("Deleted", {
+    revision: Schema.Natural,
+    count: Schema.Natural,
+    previous: Schema.Uint8Array
+  }),
   Schema.TaggedStruct("Range", RangeResult.fields),
   Schema.TaggedStruct("Txn", {
     succeeded: Schema.Boolean,
@@ -115,77 +136,74 @@ export type TxnDone = typeof TxnDone.Type
 
 /** Why a transaction is refused before it is proposed. */
 export type TxnProblem =
-  | { readonly _tag: "KeyInvalid"; readonly message: string }
-  | { readonly _tag: "RevisionInvalid"; readonly revision: number; readonly message: string }
+  | Problem
   | { readonly _tag: "LeaseIdInvalid"; readonly id: bigint; readonly message: string }
-  | { readonly _tag: "LimitInvalid"; readonly limit: number; readonly message: string }
   | { readonly _tag: "TooManyOperations"; readonly message: string }
   | { readonly _tag: "DuplicateKey"; readonly key: string; readonly message: string }
 
 export const problemWith = (txn: Txn): TxnProblem | undefined => {
-  if (isDeeperThan(txn, maxDepth)) return tooMany(`transactions can be nested ${maxDepth} deep`)
-  if (countOf(txn, ({ then, else: otherwise }) => then.length + otherwise.length) > maxOperations)
-    return tooMany(`a transaction can have ${maxOperations} operations, with those of nested ones`)
-  if (countOf(txn, ({ if: comparisons }) => comparisons.length) > maxOperations)
-    return tooMany(`a transaction can have ${maxOperations} comparisons, with those of nested ones`)
-  const invalid = invalidKeyIn(txn)
-  if (invalid !== undefined) return { _tag: "KeyInvalid", message: invalid }
-  const number = invalidNumberIn(txn)
-  if (typeof number === "bigint")
-    return { _tag: "LeaseIdInvalid", id: number, message: `invalid lease id ${number}` }
-  if (number !== undefined)
-    return { _tag: "RevisionInvalid", revision: number, message: `invalid revision ${number}` }
-  const limit = limitsIn(txn).find(isNoLimit)
-  if (limit !== undefined) return { _tag: "LimitInvalid", limit, message: `invalid limit ${limit}` }
-  const key = writtenTwice(txn.then, noWrites()) ?? writtenTwice(txn.else, noWrites())
+  const problem = problemIn(txn, maxOperations, 1)
+  if (problem !== undefined) return problem
+  if (totalOf(txn) > maxTotal)
+    return tooMany(`a transaction can have ${maxTotal} comparisons and operations, with those of nested ones`)
+  const key = duplicateIn(txn.then) ?? duplicateIn(txn.else)
   return key === undefined
     ? undefined
     : { _tag: "DuplicateKey", key, message: `a transaction can write ${JSON.stringify(key)} only once` }
 }
 
-const invalidKeyIn = (txn: Txn): string | undefined => {
-  const ranges = txn.if.map(({ range }) => range)
-  for (const operation of [...txn.then, ...txn.else]) {
-    if (operation._tag === "Delete" || operation._tag === "Range") ranges.push(operation.range)
-    const problem =
-      operation._tag === "Put"
-        ? KvKey.problemWith(operation.key)
-        : operation._tag === "Txn"
-          ? invalidKeyIn(operation)
-          : undefined
-    if (problem !== undefined) return problem
-  }
-  return ranges.map(KeyRange.problemWith).find((problem) => problem !== undefined)
+const problemIn = (txn: Txn, allowed: number, depth: number): TxnProblem | undefined => {
+  if (depth > maxDepth) return tooMany(`transactions can be nested ${maxDepth} deep`)
+  const left = allowed - Math.max(txn.if.length, txn.then.length, txn.else.length)
+  if (left < 0)
+    return tooMany(
+      `a transaction can have ${maxOperations} comparisons and ${maxOperations} operations in each branch, and a nested one what its parent leaves`
+    )
+  let problem: TxnProblem | undefined
+  for (const comparison of txn.if) problem ??= comparisonProblem(comparison)
+  for (const branch of [txn.then, txn.else])
+    for (const operation of branch)
+      problem ??=
+        operation._tag === "Txn" ? problemIn(operation, left, depth + 1) : operationProblem(operation)
+  return problem
 }
 
-const invalidNumberIn = (txn: Txn): number | bigint | undefined => {
-  for (const { field, to } of txn.if)
-    if (field === "lease" ? !LeaseId.isInt64(to) : field !== "value" && !Number.isInteger(to))
-      return to as number
-  for (const operation of [...txn.then, ...txn.else])
-    if (operation._tag === "Put" && typeof operation.lease === "bigint" && !LeaseId.isValid(operation.lease))
-      return operation.lease
-  return nestedIn(txn)
-    .map(invalidNumberIn)
-    .find((number) => number !== undefined)
+const comparisonProblem = ({ field, range, to }: Comparison): TxnProblem | undefined => {
+  const problem = keyProblem(KeyRange.problemWith(range))
+  if (problem !== undefined || field === "value") return problem
+  if (field !== "lease") return integerProblem(to)
+  return LeaseId.isInt64(to) ? undefined : invalidLease(to)
 }
 
-const limitsIn = (txn: Txn): ReadonlyArray<number | undefined> =>
-  [...txn.then, ...txn.else].flatMap((operation) =>
-    operation._tag === "Txn" ? limitsIn(operation) : operation._tag === "Range" ? [operation.limit] : []
-  )
+const operationProblem = (operation: Exclude<Operation, TxnOperation>): TxnProblem | undefined => {
+  if (operation._tag !== "Put") return rangeProblem(operation)
+  const { key, lease } = operation
+  const isValid = lease === null || lease === "keep" || LeaseId.isValid(lease)
+  return keyProblem(KvKey.problemWith(key)) ?? (isValid ? undefined : invalidLease(lease))
+}
+
+const invalidLease = (id: bigint): TxnProblem => ({
+  _tag: "LeaseIdInvalid",
+  id,
+  message: `invalid lease id ${id}`
+})
 
 const tooMany = (message: string): TxnProblem => ({ _tag: "TooManyOperations", message })
 
-const nestedIn = (txn: Txn): ReadonlyArray<Txn> =>
-  [...txn.then, ...txn.else].filter((operation) => operation._tag === "Txn")
+const totalOf = (txn: Txn): number =>
+  [...txn.then, ...txn.else].reduce(
+    (total, operation) => total + 1 + (operation._tag === "Txn" ? totalOf(operation) : 0),
+    txn.if.length
+  )
 
-/** Looks no deeper than `depth`, because the stack may be too small for the rest. */
-const isDeeperThan = (txn: Txn, depth: number): boolean =>
-  depth === 0 || nestedIn(txn).some((nested) => isDeeperThan(nested, depth - 1))
+/** Whether no path has a write. */
+export const isReadOnly = (txn: Txn): boolean => txn.then.every(isRead) && txn.else.every(isRead)
 
-const countOf = (txn: Txn, count: (txn: Txn) => number): number =>
-  nestedIn(txn).reduce((total, nested) => total + countOf(nested, count), count(txn))
+const isRead = (operation: Operation): boolean =>
+  operation._tag === "Range" || (operation._tag === "Txn" && isReadOnly(operation))
+
+const duplicateIn = (branch: ReadonlyArray<Operation>): string | undefined =>
+  branch.length <= 1 && branch[0]?._tag !== "Txn" ? undefined : writtenTwice(branch, noWrites())
 
 /** What operations write: the keys of puts, and the ranges of deletions. */
 interface Writes {

@@ -44,6 +44,12 @@ const valueLengthOf = (view: DataView, start: number): number => view.getUint32(
 
 export const revisionOf = (view: DataView, start: number): number => view.getFloat64(start + revisionAt, true)
 
+const numbersAt = { revision: revisionAt, createRevision: createRevisionAt, version: versionAt }
+
+/** A number of a record that begins `bytes`. */
+export const numberIn = (bytes: Uint8Array, name: keyof typeof numbersAt): number =>
+  read(bytes, numbersAt[name])
+
 /** The lease of the record at `start`; `null` if it has none. */
 export const leaseOf = (view: DataView, start: number): bigint | null =>
   // Most records have no lease, and a bigint is allocated.
