@@ -115,8 +115,8 @@ scenario(
       for (let kill = 0; kill < kills; kill++) {
         const at = kill % nodeIds.length
         const victim = running[at]!
-        // It has joined the cluster and has work.
-        yield* victim.waitForOutput(/ order /)
+        // All have joined the cluster and have work, so the other two are a quorum.
+        yield* Effect.forEach(running, ({ waitForOutput }) => waitForOutput(/ order /))
         const count = Math.floor((orders * (kill + 1)) / kills) - ids.length
         const numbers = Array.from({ length: count }, (_, index) => firstOrder + ids.length + index)
         const placed = yield* Effect.provideContext(
