@@ -10,6 +10,8 @@ ignoreWorkspaceCycles: true
 
 allowBuilds:
   node: true
+  # Its script only prints a warning about versions.
+  protobufjs: false
 
 # One place for versions. `effect` and its platform packages are pinned: socket, http, cli and
 # encoding are marked unstable there and may change in a minor release.
@@ -22,6 +24,7 @@ catalog:
   "@effect/tsgo": 0.67.5
   "@effect/vitest": 4.2.1
   "@fontsource/b612": 5.3.0
+  "@grpc/grpc-js": 1.14.7
   "@preact/signals": 2.11.4
   "@types/node": 26.6.12
   "@types/node-forge": 1.3.14

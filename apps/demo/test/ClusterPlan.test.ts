@@ -23,7 +23,12 @@ layer(NodeServices.layer, { excludeTestServices: true })("the plan of a director
       expect(plan.dashboard.port).toBe(20_100)
       expect(ClusterPlan.portsFrom(20_000, 3)).toEqual([
         20_100,
-        ...plan.nodes.flatMap(({ peer, http, clients }) => [peer.port, http.port, clients.port])
+        ...plan.nodes.flatMap(({ peer, http, clients, etcd }) => [
+          peer.port,
+          http.port,
+          clients.port,
+          etcd.port
+        ])
       ])
     })
   )

@@ -13,6 +13,8 @@ export interface Place {
   readonly peerPort: number
   /** The port for native clients, used if `serve` gets the flag for it. */
   readonly clientsPort: number
+  /** The same for the etcd API. */
+  readonly etcdPort: number
   /** The flags of `serve`. */
   readonly flags: ReadonlyArray<string>
 }
@@ -37,6 +39,7 @@ export const places = Effect.fnUntraced(function* (count: number) {
       httpPort,
       peerPort,
       clientsPort,
+      etcdPort: base + 301 + at,
       flags: [...own, ...listen, ...members]
     }
   })
@@ -53,7 +56,7 @@ export const serveWith = Effect.fnUntraced(function* (
 ) {
   const running = yield* Command.start(["serve", ...place.flags, ...flags], "", options)
   yield* running.waitForOutput(
-    new RegExp(`^node ${place.id} ready: ${place.url}, peers at 127.0.0.1:${place.peerPort}$`, "m")
+    new RegExp(`^node ${place.id} ready: ${place.url}, peers at 127.0.0.1:${place.peerPort}(, .*)?$`, "m")
   )
   return running
 })

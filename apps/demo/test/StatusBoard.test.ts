@@ -13,6 +13,7 @@ const plan = {
   peer: Ports.at(7001),
   http: Ports.at(7101),
   clients: Ports.at(7201),
+  etcd: Ports.at(7201),
   url: "http://127.0.0.1:7101",
   directory: "/data/n1",
   logFile: "/data/n1.log"

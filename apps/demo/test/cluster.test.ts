@@ -25,6 +25,7 @@ const plan: ClusterPlan = {
       peer: address,
       http: address,
       clients: address,
+      etcd: address,
       url: "http://127.0.0.1:1",
       directory: "/test/n1",
       logFile: "/test/n1.log"

@@ -16,12 +16,13 @@ import type * as Host from "effect/net/Host"
 import { type CommandFailed, fail, fileErrorText, misuse } from "../client/ExitCode.ts"
 import * as Ports from "./Ports.ts"
 
-/** A node with its addresses for other nodes, HTTP and native clients, and its directory. */
+/** A node with its addresses for other nodes, HTTP, native and etcd clients, and its directory. */
 export interface NodePlan {
   readonly id: string
   readonly peer: Host.HostPort
   readonly http: Host.HostPort
   readonly clients: Host.HostPort
+  readonly etcd: Host.HostPort
   readonly url: string
   readonly directory: string
   /** The standard error of the node's processes. */
@@ -37,11 +38,11 @@ export interface ClusterPlan {
   readonly nodes: ReadonlyArray<NodePlan>
 }
 
-/** HTTP ports start 100 above the ports for other nodes, those for native clients 200. */
+/** HTTP ports start 100 above the ports for other nodes, those for native clients 200, and those of the etcd API 300. */
 export const maxNodes = 9
 
 /** The highest base port that leaves room for all ports. */
-export const maxBasePort = 65_535 - 200 - maxNodes
+export const maxBasePort = 65_535 - 300 - maxNodes
 
 /** Chooses the base port of a new cluster. */
 export type ChooseBasePort = (nodes: number) => Effect.Effect<number, CommandFailed>
@@ -60,6 +61,7 @@ const SavedPlanJson = Schema.fromJsonString(SavedPlan)
 const peerPort = (base: number, position: number) => base + position
 const httpPort = (base: number, position: number) => base + 100 + position
 const clientsPort = (base: number, position: number) => base + 200 + position
+const etcdPort = (base: number, position: number) => base + 300 + position
 
 /** The dashboard is before the HTTP port of the first node. */
 const dashboardPort = (base: number) => httpPort(base, 0)
@@ -68,7 +70,7 @@ const dashboardPort = (base: number) => httpPort(base, 0)
 export const portsFrom = (base: number, nodes: number): ReadonlyArray<number> => [
   dashboardPort(base),
   ...positions(nodes).flatMap((position) =>
-    [peerPort, httpPort, clientsPort].map((portOf) => portOf(base, position))
+    [peerPort, httpPort, clientsPort, etcdPort].map((portOf) => portOf(base, position))
   )
 ]
 
@@ -196,6 +198,7 @@ const layOut = (path: Path.Path, directory: string, saved: SavedPlan): ClusterPl
       peer,
       http,
       clients: Ports.at(clientsPort(saved.basePort, position)),
+      etcd: Ports.at(etcdPort(saved.basePort, position)),
       url: Ports.urlOf(http),
       directory: path.join(directory, id),
       logFile: path.join(directory, `${id}.log`)

@@ -126,6 +126,7 @@ const commandOf = ({ cluster, cut, flags, join = false, node }: StartOptions) =>
       ...["--listen", Host.formatHostPort(node.peer)],
       ...["--http", Host.formatHostPort(node.http)],
       ...["--clients", Host.formatHostPort(node.clients)],
+      ...["--etcd", Host.formatHostPort(node.etcd)],
       ...(join
         ? ["--join"]
         : cluster.nodes.flatMap(({ id, peer }) => ["--member", `${id}=${Host.formatHostPort(peer)}`])),

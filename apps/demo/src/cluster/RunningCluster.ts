@@ -61,6 +61,7 @@ const introduce = (plan: ClusterPlan) =>
       ...plan.nodes.map((node) => `  ${node.id}  ${node.url}`),
       `write and read:  curl -X PUT --data-binary hello ${plan.nodes[0]?.url}/kv/greeting`,
       `                 curl ${plan.nodes.at(-1)?.url}/kv/greeting`,
+      `                 etcdctl --endpoints ${plan.nodes.map(({ etcd }) => Ports.urlOf(etcd)).join(",")} get greeting`,
       `in a browser:    ${Ports.urlOf(plan.dashboard)} shows the cluster, and has buttons to break it`,
       `Ctrl-C stops all nodes`,
       ""

@@ -65,6 +65,16 @@ const flags = {
     Flag.map((address) => Host.formatHostPort(address)),
     Flag.optional
   ),
+  etcd: Flags.hostPort("etcd").pipe(
+    Flag.withDescription(
+      "The address to listen at for etcd's clients, with gRPC and JSON (docs/guides/etcd.md); none by default"
+    ),
+    Flag.optional
+  ),
+  etcdUrl: Flags.httpUrl("etcd-url").pipe(
+    Flag.withDescription("The URL of --etcd for clients and other nodes, if it is another one"),
+    Flag.optional
+  ),
   historyMebibytes: Flags.intBetween("history", 1, 1024).pipe(
     Flag.withMetavar("MIB"),
     Flag.withDescription(
@@ -97,7 +107,7 @@ const flags = {
   insecure: Flag.Boolean("insecure").pipe(
     Flag.withDescription(
       "Allow plain text to other machines, where it can be read and changed on the way. Without certificates and this flag, " +
-        "--listen, --http, --clients and --member must be addresses of this machine"
+        "--listen, --http, --clients, --etcd and --member must be addresses of this machine"
     ),
     Flag.withDefault(false)
   ),
@@ -218,11 +228,13 @@ const portsMistake = (input: {
   readonly http: Host.HostPort
   readonly listen: Host.HostPort
   readonly clients: Option.Option<Host.HostPort>
+  readonly etcd: Option.Option<Host.HostPort>
 }) => {
   const listeners = [
     ["--listen", input.listen],
     ["--http", input.http],
-    ...Option.toArray(input.clients).map((address) => ["--clients", address] as const)
+    ...Option.toArray(input.clients).map((address) => ["--clients", address] as const),
+    ...Option.toArray(input.etcd).map((address) => ["--etcd", address] as const)
   ] as const
   for (const [place, [flag, address]] of listeners.entries()) {
     const twin = listeners.slice(0, place).find(([, other]) => Equal.equals(other, address))
@@ -237,12 +249,18 @@ const everyAddressMistake = (input: {
   readonly http: Host.HostPort
   readonly httpUrl: Option.Option<string>
   readonly clients: Option.Option<Host.HostPort>
+  readonly etcd: Option.Option<Host.HostPort>
   readonly clientsAt: Option.Option<string>
+  readonly etcdUrl: Option.Option<string>
 }): string | undefined => {
   const words = (flag: string, address: Host.HostPort, other: string) =>
     `${flag} ${Host.formatHostPort(address)} stands for all addresses of this machine, but other nodes and clients need one that they can reach: give it with ${other}`
   if (Flags.isEveryAddress(input.http) && Option.isNone(input.httpUrl))
     return words("--http", input.http, `--http-url http://HOST:${input.http.port}`)
+  if (Option.isSome(input.etcd) && Flags.isEveryAddress(input.etcd.value) && Option.isNone(input.etcdUrl))
+    return words("--etcd", input.etcd.value, `--etcd-url http://HOST:${input.etcd.value.port}`)
+  if (Option.isNone(input.etcd) && Option.isSome(input.etcdUrl))
+    return "--etcd-url needs --etcd, the address to listen at"
   return Option.isSome(input.clients) &&
     Flags.isEveryAddress(input.clients.value) &&
     Option.isNone(input.clientsAt)
@@ -257,6 +275,7 @@ const plainTextMistake = (input: {
   readonly http: Host.HostPort
   readonly listen: Host.HostPort
   readonly clients: Option.Option<Host.HostPort>
+  readonly etcd: Option.Option<Host.HostPort>
   readonly members: Readonly<Record<string, string>>
 }) => {
   if (input.insecure || TlsFlags.filesOf(input.tls) !== undefined) return undefined
@@ -264,6 +283,7 @@ const plainTextMistake = (input: {
     ["--listen ", Host.formatHostPort(input.listen)],
     ["--http ", Host.formatHostPort(input.http)],
     ...Option.toArray(input.clients).map((address) => ["--clients ", Host.formatHostPort(address)] as const),
+    ...Option.toArray(input.etcd).map((address) => ["--etcd ", Host.formatHostPort(address)] as const),
     ...Object.entries(input.members).map(([id, address]) => [`--member ${id}=`, address] as const)
   ] as const
   const outside = places.find(([, address]) => !isOnThisMachine(address))

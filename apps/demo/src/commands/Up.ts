@@ -33,7 +33,7 @@ export const flags = {
   basePort: Flags.intAtLeast("base-port", 1).pipe(
     Flag.withMetavar("P"),
     Flag.withDescription(
-      "Node i uses port P+i for the other nodes, P+100+i for HTTP and P+200+i for native clients, and the dashboard P+100; " +
+      "Node i uses port P+i for the other nodes, P+100+i for HTTP, P+200+i for native clients and P+300+i for the etcd API, and the dashboard P+100; " +
         "7000 by default"
     ),
     Flag.filter(

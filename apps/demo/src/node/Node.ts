@@ -32,6 +32,10 @@ export interface NodeOptions {
   readonly clients: Option.Option<Host.HostPort>
   /** The address of `clients` for clients, if it is another one. */
   readonly clientsAt: Option.Option<string>
+  /** The address to listen at for etcd's clients. */
+  readonly etcd: Option.Option<Host.HostPort>
+  /** The URL of `etcd` for clients, if it is another one. */
+  readonly etcdUrl: Option.Option<string>
   /** The URL of `http` for other nodes and clients. */
   readonly httpUrl: string
   /** Host names that HTTP clients use for this node, besides that of `httpUrl`. */
@@ -71,7 +75,8 @@ const announce = (options: NodeOptions) =>
     [
       `${readyPrefix(options.nodeId)} ${options.httpUrl}`,
       `peers at ${Host.formatHostPort(options.listen)}`,
-      ...Option.toArray(clientsOf(options)).map(({ address }) => `clients at ${address}`)
+      ...Option.toArray(clientsOf(options)).map(({ address }) => `clients at ${address}`),
+      ...Option.toArray(etcdOf(options)).map(({ url }) => `etcd at ${url}`)
     ].join(", ")
   ).pipe(Effect.andThen(warnOfBlockedPort(options)))
 
@@ -93,7 +98,7 @@ const mebibyte = 1024 * 1024
 
 const layerOf = (options: NodeOptions) => {
   const quotaBytes = Option.getOrUndefined(Option.map(options.quotaMebibytes, (size) => size * mebibyte))
-  return Layer.merge(KvHttp.layer, Dashboard.layer).pipe(
+  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options)).pipe(
     Layer.provide([Kv.layerWith({ quotaBytes }), options.gate?.counts ?? Layer.empty]),
     Layer.provideMerge(nodeOf(options)),
     Layer.provide(Option.match(options.trace, { onNone: () => Layer.empty, onSome: traceOf }))
@@ -114,6 +119,7 @@ const nodeOf = (options: NodeOptions) =>
       allowedHosts: options.allowedHosts,
       keepAliveTimeout: options.keepAliveTimeoutMillis
     },
+    attributes: Option.getOrUndefined(Option.map(etcdOf(options), ({ url }) => ({ etcd: url }))),
     tls: options.tls,
     insecure: options.insecure,
     config: {
@@ -131,6 +137,22 @@ const clientsOf = ({ clients, clientsAt }: NodeOptions) =>
     Option.map(clients, (at) => Host.formatHostPort(at)),
     (listen) => ({ listen, address: Option.getOrElse(clientsAt, () => listen) })
   )
+
+const etcdOf = ({ etcd, etcdUrl, insecure, tls }: NodeOptions) =>
+  Option.map(etcd, (at) => ({
+    listen: Host.formatHostPort(at),
+    url: Option.getOrElse(etcdUrl, () => Ports.urlOf(at, tls === undefined ? "http" : "https")),
+    insecure,
+    tls
+  }))
+
+/** A node without this API does not load gRPC. */
+const layerEtcd = (options: NodeOptions) =>
+  Option.match(etcdOf(options), {
+    onNone: () => Layer.empty,
+    onSome: (etcd) =>
+      Layer.unwrap(Effect.promise(async () => (await import("@effect-raft/etcd/EtcdServer")).layer(etcd)))
+  })
 
 /** Without `members`, a node gives the address at which it listens, if that is a single one. */
 const joining = ({ listen }: NodeOptions) =>

@@ -21,7 +21,7 @@ import type { RaftMessage } from "../model/RaftMessage.ts"
  * @since 0.1.0
  */
 export class ListenFailed extends Schema.TaggedError<ListenFailed>()("ListenFailed", {
-  connectionsFrom: Schema.Literals(["peers", "clients", "HTTP clients"]).pipe(
+  connectionsFrom: Schema.Literals(["peers", "clients", "HTTP clients", "etcd clients"]).pipe(
     Schema.withConstructorDefault(Effect.succeed("peers"))
   ),
   address: Schema.String,

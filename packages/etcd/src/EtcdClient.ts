@@ -1,0 +1,188 @@
+/**
+ * A small client of the etcd v3 API, for tools and tests. It talks to one endpoint, of etcd or of `EtcdServer`, and never
+ * retries. Applications use `Kv`, or the etcd client of their language.
+ *
+ * Messages have the fields of etcd's API, with its names. Ids are `bigint`, enums are numbers.
+ *
+ * @since 0.1.0
+ */
+import { InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
+import * as Tls from "@effect-raft/transport-tcp/Tls"
+import * as NodeStream from "@effect/platform-node/NodeStream"
+import * as Grpc from "@grpc/grpc-js"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import { isIP } from "node:net"
+import { checkServerIdentity } from "node:tls"
+import { EtcdError } from "./internal/protocol/EtcdError.ts"
+import * as Methods from "./internal/protocol/Methods.ts"
+import { toBuffer, write } from "./internal/protocol/Wire.ts"
+
+export { EtcdError }
+export type { Request, RequestInit, Response } from "./internal/protocol/Methods.ts"
+
+/**
+ * Where and how a client connects.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** Such as "127.0.0.1:2379" or "https://etcd-1:2379". */
+  readonly endpoint: string
+  /** This client's certificate, and the authority of the server's. Default: none; "https:" then trusts the system's authorities. */
+  readonly tls?: Tls.TlsFiles | undefined
+  /** The deadline of each call that is not a stream. Default: 10 seconds. */
+  readonly timeout?: Duration.Input | undefined
+}
+
+/**
+ * gRPC metadata, such as `{ token }` from `Authenticate`, or `{ hasleader: "true" }`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Metadata = Readonly<Record<string, string | undefined>>
+
+/**
+ * One connection.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface EtcdClient {
+  /** After a deadline (code 4) or with Unavailable (14), a write may have taken effect. */
+  readonly call: <Name extends Methods.NameOf<"Unary">>(
+    name: Name,
+    request: Methods.RequestInit<Name>,
+    metadata?: Metadata
+  ) => Effect.Effect<Methods.Response<Name>, EtcdError>
+  /** Sends the requests while the responses are read. */
+  readonly stream: <Name extends Methods.NameOf<"Stream" | "Duplex">>(
+    name: Name,
+    requests: Stream.Stream<Methods.RequestInit<Name>>,
+    metadata?: Metadata
+  ) => Stream.Stream<Methods.Response<Name>, EtcdError>
+}
+
+/**
+ * Connects on the first call, and again after the connection was lost, until the scope closes.
+ *
+ * @example
+ * ```ts
+ * import { Effect } from "effect"
+ * import { EtcdClient } from "@effect-raft/etcd"
+ *
+ * export const version = Effect.gen(function* () {
+ *   const etcd = yield* EtcdClient.make({ endpoint: "127.0.0.1:2379" })
+ *   return (yield* etcd.call("Status", {})).version
+ * }).pipe(Effect.scoped)
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const make: (
+  options: Options
+) => Effect.Effect<EtcdClient, InvalidOptions | Tls.CredentialsInvalid, Scope.Scope> = Effect.fnUntraced(
+  function* ({ endpoint, timeout = "10 seconds", tls }) {
+    const timeoutMillis = yield* toMillis("timeout", timeout)
+    const [, scheme, address] = /^(?:(https?):\/\/)?([^/@\s]+:\d+)\/?$/.exec(endpoint) ?? []
+    if (address === undefined || (scheme === "http" && tls !== undefined)) {
+      const expected =
+        tls === undefined
+          ? '"http://127.0.0.1:2379"'
+          : '"https://etcd-1:2379", because there is a certificate'
+      return yield* new InvalidOptions({
+        option: "endpoint",
+        detail: `invalid value "${endpoint}": expected a URL such as ${expected}`
+      })
+    }
+    const pem = tls && (yield* Tls.make(tls)).pem()
+    const host = address.replace(/^\[|\]?:\d+$/g, "")
+    const verify: Grpc.VerifyOptions = {
+      checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate)
+    }
+    const [ca, key, cert] = [pem?.ca, pem?.key, pem?.cert].map((text) =>
+      text === undefined ? null : Buffer.from(text)
+    )
+    const isSecure = pem !== undefined || scheme === "https"
+    const credentials = isSecure
+      ? Grpc.credentials.createSsl(ca, key, cert, verify)
+      : Grpc.credentials.createInsecure()
+    // gRPC would send an IP address as the server's name, which Node refuses.
+    const name = isSecure && isIP(host) !== 0 ? { "grpc.ssl_target_name_override": "address.invalid" } : {}
+    const client = yield* Effect.acquireRelease(
+      Effect.sync(() => new Grpc.Client(address, credentials, { ...settings, ...name })),
+      (opened) => Effect.sync(() => opened.close())
+    )
+
+    return {
+      call: (name, request, metadata) =>
+        Effect.callback((resume) => {
+          const deadline = Date.now() + timeoutMillis
+          const call = client.makeUnaryRequest(
+            ...wireOf(name),
+            request as object,
+            metadataOf(metadata),
+            { deadline },
+            (error, response) =>
+              resume(error === null ? Effect.succeed(response as never) : Effect.fail(errorOf(error)))
+          )
+          return Effect.sync(() => call.cancel())
+        }),
+      stream: (name, requests, metadata) =>
+        Stream.unwrap(
+          Effect.gen(function* () {
+            const call = yield* Effect.acquireRelease(
+              Effect.sync(() => client.makeBidiStreamRequest(...wireOf(name), metadataOf(metadata))),
+              // Cancelling emits an error, which nobody reads any more.
+              (opened) => Effect.sync(() => opened.on("error", () => undefined).cancel())
+            )
+            yield* Stream.runForEachArray(requests, (messages) => write(call, messages)).pipe(
+              Effect.andThen(Effect.sync(() => call.end())),
+              Effect.forkScoped
+            )
+            return NodeStream.fromReadable<never, EtcdError>({
+              evaluate: () => call,
+              onError: errorOf,
+              closeOnDone: false
+            })
+          })
+        )
+    }
+  }
+)
+
+const settings: Grpc.ClientOptions = {
+  "grpc.enable_channelz": 0,
+  "grpc.enable_retries": 0,
+  "grpc.enable_http_proxy": 0,
+  // Each client has its own connection.
+  "grpc.use_local_subchannel_pool": 1,
+  "grpc.max_receive_message_length": 256 * 1024 * 1024,
+  "grpc.initial_reconnect_backoff_ms": 100,
+  "grpc.max_reconnect_backoff_ms": 1000
+}
+
+const wireOf = (name: Methods.Name) => {
+  const { request, response } = Methods.any(name)
+  return [
+    Methods.pathOf(name),
+    (message: object) => toBuffer(request().encode(message)),
+    response().decode
+  ] as const
+}
+
+const metadataOf = (fields: Metadata = {}): Grpc.Metadata => {
+  const metadata = new Grpc.Metadata()
+  for (const [name, value] of Object.entries(fields)) if (value !== undefined) metadata.set(name, value)
+  return metadata
+}
+
+const errorOf = (error: unknown): EtcdError => {
+  const { code = Grpc.status.UNKNOWN, details = String(error) } = error as Partial<Grpc.ServiceError>
+  return new EtcdError({ code, message: details })
+}

@@ -1,0 +1,195 @@
+/**
+ * Serves the etcd v3 API on a node of the key-value store: gRPC and the JSON gateway, on one port. The guide "etcd's API"
+ * lists the differences from etcd.
+ *
+ * @since 0.1.0
+ */
+import { InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type { TransportError } from "@effect-raft/core/RaftTransport"
+import type { Kv } from "@effect-raft/kv/Kv"
+import type { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import * as Tls from "@effect-raft/transport-tcp/Tls"
+import * as Context from "effect/Context"
+import type * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Inspectable from "effect/Inspectable"
+import * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
+import * as Host from "effect/net/Host"
+import * as NetAddress from "effect/net/NetAddress"
+import * as Result from "effect/Result"
+import * as EtcdError from "./internal/protocol/EtcdError.ts"
+import * as Gateway from "./internal/server/Gateway.ts"
+import * as Grpc from "./internal/server/Grpc.ts"
+import * as Listener from "./internal/server/Listener.ts"
+import * as Routes from "./internal/server/Routes.ts"
+import * as Access from "./internal/services/Access.ts"
+import * as Backend from "./internal/services/Backend.ts"
+import * as ClusterService from "./internal/services/ClusterService.ts"
+import * as KvService from "./internal/services/KvService.ts"
+import * as LeaseService from "./internal/services/LeaseService.ts"
+import * as LockService from "./internal/services/LockService.ts"
+import * as MaintenanceService from "./internal/services/MaintenanceService.ts"
+import * as WatchService from "./internal/services/WatchService.ts"
+
+/**
+ * The port of the API, and its protection.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** Such as "127.0.0.1:2379". */
+  readonly listen: string
+  /**
+   * The URL at which clients reach it. Give it to the node too, as `attributes: { etcd: url }`, so that the other nodes
+   * can list it and forward changes of members to it. Default: that of `listen`.
+   */
+  readonly url?: string | undefined
+  /** The node's certificate. Clients must present one too, and its role limits them. Default: no encryption. */
+  readonly tls?: Tls.TlsFiles | undefined
+  /** Whether it may listen at another address than loopback without `tls`. Default: false. */
+  readonly insecure?: boolean | undefined
+  /** Further connections are closed. Default: a quarter of the files that the process may open, at most 10,000. */
+  readonly maxConnections?: number | undefined
+  /** How often a watch with `progress_notify` hears of the revision while nothing changes. Default: 5 seconds. */
+  readonly progressInterval?: Duration.Input | undefined
+}
+
+/**
+ * A running server.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class EtcdServer extends Context.Service<
+  EtcdServer,
+  { readonly url: string; readonly port: number }
+>()("@effect-raft/etcd/EtcdServer") {}
+
+/**
+ * Listens until the layer is released. Then streams end with Unavailable, so that their clients continue at another node,
+ * and other calls get two seconds.
+ *
+ * @example
+ * ```ts
+ * import { Layer } from "effect"
+ * import { EtcdServer } from "@effect-raft/etcd"
+ * import { Kv } from "@effect-raft/kv/Kv"
+ * import { KvMachine } from "@effect-raft/kv/KvMachine"
+ * import { NodeRaft } from "@effect-raft/node"
+ *
+ * const node = NodeRaft.layer(KvMachine, { nodeId: "n1", members: { n1: "127.0.0.1:7001" }, directory: "data/n1" })
+ * export const app = EtcdServer.layer({ listen: "127.0.0.1:2379" }).pipe(Layer.provide(Kv.layer), Layer.provideMerge(node))
+ * ```
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = (
+  options: Options
+): Layer.Layer<EtcdServer, InvalidOptions | TransportError, Kv | RaftNode.Of<KvMachine>> =>
+  Layer.effect(EtcdServer, make(options))
+
+const shutdownMillis = 2000
+
+const make = Effect.fnUntraced(function* (options: Options) {
+  const { listen, maxConnections, progressMillis } = yield* check(options)
+  const { tls } = options
+  const backend = yield* Backend.make
+  const access = yield* Access.make
+  const { nodeId } = backend.node
+  const stopping = yield* Latch.make(false)
+  let port = listen.port
+  const url = () =>
+    options.url ??
+    `${tls === undefined ? "http" : "https"}://${Host.formatHostPort(Host.hostPortUnsafe(listen.host, port))}`
+
+  const { idle, routes } = yield* Routes.make(
+    {
+      ...KvService.make(backend, access),
+      ...WatchService.make(backend, access, progressMillis),
+      ...LeaseService.make(backend, access),
+      ...LockService.make(backend, access),
+      ...ClusterService.make(backend, access, { url, tls }),
+      ...MaintenanceService.make(backend, access)
+    },
+    { nodeId, cutOff: backend.cutOff, stopping }
+  )
+  const listener = yield* Listener.make({ listen, tls, nodeId, maxConnections })
+  const grpc = yield* Grpc.make(routes, listener.peerAt)
+  const isHealthy = Effect.filterOrFail(
+    backend.node.status,
+    ({ health }) => health.state === "Healthy",
+    () => EtcdError.unhealthy
+  )
+  const gateway = yield* Gateway.make({
+    routes,
+    peerOf: (socket) => listener.peerAt(Listener.addressOf(socket)),
+    version: MaintenanceService.version,
+    live: Effect.asVoid(backend.localHeader),
+    ready: Effect.asVoid(
+      Effect.andThen(
+        backend.read(() => undefined, "linearizable"),
+        isHealthy
+      )
+    )
+  })
+  port = yield* listener.listen({
+    grpc: (socket) => grpc.injectConnection(socket),
+    json: (socket) => void gateway.emit("connection", socket.resume())
+  })
+
+  yield* Effect.addFinalizer(() =>
+    Effect.gen(function* () {
+      yield* listener.close
+      yield* stopping.open
+      grpc.drain(shutdownMillis)
+      yield* idle
+      gateway.closeIdleConnections()
+      yield* listener.drained
+    }).pipe(Effect.interruptible, Effect.timeoutOption(shutdownMillis))
+  )
+  return { url: url(), port }
+})
+
+const names: ReadonlyArray<string> = [
+  "listen",
+  "url",
+  "tls",
+  "insecure",
+  "maxConnections",
+  "progressInterval"
+] satisfies ReadonlyArray<keyof Options>
+
+const check = Effect.fnUntraced(function* (options: Options) {
+  const { insecure = false, maxConnections = TcpTransport.maxConnections("clients"), tls, url } = options
+  const invalid = (option: keyof Options, expected: string) =>
+    new InvalidOptions({
+      option,
+      detail: `invalid value "${Inspectable.toStringUnknown(options[option])}": expected ${expected}`
+    })
+  // Node runs TypeScript without checking its types, and a typo would silently leave the default.
+  const unknown = Object.keys(options).find((name) => !names.includes(name))
+  if (unknown !== undefined)
+    return yield* new InvalidOptions({
+      option: unknown,
+      detail: `unknown option; expected one of: ${names.join(", ")}`
+    })
+  const listen =
+    typeof options.listen === "string"
+      ? Result.getOrUndefined(Host.hostPortFromString(options.listen))
+      : undefined
+  if (listen === undefined) return yield* invalid("listen", 'an address such as "127.0.0.1:2379"')
+  if (tls === undefined && !insecure && !Tls.isLoopback(listen.host))
+    return yield* invalid("listen", "a loopback address. Set tls, or insecure if the network can be trusted")
+  const isEveryAddress = NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host)
+  if (url === undefined ? isEveryAddress : !/^https?:\/\/[^/]+:\d+$/.test(url))
+    return yield* invalid("url", 'the URL at which clients reach this node, such as "https://db-1:2379"')
+  if (!(Number.isInteger(maxConnections) && maxConnections > 0))
+    return yield* invalid("maxConnections", "a positive integer")
+  const progressMillis = yield* toMillis("progressInterval", options.progressInterval ?? "5 seconds")
+  return { listen, maxConnections, progressMillis }
+})

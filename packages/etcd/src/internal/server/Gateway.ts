@@ -1,0 +1,174 @@
+/** etcd's JSON gateway below `/v3/`, and its pages `/version`, `/health`, `/livez`, `/readyz` and `/metrics`. */
+import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
+import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
+import * as ByteSize from "effect/ByteSize"
+import * as Effect from "effect/Effect"
+import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
+import { HttpServerRequest } from "effect/http/HttpServerRequest"
+import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
+import * as Stream from "effect/Stream"
+import * as Http from "node:http"
+import type { Socket } from "node:net"
+import * as EtcdError from "../protocol/EtcdError.ts"
+import * as Json from "../protocol/Json.ts"
+import * as Methods from "../protocol/Methods.ts"
+import type { Codec } from "../protocol/Table.ts"
+import { type Call, maxRequestBytes, type Peer, type Routes } from "./Handlers.ts"
+
+export interface Options {
+  readonly routes: Routes
+  readonly peerOf: (socket: Socket) => Peer
+  readonly version: string
+  /** Fails if the node cannot serve a linearizable read. */
+  readonly ready: Effect.Effect<void, EtcdError.EtcdError>
+  /** Fails if the node has stopped. */
+  readonly live: Effect.Effect<void, EtcdError.EtcdError>
+}
+
+/** Base64 takes a third more. */
+const maxBody = ByteSize.bytes(Math.ceil((maxRequestBytes * 4) / 3))
+
+const httpStatusOf: Record<number, number> = {
+  1: 408,
+  3: 400,
+  4: 504,
+  5: 404,
+  7: 403,
+  8: 429,
+  9: 412,
+  11: 400,
+  12: 501,
+  14: 503,
+  16: 401
+}
+
+const bodyOf = ({ code, message }: EtcdError.EtcdError) => ({ error: message, code, message })
+
+const failure = (error: EtcdError.EtcdError, status = httpStatusOf[error.code] ?? 500) =>
+  HttpServerResponse.jsonUnsafe(bodyOf(error), { status })
+
+const byPath = new Map(
+  Methods.names.flatMap((name) => Methods.methods[name].paths.map((path) => [path, name] as const))
+)
+
+/** Browsers send `Origin` with every POST, and etcd's clients send none. */
+const fromBrowser = EtcdError.own(
+  "PermissionDenied",
+  "web pages must not use the etcd API; send the request without the header Origin"
+)
+
+const parse = (codec: Codec<object>, text: string) =>
+  Effect.try({
+    try: () => Json.parse(codec, text.trim() === "" ? "{}" : text),
+    catch: (error) =>
+      EtcdError.make("InvalidArgument", error instanceof Error ? error.message : String(error))
+  })
+
+/** The requests of a stream are one JSON document, or one in each line. */
+const parseAll = (codec: Codec<object>, text: string) =>
+  parse(codec, text).pipe(
+    Effect.map((only) => [only]),
+    Effect.catch(() =>
+      Effect.forEach(text.trim().split(/(?<=\})\s*\n\s*(?=\{)/), (line) => parse(codec, line))
+    )
+  )
+
+const encoder = new TextEncoder()
+const lineOf = (json: object) => encoder.encode(`${JSON.stringify(json)}\n`)
+
+/** The server does not listen: the listener passes it connections. */
+export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, version }: Options) {
+  const probe = (check: typeof live) =>
+    Effect.match(check, {
+      onSuccess: () => HttpServerResponse.text("ok\n"),
+      onFailure: ({ message }) => HttpServerResponse.text(`${message}\n`, { status: 503 })
+    })
+  const pages = new Map<string, (peer: Peer) => Effect.Effect<HttpServerResponse.HttpServerResponse>>([
+    [
+      "/version",
+      () =>
+        Effect.succeed(
+          HttpServerResponse.jsonUnsafe({ etcdserver: version, etcdcluster: version.replace(/\d+$/, "0") })
+        )
+    ],
+    ["/livez", () => probe(live)],
+    ["/readyz", () => probe(ready)],
+    [
+      "/health",
+      () =>
+        Effect.match(ready, {
+          onSuccess: () => HttpServerResponse.jsonUnsafe({ health: "true", reason: "" }),
+          onFailure: ({ message }) =>
+            HttpServerResponse.jsonUnsafe({ health: "false", reason: message }, { status: 503 })
+        })
+    ],
+    [
+      "/metrics",
+      ({ refusal }) =>
+        refusal !== undefined
+          ? Effect.succeed(failure(refusal))
+          : // `etcdctl check datascale` reads the memory.
+            Effect.map(PrometheusMetrics.format(), (text) =>
+              HttpServerResponse.text(
+                `${text.trimEnd()}\nprocess_resident_memory_bytes ${process.memoryUsage.rss()}\n`
+              )
+            )
+    ]
+  ])
+
+  const serve = Effect.fnUntraced(function* (request: HttpServerRequest, name: Methods.Name, peer: Peer) {
+    const { headers } = request
+    if (peer.refusal !== undefined) return yield* peer.refusal
+    if (headers["origin"] !== undefined) return yield* fromBrowser
+    const body = yield* request.text.pipe(
+      Effect.provideService(HttpIncomingMessage.MaxBodySize, maxBody),
+      Effect.mapError(() => EtcdError.requestTooLarge)
+    )
+    const call: Call = {
+      ...peer,
+      token: headers["authorization"],
+      requiresLeader: headers["grpc-metadata-hasleader"] === "true",
+      isForwarded: false
+    }
+    const method = Methods.any(name)
+    const toJson = (message: object) => Json.from(method.response().descriptor, message)
+    const route = routes[name]
+    if ("unary" in route)
+      return HttpServerResponse.jsonUnsafe(
+        toJson(yield* route.unary(yield* parse(method.request(), body), call))
+      )
+    const requests = Stream.fromArray(yield* parseAll(method.request(), body))
+    // A stream may be silent for any time.
+    NodeHttpServerRequest.toIncomingMessage(request).setTimeout(0)
+    const lines = route.stream(requests, call).pipe(
+      Stream.map((message) => lineOf({ result: toJson(message) })),
+      Stream.catch(({ code, message }) =>
+        Stream.succeed(lineOf({ error: { grpc_code: code, http_code: httpStatusOf[code] ?? 500, message } }))
+      )
+    )
+    return HttpServerResponse.stream(lines, { contentType: "application/json" })
+  })
+
+  const app = Effect.flatMap(HttpServerRequest, (request) => {
+    const path = request.url.split("?")[0]!
+    const peer = peerOf(NodeHttpServerRequest.toIncomingMessage(request).socket)
+    const page = pages.get(path)
+    if (page !== undefined) return page(peer)
+    const name = byPath.get(path.replace(/^\/v3(alpha|beta)?\//, ""))
+    if (name === undefined) return Effect.succeed(failure(EtcdError.make("NotFound", "Not Found")))
+    if (request.method !== "POST")
+      return Effect.succeed(failure(EtcdError.make("Unimplemented", "Method Not Allowed"), 405))
+    return Effect.catch(serve(request, name, peer), (error) => Effect.succeed(failure(error)))
+  })
+
+  const handler = yield* NodeHttpServer.makeHandler(app, { scope: yield* Effect.scope })
+  const server = Http.createServer(
+    { keepAliveTimeout: 75_000, headersTimeout: 60_000, requestTimeout: 60_000 },
+    handler
+  )
+  // Node enforces these timeouts only after this event.
+  server.emit("listening")
+  yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
+  return server
+})

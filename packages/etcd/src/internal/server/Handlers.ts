@@ -1,0 +1,54 @@
+/** What gRPC and the JSON gateway call. */
+import type { CertificateRole } from "@effect-raft/core/CertificateRole"
+import type * as Effect from "effect/Effect"
+import type * as Stream from "effect/Stream"
+import type { EtcdError } from "../protocol/EtcdError.ts"
+import type { Methods, Name, Request, ResponseInit } from "../protocol/Methods.ts"
+
+/** What is known about the client of a connection. */
+export interface Peer {
+  /** The role of its certificate; `undefined` without TLS. */
+  readonly role?: CertificateRole | undefined
+  /** The common name of its certificate. */
+  readonly certificateName?: string | undefined
+  /** Why only its health checks are answered. */
+  readonly refusal?: EtcdError | undefined
+}
+
+export interface Call extends Peer {
+  /** From `Authenticate`. */
+  readonly token: string | undefined
+  /** Whether the call must fail when the node has had no leader for some time. */
+  readonly requiresLeader: boolean
+  /** Whether another node has sent it to this one as the leader. */
+  readonly isForwarded: boolean
+}
+
+export type Handler<N extends Name> = {
+  readonly Unary: (request: Request<N>, call: Call) => Effect.Effect<ResponseInit<N>, EtcdError>
+  readonly Stream: (request: Request<N>, call: Call) => Stream.Stream<ResponseInit<N>, EtcdError>
+  readonly Duplex: (
+    requests: Stream.Stream<Request<N>, EtcdError>,
+    call: Call
+  ) => Stream.Stream<ResponseInit<N>, EtcdError>
+}[Methods[N]["kind"]]
+
+export type Handlers<Names extends Name = Name> = { readonly [N in Names]: Handler<N> }
+
+/** A method as the protocols see it. A stream gets its requests as a stream, also if there is only one. */
+export type Route =
+  | { readonly unary: (request: object, call: Call) => Effect.Effect<object, EtcdError> }
+  | {
+      readonly stream: (
+        requests: Stream.Stream<object, EtcdError>,
+        call: Call
+      ) => Stream.Stream<object, EtcdError>
+    }
+
+export type Routes = Readonly<Record<Name, Route>>
+
+/** etcd's limit: 1.5 MiB for a command, and room for its framing. A larger command is refused by the store. */
+export const maxRequestBytes = 2 * 1024 * 1024
+
+/** The header by which a node marks a call that it forwards. */
+export const forwardedHeader = "effect-raft-forwarded"

@@ -1,0 +1,142 @@
+/** What the services need of their node: the header of a response, whether there is a leader, and the store's errors in etcd's words. */
+import type { RaftError } from "@effect-raft/core/RaftError"
+import type { KvError } from "@effect-raft/kv/KvError"
+import { KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Stream from "effect/Stream"
+import { createHash } from "node:crypto"
+import * as EtcdError from "../protocol/EtcdError.ts"
+import type { ResponseHeader } from "../protocol/KvMessages.ts"
+
+export type Backend = Effect.Success<typeof make>
+
+/** etcd's ids are 64 bits. */
+export const idOf = (name: string): bigint => createHash("sha256").update(name).digest().readBigUInt64BE()
+
+/** If watches were refused during each election, Kubernetes would list all objects again. etcd waits three election timeouts. */
+const cutOffMillis = 3000
+const checkMillis = 500
+
+export const make = Effect.gen(function* () {
+  const node = yield* KvMachine.Node
+  const memberId = idOf(node.nodeId)
+  let known = { clusterId: 0n, term: 0 }
+  const note = ({ clusterId, term }: Effect.Success<typeof node.status>) => {
+    known = { clusterId: known.clusterId || (clusterId === null ? 0n : idOf(clusterId)), term }
+  }
+  note(yield* node.status)
+  // `node.failure` reports a failure.
+  yield* Stream.runForEach(node.statusChanges, (status) => Effect.sync(() => note(status))).pipe(
+    Effect.ignore,
+    Effect.forkScoped
+  )
+
+  // Health changes with time alone, so it is polled. A node that is stuck counts as cut off, too.
+  const cutOff = yield* Latch.make(false)
+  yield* Effect.gen(function* () {
+    for (let badMillis = 0; ; yield* Effect.sleep(checkMillis)) {
+      const status = yield* node.status
+      note(status)
+      badMillis = status.leader === null || status.health.state !== "Healthy" ? badMillis + checkMillis : 0
+      yield* badMillis > cutOffMillis ? cutOff.open : cutOff.close
+    }
+  }).pipe(Effect.forkScoped)
+
+  /** etcd's first revision is 1. No write has this index. */
+  const header = (revision: number): ResponseHeader => ({
+    cluster_id: known.clusterId,
+    member_id: memberId,
+    revision: Math.max(1, revision),
+    raft_term: known.term
+  })
+  const read = <A>(f: (state: KvState) => A, consistency: "stale" | "linearizable") =>
+    Effect.mapError(node.read(f, { consistency }), ofRaft)
+  const localHeader = read(({ revision }) => header(revision), "stale")
+  const latestHeader = read(({ revision }) => header(revision), "linearizable")
+
+  return {
+    node,
+    memberId,
+    header,
+    read,
+    cutOff,
+    /** With the revision that this node has applied. */
+    localHeader,
+    /**
+     * For the response to a command. As in etcd, the node that answers has applied it, so that the client's next serializable read or
+     * watch sees it. A failure here must not say that the command had no effect.
+     */
+    headerAfter: (revision?: number): Effect.Effect<ResponseHeader, EtcdError.EtcdError> =>
+      Effect.mapError(
+        revision === undefined
+          ? latestHeader
+          : Effect.flatMap(localHeader, (local) =>
+              Effect.as(local.revision >= revision ? Effect.void : latestHeader, header(revision))
+            ),
+        () => EtcdError.timedOut
+      )
+  }
+})
+
+export const ofRaft = ({ message, outcome, reason }: RaftError): EtcdError.EtcdError =>
+  outcome === "unknown" ? EtcdError.timedOut : ofUnavailable(reason._tag, message)
+
+const ofUnavailable = (
+  reason: RaftError["reason"]["_tag"] | undefined,
+  message: string
+): EtcdError.EtcdError => {
+  switch (reason) {
+    case "NoLeader":
+      return EtcdError.noLeader
+    case "NotLeader":
+      return EtcdError.known("Unavailable", "leader changed")
+    case "Overloaded":
+      return EtcdError.tooManyRequests
+    case "ShuttingDown":
+      return EtcdError.stopped
+    default:
+      return EtcdError.own("Unavailable", message)
+  }
+}
+
+export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
+  switch (reason._tag) {
+    case "Unavailable":
+      return ofUnavailable(reason.raft?._tag, message)
+    case "OutcomeUnknown":
+      return EtcdError.timedOut
+    case "Compacted":
+      return EtcdError.compacted
+    case "FutureRevision":
+      return EtcdError.futureRevision
+    case "KeyNotFound":
+      return EtcdError.keyNotFound
+    case "DuplicateKey":
+      return EtcdError.duplicateKey
+    case "TooManyOperations":
+      return EtcdError.tooManyOperations
+    case "ValueTooLarge":
+      return EtcdError.requestTooLarge
+    case "StoreFull":
+      return EtcdError.noSpace
+    case "LeaseNotFound":
+    case "LeaseIdInvalid":
+      return EtcdError.leaseNotFound
+    case "LeaseExists":
+      return EtcdError.leaseExists
+    case "LeaseInvalid":
+      return EtcdError.leaseTtlTooLarge
+    case "Forbidden":
+    case "AccessDenied":
+      return EtcdError.permissionDenied
+    // Limits that etcd does not have.
+    case "TooManyLeases":
+    case "LeaseFull":
+    case "RangeTooLarge":
+    case "ResultTooLarge":
+      return EtcdError.own("ResourceExhausted", message)
+    default:
+      return EtcdError.own("InvalidArgument", message)
+  }
+}

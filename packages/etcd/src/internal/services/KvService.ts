@@ -1,0 +1,196 @@
+/** Range, Put, DeleteRange, Txn and Compact. */
+import * as Key from "@effect-raft/kv/Key"
+import type { Entry, Kv } from "@effect-raft/kv/Kv"
+import type * as Txn from "@effect-raft/kv/Txn"
+import * as Effect from "effect/Effect"
+import * as Semaphore from "effect/Semaphore"
+import * as EtcdError from "../protocol/EtcdError.ts"
+import type * as M from "../protocol/KvMessages.ts"
+import type { Init } from "../protocol/Table.ts"
+import type { Call, Handlers } from "../server/Handlers.ts"
+import { refusalOfRole } from "../server/Routes.ts"
+import type { Access } from "./Access.ts"
+import type { Backend } from "./Backend.ts"
+import * as Requests from "./Requests.ts"
+
+/** A response is encoded at once, which blocks the node for about a millisecond per megabyte. */
+const maxResponseBytes = 64 * 1024 * 1024
+/** What an entry takes in memory besides its key and value. */
+const entryBytes = 256
+const tooLarge = EtcdError.own(
+  "ResourceExhausted",
+  "the response would take more than 64 MiB; read the range in pages, with a limit"
+)
+
+const sizeOf = (entries: ReadonlyArray<Entry>): number =>
+  entries.reduce((bytes, { key, value }) => bytes + entryBytes + key.length + value.byteLength, 0)
+
+const rangeResponseOf = ({ count, entries, more }: Txn.RangeResult) => ({
+  kvs: entries.map(Requests.keyValueOf),
+  count,
+  more
+})
+
+export const make = ({ header, headerAfter, localHeader }: Backend, access: Access) => {
+  const largeReads = Semaphore.makeUnsafe(2)
+
+  /** The store answers in pages, and etcd at once. */
+  const read = (kv: Kv["Service"], request: M.RangeRequest) => {
+    const options = Requests.rangeOptionsOf(request)
+    const first = kv.range(Requests.boundsOf(request), {
+      ...options,
+      // In another order than that of keys, no range describes the rest.
+      complete: options.sortBy !== undefined,
+      consistency: request.serializable ? "stale" : "linearizable",
+      ...(request.revision > 0 && { revision: Requests.revisionOf(request.revision) })
+    })
+    const { limit = Infinity } = options
+    const isDone = (page: Txn.RangeResult, found: number) => page.next === null || found >= limit
+    const withRest = Effect.fnUntraced(function* (head: Txn.RangeResult) {
+      const entries = [...head.entries]
+      let page = head
+      for (let bytes = sizeOf(entries); !isDone(page, entries.length); bytes += sizeOf(page.entries)) {
+        if (bytes > maxResponseBytes) return yield* tooLarge
+        yield* Effect.yieldNow
+        const rest = { ...(limit !== Infinity && { limit: limit - entries.length }), revision: head.revision }
+        page = yield* kv.range(page.next!, { ...options, ...rest, consistency: "stale" })
+        entries.push(...page.entries)
+      }
+      return { ...head, entries, more: page.more }
+    }, largeReads.withPermit)
+    return Effect.flatMap(first, (head) =>
+      isDone(head, head.entries.length) ? Effect.succeed(head) : withRest(head)
+    )
+  }
+
+  /** No result of a command may depend on the history, which differs between nodes. The past does not change, so it is read before. */
+  const readPast = Effect.fnUntraced(function* (kv: Kv["Service"], ranges: ReadonlyArray<M.RangeRequest>) {
+    const past = new Map<M.RangeRequest, Txn.RangeResult>()
+    let bytes = 0
+    for (const range of ranges) {
+      const result = yield* read(kv, range)
+      bytes += sizeOf(result.entries)
+      if (bytes > maxResponseBytes) return yield* tooLarge
+      past.set(range, result)
+    }
+    return past
+  })
+
+  const txn = (request: M.TxnRequest, call: Call) =>
+    access.withKv(
+      call,
+      Effect.fnUntraced(function* (kv) {
+        const operations = Requests.operationsIn(request)
+        const ranges = operations.flatMap((one) => (one._tag === "request_range" ? [one.value] : []))
+        const isRead = ranges.length === operations.length
+        const mistake = (isRead ? undefined : refusalOfRole(call, "writer")) ?? Requests.mistakeInTxn(request)
+        if (mistake !== undefined) return yield* mistake
+        const pastRanges = ranges.filter(({ revision }) => revision > 0)
+        const past = pastRanges.length === 0 ? undefined : yield* readPast(kv, pastRanges)
+        const isStale = isRead && ranges.length > 0 && ranges.every(({ serializable }) => serializable)
+        const done = yield* kv.txn(Requests.txnOf(request), {
+          consistency: isStale ? "stale" : "linearizable"
+        })
+        return { ...responseOf(request, done, past), header: yield* headerAfter(done.revision) }
+      })
+    )
+
+  /** A request that needs more than the store's plain commands offer. */
+  const single = (request: M.RequestOp["request"], call: Call) =>
+    Effect.map(txn({ compare: [], success: [{ request }], failure: [] }, call), ({ header, responses }) => ({
+      ...responses[0]!.response!.value,
+      header
+    }))
+
+  return {
+    Range: (request, call) =>
+      access.withKv(
+        call,
+        Effect.fnUntraced(function* (kv) {
+          const mistake = Requests.mistakeInRange(request)
+          if (mistake !== undefined) return yield* mistake
+          const result = yield* read(kv, request)
+          return {
+            ...rangeResponseOf(result),
+            header: request.revision > 0 ? yield* localHeader : header(result.revision)
+          }
+        })
+      ),
+    Put: (request, call) => {
+      if (request.prev_kv || request.ignore_value || request.ignore_lease || request.key.byteLength === 0)
+        return single({ _tag: "request_put", value: request }, call)
+      return access.withKv(call, (kv) =>
+        kv
+          .put(
+            Key.fromBytes(request.key),
+            request.value,
+            request.lease === 0n ? {} : { lease: request.lease }
+          )
+          .pipe(
+            Effect.flatMap(headerAfter),
+            Effect.map((header) => ({ header }))
+          )
+      )
+    },
+    DeleteRange: (request, call) => single({ _tag: "request_delete_range", value: request }, call),
+    Txn: txn,
+    Compact: ({ revision }, call) =>
+      access.withKv(call, (kv) =>
+        kv.compact(Requests.clamp(revision)).pipe(
+          Effect.andThen(headerAfter()),
+          Effect.map((header) => ({ header }))
+        )
+      )
+  } satisfies Handlers<"Range" | "Put" | "DeleteRange" | "Txn" | "Compact">
+}
+
+type Done = Txn.TxnResult<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
+type Past = ReadonlyMap<M.RangeRequest, Txn.RangeResult> | undefined
+
+const responseOf = (request: M.TxnRequest, { results, succeeded }: Done, past: Past) => ({
+  succeeded,
+  responses: (succeeded ? request.success : request.failure).map((operation, at) =>
+    resultOf(operation, results[at]!, past)
+  )
+})
+
+/** The kind of a result is that of its operation. */
+const resultOf = (
+  operation: M.RequestOp,
+  result: Done["results"][number],
+  past: Past
+): Init<M.ResponseOp> => {
+  const { _tag, value: request } = operation.request!
+  if (_tag === "request_txn")
+    return {
+      response: { _tag: "response_txn", value: { header: {}, ...responseOf(request, result as Done, past) } }
+    }
+  const header = { revision: Math.max(1, (result as Txn.RangeResult).revision) }
+  switch (_tag) {
+    case "request_put": {
+      const { previous } = result as Txn.ResultOf<Txn.PutOperation>
+      return {
+        response: {
+          _tag: "response_put",
+          value: { header, prev_kv: previous === null ? undefined : Requests.keyValueOf(previous) }
+        }
+      }
+    }
+    case "request_delete_range": {
+      const { count, previous } = result as Txn.ResultOf<Txn.DeleteOperation>
+      return {
+        response: {
+          _tag: "response_delete_range",
+          value: { header, deleted: count, prev_kvs: previous.map(Requests.keyValueOf) }
+        }
+      }
+    }
+    case "request_range":
+      return {
+        response: {
+          _tag: "response_range",
+          value: { header, ...rangeResponseOf(past?.get(request) ?? (result as Txn.RangeResult)) }
+        }
+      }
+  }
+}

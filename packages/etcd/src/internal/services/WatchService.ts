@@ -1,0 +1,61 @@
+/** Watch: many watches on one stream. One fiber handles the requests and the changes, so no response overtakes another. */
+import * as Arr from "effect/Array"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Queue from "effect/Queue"
+import * as Schedule from "effect/Schedule"
+import * as Stream from "effect/Stream"
+import type { EtcdError } from "../protocol/EtcdError.ts"
+import type { WatchRequest } from "../protocol/KvMessages.ts"
+import type { Handlers } from "../server/Handlers.ts"
+import type { Access } from "./Access.ts"
+import type { Backend } from "./Backend.ts"
+import { Watchers } from "./Watchers.ts"
+
+export const make = (
+  { header, read }: Backend,
+  access: Access,
+  progressMillis: number
+): Handlers<"Watch"> => ({
+  Watch: (requests, call) =>
+    Stream.fromPull(
+      Effect.gen(function* () {
+        const refusalOf = yield* access.readCheck(call)
+        const awake = yield* Latch.make(false)
+        const inbox = yield* Queue.bounded<WatchRequest, EtcdError>(64)
+        const watchers = yield* Effect.acquireRelease(
+          Effect.sync(() => new Watchers({ header, refusalOf, wake: () => awake.openUnsafe() })),
+          (opened) => Effect.sync(() => opened.close())
+        )
+        // Watches continue when the client has sent its last request.
+        yield* Stream.runForEach(requests, (request) =>
+          Effect.andThen(Queue.offer(inbox, request), awake.open)
+        ).pipe(
+          Effect.catch((error) => Effect.andThen(Queue.fail(inbox, error), awake.open)),
+          Effect.forkScoped
+        )
+        yield* Effect.sync(() => watchers.tick()).pipe(
+          Effect.schedule(Schedule.spaced(progressMillis)),
+          Effect.forkScoped
+        )
+
+        return Effect.gen(function* () {
+          while (true) {
+            yield* awake.await
+            // The latch opens in the middle of a command. After this turn, the changes of a whole batch go into one response.
+            yield* Effect.yieldNow
+            yield* awake.close
+            const received = yield* Queue.clear(inbox)
+            const responses = yield* read(
+              (state) => [
+                ...received.flatMap((request) => watchers.handle(state, request)),
+                ...watchers.deliver(state)
+              ],
+              "stale"
+            )
+            if (Arr.isArrayNonEmpty(responses)) return responses
+          }
+        })
+      })
+    ).pipe(Stream.scoped)
+})

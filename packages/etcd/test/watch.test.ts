@@ -1,0 +1,115 @@
+import { assert, it } from "@effect/vitest"
+import * as Txn from "@effect-raft/kv/Txn"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Schedule from "effect/Schedule"
+import * as Nodes from "./support/Nodes.ts"
+import { bytes, text } from "./support/Nodes.ts"
+
+const key = bytes("a")
+const prefix = { key: bytes("a"), range_end: bytes("b") }
+
+it.live(
+  "the answer to a progress request comes after all earlier changes, also of a watch that has to catch up",
+  () =>
+    Effect.gen(function* () {
+      const { etcd, kv } = yield* Nodes.one()
+      const revisions = yield* Effect.forEach(Array.from({ length: 30 }), () =>
+        kv.put("a", new Uint8Array(100_000))
+      )
+      const watches = yield* Nodes.watchStream(etcd)
+      yield* watches.send({ _tag: "create_request", value: { key, start_revision: 1 } })
+      yield* watches.send({ _tag: "progress_request", value: {} })
+      const seen: Array<number> = []
+      let response = yield* watches.next
+      for (; response.watch_id !== -1n; response = yield* watches.next)
+        seen.push(...response.events.map((event) => event.kv!.mod_revision))
+      assert.deepStrictEqual(seen, revisions)
+      assert.strictEqual(response.header?.revision, revisions.at(-1))
+    })
+)
+
+it.live("a quiet watch hears of progress before the history passes it, so it can resume", () =>
+  Effect.gen(function* () {
+    const { etcd, kv } = yield* Nodes.one({ historyBytes: 256 * 1024 })
+    const watches = yield* Nodes.watchStream(etcd)
+    const created = yield* watches.create(prefix)
+    for (let write = 0; write < 200; write++) yield* kv.put("other", new Uint8Array(2000))
+    const last = yield* kv.put("a", key)
+    let resumeAt = created.header!.revision
+    for (let response = yield* watches.next; response.events.length === 0; response = yield* watches.next)
+      resumeAt = response.header!.revision
+
+    yield* watches.create({ ...prefix, start_revision: created.header!.revision + 1 })
+    assert.isAbove((yield* watches.next).compact_revision, 0)
+    yield* watches.create({ ...prefix, start_revision: resumeAt + 1 })
+    assert.strictEqual((yield* watches.next).events[0]?.kv?.mod_revision, last)
+  })
+)
+
+it.live("progress_notify reports the revision while nothing in the range changes", () =>
+  Effect.gen(function* () {
+    const { etcd, kv } = yield* Nodes.one({ server: { progressInterval: "20 millis" } })
+    const revision = yield* kv.put("other", key)
+    const watches = yield* Nodes.watchStream(etcd)
+    const { watch_id } = yield* watches.create({ key, progress_notify: true, watch_id: 7n })
+    const notice = yield* watches.next
+    assert.deepStrictEqual(
+      [watch_id, notice.watch_id, notice.header?.revision, notice.events],
+      [7n, 7n, revision, []]
+    )
+  })
+)
+
+it.live("a large revision arrives in fragments if the client asks for them", () =>
+  Effect.gen(function* () {
+    const { etcd, kv } = yield* Nodes.one({ historyBytes: 64 * 1024 * 1024 })
+    for (const name of ["a1", "a2", "a3"]) yield* kv.put(name, new Uint8Array(900_000))
+    const watches = yield* Nodes.watchStream(etcd)
+    yield* watches.create({ ...prefix, prev_kv: true, fragment: true })
+    yield* kv.txn({ then: [Txn.delete({ prefix: "a" })] })
+    const parts = yield* Effect.all([watches.next, watches.next, watches.next])
+    assert.deepStrictEqual(
+      parts.map(({ events, fragment }) => [text(events[0]?.prev_kv?.key), fragment]),
+      [
+        ["a1", true],
+        ["a2", true],
+        ["a3", false]
+      ]
+    )
+  })
+)
+
+it.live("the watches of a stream are closed when its client leaves", () =>
+  Effect.gen(function* () {
+    const { etcd, node } = yield* Nodes.one()
+    const open = node.read((state) => state.usage().watches)
+    yield* Effect.scoped(
+      Effect.gen(function* () {
+        const watches = yield* Nodes.watchStream(etcd)
+        yield* Effect.all([watches.create({ key }), watches.create(prefix)])
+        assert.strictEqual(yield* open, 2)
+      })
+    )
+    yield* Effect.repeat(open, { until: (count) => count === 0, schedule: Schedule.spaced("5 millis") })
+  })
+)
+
+it.live(
+  "a watch that requires a leader ends when its node has had none for a while, and all end when it stops",
+  () =>
+    Effect.gen(function* () {
+      const [first, ...others] = yield* Nodes.start({ size: 3 })
+      const requiring = yield* Nodes.watchStream(first!.etcd, { hasleader: "true" })
+      const patient = yield* Nodes.watchStream(first!.etcd)
+      yield* Effect.all([requiring.create({ key }), patient.create({ key })])
+      yield* Effect.forEach(others, ({ stop }) => stop, { concurrency: 2 })
+
+      const messageOf = (exit: Exit.Exit<unknown, unknown>) => String(exit)
+      assert.include(messageOf(yield* Effect.exit(requiring.next)), "etcdserver: no leader")
+      assert.strictEqual((yield* first!.etcd.call("Check", {})).status, 2)
+      assert.strictEqual((yield* first!.etcd.call("Range", { key, serializable: true })).count, 0)
+      yield* first!.stop
+      assert.include(messageOf(yield* Effect.exit(patient.next)), "etcdserver: server stopped")
+    })
+)
