@@ -70,7 +70,7 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     [
       "an endless file",
       ["put", "k", "--file", "/dev/zero", "-e", "http://127.0.0.1:1"],
-      "--file /dev/zero has more than 1047529 bytes"
+      "--file /dev/zero has more than 1637353 bytes"
     ],
     [
       "a key that is not UTF-8, as Node passes it on",
@@ -254,7 +254,7 @@ describe("a value that looks like a flag", () => {
       expect(errorLines[0]).toMatch(
         /^effect-raft: Standard input has more than \d+ bytes, the largest value allowed/
       )
-      expect(chunks).toBeLessThan(20)
+      expect(chunks).toBeLessThan(30)
     })
   )
 })

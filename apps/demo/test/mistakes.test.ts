@@ -212,12 +212,12 @@ const isNot = (unwanted: string) => (flag: string, at: number, all: ReadonlyArra
   flag !== unwanted && all[at + 1] !== unwanted
 
 describe("a running node", () => {
-  scenario("refuses a value over the limit with 413 and keeps serving", () =>
+  scenario("accepts a value of 1.5 MiB, refuses one over the limit with 413 and keeps serving", () =>
     Effect.gen(function* () {
       const fs = yield* FileSystem.FileSystem
       const place = yield* alone
       yield* InProcess.serve(place)
-      const big = new Uint8Array(1024 * 1024)
+      const big = new Uint8Array(1600 * 1024)
       const answer = yield* put(place, "big", big)
       expect(answer.status).toBe(413)
       expect(answer.text).toContain("ValueTooLarge")
@@ -225,7 +225,8 @@ describe("a running node", () => {
       yield* fs.writeFile(file, big)
       const ended = yield* run(["put", "big", "--file", file, "--endpoint", place.url])
       expectPlain(ended, 2, /--file .*big has more than \d+ bytes, the largest value allowed/)
-      expect((yield* put(place, "small", "fits")).status).toBe(200)
+      yield* fs.writeFile(file, big.subarray(0, 1536 * 1024))
+      expect((yield* run(["put", "big", "--file", file, "--endpoint", place.url])).code).toBe(0)
     })
   )
 

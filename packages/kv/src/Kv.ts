@@ -59,12 +59,21 @@ export type CompareAndSetResult =
   | { readonly swapped: false; readonly revision: Revision | null }
 
 /**
- * The largest value with the default `maxCommandBytes` of a node: 1 MiB, less the size of key and header.
+ * The `maxCommandBytes` for nodes that accept every request that etcd does: 1.5 MiB, and 64 KiB for the larger encoding. `effect-raft serve`
+ * uses it. A node's own default is 1 MiB.
  *
  * @category constants
  * @since 0.1.0
  */
-export const defaultMaxValueBytes = 1024 * 1024 - maxOverheadBytes
+export const maxCommandBytes = (1536 + 64) * 1024
+
+/**
+ * The largest value on nodes with {@link maxCommandBytes}, and the default limit of a remote client: a little more than 1.5 MiB.
+ *
+ * @category constants
+ * @since 0.1.0
+ */
+export const defaultMaxValueBytes = maxCommandBytes - maxOverheadBytes
 
 /**
  * The options of `Kv.layerWith`.
@@ -74,7 +83,7 @@ export const defaultMaxValueBytes = 1024 * 1024 - maxOverheadBytes
  */
 export interface Options {
   /**
-   * For a remote client of nodes with another `maxCommandBytes` than the default: larger values fail without being sent.
+   * Larger values fail without being sent. Default of a remote client: `defaultMaxValueBytes`.
    * On a node the default follows from its own setting.
    */
   readonly maxValueBytes?: ByteSize.Input | undefined
@@ -240,9 +249,12 @@ export class Kv extends Context.Service<
 
   /**
    * The store without a cluster and without a log, for tests of applications that use it. It is lost when the layer is
-   * released. Leases expire by the time of the `Clock`.
+   * released. Leases expire by the time of the `Clock`. Values are limited as on a node with the default `maxCommandBytes`.
    */
-  static readonly layerMemory: Layer.Layer<Kv> = Layer.provide(Kv.layer, Layer.fresh(KvMachine.layerMemory))
+  static readonly layerMemory: Layer.Layer<Kv> = Layer.effect(
+    Kv,
+    Effect.suspend(() => make(1024 * 1024 - maxOverheadBytes))
+  ).pipe(Layer.provide(Layer.fresh(KvMachine.layerMemory)))
 }
 
 const ownNode = Effect.map(Effect.serviceOption(KvMachine.Node), Option.getOrUndefined)

@@ -86,7 +86,7 @@ export interface RangeOptions {
   readonly limit?: number | undefined
   /**
    * Default: `"key"`. Equal entries are in the order of their keys. Any other order, and each filter, looks at the whole range, and fails with
-   * `RangeTooLarge` above 50,000 keys.
+   * `RangeTooLarge` above 20,000 keys.
    */
   readonly sortBy?: "key" | "version" | "createRevision" | "revision" | "value" | undefined
   /** Whether the order is descending. Default: false. */
@@ -94,7 +94,7 @@ export interface RangeOptions {
   /** Whether the entries have empty values. Default: false. */
   readonly keysOnly?: boolean | undefined
   /**
-   * Returns all entries that `limit` allows. If the whole answer had more than 50,000 entries or 12 MiB, the call fails with `ResultTooLarge`,
+   * Returns all entries that `limit` allows. If the whole answer had more than 20,000 entries or 12 MiB, the call fails with `ResultTooLarge`,
    * and changes nothing. Default: false.
    */
   readonly complete?: boolean | undefined

@@ -12,6 +12,7 @@ import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
 import * as KvHttp from "../src/KvHttp.ts"
 import { KvMachine } from "../src/KvMachine.ts"
+import * as Txn from "../src/Txn.ts"
 
 const nodeOf = (machine: Pick<typeof KvMachine, "layer"> = KvMachine) =>
   Layer.provide(machine.layer({ nodeId: "n1", members: { n1: "memory:1" } }), [
@@ -80,6 +81,18 @@ it.effect("a renewal does not wait for a session", () =>
     assert.strictEqual((yield* Effect.flip(kv.leases.renew(1n))).reason._tag, "LeaseNotFound")
     assert.strictEqual((yield* node.status).lastIndex, before + 1, "no entry has opened a session")
   })
+)
+
+it.live("a transaction without writes takes no entry of the log", () =>
+  Effect.gen(function* () {
+    const [kv, node] = [yield* Kv, yield* KvMachine.Node]
+    const revision = yield* kv.put("a", value)
+    const read = yield* kv.txn({ if: [Txn.exists("a")], then: [Txn.txn({ then: [Txn.get("a")] })] })
+    assert.deepInclude(read, { succeeded: true, revision })
+    assert.strictEqual((yield* node.status).lastIndex, revision)
+    const write = Txn.txn({ then: [Txn.put("b", value)] })
+    assert.match((yield* Effect.flip((yield* KvMachine).ReadTxn(write))).message, /a query cannot write/)
+  }).pipe(Effect.provide(Layer.provideMerge(Kv.layer, nodeOf())))
 )
 
 it.effect("invalid options are refused with their name", () =>

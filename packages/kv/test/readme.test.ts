@@ -10,7 +10,7 @@ it("packages/kv/README.md names each route of the store", () => {
     // The binary routes are only for `KvHttp.layerClient`.
     .filter(([path]) => !path.startsWith("/machine/"))
     .flatMap(([path, methods]) =>
-      Object.keys(methods).map((method) => `${method.toUpperCase()} ${path.replace("{lease}", "N")}`)
+      Object.keys(methods).map((method) => `${method.toUpperCase()} ${path.replace("{lease}", "ID")}`)
     )
   assert.isAbove(routes.length, 10)
   assert.deepStrictEqual(

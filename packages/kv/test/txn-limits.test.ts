@@ -114,18 +114,18 @@ describe("a transaction changes nothing", () => {
     assert.deepInclude(results[2], { count: 11, more: false, next: null })
   })
 
-  it("if it sorts or filters more than 50,000 keys, or sorts by more than 12 MiB of values", () => {
+  it("if it sorts or filters more than 20,000 keys, or sorts by more than 12 MiB of values", () => {
     const { apply, view } = storeOf(1000, 13_000)
     const first = { _tag: "Range", range: all, sortBy: "createRevision", limit: 1 } as const
     const filtered = { _tag: "Range", range: all, minRevision: 1, limit: 1 } as const
-    const fifty = Array.from({ length: 50 }, () => first)
-    assert.deepStrictEqual(apply(txn([...fifty, filtered, put("a")])), {
+    const twenty = Array.from({ length: 20 }, () => first)
+    assert.deepStrictEqual(apply(txn([...twenty, filtered, put("a")])), {
       _tag: "RangeTooLarge",
-      count: 51_000
+      count: 21_000
     })
     assert.strictEqual(apply(txn([put("a"), { ...first, sortBy: "value" }]))._tag, "ResultTooLarge")
     assert.strictEqual(view.size, 1000)
-    assert.strictEqual(apply(txn(fifty))._tag, "Done")
+    assert.strictEqual(apply(txn(twenty))._tag, "Done")
   })
 
   it("if its lease does not exist", () => {

@@ -56,7 +56,7 @@ export const recover = Command.make(
     "Use this only if a majority of the voters is lost for good. It makes one remaining node the only member of a new " +
       "cluster, to which you can add nodes. Acknowledged writes may be lost, and writes that were not acknowledged may take " +
       "effect. Compare the remaining nodes with `effect-raft inspect` first: take the one with the highest last term, and " +
-      "of several the one with the longest log. Revisions, lease ids and fencing tokens continue above all that the lost cluster has issued. " +
+      "of several the one with the longest log. Revisions and fencing tokens continue above all that the lost cluster has issued. " +
       "Exit codes: 0 done; 1 the directory is in use or cannot be used; 2 wrong usage."
   ),
   Command.withShortDescription("Continue with one node after a majority was lost")
@@ -80,7 +80,7 @@ const textOf = (
     dryRun ? "dry run: nothing was written" : `done: recorded in the entry at index ${index} of term ${term}`,
     `node:     ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
     `log:      up to index ${lastIndex} of term ${lastTerm}; all of it ${dryRun ? "would be" : "is"} committed`,
-    `          revisions, lease ids and fencing tokens ${dryRun ? "would continue" : "continue"} after ${continuesAfter}`,
+    `          revisions and fencing tokens ${dryRun ? "would continue" : "continue"} after ${continuesAfter}`,
     `members:  before: ${before}`,
     `          ${dryRun ? "would be" : "now"}: ${owner.nodeId}=${self?.address ?? ""} alone`,
     `next:     start your application on this directory, or for the key-value store:`,

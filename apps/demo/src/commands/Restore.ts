@@ -32,7 +32,7 @@ const flags = {
   continueAfter: Flag.Int("continue-after").pipe(
     Flag.withMetavar("MICROS"),
     Flag.withDescription(
-      "Revisions, lease ids and fencing tokens continue after this number, the current time in microseconds; one that is older than " +
+      "Revisions and fencing tokens continue after this number, the current time in microseconds; one that is older than " +
         "the backup or than 30 minutes is refused. Only a single member can omit it. Several members need the same number: take `$(date +%s)000000` once, and give it to each"
     ),
     Flag.optional

@@ -2,7 +2,7 @@
  * A node of the key-value store: `NodeRaft.layer` with the store's routes and the dashboard.
  */
 import { RaftError } from "@effect-raft/core/RaftError"
-import { Kv } from "@effect-raft/kv/Kv"
+import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -124,7 +124,8 @@ const nodeOf = (options: NodeOptions) =>
     insecure: options.insecure,
     config: {
       electionTimeout: options.electionTimeoutMillis,
-      heartbeatInterval: options.heartbeatIntervalMillis
+      heartbeatInterval: options.heartbeatIntervalMillis,
+      maxCommandBytes
     },
     // An HTTP request is a single call, which its client does not repeat through this node's session.
     exactlyOnce: false,

@@ -70,7 +70,7 @@ const txn = HttpApiEndpoint.post("txn", "/txn", {
       description:
         "If all comparisons in `if` hold, the operations in `then` are applied, otherwise those in `else`. A comparison names keys and one of `value`, " +
         "`revision`, `createRevision`, `version` and `lease`, and a `relation`, which is `=` by default. A key that does not exist has 0 in all " +
-        'numbers. An operation is a `put`, `get`, `delete` or `txn`. A `delete` with an empty `prefix` or `from` needs `"all": true`. A transaction can write a key once, and has at most 128 operations.'
+        'numbers. An operation is a `put`, `get`, `delete` or `txn`. A `delete` with an empty `prefix` or `from` needs `"all": true`. A transaction can write a key once, and has at most 128 operations in each branch.'
     })
   )
   .annotate(NodeHttp.Role, "writer")

@@ -11,8 +11,8 @@ export const maxPageBytes = 4 * 1024 * 1024
 /** The most bytes of records in an answer that cannot be cut short. A remote client accepts answers of 16 MiB. */
 export const maxResultBytes = 12 * 1024 * 1024
 
-/** The most keys that one request sorts, filters or returns. Each takes a lookup, which blocks the event loop. */
-export const maxScannedKeys = 50_000
+/** The most keys that one request sorts, filters or returns. In a large store each blocks the event loop for about 4 µs. */
+export const maxScannedKeys = 20_000
 
 export const sortFields = ["key", "version", "createRevision", "revision", "value"] as const
 

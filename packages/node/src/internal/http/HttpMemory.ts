@@ -21,7 +21,7 @@ import { ReserveBytes } from "./Service.ts"
 /** Unanswered requests of a connection. With one more, it is closed. */
 const maxUnanswered = 16
 /** The application reads no larger body. */
-const maxBodyBytes = 1024 * 1024
+const maxBodyBytes = 2 * 1024 * 1024
 /** Smaller bodies are always accepted, so that probes and small writes work at the limit. */
 const alwaysBytes = 16 * 1024
 
