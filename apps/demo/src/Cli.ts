@@ -65,7 +65,7 @@ const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, Command
   if (changed === undefined) return Effect.void
   const error = misuse(
     `The argument "${changed}" is not UTF-8, or contains the character U+FFFD, which stands for bytes that are not. ` +
-      "Nothing was done. Give such a value with --file FILE, or with - on standard input; a key must be text in UTF-8"
+      "Nothing was done. Give such a value with --file FILE, or with - on standard input, and such a key with --keys json"
   )
   return Effect.andThen(
     Console.error(`effect-raft: ${error.message}`),

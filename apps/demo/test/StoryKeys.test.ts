@@ -61,7 +61,7 @@ describe("key=value lines", () => {
   )
 
   it.effect.each([
-    [`${"k".repeat(1_025)}=1`, "a key takes at most 1024 bytes"],
+    [`${"k".repeat(4_097)}=1`, "a key takes at most 4096 bytes"],
     [`big=${"v".repeat(2 * 1024 * 1024)}`, "the value of big takes 2097152 bytes, at most"]
   ] as const)("are refused if the key or value cannot be stored", ([text, problem]) =>
     Effect.gen(function* () {

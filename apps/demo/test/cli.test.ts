@@ -31,6 +31,8 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     ["a page at a port that browsers refuse", ["learn", "--port", "6000"], "to which browsers connect"],
     ["an endpoint without a scheme", ["get", "k", "--endpoint", "localhost:7101"], "--endpoint"],
     ["neither a key nor a prefix", ["get"], "Give either KEY or --prefix TEXT"],
+    ["a key that is not a JSON string", ["get", "k", "--keys", "json"], "expected a JSON string"],
+    ["an empty prefix as JSON", ["delete", "--keys", "json", "--prefix", '""'], "Add --all"],
     ["a key and a prefix", ["watch", "k", "--prefix", "p"], "Give either KEY or --prefix TEXT"],
     [
       "an endpoint that is neither HTTP nor native",
@@ -70,7 +72,7 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     [
       "an endless file",
       ["put", "k", "--file", "/dev/zero", "-e", "http://127.0.0.1:1"],
-      "--file /dev/zero has more than 1637353 bytes"
+      "--file /dev/zero has more than 1634281 bytes"
     ],
     [
       "a key that is not UTF-8, as Node passes it on",

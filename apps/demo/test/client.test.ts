@@ -45,7 +45,12 @@ describe("the commands of a client", () => {
       const everything = yield* client(["delete", "--prefix", ""])
       expect([everything.code, everything.errorLines.join()]).toEqual([2, expect.stringContaining("--all")])
       expect((yield* client(["get", "a key/with?signs"])).code).toBe(0)
-      expect((yield* client(["put", "k".repeat(1_025), "v"])).code).toBe(2)
+      expect((yield* client(["put", "k".repeat(4_097), "v"])).code).toBe(2)
+
+      const binary = String.raw`"bin/\udcff"`
+      expect((yield* client(["put", "--keys", "json", binary, "v"])).code).toBe(0)
+      expect((yield* client(["get", "--prefix", "bin/"])).outputLines).toEqual([`${binary}\tv`])
+      expect((yield* client(["delete", "--keys", "json", binary])).outputLines).toEqual(["deleted"])
     })
   )
 

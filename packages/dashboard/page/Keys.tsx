@@ -102,7 +102,7 @@ const Row = ({
     aria-current={store.key.value === name ? "true" : undefined}
     onClick={() => store.open(name)}
   >
-    <b>{name}</b>
+    <b>{store.labelOf(name)}</b>
     <span>{value}</span>
     <span class="soft">{age}</span>
   </button>
@@ -125,11 +125,11 @@ const Editor = ({ name, obstacle }: Permissions & { readonly name: string }) => 
   const hint = hintOf(value)
   return (
     <>
-      <h2 class="name">{name}</h2>
+      <h2 class="name">{store.labelOf(name)}</h2>
       <div class="one">
         <div>
           <textarea
-            aria-label={`Value of ${name}`}
+            aria-label={`Value of ${store.labelOf(name)}`}
             spellcheck={false}
             // Not only read-only: the Tab key would stop here, and what is typed would be lost.
             disabled={!store.isRead.value}

@@ -136,13 +136,26 @@ const add = (version: Version): void => {
     .slice(0, maxVersions)
 }
 
+/** A key as it is shown: a JSON string if it has bytes that are not UTF-8, which would all look alike. */
+export const labelOf = (name: string): string => (name.isWellFormed() ? name : JSON.stringify(name))
+
+const inQuery = (parameter: string, name: string): Record<string, string> => ({
+  [parameter]: labelOf(name),
+  ...(name.isWellFormed() ? {} : { keys: "json" })
+})
+
 /** Reads one key, now or at an earlier revision. */
 const read = async (
   name: string,
   at: Readonly<Record<string, string>> = {}
 ): Promise<{ readonly entry: JsonEntry | undefined } | { readonly problem: string }> => {
   // The first key that begins with this one is the key itself, if it exists.
-  const answer = await Request.get<Range>("/kv", { prefix: name, limit: "1", values: "text", ...at })
+  const answer = await Request.get<Range>("/kv", {
+    ...inQuery("prefix", name),
+    limit: "1",
+    values: "text",
+    ...at
+  })
   if ("problem" in answer) return answer
   return { entry: answer.result.entries.find((entry) => entry.key === name) }
 }
@@ -192,7 +205,7 @@ interface Changes {
 const readHistory = (name: string, after: number): void => {
   isHistoryRead = true
   changes?.close()
-  const query = new URLSearchParams({ key: name, after: `${after}`, values: "text" })
+  const query = new URLSearchParams({ ...inQuery("key", name), after: `${after}`, values: "text" })
   const source = new EventSource(Request.relative(`/watch?${query.toString()}`))
   changes = source
   source.addEventListener("message", ({ data }: MessageEvent<string>) => {

@@ -58,7 +58,7 @@ describe("the memory of the order", () => {
     return order["leaves"].length
   }
 
-  it.each([8, 300, 1024])("does not grow if few keys of %i bytes are created and deleted often", (length) => {
+  it.each([8, 300, 4096])("does not grow if few keys of %i bytes are created and deleted often", (length) => {
     const leaves = leavesAfter((order) => {
       const keyOf = (number: number) => `${number}`.padStart(length, "0")
       for (let number = 0; number < 20_000; number++) {
@@ -83,7 +83,7 @@ describe("the memory of the order", () => {
     const leaves = leavesAfter((order) => {
       for (let number = 0; number < 50_000; number++) order.add(`${1e6 + number}`)
     })
-    assert.strictEqual(leaves, Math.ceil(50_000 / 256))
+    assert.strictEqual(leaves, Math.ceil(50_000 / 1024))
   })
 })
 

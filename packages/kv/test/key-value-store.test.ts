@@ -72,9 +72,9 @@ describe("the key-value store of Effect", () => {
     run(
       Effect.gen(function* () {
         const store = yield* KeyValueStore
-        const error: KeyValueStoreError = yield* Effect.flip(store.get("k".repeat(1024)))
-        assert.deepInclude(error, { method: "get", key: "k".repeat(1024) })
-        assert.match(error.message, /at most 1024 bytes/)
+        const error: KeyValueStoreError = yield* Effect.flip(store.get("k".repeat(5000)))
+        assert.deepInclude(error, { method: "get", key: "k".repeat(5000) })
+        assert.match(error.message, /at most 4096 bytes/)
       })
     )
   )

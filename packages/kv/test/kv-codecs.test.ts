@@ -93,16 +93,16 @@ const longTexts = function* () {
 }
 
 describe("keys", () => {
-  it("of up to 1024 bytes are valid everywhere, whatever their last character is", () => {
+  it("of up to 4096 bytes are valid everywhere, whatever their last character is", () => {
     let keys = 0
     for (const key of longTexts()) {
       const size = Buffer.byteLength(key)
       assert.strictEqual(
         KvKey.problemWith(key) === undefined,
-        size <= 1024,
+        size <= 4096,
         `${size} bytes, ${key.slice(-6)}`
       )
-      if (size > 1024) continue
+      if (size > 4096) continue
       keys++
       const command = { _tag: "Put", key, value: bytes("x") } as const
       const instance = Fixture.make()
@@ -117,7 +117,7 @@ describe("keys", () => {
     assert.isAbove(keys, 1000)
   })
 
-  it.each(["a", "a/b", "../a", " ", "\n", "\uFEFFbom", "ключ", "k".repeat(1024), "é".repeat(512)])(
+  it.each(["a", "a/b", "../a", " ", "\n", "\uFEFFbom", "ключ", "k".repeat(4096), "é".repeat(2048)])(
     "%j is valid",
     (key) => {
       assert.isUndefined(KvKey.problemWith(key))
@@ -126,7 +126,7 @@ describe("keys", () => {
     }
   )
 
-  it.each(["", "\udcc3\udca9", "\uD800", "k".repeat(1025), "é".repeat(513), "x".repeat(1023) + "é"])(
+  it.each(["", "\udcc3\udca9", "\uD800", "k".repeat(4097), "é".repeat(2049), "x".repeat(4095) + "é"])(
     "%j is invalid",
     (key) => {
       assert.isString(KvKey.problemWith(key))

@@ -229,7 +229,7 @@ describe("keys", () => {
           "\n",
           "a b"
         ]
-        const keys = Array.from(new Set([...samples, ...awkward, "k".repeat(1024), "\u{1F511}".repeat(256)]))
+        const keys = Array.from(new Set([...samples, ...awkward, "k".repeat(4096), "\u{1F511}".repeat(1024)]))
         for (const key of keys) {
           const put = yield* ask("PUT", `/kv/${encodeURIComponent(key)}`, { body: `value of ${key}` })
           assert.strictEqual(put.status, 200, JSON.stringify(key))
@@ -262,7 +262,7 @@ describe("keys", () => {
     ["a lone %", "/kv/%"],
     ["a byte that is not UTF-8", "/kv/%ff"],
     ["a sequence that is not UTF-8", "/kv/%C3%28"],
-    ["1025 bytes", `/kv/${"k".repeat(1025)}`]
+    ["4097 bytes", `/kv/${"k".repeat(4097)}`]
   ] as const)("%s is refused", ([, path]) =>
     serving(({ ask }) =>
       Effect.gen(function* () {
@@ -277,7 +277,7 @@ describe("keys", () => {
 })
 
 describe("too large", () => {
-  const limit = 1024 * 1024 - 1047
+  const limit = 1024 * 1024 - 4119
 
   it.live("the largest value is accepted", () =>
     serving(({ ask }) =>

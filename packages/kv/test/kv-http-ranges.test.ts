@@ -9,6 +9,29 @@ const json = { "content-type": "application/json" }
 const txn = ({ ask }: Serving, body: unknown, query = "?values=text") =>
   ask("POST", `/txn${query}`, { headers: json, body: JSON.stringify(body) })
 
+it.live("keys that are not UTF-8 are escapes in JSON, and JSON strings in a URL with keys=json", () =>
+  serving((node) =>
+    Effect.gen(function* () {
+      const { ask } = node
+      const url = (key: string) => encodeURIComponent(JSON.stringify(key))
+      for (const key of ["a\udcff", ".."]) yield* put(node, `${url(key)}?keys=json`)
+      yield* txn(node, { then: [{ put: { key: "a\udcfe", value: "x" } }] })
+      assert.strictEqual((yield* ask("GET", `/kv/${url("a\udcfe")}?keys=json`)).status, 200)
+      assert.deepNestedInclude((yield* ask("GET", `/kv?keys=json&from=${url("a\udc80")}&limit=1`)).json, {
+        "entries[0].key": "a\udcfe",
+        count: 2,
+        next: { keys: "json", from: JSON.stringify("a\udcfe\0") }
+      })
+      for (const path of ["/kv/a?keys=json", "/kv?keys=json&prefix=1", `/kv?keys=json&prefix=${url("")}`])
+        assert.strictEqual((yield* ask("DELETE", path)).status, 400, path)
+      assert.strictEqual((yield* ask("GET", "/watch?keys=json&key=a")).status, 400)
+      assert.deepStrictEqual((yield* ask("DELETE", `/kv/${url("..")}?keys=json`)).json, { deleted: true })
+      const deleted = yield* ask("DELETE", `/kv?keys=json&prefix=${url("a\udcff")}`)
+      assert.deepStrictEqual(deleted.json, { deleted: 1 })
+    })
+  )
+)
+
 describe("GET /kv", () => {
   it.live("says what the current revision is, if it is asked for a later one", () =>
     serving((node) =>

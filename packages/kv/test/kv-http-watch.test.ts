@@ -143,7 +143,7 @@ describe("a watch over HTTP", () => {
           "after=-1",
           "after=x",
           "prefx=a",
-          `prefix=${"a".repeat(3000)}`,
+          `prefix=${"a".repeat(9000)}`,
           "values=hex"
         ]) {
           const { json, status } = yield* ask("GET", `/watch?${query}`)

@@ -302,7 +302,7 @@ describe("the machine", () => {
     })
 
     it("is restored with empty pieces between its parts and at its end, and keeps none of them", () => {
-      const [snapshot, reading] = [whole(), new KvSnapshot.Reading()]
+      const [snapshot, reading] = [whole(), new KvSnapshot.Decoder()]
       const empty = new Uint8Array()
       for (const piece of [snapshot.subarray(0, 40), empty, snapshot.subarray(40), empty]) reading.add(piece)
       const { current } = reading.finish()
@@ -315,9 +315,9 @@ describe("the machine", () => {
     })
 
     it("is refused if a key is larger than a leaf of the key order", () => {
-      const snapshot = Buffer.concat([whole(), new Uint8Array(5000)])
-      snapshot.writeUInt16LE(5000, firstKey)
-      assertRefused([snapshot], /this one takes 5000/)
+      const snapshot = Buffer.concat([whole(), new Uint8Array(20_000)])
+      snapshot.writeUInt16LE(20_000, firstKey)
+      assertRefused([snapshot], /this one takes 20000/)
     })
   })
 

@@ -64,7 +64,7 @@ for (const [name, layer] of Object.entries<Layer.Layer<KvMachine, unknown>>({
 it.live("the largest value fits with the longest key, a lease and a session", () =>
   Effect.gen(function* () {
     const kv = yield* Kv
-    const key = "k".repeat(1024)
+    const key = "k".repeat(4096)
     const lease = yield* kv.leases.grant("1 minute")
     yield* kv.put(key, new Uint8Array(kv.maxValueBytes), { lease })
     assert.lengthOf(Option.getOrThrow(yield* kv.get(key)).value, kv.maxValueBytes)

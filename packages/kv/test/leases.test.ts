@@ -6,7 +6,7 @@ import * as Leases from "../src/internal/store/Leases.ts"
 import { diceFrom } from "./dice.ts"
 
 const restored = (store: KvStore): KvStore => {
-  const reading = new KvSnapshot.Reading()
+  const reading = new KvSnapshot.Decoder()
   for (const piece of KvSnapshot.encode(store.fork(), KvSnapshot.preambleOf(store))) reading.add(piece)
   return reading.finish()
 }

@@ -48,13 +48,13 @@ describe("RecordHeap", () => {
 
   it("finds a key only if all its bytes are equal, and accepts no invalid key", () => {
     const records = new KvStore()
-    const keys = ["a", "ключ", "\uFFFD", "a".repeat(1024), "a".repeat(100)]
+    const keys = ["a", "ключ", "\uFFFD", "a".repeat(4096), "a".repeat(100)]
     for (const [at, key] of keys.entries()) put(records, key, at + 1)
     assert.deepStrictEqual(
       keys.map((key) => records.current.revisionOf(key)),
       [1, 2, 3, 4, 5]
     )
-    for (const key of ["", "\uD800", "a".repeat(1025), "aa", "кл"]) {
+    for (const key of ["", "\uD800", "a".repeat(4097), "aa", "кл"]) {
       assert.isUndefined(records.current.get(key), key)
       assert.isFalse(records.delete(key, 6), key)
     }
@@ -84,11 +84,11 @@ describe("RecordHeap", () => {
 
   it("reuses pages that are not referenced, and only those", () => {
     const records = new KvStore()
-    const buffers = (puts: number, isShown: boolean) => {
+    const buffers = (puts: number, isPinned: boolean) => {
       const found = new Set<ArrayBufferLike>()
       for (let i = 0; i < puts; i++) {
         put(records, "hot", i)
-        if (isShown) records.current.get("hot")
+        if (isPinned) records.current.get("hot")
         found.add(bufferOf(records.current.index, "hot"))
       }
       return found.size
@@ -213,7 +213,7 @@ describe("RecordHeap", () => {
 describe("a restored state", () => {
   const restored = (from: KvStore) => {
     const pieces = Array.from(KvSnapshot.encode(from.fork(), KvSnapshot.preambleOf(from)))
-    const reading = new KvSnapshot.Reading()
+    const reading = new KvSnapshot.Decoder()
     for (const piece of pieces) reading.add(piece)
     return {
       records: reading.finish(),

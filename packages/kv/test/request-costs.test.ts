@@ -11,8 +11,8 @@ import { Watches } from "../src/internal/watch/Watches.ts"
 import * as Fixture from "./support/Fixture.ts"
 import { KvState, structure } from "../src/internal/machine/KvState.ts"
 
-const range = { from: "\uffff".repeat(683), to: null }
-const tooLong = /the bound of a range takes 2049 bytes/
+const range = { from: "\uffff".repeat(2731), to: null }
+const tooLong = /the bound of a range takes 8193 bytes/
 
 it("a bound that is too long is refused in a transaction, a query and a watch", () => {
   const txn = { _tag: "Txn", if: [], then: [{ _tag: "Delete", range, previous: false }], else: [] } as const

@@ -41,7 +41,7 @@ class Node {
   }
 
   restoreFrom(other: Node): void {
-    const reading = new KvSnapshot.Reading()
+    const reading = new KvSnapshot.Decoder()
     for (const piece of KvSnapshot.encode(other.store.current, KvSnapshot.preambleOf(other.store)))
       reading.add(piece)
     this.store = reading.finish()

@@ -2,10 +2,11 @@ import type { Change, Entry } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
 /** Entries and changes as lines of text. */
 
-const hasControls = /\p{Cc}/u
+/** Control characters, and the bytes of a key that are not UTF-8. */
+const needsEscapes = /[\p{Cc}\p{Cs}]/u
 
 /** Text without line breaks and tabs, so that a line has one entry and its columns can be separated. */
-export const ofText = (text: string): string => (hasControls.test(text) ? JSON.stringify(text) : text)
+export const ofText = (text: string): string => (needsEscapes.test(text) ? JSON.stringify(text) : text)
 
 const shownValue = (value: Uint8Array): string => {
   const text = KvHttp.textOf(value)
@@ -21,4 +22,4 @@ export const ofChange = (change: Change): string =>
 
 /** For `--help` of the commands that print several entries. */
 export const help =
-  "Text with line breaks or tabs is printed as a JSON string, and of a value that is not UTF-8 only the size; --json has everything."
+  "Text with line breaks or tabs, and a key that is not UTF-8, is printed as a JSON string, and of a value that is not UTF-8 only the size; --json has everything."

@@ -3,11 +3,9 @@
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/Identity"
-import type { KeyRange } from "@effect-raft/kv/Kv"
 import * as Lease from "@effect-raft/kv/Lease"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
-import * as Option from "effect/Option"
 import * as Path from "effect/Path"
 import * as Result from "effect/Result"
 import * as Argument from "effect/cli/Argument"
@@ -161,13 +159,6 @@ export const httpUrl = (flag: string) =>
 export const isHttpUrl = (text: string): boolean =>
   URL.canParse(text) && /^https?:$/.test(new URL(text).protocol)
 
-/** The key of a command that talks to a cluster. */
-export const key = Argument.String("key").pipe(
-  Argument.withDescription(
-    `The key: text, 1 to 1024 bytes in UTF-8. Write -- before a key that starts with a dash, after all flags`
-  )
-)
-
 /** Reads the id of a lease. */
 export const leaseId = (text: string): Lease.Id => {
   const id = Lease.parseId(text)
@@ -178,37 +169,6 @@ export const leaseId = (text: string): Lease.Id => {
 
 /** `--lease ID` */
 export const lease = Flag.String("lease").pipe(Flag.withMetavar("ID"), Flag.mapTryCatch(leaseId, messageOf))
-
-/** One key, or all keys with a prefix. */
-export const keyOrPrefix = {
-  key: Argument.optional(key),
-  prefix: Flag.String("prefix").pipe(
-    Flag.withMetavar("TEXT"),
-    Flag.withDescription('Instead of KEY: all keys that begin with this text; "" for all keys'),
-    Flag.optional
-  )
-}
-
-/** The range that these name. */
-export const rangeOf = ({
-  key,
-  prefix
-}: {
-  readonly key: Option.Option<string>
-  readonly prefix: Option.Option<string>
-}): KeyRange => (Option.isSome(prefix) ? { prefix: prefix.value } : Option.getOrElse(key, () => ""))
-
-/** Exactly one of them must be given. */
-export const checkKeyOrPrefix = ({
-  key,
-  prefix
-}: {
-  readonly key: Option.Option<string>
-  readonly prefix: Option.Option<string>
-}): Effect.Effect<void, CliError.ValidationError> =>
-  Option.isSome(key) === Option.isSome(prefix)
-    ? Effect.fail(new CliError.ValidationError({ message: "Give either KEY or --prefix TEXT" }))
-    : Effect.void
 
 /** The cluster's name. Nodes refuse those of a cluster with another name. */
 export const clusterName = name("cluster-name").pipe(

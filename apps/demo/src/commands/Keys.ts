@@ -19,6 +19,7 @@ import * as EntryText from "../client/EntryText.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { type CommandFailed, fail, fileErrorText, misuse, writerCodesHelp } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import * as KeyFlags from "../client/KeyFlags.ts"
 import type { Nodes } from "../client/Operator.ts"
 import * as Store from "../client/Store.ts"
 
@@ -106,7 +107,7 @@ export const cas = Command.make(
   "cas",
   {
     ...EndpointFlags.store,
-    key: Flags.key,
+    ...KeyFlags.key,
     revision: Flags.intAtLeast("revision", 1).pipe(
       Flag.withMetavar("N"),
       Flag.withDescription("Write only if the current value has this revision"),
@@ -122,13 +123,13 @@ export const cas = Command.make(
     ...parameters
   },
   Effect.fnUntraced(function* (input) {
-    const { key } = input
+    const key = yield* KeyFlags.keyOf(input)
     const value = yield* read(input)
     const expected = Option.getOrNull(input.revision)
     const result = yield* Store.use(input, (kv) => kv.compareAndSet(key, { expected, value }))
     if (result.swapped) return yield* printRevision(result.revision, input.json)
     return yield* fail(
-      `nothing was written: ${key} has ${result.revision === null ? "no value" : `revision ${result.revision}`}`
+      `nothing was written: ${EntryText.ofText(key)} has ${result.revision === null ? "no value" : `revision ${result.revision}`}`
     )
   })
 ).pipe(
@@ -157,7 +158,7 @@ export const remove = Command.make(
   "delete",
   {
     ...EndpointFlags.store,
-    ...Flags.keyOrPrefix,
+    ...KeyFlags.keyOrPrefix,
     all: Flag.Boolean("all").pipe(
       Flag.withDescription('Needed with --prefix "", which removes all keys'),
       Flag.withDefault(false)
@@ -165,7 +166,7 @@ export const remove = Command.make(
     json: Flags.json('Print {"deleted":N}, the number of keys')
   },
   Effect.fnUntraced(function* (input) {
-    const range = Flags.rangeOf(input)
+    const range = yield* KeyFlags.rangeOf(input)
     const print = (deleted: number, text: string) =>
       Console.log(input.json ? JSON.stringify({ deleted }) : text)
     if (typeof range !== "string") {
@@ -173,18 +174,18 @@ export const remove = Command.make(
       return yield* print(deleted, `deleted ${deleted}`)
     }
     const deleted = yield* Store.use(input, (kv) => kv.delete(range))
-    return yield* deleted ? print(1, "deleted") : fail(`${range} has no value`)
+    return yield* deleted ? print(1, "deleted") : fail(`${EntryText.ofText(range)} has no value`)
   })
 ).pipe(
   Command.validate((input) =>
     // An empty variable of a shell must not delete everything.
-    Option.contains(input.prefix, "") && !input.all
+    KeyFlags.isAll(input) && !input.all
       ? Effect.fail(
           new CliError.ValidationError({
             message: "The prefix is empty, which means all keys. Add --all to remove them all"
           })
         )
-      : Flags.checkKeyOrPrefix(input)
+      : KeyFlags.checkKeyOrPrefix(input)
   ),
   Command.withDescription(
     "Remove a key and its value, or all keys with a prefix. More than some thousand keys are removed in several steps. " +
@@ -197,7 +198,7 @@ export const get = Command.make(
   "get",
   {
     ...EndpointFlags.store,
-    ...Flags.keyOrPrefix,
+    ...KeyFlags.keyOrPrefix,
     consistency: Flag.Literals("consistency", ["linearizable", "stale"]).pipe(
       Flag.withDescription(
         "stale reads the state of the asked node, which may be old; linearizable by default"
@@ -215,10 +216,10 @@ export const get = Command.make(
   },
   Effect.fnUntraced(function* (input) {
     const { consistency, json, revisionOnly } = input
-    const range = Flags.rangeOf(input)
+    const range = yield* KeyFlags.rangeOf(input)
     if (typeof range !== "string") return yield* list(input, range, json)
     const found = yield* Store.use(input, (kv) => kv.get(range, { consistency }))
-    if (Option.isNone(found)) return yield* fail(`${range} has no value`)
+    if (Option.isNone(found)) return yield* fail(`${EntryText.ofText(range)} has no value`)
     if (json) return yield* Console.log(jsonOf(found.value))
     return yield* revisionOnly ? Console.log(String(found.value.revision)) : printBytes(found.value.value)
   })
@@ -230,7 +231,7 @@ export const get = Command.make(
             message: "--prefix cannot be used with --revision or --consistency"
           })
         )
-      : Flags.checkKeyOrPrefix(input)
+      : KeyFlags.checkKeyOrPrefix(input)
   ),
   Command.withDescription(
     "Print a value to standard output, without a line feed at the end. With --prefix, print all keys and values, one on each " +
@@ -260,7 +261,7 @@ export const put = Command.make(
   "put",
   {
     ...EndpointFlags.store,
-    key: Flags.key,
+    ...KeyFlags.key,
     lease: Flags.lease.pipe(
       Flag.withMetavar("ID"),
       Flag.withDescription(
@@ -272,9 +273,10 @@ export const put = Command.make(
     ...parameters
   },
   Effect.fnUntraced(function* (input) {
+    const key = yield* KeyFlags.keyOf(input)
     const value = yield* read(input)
     const options = Option.match(input.lease, { onNone: () => ({}), onSome: (lease) => ({ lease }) })
-    const revision = yield* Store.use(input, (kv) => kv.put(input.key, value, options))
+    const revision = yield* Store.use(input, (kv) => kv.put(key, value, options))
     yield* printRevision(revision, input.json)
   })
 ).pipe(

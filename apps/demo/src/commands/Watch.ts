@@ -11,6 +11,7 @@ import * as EntryText from "../client/EntryText.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { untilStopped } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import * as KeyFlags from "../client/KeyFlags.ts"
 import * as Store from "../client/Store.ts"
 
 const linesOf = ({ changes, revision }: Changes, json: boolean): string =>
@@ -22,7 +23,7 @@ export const watch = Command.make(
   "watch",
   {
     ...EndpointFlags.store,
-    ...Flags.keyOrPrefix,
+    ...KeyFlags.keyOrPrefix,
     after: Flags.intAtLeast("after", 0).pipe(
       Flag.withMetavar("REVISION"),
       Flag.withDescription(
@@ -35,15 +36,16 @@ export const watch = Command.make(
     )
   },
   Effect.fnUntraced(function* ({ after, json, ...input }) {
+    const range = yield* KeyFlags.rangeOf(input)
     const options = Option.match(after, { onNone: () => ({}), onSome: (after) => ({ after }) })
     yield* Store.use(input, (kv) =>
-      Stream.runForEach(kv.watch(Flags.rangeOf(input), options), (changes) =>
+      Stream.runForEach(kv.watch(range, options), (changes) =>
         StandardOutput.printLine(linesOf(changes, json))
       )
     )
   }, untilStopped)
 ).pipe(
-  Command.validate((input) => Flags.checkKeyOrPrefix(input)),
+  Command.validate((input) => KeyFlags.checkKeyOrPrefix(input)),
   Command.withDescription(
     "Print the changes of a key, or of all keys with a prefix, until it is stopped: revision, put or delete, key and value, " +
       `separated by tabs. ${EntryText.help} If a node stops, the command continues at the next one of --endpoint and leaves nothing out. ` +

@@ -517,15 +517,15 @@ const cases: ReadonlyArray<Case> = [
     name: "a bound that is much longer than a key is refused, and one after the longest key is not",
     program: (kv) =>
       Effect.gen(function* () {
-        for (const long of ["x".repeat(2_000_000), "ü".repeat(1025)])
-          yield* assertRefused("KeyInvalid", "at most 2048 are allowed", [
+        for (const long of ["x".repeat(2_000_000), "ü".repeat(4097)])
+          yield* assertRefused("KeyInvalid", "at most 8192 are allowed", [
             kv.range({ prefix: long }),
             kv.deleteAll({ from: long }),
             Stream.runHead(kv.entries({ to: long })),
             Stream.runHead(kv.follow({ prefix: long })),
             Stream.runHead(kv.watch({ prefix: long }))
           ])
-        const key = "x".repeat(1024)
+        const key = "x".repeat(4096)
         yield* kv.put(key, bytes("1"))
         assert.strictEqual(yield* kv.deleteAll({ from: key, to: `${key}\u{10ffff}` }), 1)
       })

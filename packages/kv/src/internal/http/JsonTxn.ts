@@ -16,7 +16,7 @@ import { JsonKey } from "../store/Entry.ts"
 import type { KeyRange } from "../store/KeyRange.ts"
 import * as Txn from "../../Txn.ts"
 import * as JsonEntry from "./JsonEntry.ts"
-import { deletionMistake } from "./Parameters.ts"
+import * as Parameters from "./Parameters.ts"
 import * as LeaseId from "../store/LeaseId.ts"
 
 /** Exactly one of these names must be there; else the text says which ones are possible. */
@@ -125,7 +125,7 @@ const make = (values: JsonEntry.Values): Schema.Codec<JsonTxn, unknown> => {
     delete: Schema.optionalKey(
       Schema.Struct({ ...range, previous: flag, all: flag }).check(
         Schema.makeFilter(
-          (removed) => rangeMistake(removed) ?? deletionMistake(removed, removed.all === true)
+          (removed) => rangeMistake(removed) ?? Parameters.deletionMistake(removed, removed.all === true)
         )
       )
     ),
@@ -198,7 +198,9 @@ export const RangeResult = Schema.Struct({
   /** The number of keys in the range. */
   count: Schema.Natural,
   /** The rest of the range, if there are more entries: the parameters of the next request. */
-  next: Schema.NullOr(Schema.Struct({ from: Schema.String, to: Schema.optionalKey(Schema.String) }))
+  next: Schema.NullOr(
+    Schema.Struct({ from: Schema.String, to: Schema.optionalKey(Schema.String), ...Parameters.keys })
+  )
 })
 
 export const ofRange = (

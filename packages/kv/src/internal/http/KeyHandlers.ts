@@ -14,6 +14,7 @@ import type * as ApiError from "./ApiError.ts"
 import * as Failures from "./Failures.ts"
 import * as KvApi from "./KvApi.ts"
 import * as Metrics from "./Metrics.ts"
+import * as Parameters from "./Parameters.ts"
 import * as RequestBody from "./RequestBody.ts"
 
 export const layer = HttpApiBuilder.group(
@@ -24,22 +25,25 @@ export const layer = HttpApiBuilder.group(
     const node = yield* KvMachine.Node
     const { nodeId } = node
     return handlers
-      .handle("get", ({ headers, params: { key }, query }) =>
-        Values.get(node, key, query).pipe(
-          Effect.mapError(Failures.ofRead),
-          Effect.flatMap(
-            Option.match({
-              onNone: () => Effect.fail(noValue(key)),
-              onSome: (entry) => Effect.succeed(found(entry, headers["if-none-match"]))
-            })
-          ),
-          Metrics.track(nodeId, "get")
+      .handle("get", ({ headers, params, query }) =>
+        Effect.flatMap(keyOf(params, query), (key) =>
+          Values.get(node, key, query).pipe(
+            Effect.mapError(Failures.ofRead),
+            Effect.flatMap(
+              Option.match({
+                onNone: () => Effect.fail(noValue(key)),
+                onSome: (entry) => Effect.succeed(found(entry, headers["if-none-match"]))
+              })
+            ),
+            Metrics.track(nodeId, "get")
+          )
         )
       )
       .handleRaw(
         "put",
         Effect.fnUntraced(
-          function* ({ headers, params: { key }, query, request }) {
+          function* ({ headers, params, query, request }) {
+            const key = yield* keyOf(params, query)
             const condition = yield* conditionOf(query, headers)
             const options = query.lease === undefined ? condition : { ...condition, lease: query.lease }
             const value = yield* RequestBody.read(request, kv.maxValueBytes)
@@ -52,7 +56,8 @@ export const layer = HttpApiBuilder.group(
       .handle(
         "delete",
         Effect.fnUntraced(
-          function* ({ headers, params: { key }, query }) {
+          function* ({ headers, params, query }) {
+            const key = yield* keyOf(params, query)
             const { ifMatch } = yield* conditionOf(query, headers)
             const options = ifMatch === undefined ? {} : { ifMatch }
             const deleted = yield* Effect.mapError(kv.delete(key, options), Failures.ofWrite)
@@ -63,6 +68,13 @@ export const layer = HttpApiBuilder.group(
       )
   })
 )
+
+const keyOf = ({ key }: { readonly key: string }, form: Parameters.Form) => {
+  const mistake = Parameters.formMistake(key, form)
+  return mistake === undefined
+    ? Effect.succeed(Parameters.keyOf(key, form))
+    : Effect.fail(Failures.badRequest("path", mistake))
+}
 
 const noValue = (key: string): typeof ApiError.NotFound.Type => ({
   error: "NotFound",

@@ -19,10 +19,10 @@ import { WatchGroup } from "./WatchApi.ts"
 import { LeaseId } from "../store/LeaseId.ts"
 
 const params = {
-  key: Schema.String.annotate({ description: "1 to 1024 bytes of UTF-8, percent-encoded" }).check(
+  key: Schema.String.annotate({ description: "1 to 4096 bytes, percent-encoded" }).check(
     Schema.makeFilter((key: string) =>
       key === "." || key === ".."
-        ? `the key "${key}" cannot be in a path, because URL libraries remove it: use POST /txn`
+        ? `the key "${key}" cannot be in a path, because URL libraries remove it: write it as a JSON string, with keys=json`
         : undefined
     )
   )
@@ -33,6 +33,7 @@ const ifMatch = Schema.optionalKey(
 )
 
 const PutQuery = Schema.Struct({
+  ...Parameters.keys,
   ifMatch,
   ifAbsent: Schema.optionalKey(
     Schema.Literals(["true", "false"]).annotate({ description: "Only if the key does not exist" })
@@ -103,7 +104,7 @@ const put = HttpApiEndpoint.put("put", "/kv/:key", {
 
 const get = HttpApiEndpoint.get("get", "/kv/:key", {
   params,
-  query: Parameters.consistency,
+  query: { ...Parameters.keys, ...Parameters.consistency },
   headers: { "if-none-match": Schema.optionalKey(Schema.String) },
   success: HttpApiSchema.WithHeaders(Bytes, entryHeaders),
   error: [ApiError.NotFound, ApiError.Unavailable]
@@ -111,7 +112,7 @@ const get = HttpApiEndpoint.get("get", "/kv/:key", {
 
 const remove = HttpApiEndpoint.delete("delete", "/kv/:key", {
   params,
-  query: { ifMatch },
+  query: { ...Parameters.keys, ifMatch },
   headers: { "if-match": conditionHeaders["if-match"] },
   success: Schema.Struct({ deleted: Schema.Boolean }),
   error: ApiError.ofWrites

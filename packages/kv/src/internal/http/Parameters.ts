@@ -1,8 +1,9 @@
 /** Parameters that several routes have, in the query or as headers. */
+import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import { Revision } from "../store/Entry.ts"
-import type { KeyRange } from "../store/KeyRange.ts"
+import type { Bounds } from "../store/KeyRange.ts"
 
 export const RevisionFromText = Schema.String.check(
   Schema.isPattern(/^[1-9][0-9]{0,15}$/, { expected: "a revision (a positive whole number)" })
@@ -32,23 +33,59 @@ export const CountFromText = naturalFromText("a whole number from 0 on")
 
 const text = (description: string) => Schema.optionalKey(Schema.String.annotate({ description }))
 
+/** The form of keys in the URL, which itself can only contain UTF-8. */
+export const keys = {
+  keys: Schema.optionalKey(
+    Schema.Literal("json").annotate({
+      description:
+        'The keys, prefixes and bounds in the URL are JSON strings, such as `"a\\udcff"`. Needed for bytes that are not UTF-8'
+    })
+  )
+}
+
+const parseJsonString = Schema.decodeOption(Schema.fromJsonString(Schema.String))
+
+/** Why a text of the URL does not have the form that `keys` asks for; `undefined` if it has. */
+export const formMistake = (text: string | undefined, { keys }: Form): string | undefined =>
+  keys === "json" && text !== undefined && Option.isNone(parseJsonString(text))
+    ? `invalid key ${text}: with keys=json, expected a JSON string in double quotes`
+    : undefined
+
+/** The key or bound that a text without a `formMistake` stands for. */
+export const keyOf = (text: string, { keys }: Form): string =>
+  keys === "json" ? Option.getOrThrow(parseJsonString(text)) : text
+
+export type Form = { readonly keys?: "json" }
+
+/** Bounds as parameters of a URL. The end of a prefix can be bytes that are not UTF-8, even if all keys are text. */
+export const ofBounds = (bounds: { readonly from: string; readonly to?: string }): typeof bounds & Form => {
+  const { from, to } = bounds
+  if (from.isWellFormed() && to?.isWellFormed() !== false) return bounds
+  return { keys: "json", from: JSON.stringify(from), ...(to !== undefined && { to: JSON.stringify(to) }) }
+}
+
 /** The range. Without any of them, it has all keys. */
 export const range = {
+  ...keys,
   prefix: text("All keys that begin with this text"),
-  from: text("The first key of the range, in the order of UTF-8 bytes"),
+  from: text("The first key of the range, in the order of bytes"),
   to: text("The end of the range, which is not part of it")
 }
 
-type Range = { readonly [Name in keyof typeof range]?: string }
+type Range = Form & { readonly prefix?: string; readonly from?: string; readonly to?: string }
 
 /** Why these cannot be used together; `undefined` if they can. */
-export const rangeMistake = ({ from, prefix, to }: Range): string | undefined =>
+export const rangeMistake = ({ from, prefix, to, ...form }: Range): string | undefined =>
   prefix !== undefined && (from !== undefined || to !== undefined)
     ? "prefix cannot be used together with from and to"
-    : undefined
+    : (formMistake(prefix ?? from, form) ?? formMistake(to, form))
 
-export const rangeOf = ({ from, prefix, to }: Range): KeyRange =>
-  prefix === undefined ? { from, to } : { prefix }
+export const rangeOf = (query: Range): { readonly prefix: string } | Bounds => {
+  const [prefix, from, to] = [query.prefix, query.from, query.to].map((text) =>
+    text === undefined ? undefined : keyOf(text, query)
+  )
+  return prefix === undefined ? { from: from ?? "", to: to ?? null } : { prefix }
+}
 
 /** The form of values in JSON. */
 export const values = {
@@ -72,7 +109,9 @@ export const consistency = {
 }
 
 /** Why a deletion of this range needs `all`; `undefined` if it does not. An empty variable of a script must not delete everything. */
-export const deletionMistake = ({ from, prefix }: Range, all: boolean): string | undefined =>
-  !all && (prefix === "" || from === "")
-    ? `${prefix === "" ? "an empty prefix means all keys" : "an empty from begins at the first key"}; set all to true if that is intended`
+export const deletionMistake = ({ from, prefix, ...form }: Range, all: boolean): string | undefined => {
+  const isEmpty = (text: string | undefined) => text !== undefined && keyOf(text, form) === ""
+  return !all && (isEmpty(prefix) || isEmpty(from))
+    ? `${isEmpty(prefix) ? "an empty prefix means all keys" : "an empty from begins at the first key"}; set all to true if that is intended`
     : undefined
+}

@@ -44,7 +44,8 @@ export const layer = HttpApiBuilder.group(
             entries: entries.map((entry) => shorten(entry, maxValueBytes))
           })),
           Effect.tap(({ entries }) => reserve(entries)),
-          Effect.map((result) => JsonTxn.ofRange(result, values))
+          Effect.map((result) => JsonTxn.ofRange(result, values)),
+          Effect.map((json) => ({ ...json, next: json.next && Parameters.ofBounds(json.next) }))
         )
       })
       .handle("removeAll", ({ query }) =>

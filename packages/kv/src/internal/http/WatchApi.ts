@@ -5,14 +5,13 @@ import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as OpenApi from "effect/http-api/OpenApi"
-import { JsonKey } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Parameters from "./Parameters.ts"
 
 const watch = HttpApiEndpoint.get("watch", "/watch", {
   query: Schema.Struct({
-    key: Schema.optionalKey(JsonKey.annotate({ description: "Only this key" })),
+    key: Schema.optionalKey(Schema.String.annotate({ description: "Only this key" })),
     ...Parameters.range,
     after: Schema.optionalKey(
       Parameters.Position.annotate({
@@ -25,7 +24,9 @@ const watch = HttpApiEndpoint.get("watch", "/watch", {
     Schema.makeFilter(({ key, ...range }) =>
       key !== undefined && (range.prefix ?? range.from ?? range.to) !== undefined
         ? "key cannot be used together with prefix, from and to"
-        : (Parameters.rangeMistake(range) ?? KeyRange.mistakeIn(Parameters.rangeOf(range)))
+        : (Parameters.rangeMistake(range) ??
+          Parameters.formMistake(key, range) ??
+          KeyRange.mistakeIn(key === undefined ? Parameters.rangeOf(range) : Parameters.keyOf(key, range)))
     )
   ),
   headers: {

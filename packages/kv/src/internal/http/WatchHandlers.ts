@@ -23,7 +23,7 @@ export const layer = HttpApiBuilder.group(
     const machine = yield* KvMachine
     const node = yield* KvMachine.Node
     return handlers.handle("watch", ({ headers, query: { after, key, values = "base64", ...range } }) => {
-      const keys = key ?? Parameters.rangeOf(range)
+      const keys = key === undefined ? Parameters.rangeOf(range) : Parameters.keyOf(key, range)
       const last = headers["last-event-id"] ?? after
       // A browser does not connect again after an error status, so the reads are part of the stream.
       const events = Effect.gen(function* () {

@@ -105,18 +105,18 @@ export const digest = (
   preamble: Uint8Array,
   onEnd: () => void
 ): (() => number | undefined) => {
-  const leaves = table.buckets()[Symbol.iterator]()
+  const buckets = table.buckets()[Symbol.iterator]()
   let sum = table.size + digestOf(preamble)
   return () => {
     for (let bytes = 0; bytes < maxBytesAtOnce;) {
-      const next = leaves.next()
+      const next = buckets.next()
       if (next.done === true) {
         onEnd()
         return sum
       }
-      const leaf = next.value
-      for (let at = 0; at < leaf.size; at++) {
-        const record = table.pageOf(leaf, at).record(leaf.startAt(at))
+      const bucket = next.value
+      for (let at = 0; at < bucket.size; at++) {
+        const record = table.pageOf(bucket, at).record(bucket.startAt(at))
         sum = (sum + digestOf(record)) % Number.MAX_SAFE_INTEGER
         bytes += record.byteLength
       }
@@ -129,17 +129,17 @@ export const digest = (
  * Restores a state piece by piece. Records stay in the pieces, except those in two pieces. Throws a `SchemaError` if the pieces are not a
  * snapshot.
  */
-export class Reading {
-  private readonly read = new KvStore()
+export class Decoder {
+  private readonly store = new KvStore()
   /** The beginning of an item (the header with the preamble, a record, or a key), in one or more parts. */
-  private begun: ReadonlyArray<Uint8Array> = []
-  private begunBytes = 0
+  private pending: ReadonlyArray<Uint8Array> = []
+  private pendingBytes = 0
   /** The number of keys that the header announces; `undefined` before the header. */
   private size: number | undefined
 
   /** What comes next. */
   private get next(): "header" | "records" | "keys" | "end" {
-    const { current } = this.read
+    const { current } = this.store
     if (this.size === undefined) return "header"
     if (current.size < this.size) return "records"
     return current.keys.size < this.size ? "keys" : "end"
@@ -150,77 +150,77 @@ export class Reading {
     if (piece.byteLength === 0) return
     if (this.next === "end") return reject("the snapshot continues after its end")
     const start = this.resume(piece)
-    const end = this.keep(piece, start)
-    if (end < piece.byteLength) this.begin(piece.subarray(end))
+    const end = this.decode(piece, start)
+    if (end < piece.byteLength) this.buffer(piece.subarray(end))
   }
 
   /** Returns the state after the last piece. */
   finish(): KvStore {
-    const { begunBytes, next, read } = this
+    const { pendingBytes, next, store } = this
     if (next !== "end") return reject("the snapshot is incomplete")
-    if (begunBytes > 0 || read.current.keys.size > read.current.size)
+    if (pendingBytes > 0 || store.current.keys.size > store.current.size)
       return reject("the snapshot continues after its end")
-    return read
+    return store
   }
 
-  private begin(part: Uint8Array): void {
-    this.begun = [...this.begun, part]
-    this.begunBytes += part.byteLength
+  private buffer(part: Uint8Array): void {
+    this.pending = [...this.pending, part]
+    this.pendingBytes += part.byteLength
   }
 
   /** Adds the rest of the item that has begun from `piece`, and returns its length. */
   private resume(piece: Uint8Array): number {
     let at = 0
-    while (this.begunBytes > 0 && at < piece.byteLength) {
+    while (this.pendingBytes > 0 && at < piece.byteLength) {
       // If the length is still unknown, take one more byte.
-      const missing = (this.begunLength() ?? this.begunBytes + 1) - this.begunBytes
+      const missing = (this.pendingLength() ?? this.pendingBytes + 1) - this.pendingBytes
       const part = piece.subarray(at, at + missing)
-      this.begin(part)
+      this.buffer(part)
       at += part.byteLength
-      if (this.begunLength() === this.begunBytes) this.keepStarted()
+      if (this.pendingLength() === this.pendingBytes) this.decodePending()
     }
     return at
   }
 
-  private begunLength(): number | undefined {
-    return this.lengthAt(viewOf(joined(this.begun, RecordFormat.headerBytes)), 0)
+  private pendingLength(): number | undefined {
+    return this.lengthAt(viewOf(joined(this.pending, RecordFormat.headerBytes)), 0)
   }
 
-  private keepStarted(): void {
-    const whole = joined(this.begun, this.begunBytes)
-    this.begun = []
-    this.begunBytes = 0
-    this.keep(whole, 0)
+  private decodePending(): void {
+    const whole = joined(this.pending, this.pendingBytes)
+    this.pending = []
+    this.pendingBytes = 0
+    this.decode(whole, 0)
   }
 
   /** Adds the complete items in `bytes` from `start`, and returns their end. */
-  private keep(bytes: Uint8Array, start: number): number {
-    const { read } = this
+  private decode(bytes: Uint8Array, start: number): number {
+    const { store } = this
     let end = start
-    if (this.next === "header") end = this.keepHeader(bytes, end)
-    if (this.next === "records") end = read.addRecords(bytes, end, this.size! - read.current.size)
-    if (this.next === "keys") end = read.current.keys.addPacked(bytes, end)
+    if (this.next === "header") end = this.decodeHeader(bytes, end)
+    if (this.next === "records") end = store.addRecords(bytes, end, this.size! - store.current.size)
+    if (this.next === "keys") end = store.current.keys.addPacked(bytes, end)
     return end
   }
 
-  private keepHeader(bytes: Uint8Array, start: number): number {
+  private decodeHeader(bytes: Uint8Array, start: number): number {
     const view = viewOf(bytes)
     const length = this.lengthAt(view, start)
     if (length === undefined || start + length > bytes.byteLength) return start
     this.size = view.getFloat64(start, true)
     if (!Number.isSafeInteger(this.size) || this.size < 0)
       return reject(`invalid number of keys ${this.size} in the header of the snapshot`)
-    this.read.current.revision = view.getFloat64(start + 8, true)
+    this.store.current.revision = view.getFloat64(start + 8, true)
     const quotaBytes = length < headerBytes + numbersBytes ? 0 : view.getFloat64(start + headerBytes, true)
     if (!(quotaBytes >= 1 && quotaBytes <= maxQuotaBytes))
       return reject(`invalid quota ${quotaBytes} in the snapshot`)
-    this.read.quotaBytes = quotaBytes
-    this.read.compactedRevision = view.getFloat64(start + headerBytes + 8, true)
+    this.store.quotaBytes = quotaBytes
+    this.store.compactedRevision = view.getFloat64(start + headerBytes + 8, true)
     const rest = bytes.subarray(start + headerBytes + numbersBytes, start + length)
     const authBytes = view.getUint32(start + headerBytes + 16, true)
     if (authBytes > rest.byteLength) return reject("the users and roles are cut off")
-    this.read.auth = AuthState.decode(rest.subarray(0, authBytes))
-    this.read.leases.restore(rest.subarray(authBytes))
+    this.store.auth = AuthState.decode(rest.subarray(0, authBytes))
+    this.store.leases.restore(rest.subarray(authBytes))
     return start + length
   }
 

@@ -87,11 +87,11 @@ export const structure: Structure<KvState> = {
     return KvSnapshot.digest(taken.index, KvSnapshot.preambleOf(store), () => store.endFork(taken))
   },
   restore: ({ index }) => {
-    const reading = new KvSnapshot.Reading()
+    const decoder = new KvSnapshot.Decoder()
     return {
-      add: (piece) => reading.add(piece),
+      add: (piece) => decoder.add(piece),
       finish: (state) => {
-        state.watches.restored(reading.finish(), index)
+        state.watches.restored(decoder.finish(), index)
         state.authChanged()
         return state
       }

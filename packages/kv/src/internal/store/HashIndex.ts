@@ -64,7 +64,7 @@ export class Bucket {
   /** The place of the key; if it is missing, -1 minus the place where it belongs. */
   find(key: KeyProbe, pages: Pages): number {
     const { integers } = this
-    if (this.isBehindAll(key)) return -1 - this.length
+    if (this.isAfterAll(key)) return -1 - this.length
     let low = 0
     let high = this.length
     while (low < high) {
@@ -122,7 +122,7 @@ export class Bucket {
   }
 
   /** A fast path for restored snapshots, because their records are in this order. */
-  private isBehindAll(key: KeyProbe): boolean {
+  private isAfterAll(key: KeyProbe): boolean {
     return this.length > 0 && key.hash > this.integers[width * (this.length - 1)]!
   }
 
@@ -146,7 +146,7 @@ export class HashIndex {
   size = 0
   /** The size of all records. */
   byteLength = 0
-  /** Buckets by the first `globalDepth` bits of a hash. A bucket with a smaller depth is in several places. */
+  /** Buckets by the first `globalDepth` bits of a hash. A bucket with a smaller depth is in several slots. */
   private directory: Array<Bucket>
   private globalDepth = 0
   private owner: object
@@ -199,13 +199,13 @@ export class HashIndex {
   set(key: KeyProbe, page: Page, start: number): Position | undefined {
     const bucket = this.writableBucketOf(key)
     const at = bucket.find(key, this.pages)
-    this.count(page, page.lengthOf(start))
+    this.addLiveBytes(page, page.lengthOf(start))
     if (at < 0) {
       bucket.insert(-1 - at, key.hash, page.number, start)
       this.size += 1
       return undefined
     }
-    const previous = { page: this.leave(bucket, at), start: bucket.startAt(at) }
+    const previous = { page: this.release(bucket, at), start: bucket.startAt(at) }
     bucket.move(at, page.number, start)
     return previous
   }
@@ -216,7 +216,7 @@ export class HashIndex {
     if (this.bucketOf(key).find(key, this.pages) < 0) return undefined
     const bucket = this.writableBucketOf(key)
     const at = bucket.find(key, this.pages)
-    const previous = { page: this.leave(bucket, at), start: bucket.startAt(at) }
+    const previous = { page: this.release(bucket, at), start: bucket.startAt(at) }
     bucket.remove(at)
     this.size -= 1
     return previous
@@ -227,7 +227,7 @@ export class HashIndex {
     for (let at = 0; at < this.directory.length;) {
       const bucket = this.directory[at]!
       yield bucket
-      at += this.placesOf(bucket)
+      at += this.slotsOf(bucket)
     }
   }
 
@@ -236,27 +236,27 @@ export class HashIndex {
     return this.pages[bucket.pageAt(at)]!
   }
 
-  private leave(bucket: Bucket, at: number): Page {
+  private release(bucket: Bucket, at: number): Page {
     const page = this.pageOf(bucket, at)
-    this.count(page, -page.lengthOf(bucket.startAt(at)))
+    this.addLiveBytes(page, -page.lengthOf(bucket.startAt(at)))
     return page
   }
 
-  private count(page: Page, bytes: number): void {
+  private addLiveBytes(page: Page, bytes: number): void {
     page.liveBytes += bytes
     this.byteLength += bytes
   }
 
   private bucketOf(key: KeyProbe): Bucket {
-    return this.directory[this.placeOf(key)]!
+    return this.directory[this.slotOf(key)]!
   }
 
-  private placeOf(key: KeyProbe): number {
+  private slotOf(key: KeyProbe): number {
     return key.hash >>> (hashBits - this.globalDepth)
   }
 
-  /** The number of places of a bucket in the directory. */
-  private placesOf(bucket: Bucket): number {
+  /** The number of slots of a bucket in the directory. */
+  private slotsOf(bucket: Bucket): number {
     return 1 << (this.globalDepth - bucket.localDepth)
   }
 
@@ -278,11 +278,11 @@ export class HashIndex {
     this.globalDepth += 1
   }
 
-  /** Replaces a bucket by others, each with the same number of places. Returns the first. */
+  /** Replaces a bucket by others, each with the same number of slots. Returns the first. */
   private replace(bucket: Bucket, key: KeyProbe, others: ReadonlyArray<Bucket>): Bucket {
-    const places = this.placesOf(bucket)
-    const first = this.placeOf(key) & -places
-    const share = places / others.length
+    const slots = this.slotsOf(bucket)
+    const first = this.slotOf(key) & -slots
+    const share = slots / others.length
     for (const [at, other] of others.entries())
       this.directory.fill(other, first + at * share, first + (at + 1) * share)
     return others[0]!

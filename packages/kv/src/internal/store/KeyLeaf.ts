@@ -8,8 +8,8 @@ import type { KeyProbe } from "./KvKey.ts"
 /** The length of a key, before its bytes. */
 export const lengthBytes = 2
 /** Room for at least three keys. */
-const maxBytes = 4 * 1024
-const maxKeys = 256
+const maxBytes = 16 * 1024
+const maxKeys = 1024
 
 export class KeyLeaf {
   /** The only order that may write to this leaf; others copy it first. */

@@ -35,11 +35,11 @@ export class KeyOrder {
   /** Adds a key that is missing. */
   add(text: string): void {
     const key = this.probe.ofText(text)
-    const sought = KeyText.toLatin1(text)
-    let at = this.leafOf(sought)
+    const searchKey = KeyText.toLatin1(text)
+    let at = this.leafOf(searchKey)
     while (!this.leaves[at]!.hasRoomFor(key.length)) {
-      this.makeRoom(at, sought, key)
-      at = this.leafOf(sought)
+      this.makeRoom(at, searchKey, key)
+      at = this.leafOf(searchKey)
     }
     const leaf = this.writable(at)
     leaf.insert(leaf.find(key), key)
@@ -53,8 +53,8 @@ export class KeyOrder {
     const leaf = this.writable(at)
     leaf.remove(leaf.find(key))
     this.size -= 1
-    this.join(at)
-    this.join(at - 1)
+    this.merge(at)
+    this.merge(at - 1)
   }
 
   /** The keys of a range. No key must be created or deleted meanwhile. */
@@ -124,12 +124,12 @@ export class KeyOrder {
   }
 
   /** The leaf where a key is, or belongs. */
-  private leafOf(sought: string): number {
+  private leafOf(searchKey: string): number {
     let low = 1
     let high = this.leaves.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (sought < this.leaves[middle]!.from) high = middle
+      if (searchKey < this.leaves[middle]!.from) high = middle
       else low = middle + 1
     }
     return low - 1
@@ -140,18 +140,18 @@ export class KeyOrder {
     return leaf.owner === this.owner ? leaf : (this.leaves[at] = leaf.copy(this.owner))
   }
 
-  private makeRoom(at: number, sought: string, key: KeyProbe): void {
+  private makeRoom(at: number, searchKey: string, key: KeyProbe): void {
     const leaf = this.leaves[at]!
     const isAfterAll = at === this.leaves.length - 1 && leaf.find(key) === leaf.size
     const middle = leaf.size >> 1
     if (leaf.isFilledTo(1 / 2)) this.leaves[at] = leaf.copy(this.owner)
     // Keys that are created in order fill each leaf.
-    else if (isAfterAll) this.leaves.push(new KeyLeaf(this.owner, sought))
+    else if (isAfterAll) this.leaves.push(new KeyLeaf(this.owner, searchKey))
     else this.leaves.splice(at, 1, leaf.copy(this.owner, 0, middle), leaf.copy(this.owner, middle))
   }
 
   /** Makes one leaf of two neighbours if it is at most half full. */
-  private join(at: number): void {
+  private merge(at: number): void {
     const [one, other] = [this.leaves[at], this.leaves[at + 1]]
     if (one?.isFilledTo(1 / 4) !== true || other?.isFilledTo(1 / 4) !== true) return
     this.leaves.splice(at, 2, one.copy(this.owner).append(other))

@@ -3,7 +3,7 @@ import { reject } from "./Invalid.ts"
 import * as KeyText from "./KeyText.ts"
 
 /** The longest key, in bytes. */
-export const maxKeyBytes = 1024
+export const maxKeyBytes = 4096
 
 /**
  * The size of the buffer for `encode`. It is larger than a key, because Node can omit a last character that fits exactly

@@ -13,11 +13,11 @@ export class Page {
   /** The size of all used records. */
   liveBytes = 0
   /** Whether a caller may have a view of its bytes. Then the page must not be reused. */
-  isShown = false
+  isPinned = false
   /** The number of forks before its first record. Later forks can contain its records. */
-  forks = 0
+  epoch = 0
   /** It gets no more records until it is reused. */
-  isClosed = false
+  isSealed = false
   /** All records, including unused ones, are between this offset and `filledBytes`. */
   private firstStart = 0
   private filledBytes = 0
@@ -30,7 +30,7 @@ export class Page {
   /** A page of existing records from `start`, up to the offset given to `endAt`. Others may use the buffer too. */
   static borrowed(bytes: Uint8Array, start: number): Page {
     const page = new Page(bytes)
-    page.isShown = true
+    page.isPinned = true
     page.firstStart = start
     return page
   }
@@ -40,9 +40,9 @@ export class Page {
   }
 
   /** Prepares an empty page for new records. */
-  begin(forks: number): this {
-    this.forks = forks
-    this.isClosed = false
+  reset(epoch: number): this {
+    this.epoch = epoch
+    this.isSealed = false
     this.filledBytes = 0
     return this
   }
@@ -76,12 +76,12 @@ export class Page {
   }
 
   /** Makes a record the next version of a previous one of the same key. */
-  follow(start: number, previous: Page, previousStart: number): void {
-    RecordFormat.follow(this.view, start, previous.view, previousStart)
+  succeed(start: number, previous: Page, previousStart: number): void {
+    RecordFormat.succeed(this.view, start, previous.view, previousStart)
   }
 
   /** Appends a copy of a record, and returns its offset. */
-  adopt(record: Uint8Array): number {
+  append(record: Uint8Array): number {
     const start = this.filledBytes
     this.bytes.set(record, start)
     this.filledBytes += record.byteLength
@@ -105,7 +105,7 @@ export class Page {
   }
 
   /** Sets `key` to the key of a record. */
-  seekKeyOf(start: number, key: KeyProbe): KeyProbe {
+  probeAt(start: number, key: KeyProbe): KeyProbe {
     return key.in(this.bytes, start + RecordFormat.headerBytes, RecordFormat.keyLengthOf(this.view, start))
   }
 
@@ -123,8 +123,8 @@ export class Page {
   }
 
   /** The entry of a record. The caller may keep its value, which is a view, so this page is never reused. */
-  show(start: number, key: string): Entry {
-    this.isShown = true
+  pin(start: number, key: string): Entry {
+    this.isPinned = true
     return RecordFormat.entryOf(this.view, start, key, RecordFormat.valueOf(this.bytes, this.view, start))
   }
 }

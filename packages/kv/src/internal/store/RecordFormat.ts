@@ -97,7 +97,7 @@ export const writeHeader = (view: DataView, start: number, header: Header): void
 }
 
 /** Makes the record at `start` the next version of a previous record of the same key. */
-export const follow = (view: DataView, start: number, previous: DataView, previousStart: number): void => {
+export const succeed = (view: DataView, start: number, previous: DataView, previousStart: number): void => {
   view.setFloat64(start + createRevisionAt, previous.getFloat64(previousStart + createRevisionAt, true), true)
   view.setFloat64(start + versionAt, previous.getFloat64(previousStart + versionAt, true) + 1, true)
 }

@@ -23,7 +23,7 @@ const maxSharedBytes = pageBytes / 8
 const nurseryPages = 8
 
 /** The number of empty pages that are kept for reuse. */
-const maxSparePages = 32
+const maxFreePages = 32
 
 /**
  * Called with each change. `record` is `undefined` if the key was deleted, and `previous` if it is new. They are views, for use during the call.
@@ -43,24 +43,24 @@ export class RecordHeap {
   private readonly index = new HashIndex()
   private readonly probe = new KeyProbe()
   /** The key of a record that moves, which can happen during a lookup with `probe`. */
-  private readonly moving = new KeyProbe()
+  private readonly evacuationProbe = new KeyProbe()
   /** The oldest page first. New records go to the last one. */
   private nursery: ReadonlyArray<Page> = []
-  private filling: Page | undefined
+  private allocationPage: Page | undefined
   /** Empty pages that can be reused. */
-  private readonly spare: Array<Page> = []
+  private readonly freeList: Array<Page> = []
   /** Empty pages. A fork can still contain their old records. */
-  private readonly known: Array<Page> = []
-  /** The number of forks so far. */
-  private forks = 0
-  /** The number of each fork. Weak, so that it does not keep unused forks in memory. */
-  private readonly numbers = new WeakMap<HashIndex, number>()
-  /** The numbers of forks that have not ended. */
-  private readonly live = new Set<number>()
-  /** The largest number in `live`; 0 if there is none. No fork contains records of pages that were started after it. */
-  private newestFork = 0
+  private readonly retired: Array<Page> = []
+  /** The number of forks so far, as in epoch-based reclamation. */
+  private epoch = 0
+  /** The epoch of each fork. Weak, so that it does not keep unused forks in memory. */
+  private readonly epochs = new WeakMap<HashIndex, number>()
+  /** The epochs of forks that have not ended. */
+  private readonly liveEpochs = new Set<number>()
+  /** The largest in `liveEpochs`; 0 if there is none. No fork contains records of pages that were started after it. */
+  private newestEpoch = 0
   /** The page for records that have to move. */
-  private evacuationPage = this.emptyPage()
+  private toSpace = this.emptyPage()
 
   /** The number of keys. */
   get size(): number {
@@ -74,9 +74,9 @@ export class RecordHeap {
     const page = this.pageFor(RecordFormat.headerBytes + sought.length + value.byteLength)
     const start = page.write(sought, value, revision, lease)
     const previous = this.index.set(sought, page, start)
-    if (previous !== undefined) page.follow(start, previous.page, previous.start)
+    if (previous !== undefined) page.succeed(start, previous.page, previous.start)
     this.onChange?.(key, revision, page.record(start), recordAt(previous))
-    this.drop(previous?.page)
+    this.release(previous?.page)
     return previous === undefined
   }
 
@@ -85,7 +85,7 @@ export class RecordHeap {
     const previous = this.index.delete(this.probe.ofText(key))
     if (previous === undefined) return false
     this.onChange?.(key, revision, undefined, recordAt(previous))
-    this.drop(previous.page)
+    this.release(previous.page)
     return true
   }
 
@@ -97,21 +97,21 @@ export class RecordHeap {
   /** A copy of the current state, which does not change until `endFork`. */
   fork(): HashIndex {
     const fork = this.index.fork()
-    this.forks += 1
-    this.newestFork = this.forks
-    this.numbers.set(fork, this.forks)
-    this.live.add(this.forks)
+    this.epoch += 1
+    this.newestEpoch = this.epoch
+    this.epochs.set(fork, this.epoch)
+    this.liveEpochs.add(this.epoch)
     return fork
   }
 
   /** The fork is no longer used, so its memory can be reused. */
   endFork(fork: HashIndex): void {
-    this.live.delete(this.numbers.get(fork) ?? 0)
-    this.newestFork = 0
+    this.liveEpochs.delete(this.epochs.get(fork) ?? 0)
+    this.newestEpoch = 0
     // They are in ascending order.
-    for (const number of this.live) this.newestFork = number
+    for (const number of this.liveEpochs) this.newestEpoch = number
     // Pages of other forks are left to the garbage collector, because those forks may never end.
-    for (const page of this.known.splice(0)) if (!this.isKnown(page)) keep(page, this.spare)
+    for (const page of this.retired.splice(0)) if (!this.isInFork(page)) recycle(page, this.freeList)
   }
 
   /**
@@ -123,7 +123,7 @@ export class RecordHeap {
     this.index.addPage(page)
     const end = this.indexRecords(page, start, maxRecords, onLeased)
     page.endAt(end)
-    this.close(page)
+    this.seal(page)
     return end
   }
 
@@ -138,7 +138,7 @@ export class RecordHeap {
       const lease = RecordFormat.leaseOf(view, end)
       if (RecordFormat.keyLengthOf(view, end) === 0) reject("a key must not be empty")
       if (lease !== null) onLeased(RecordFormat.keyOf(bytes, view, end), lease)
-      if (this.index.set(page.seekKeyOf(end, this.probe), page, end) !== undefined)
+      if (this.index.set(page.probeAt(end, this.probe), page, end) !== undefined)
         reject(`the key ${JSON.stringify(RecordFormat.keyOf(bytes, view, end))} has two records`)
       end += page.lengthOf(end)
     }
@@ -146,82 +146,82 @@ export class RecordHeap {
   }
 
   /** A record of this page, if there is one, is no longer used. */
-  private drop(page: Page | undefined): void {
-    if (page?.isClosed === true && page.isSparse) this.evacuate(page)
+  private release(page: Page | undefined): void {
+    if (page?.isSealed === true && page.isSparse) this.evacuate(page)
   }
 
   private pageFor(bytes: number): Page {
-    if (bytes > maxSharedBytes) return this.pageOfItsOwn(bytes)
-    if (this.filling?.hasRoomFor(bytes) === true) return this.filling
+    if (bytes > maxSharedBytes) return this.largeObjectPage(bytes)
+    if (this.allocationPage?.hasRoomFor(bytes) === true) return this.allocationPage
     const [oldest, ...others] = this.nursery
     const isFull = oldest !== undefined && this.nursery.length === nurseryPages
-    if (isFull) this.close(oldest)
+    if (isFull) this.seal(oldest)
     const page = this.emptyPage()
     this.nursery = [...(isFull ? others : this.nursery), page]
-    this.filling = page
+    this.allocationPage = page
     return page
   }
 
   private emptyPage(): Page {
-    return this.begin(this.spare.pop() ?? new Page(new Uint8Array(pageBytes)))
+    return this.register(this.freeList.pop() ?? new Page(new Uint8Array(pageBytes)))
   }
 
   /** A page for a single large record. */
-  private pageOfItsOwn(bytes: number): Page {
-    const page = this.begin(new Page(new Uint8Array(bytes)))
-    page.isClosed = true
+  private largeObjectPage(bytes: number): Page {
+    const page = this.register(new Page(new Uint8Array(bytes)))
+    page.isSealed = true
     return page
   }
 
-  private begin(page: Page): Page {
+  private register(page: Page): Page {
     this.index.addPage(page)
-    return page.begin(this.forks)
+    return page.reset(this.epoch)
   }
 
   /** A page gets no more records. */
-  private close(page: Page): void {
-    page.isClosed = true
+  private seal(page: Page): void {
+    page.isSealed = true
     if (page.isSparse) this.evacuate(page)
   }
 
   private evacuate(page: Page): void {
     if (page.liveBytes > 0) for (const start of page.starts()) this.evacuateRecord(page, start)
     this.index.removePage(page)
-    if (!page.isShown) keep(page, this.isKnown(page) ? this.known : this.spare)
+    if (!page.isPinned) recycle(page, this.isInFork(page) ? this.retired : this.freeList)
   }
 
   /** Whether a fork that has not ended can contain a record of this page. */
-  private isKnown(page: Page): boolean {
-    return page.forks < this.newestFork
+  private isInFork(page: Page): boolean {
+    return page.epoch < this.newestEpoch
   }
 
   /** Moves a record to another page, if it is used. */
   private evacuateRecord(page: Page, start: number): void {
-    const lives = this.index.find(
-      page.seekKeyOf(start, this.moving),
+    const isLive = this.index.find(
+      page.probeAt(start, this.evacuationProbe),
       (itsPage, itsStart) => itsPage === page && itsStart === start
     )
-    if (lives !== true) return
+    if (isLive !== true) return
     const record = page.record(start)
     // This may move other records, so the key is looked up again afterwards.
-    const toSpace = this.evacuationPageFor(record.byteLength)
-    this.index.set(page.seekKeyOf(start, this.moving), toSpace, toSpace.adopt(record))
+    const toSpace = this.toSpaceFor(record.byteLength)
+    this.index.set(page.probeAt(start, this.evacuationProbe), toSpace, toSpace.append(record))
   }
 
-  private evacuationPageFor(bytes: number): Page {
-    if (bytes > maxSharedBytes) return this.pageOfItsOwn(bytes)
-    if (!this.evacuationPage.hasRoomFor(bytes)) {
-      const full = this.evacuationPage
-      this.evacuationPage = this.emptyPage()
-      this.close(full)
+  private toSpaceFor(bytes: number): Page {
+    if (bytes > maxSharedBytes) return this.largeObjectPage(bytes)
+    if (!this.toSpace.hasRoomFor(bytes)) {
+      const full = this.toSpace
+      this.toSpace = this.emptyPage()
+      this.seal(full)
     }
-    return this.evacuationPage
+    return this.toSpace
   }
 }
 
 const recordAt = (position: Position | undefined): Uint8Array | undefined =>
   position?.page.record(position.start)
 
-const keep = (page: Page, pages: Array<Page>): void => {
-  if (page.bytes.byteLength === pageBytes && pages.length < maxSparePages) pages.push(page)
+const recycle = (page: Page, pages: Array<Page>): void => {
+  if (page.bytes.byteLength === pageBytes && pages.length < maxFreePages) pages.push(page)
 }

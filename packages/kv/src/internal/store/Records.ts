@@ -29,7 +29,7 @@ export class Records {
 
   /** The entry of a key. Its value may be kept, but not changed. */
   get(key: string): Entry | undefined {
-    return this.index.find(this.probe.ofText(key), (page, start) => page.show(start, key))
+    return this.index.find(this.probe.ofText(key), (page, start) => page.pin(start, key))
   }
 
   /** The revision of a key's last write. */
