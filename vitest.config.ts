@@ -1,12 +1,13 @@
 import { configDefaults, defineConfig } from "vitest/config"
 import { CountsReporter } from "./tools/vitest/CountsReporter.ts"
 
-// A file's name says when it runs: `pnpm test`, `pnpm test:processes`, `pnpm test:browser` or `pnpm hunt`. The packages are linked by
+// A file's name says when it runs: `pnpm test`, `pnpm test:processes`, `pnpm test:browser`, `pnpm test:clients` or `pnpm hunt`. The packages are linked by
 // source, so nothing is built before. `TEST_COUNTS_FILE` names a file that gets the numbers of passed and failed tests.
 const countsFile = process.env["TEST_COUNTS_FILE"]
 
 const processTests = "**/*.process.test.ts"
 const browserTests = "**/*.browser.test.ts"
+const clientTests = "**/*.clients.test.ts"
 
 export default defineConfig({
   test: {
@@ -23,7 +24,7 @@ export default defineConfig({
         test: {
           name: "test",
           include: ["**/*.test.ts"],
-          exclude: [...configDefaults.exclude, processTests, browserTests]
+          exclude: [...configDefaults.exclude, processTests, browserTests, clientTests]
         }
       },
       { extends: true, test: { name: "processes", include: [processTests] } },
@@ -37,6 +38,8 @@ export default defineConfig({
           maxWorkers: 1
         }
       },
+      // One at a time: each starts several servers.
+      { extends: true, test: { name: "clients", include: [clientTests], maxWorkers: 1 } },
       { extends: true, test: { name: "hunt", include: ["**/*.hunt.ts"] } }
     ]
   }

@@ -82,6 +82,15 @@ export const start = (
       })
   )
 
+/** Starts a program that is not written for Node. */
+export const startProgram = (
+  path: string,
+  args: ReadonlyArray<string>,
+  env: Readonly<Record<string, string>> = {}
+) =>
+  // The shell gets Node and the command's module first.
+  start(args, "", { shell: 'shift 2 && exec "$PROGRAM" "$@"', env: { ...env, PROGRAM: path } })
+
 /** Starts a program of the examples in this directory. */
 export const startExample = (directory: string, program: string, args: ReadonlyArray<string>) =>
   start(args, "", {
