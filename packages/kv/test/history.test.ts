@@ -3,6 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import type { KeyRange } from "../src/Kv.ts"
 import * as Watch from "../src/Watch.ts"
 import { KvState, structure } from "../src/internal/machine/KvState.ts"
+import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 
 const mebibyte = 1024 * 1024
 const value = new Uint8Array(100)
@@ -125,4 +126,14 @@ it("compaction changes the digest, survives a snapshot, and does not end an open
   assert.notStrictEqual(digest(), before)
   assert.strictEqual(restored(state).compactedRevision, 3)
   assert.lengthOf(read(), 3)
+})
+
+it("a revision that is compacted while it is sent in parts is not delivered", () => {
+  const state = new KvState(4 * mebibyte)
+  for (let at = 0; at < 6; at++) state.store.put(`k/${at}`, new Uint8Array(mebibyte / 2), 1)
+  const request = { range: { from: "k", to: "l" }, after: 0, entries: "None", previous: false } as const
+  const [watch, decode] = [state.watches.open(request, () => {}), WatchCodec.decoder()]
+  assert.isUndefined(decode(watch.next()!))
+  write(state, 10_000)
+  assert.propertyVal(decode(watch.next()!), "_tag", "Compacted")
 })

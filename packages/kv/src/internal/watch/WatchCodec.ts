@@ -103,7 +103,9 @@ export const decoder = (): ((bytes: Uint8Array) => Item | undefined) => {
     const before = parts
     parts = []
     // Anything else means that the rest was compacted.
-    return item._tag === "Changes" ? { ...item, changes: [...before, item.changes].flat() } : item
+    return item._tag === "Changes"
+      ? { _tag: "Changes", revision: item.revision, changes: [...before, item.changes].flat() }
+      : item
   }
 }
 
