@@ -16,7 +16,7 @@ import * as Layer from "effect/Layer"
 import type * as Redacted from "effect/Redacted"
 import type { Bounds, KeyRange, Kv } from "./Kv.ts"
 import type { KvError } from "./KvError.ts"
-import type { KvMachine } from "./KvMachine.ts"
+import type { KvMachine, KvState } from "./KvMachine.ts"
 import type { AuthError } from "./internal/auth/AuthError.ts"
 import * as AuthService from "./internal/auth/AuthService.ts"
 
@@ -132,8 +132,8 @@ export class Auth extends Context.Service<
     readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError>
     /** Fails unless the caller may read the range, as far as this node knows. */
     readonly requireRead: (caller: Caller, range: KeyRange) => Effect.Effect<void, KvError>
-    /** Never succeeds. Fails like `requireRead`, or later, before this node applies a write that the caller may not see. */
-    readonly whilePermitted: (caller: Caller, range: KeyRange) => Effect.Effect<never, KvError>
+    /** The same for this state, inside `RaftNode.read`. A cursor of `Watch.open` becomes ready when permissions change. */
+    readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError | undefined
   }
 >()("effect-raft/kv/Auth") {
   /** On a node of the store. Its tokens last an hour. The permissions hold without this layer too. */

@@ -72,6 +72,7 @@ export const open = (
   if (problem !== undefined) throw new RangeError(`Invalid range: ${problem}`)
   const watch = state.watches.open({ range: bounds, after, previous, entries: "None" }, onReady)
   const decode = WatchCodec.decoder()
+  const stop = state.onAuthChange(onReady)
   return {
     next: () => {
       for (let bytes = watch.next(); bytes !== undefined; bytes = watch.next()) {
@@ -81,6 +82,9 @@ export const open = (
       }
       return undefined
     },
-    close: () => watch.close()
+    close: () => {
+      stop()
+      watch.close()
+    }
   }
 }

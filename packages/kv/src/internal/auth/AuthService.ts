@@ -49,19 +49,6 @@ export const make = Effect.fnUntraced(function* (tokenTtlMillis: number) {
   const requireRead: Auth["Service"]["requireRead"] = (caller, range) =>
     require((state) => Rules.readRange(state, { range }, caller))
 
-  const untilDenied = (state: KvState, caller: Caller.Caller, range: KeyRange.KeyRange) =>
-    Effect.callback<never, KvError>((resume) => {
-      const check = () => {
-        const denial = Rules.readRange(state, { range }, caller)
-        if (denial === undefined) return
-        stop()
-        resume(Errors.fail(denial))
-      }
-      const stop = state.onAuthChange(check)
-      check()
-      return Effect.sync(stop)
-    })
-
   const change = (asked: Change): Effect.Effect<void, AuthError | KvError> => {
     const names = ["user" in asked && asked.user, "role" in asked && asked.role]
     const invalid = names.find((name) => name !== false && !isName(name))
@@ -101,11 +88,10 @@ export const make = Effect.fnUntraced(function* (tokenTtlMillis: number) {
     requireRoot,
     requireRead,
     requireUser: (caller) => require((state) => Rules.anyUser(state, {}, caller)),
-    whilePermitted: (caller, range) =>
-      requireRead(caller, range).pipe(
-        Effect.andThen(ask(node.read((state) => untilDenied(state, caller, range), stale))),
-        Effect.flatten
-      ),
+    checkRead: (state, caller, range) => {
+      const denial = Rules.readRange(state, { range }, caller)
+      return denial && Errors.because(denial)
+    },
     status: ask(machine.AuthStatus()),
     enable: Effect.suspend(() => change({ _tag: "Enable", secret: Secrets.newSecret() })),
     disable: change({ _tag: "Disable" }),

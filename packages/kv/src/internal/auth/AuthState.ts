@@ -136,7 +136,9 @@ const merge = (ranges: ReadonlyArray<Bounds>): Ranges => {
 }
 
 /** Whether all of a range is in `ranges`. */
-export const covers = (ranges: Ranges, { from, to }: Bounds): boolean => {
+export const covers = (ranges: Ranges, range: Bounds): boolean => {
+  // No key is empty, so etcd's "\0" is the first one.
+  const from = range.from === "" ? "\0" : range.from
   let [low, high] = [0, ranges.length]
   while (low < high) {
     const middle = (low + high) >>> 1
@@ -144,5 +146,5 @@ export const covers = (ranges: Ranges, { from, to }: Bounds): boolean => {
     else high = middle
   }
   const found = ranges[low - 1]
-  return found !== undefined && reaches(found.to, to)
+  return found !== undefined && reaches(found.to, range.to) && reaches(found.to, from)
 }

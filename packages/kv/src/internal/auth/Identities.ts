@@ -67,6 +67,8 @@ export const make = (
 
   const identify = ({ certificateName, role, token, user }: Credentials): Effect.Effect<Caller, KvError> => {
     const owner: Caller = { name: certificateName ?? null, epoch: 0, role }
+    // Behind a proxy with the certificate of a node, a user must not become a node.
+    const ownRole = role === "node" ? "operator" : role
     const found =
       token === undefined
         ? user && userBy(byPassword(user.name, user.password), wrongPassword)
@@ -74,7 +76,7 @@ export const make = (
     return found === undefined
       ? Effect.succeed(owner)
       : Effect.map(found, (proved) =>
-          proved === undefined ? owner : { name: proved.name, epoch: proved.epoch, role }
+          proved === undefined ? owner : { name: proved.name, epoch: proved.epoch, role: ownRole }
         )
   }
 

@@ -37,9 +37,12 @@ const userOf = ({ users }: AuthState, caller: Caller): User | AccessDenied => {
   return user ?? denied(caller, "does not exist")
 }
 
+/** As in the core, which asks no rule about a node. The caller of a command in the log has no role. */
+const isChecked = (auth: AuthState, { role }: Caller): boolean => auth.isEnabled && role !== "node"
+
 /** Why a caller may not do everything. */
 export const everything = ({ store: { auth } }: State, caller: Caller): AccessDenied | undefined => {
-  if (!auth.isEnabled) return undefined
+  if (!isChecked(auth, caller)) return undefined
   const user = userOf(auth, caller)
   if (user instanceof AccessDenied) return user
   return user.roles.includes(root) ? undefined : denied(caller, "does not have the role root")
@@ -121,7 +124,7 @@ class Checks {
 const rule =
   <Payload>(problemOf: (checks: Checks, payload: Payload) => string | undefined): Rule<Payload> =>
   ({ store }, payload, caller) => {
-    if (!store.auth.isEnabled) return undefined
+    if (!isChecked(store.auth, caller)) return undefined
     const user = userOf(store.auth, caller)
     if (user instanceof AccessDenied) return user
     const problem = user.roles.includes(root) ? undefined : problemOf(new Checks(store, user), payload)
