@@ -7,6 +7,7 @@
 import { InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
+import { Auth } from "@effect-raft/kv/Auth"
 import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
@@ -26,6 +27,7 @@ import * as Grpc from "./internal/server/Grpc.ts"
 import * as Listener from "./internal/server/Listener.ts"
 import * as Routes from "./internal/server/Routes.ts"
 import * as Access from "./internal/services/Access.ts"
+import * as AuthService from "./internal/services/AuthService.ts"
 import * as Backend from "./internal/services/Backend.ts"
 import * as ClusterService from "./internal/services/ClusterService.ts"
 import * as KvService from "./internal/services/KvService.ts"
@@ -90,8 +92,8 @@ export class EtcdServer extends Context.Service<
  */
 export const layer = (
   options: Options
-): Layer.Layer<EtcdServer, InvalidOptions | TransportError, Kv | RaftNode.Of<KvMachine>> =>
-  Layer.effect(EtcdServer, make(options))
+): Layer.Layer<EtcdServer, InvalidOptions | TransportError, Kv | KvMachine | RaftNode.Of<KvMachine>> =>
+  Layer.provide(Layer.effect(EtcdServer, make(options)), Auth.layer)
 
 const shutdownMillis = 2000
 
@@ -99,7 +101,8 @@ const make = Effect.fnUntraced(function* (options: Options) {
   const { listen, maxConnections, progressMillis } = yield* check(options)
   const { tls } = options
   const backend = yield* Backend.make
-  const access = yield* Access.make
+  const auth = yield* Auth
+  const access = Access.make(auth)
   const { nodeId } = backend.node
   const stopping = yield* Latch.make(false)
   let port = listen.port
@@ -114,7 +117,8 @@ const make = Effect.fnUntraced(function* (options: Options) {
       ...LeaseService.make(backend, access),
       ...LockService.make(backend, access),
       ...ClusterService.make(backend, access, { url, tls }),
-      ...MaintenanceService.make(backend, access)
+      ...MaintenanceService.make(backend, access),
+      ...AuthService.make(backend, access, auth)
     },
     { nodeId, cutOff: backend.cutOff, stopping }
   )

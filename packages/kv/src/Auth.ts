@@ -7,10 +7,8 @@
  * @since 0.1.0
  */
 import type { Caller } from "@effect-raft/core/Caller"
-import { type InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Context from "effect/Context"
-import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Redacted from "effect/Redacted"
@@ -120,7 +118,7 @@ export class Auth extends Context.Service<
       readonly revokePermission: (name: string, range: KeyRange) => Result
     }
 
-    /** Checks a password, and returns a token that every node accepts until it expires. */
+    /** Checks a password, and returns a token that every node accepts for an hour. */
     readonly authenticate: (name: string, password: Password) => Result<string>
     /** Who a client is. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
     readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError>
@@ -136,17 +134,11 @@ export class Auth extends Context.Service<
     readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError | undefined
   }
 >()("effect-raft/kv/Auth") {
-  /** On a node of the store. Its tokens last an hour. The permissions hold without this layer too. */
+  /** On a node of the store. The permissions hold without this layer too. */
   static readonly layer: Layer.Layer<Auth, never, Kv | KvMachine | RaftNode.Of<KvMachine>> = Layer.fresh(
     Layer.effect(
       Auth,
-      Effect.suspend(() => AuthService.make(3_600_000))
+      Effect.suspend(() => AuthService.make())
     )
   )
-
-  /** Like `layer`, with the time after which its tokens expire. */
-  static readonly layerWith = (options: {
-    readonly tokenTtl: Duration.Input
-  }): Layer.Layer<Auth, InvalidOptions, Kv | KvMachine | RaftNode.Of<KvMachine>> =>
-    Layer.effect(Auth, Effect.flatMap(toMillis("tokenTtl", options.tokenTtl), AuthService.make))
 }

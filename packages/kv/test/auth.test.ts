@@ -16,7 +16,8 @@ import { Kv } from "../src/Kv.ts"
 import type { KvError } from "../src/KvError.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as Txn from "../src/Txn.ts"
-import type { Change } from "../src/internal/auth/AuthCommand.ts"
+import * as AuthCommand from "../src/internal/auth/AuthCommand.ts"
+import * as AuthState from "../src/internal/auth/AuthState.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
 import * as Fixture from "./support/Fixture.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
@@ -44,13 +45,17 @@ const setUp = Effect.fnUntraced(function* ({ roles, users }: Auth["Service"]) {
   yield* roles.grantPermission("app", "readwrite", { prefix: "rw/" })
 })
 
-const onOneNode = <A, E>(test: (auth: Auth["Service"], kv: Kv["Service"]) => Effect.Effect<A, E, KvMachine>) =>
+const onOneNode = <A, E>(
+  test: (auth: Auth["Service"], kv: Kv["Service"]) => Effect.Effect<A, E, KvMachine>
+) =>
   Effect.gen(function* () {
     const auth = yield* Auth
     yield* setUp(auth)
     yield* auth.enable
     return yield* test(auth, yield* Kv)
-  }).pipe(Effect.provide(Auth.layer.pipe(Layer.provideMerge(Kv.layer), Layer.provideMerge(FakeRaft.make().layer))))
+  }).pipe(
+    Effect.provide(Auth.layer.pipe(Layer.provideMerge(Kv.layer), Layer.provideMerge(FakeRaft.make().layer)))
+  )
 
 const expectAll = (outcome: string, calls: ReadonlyArray<Effect.Effect<unknown, KvError | AuthError>>) =>
   Effect.map(Effect.forEach(calls, outcomeOf), (outcomes) =>
@@ -61,46 +66,48 @@ const expectAll = (outcome: string, calls: ReadonlyArray<Effect.Effect<unknown, 
   )
 
 describe("permissions", () => {
-  it.effect("whatever shows something about a key needs the read permission, in any branch and at any depth", () =>
-    onOneNode(
-      Effect.fnUntraced(function* (auth) {
-        const kv = auth.kvOf(ann)
-        const nested = (operation: Txn.Operation) => kv.txn({ else: [Txn.txn({ else: [operation] })] })
-        yield* expectAll("ok", [
-          kv.get("r/a"),
-          kv.range({ prefix: "r/" }),
-          kv.put("w/a", value),
-          kv.delete("w/a"),
-          kv.put("rw/a", value, { ifAbsent: true }),
-          kv.txn({ if: [Txn.isMissing("r/a")], then: [Txn.put("w/b", value)] }),
-          nested(Txn.get("r/a")),
-          nested(Txn.delete({ prefix: "rw/" }, { previous: true })),
-          Stream.runDrain(kv.entries({ prefix: "r/" }))
-        ])
-        yield* expectAll("PermissionDenied", [
-          kv.get("w/a"),
-          kv.get("r0"),
-          kv.range({ prefix: "r" }),
-          kv.range({ from: "r/" }),
-          kv.range({ from: "x", to: "r/z" }),
-          kv.put("r/a", value),
-          kv.put("w/a", value, { ifAbsent: true }),
-          kv.delete("w/a", { ifMatch: 1 }),
-          kv.txn({ if: [Txn.exists("w/a")] }),
-          nested(Txn.txn({ if: [Txn.exists("w/a")] })),
-          nested(Txn.get("w/a")),
-          nested(Txn.put("r/a", value)),
-          nested(Txn.put("w/a", value, { previous: true })),
-          nested(Txn.delete("w/a", { previous: true })),
-          nested(Txn.delete({ from: "w/" })),
-          kv.compact(1),
-          Stream.runDrain(kv.entries({ prefix: "" })),
-          Stream.runDrain(kv.watch("w/a"))
-        ])
-        yield* expectAll("Unauthenticated", [auth.kvOf(Caller.anonymous).get("r/a")])
-        yield* expectAll("PermissionDenied", [auth.kvOf({ name: "nobody", epoch: 0 }).get("r/a")])
-      })
-    )
+  it.effect(
+    "whatever shows something about a key needs the read permission, in any branch and at any depth",
+    () =>
+      onOneNode(
+        Effect.fnUntraced(function* (auth) {
+          const kv = auth.kvOf(ann)
+          const nested = (operation: Txn.Operation) => kv.txn({ else: [Txn.txn({ else: [operation] })] })
+          yield* expectAll("ok", [
+            kv.get("r/a"),
+            kv.range({ prefix: "r/" }),
+            kv.put("w/a", value),
+            kv.delete("w/a"),
+            kv.put("rw/a", value, { ifAbsent: true }),
+            kv.txn({ if: [Txn.isMissing("r/a")], then: [Txn.put("w/b", value)] }),
+            nested(Txn.get("r/a")),
+            nested(Txn.delete({ prefix: "rw/" }, { previous: true })),
+            Stream.runDrain(kv.entries({ prefix: "r/" }))
+          ])
+          yield* expectAll("PermissionDenied", [
+            kv.get("w/a"),
+            kv.get("r0"),
+            kv.range({ prefix: "r" }),
+            kv.range({ from: "r/" }),
+            kv.range({ from: "x", to: "r/z" }),
+            kv.put("r/a", value),
+            kv.put("w/a", value, { ifAbsent: true }),
+            kv.delete("w/a", { ifMatch: 1 }),
+            kv.txn({ if: [Txn.exists("w/a")] }),
+            nested(Txn.txn({ if: [Txn.exists("w/a")] })),
+            nested(Txn.get("w/a")),
+            nested(Txn.put("r/a", value)),
+            nested(Txn.put("w/a", value, { previous: true })),
+            nested(Txn.delete("w/a", { previous: true })),
+            nested(Txn.delete({ from: "w/" })),
+            kv.compact(1),
+            Stream.runDrain(kv.entries({ prefix: "" })),
+            Stream.runDrain(kv.watch("w/a"))
+          ])
+          yield* expectAll("Unauthenticated", [auth.kvOf(Caller.anonymous).get("r/a")])
+          yield* expectAll("PermissionDenied", [auth.kvOf({ name: "nobody", epoch: 0 }).get("r/a")])
+        })
+      )
   )
 
   it.effect("ranges of several roles that touch are joined, and etcd's first key stands for all", () =>
@@ -139,18 +146,20 @@ describe("permissions", () => {
     )
   )
 
-  it.effect("a writer's certificate can neither set the quota nor manage users, also without authentication", () =>
-    onOneNode(
-      Effect.fnUntraced(function* (auth) {
-        yield* auth.disable
-        const machine = yield* KvMachine
-        const as = (role: "writer" | "operator") => Effect.provideService(Caller.Current, { ...ann, role })
-        const refusal = yield* Effect.flip(as("writer")(machine.SetQuota({ bytes: 1 })))
-        assert.match(refusal.message, /needs the role operator/)
-        yield* expectAll("Forbidden", [as("writer")(auth.enable)])
-        yield* expectAll("ok", [as("operator")(auth.enable)])
-      })
-    )
+  it.effect(
+    "a writer's certificate can neither set the quota nor manage users, also without authentication",
+    () =>
+      onOneNode(
+        Effect.fnUntraced(function* (auth) {
+          yield* auth.disable
+          const machine = yield* KvMachine
+          const as = (role: "writer" | "operator") => Effect.provideService(Caller.Current, { ...ann, role })
+          const refusal = yield* Effect.flip(as("writer")(machine.SetQuota({ bytes: 1 })))
+          assert.match(refusal.message, /needs the role operator/)
+          yield* expectAll("Forbidden", [as("writer")(auth.enable)])
+          yield* expectAll("ok", [as("operator")(auth.enable)])
+        })
+      )
   )
 })
 
@@ -225,21 +234,14 @@ describe("management", () => {
 })
 
 describe("the replicated state", () => {
-  const applyAll = (changes: ReadonlyArray<Change>) => {
-    const copy = Fixture.make()
-    const replies = changes.map((change, at) =>
-      copy.apply({ _tag: "AuthChange", change }, StateMachineContract.metaAt(at))
-    )
-    return { copy, replies }
-  }
-  const grant = (from: string): Change => ({
-    _tag: "GrantPermission",
-    role: "app",
-    permission: { range: { from, to: null }, access: "read" }
-  })
+  const permissionFrom = (from: string) => ({ range: { from, to: null }, access: "read" as const })
+  const grant = (from: string) =>
+    ({ _tag: "GrantPermission", role: "app", permission: permissionFrom(from) }) as const
 
   it("is in snapshots and digests, with keys that are not UTF-8", () => {
-    const { copy } = applyAll([{ _tag: "AddRole", role: "app" }, grant("\udcff")])
+    const copy = Fixture.make()
+    for (const [at, change] of [{ _tag: "AddRole", role: "app" } as const, grant("\udcff")].entries())
+      copy.apply({ _tag: "AuthChange", change }, StateMachineContract.metaAt(at))
     const restored = Fixture.make()
     const empty = restored.digest!()()
     Machine.restoreFrom(restored, copy.snapshot())
@@ -249,9 +251,12 @@ describe("the replicated state", () => {
   })
 
   it("is limited in size", () => {
-    const grants = Array.from({ length: 260 }, (_, at) => grant(`${at}`.padEnd(2048, "x")))
-    const { replies } = applyAll([{ _tag: "AddRole", role: "app" }, ...grants, { _tag: "DeleteRole", role: "app" }])
-    assert.deepStrictEqual([replies[240]?._tag, replies[260]?.["reason"], replies[261]?._tag], ["Done", "LimitReached", "Done"])
+    const permissions = Array.from({ length: 260 }, (_, at) => permissionFrom(`${at}`.padEnd(2048, "x")))
+    const full = AuthState.decode(
+      AuthState.encode({ ...AuthState.initial.data, roles: [{ name: "app", permissions }] })
+    )
+    assert.propertyVal(AuthCommand.apply(full, grant("more")), "reason", "LimitReached")
+    assert.instanceOf(AuthCommand.apply(full, { _tag: "DeleteRole", role: "app" }), AuthState.AuthState)
   })
 
   it("cannot decode a command with a second caller, which a client could have put there", () => {
@@ -273,27 +278,39 @@ describe("a node whose state is behind", () => {
       ).pipe(Effect.map(Context.get(Auth)))
     const [atLeader, atFollower] = [yield* authAt(leader), yield* authAt(follower)]
     yield* cluster.drive(setUp(atLeader))
-    const freeze = Effect.andThen(cluster.advance("1 second"), cluster.isolate(follower))
-    return { ...cluster, atLeader, atFollower, follower, freeze }
+    const freeze = Effect.andThen(
+      cluster.advance("1 second"),
+      Effect.sync(() => cluster.network.isolate(follower))
+    )
+    return { ...cluster, atLeader, atFollower, freeze, heal: Effect.sync(() => cluster.network.heal()) }
   })
 
   it.effect.each([
     ["Unauthenticated", Caller.anonymous, () => Effect.void, (auth: Auth["Service"]) => auth.enable],
-    ["PermissionDenied", ann, (auth: Auth["Service"]) => auth.enable, ({ users }: Auth["Service"]) => users.revokeRole("ann", "app")]
-  ] as const)("admits neither a write nor a linearizable read that the cluster forbids: %s", ([outcome, caller, before, meanwhile]) =>
-    Effect.gen(function* () {
-      const { atFollower, atLeader, drive, freeze, heal, read } = yield* start
-      yield* drive(before(atLeader))
-      yield* freeze
-      yield* drive(meanwhile(atLeader))
-      const kv = atFollower.kvOf(caller)
-      yield* expectAll("ok", [kv.get("rw/a", { consistency: "stale" })])
-      yield* heal
-      yield* drive(
-        Effect.all([expectAll(outcome, [kv.put("rw/a", value)]), expectAll(outcome, [kv.get("rw/a")])], { concurrency: 2 })
-      )
-      assert.strictEqual(yield* read((state) => state.size), 0)
-    })
+    [
+      "PermissionDenied",
+      ann,
+      (auth: Auth["Service"]) => auth.enable,
+      ({ users }: Auth["Service"]) => users.revokeRole("ann", "app")
+    ]
+  ] as const)(
+    "admits neither a write nor a linearizable read that the cluster forbids: %s",
+    ([outcome, caller, before, meanwhile]) =>
+      Effect.gen(function* () {
+        const { atFollower, atLeader, drive, freeze, heal, read } = yield* start
+        yield* drive(before(atLeader))
+        yield* freeze
+        yield* drive(meanwhile(atLeader))
+        const kv = atFollower.kvOf(caller)
+        yield* expectAll("ok", [kv.get("rw/a", { consistency: "stale" })])
+        yield* heal
+        yield* drive(
+          Effect.all([expectAll(outcome, [kv.put("rw/a", value)]), expectAll(outcome, [kv.get("rw/a")])], {
+            concurrency: 2
+          })
+        )
+        assert.strictEqual(yield* read((state) => state.size), 0)
+      })
   )
 
   it.effect("does not refuse a user whom the cluster admits", () =>
@@ -319,7 +336,10 @@ describe("a node whose state is behind", () => {
       yield* drive(atLeader.users.revokeRole("ann", "app"))
       yield* drive(atLeader.kvOf({ name: "root", epoch: 0 }).put("r/a", value))
       yield* heal
-      assert.deepStrictEqual([yield* drive(Fiber.join(watch), { within: "2 seconds" }), seen], ["PermissionDenied", []])
+      assert.deepStrictEqual(
+        [yield* drive(Fiber.join(watch), { within: "2 seconds" }), seen],
+        ["PermissionDenied", []]
+      )
     })
   )
 })

@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
+import * as Redacted from "effect/Redacted"
 import * as Stdio from "effect/Stdio"
 import * as Stream from "effect/Stream"
 import * as CliError from "effect/cli/CliError"
@@ -112,6 +113,12 @@ const flags = {
     Flag.withDefault(false)
   ),
   ...Flags.timing,
+  rootPassword: Flag.FileText("reset-root-password").pipe(
+    Flag.withMetavar("FILE"),
+    Flag.withDescription("Set the password of the user root to the line in FILE (docs/guides/auth.md)"),
+    Flag.map((text) => Redacted.make(text.replace(/\r?\n$/, ""))),
+    Flag.optional
+  ),
   trace: Flag.File("trace").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription(

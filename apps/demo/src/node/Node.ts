@@ -12,12 +12,14 @@ import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import type * as Redacted from "effect/Redacted"
 import * as Host from "effect/net/Host"
 import { CommandFailed, fail, stateDiverged } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import type { LinkGate } from "../faults/LinkGate.ts"
 import { readyPrefix } from "../cluster/NodeProcess.ts"
 import * as Ports from "../cluster/Ports.ts"
+import * as RootPassword from "./RootPassword.ts"
 import * as StopWatchdog from "./StopWatchdog.ts"
 
 export interface NodeOptions {
@@ -56,6 +58,8 @@ export interface NodeOptions {
   readonly tls: TlsFiles | undefined
   /** Allows plain text to other machines. */
   readonly insecure: boolean
+  /** The password to give to the user root. */
+  readonly rootPassword: Option.Option<Redacted.Redacted<string>>
   /** The file for the trace. */
   readonly trace: Option.Option<string>
   /** Between this node and its transport; only for nodes of `effect-raft up`. */
@@ -98,7 +102,8 @@ const mebibyte = 1024 * 1024
 
 const layerOf = (options: NodeOptions) => {
   const quotaBytes = Option.getOrUndefined(Option.map(options.quotaMebibytes, (size) => size * mebibyte))
-  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options)).pipe(
+  const reset = Option.match(options.rootPassword, { onNone: () => Layer.empty, onSome: RootPassword.layer })
+  return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), reset).pipe(
     Layer.provide([Kv.layerWith({ quotaBytes }), options.gate?.counts ?? Layer.empty]),
     Layer.provideMerge(nodeOf(options)),
     Layer.provide(Option.match(options.trace, { onNone: () => Layer.empty, onSome: traceOf }))

@@ -14,7 +14,8 @@ export const layer = (password: Redacted.Redacted<string>) =>
       schedule: Schedule.spaced("200 millis")
     }),
     Effect.matchEffect({
-      onSuccess: () => Effect.logWarning("The password of root is set. Remove --reset-root-password and its file"),
+      onSuccess: () =>
+        Effect.logWarning("The password of root is set. Remove --reset-root-password and its file"),
       onFailure: ({ message }) => Effect.logError(`The password of root is not set: ${message}`)
     }),
     Effect.annotateLogs({ fiber: "rootPassword" }),

@@ -15,6 +15,9 @@ import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
 import type { Term } from "@effect-raft/core/internal/model/Term"
 import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
+import { invalidQuery } from "@effect-raft/core/internal/machine/Channel"
+import type { Subscription } from "@effect-raft/core/internal/model/Machine"
+import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -91,18 +94,18 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     Stream.callback<Uint8Array, RaftError>((queue) =>
       Effect.suspend((): Effect.Effect<unknown, never, Scope.Scope> => {
         if (fake.failWith !== undefined) return Queue.fail(queue, fake.failWith)
-        return Effect.acquireRelease(
-          Effect.sync(() => {
-            const take = () => {
-              for (let item = items.next(); item !== undefined; item = items.next())
-                Queue.offerUnsafe(queue, item)
-            }
-            const items = instance.subscribe!(request, () => queueMicrotask(take))
-            take()
-            return items
-          }),
-          (items) => Effect.sync(() => items.close())
-        )
+        const fail = (cause: unknown) => void Queue.failCauseUnsafe(queue, Cause.fail(invalidQuery(cause)))
+        let items: Subscription | undefined
+        const take = () => {
+          try {
+            items ??= instance.subscribe!(request, () => queueMicrotask(take))
+            for (let item = items.next(); item !== undefined; item = items.next())
+              Queue.offerUnsafe(queue, item)
+          } catch (cause) {
+            fail(cause)
+          }
+        }
+        return Effect.acquireRelease(Effect.sync(take), () => Effect.sync(() => items?.close()))
       })
     )
 

@@ -72,3 +72,4 @@ export const learnerNotReady = known(
   "can only promote a learner member which is in sync with leader"
 )
 export const permissionDenied = known("PermissionDenied", "permission denied")
+export const emptyUser = known("InvalidArgument", "user name is empty")

@@ -1,4 +1,5 @@
 /** All methods of the API, by name. */
+import * as A from "./AuthMessages.ts"
 import * as C from "./ClusterMessages.ts"
 import * as K from "./KvMessages.ts"
 import * as Method from "./Method.ts"
@@ -9,6 +10,7 @@ const lease = Method.of("etcdserverpb.Lease")
 const lock = Method.of("v3lockpb.Lock")
 const election = Method.of("v3electionpb.Election")
 const cluster = Method.of("etcdserverpb.Cluster")
+const auth = Method.of("etcdserverpb.Auth")
 const maintenance = Method.of("etcdserverpb.Maintenance")
 
 export const methods = {
@@ -70,6 +72,24 @@ export const methods = {
     "reader",
     "maintenance/snapshot"
   ),
+
+  AuthEnable: auth(K.Empty, K.Done, "operator", "auth/enable"),
+  AuthDisable: auth(K.Empty, K.Done, "operator", "auth/disable"),
+  AuthStatus: auth(K.Empty, A.StatusResponse, "reader", "auth/status"),
+  Authenticate: auth(A.AuthenticateRequest, A.AuthenticateResponse, "reader", "auth/authenticate"),
+  UserAdd: auth(A.UserAddRequest, K.Done, "operator", "auth/user/add"),
+  UserGet: auth(A.Name, A.RolesResponse, "reader", "auth/user/get"),
+  UserList: auth(K.Empty, A.UsersResponse, "reader", "auth/user/list"),
+  UserDelete: auth(A.Name, K.Done, "operator", "auth/user/delete"),
+  UserChangePassword: auth(A.ChangePasswordRequest, K.Done, "operator", "auth/user/changepw"),
+  UserGrantRole: auth(A.GrantRoleRequest, K.Done, "operator", "auth/user/grant"),
+  UserRevokeRole: auth(A.RevokeRoleRequest, K.Done, "operator", "auth/user/revoke"),
+  RoleAdd: auth(A.Name, K.Done, "operator", "auth/role/add"),
+  RoleGet: auth(A.Role, A.RoleGetResponse, "reader", "auth/role/get"),
+  RoleList: auth(K.Empty, A.RolesResponse, "reader", "auth/role/list"),
+  RoleDelete: auth(A.Role, K.Done, "operator", "auth/role/delete"),
+  RoleGrantPermission: auth(A.GrantPermissionRequest, K.Done, "operator", "auth/role/grant"),
+  RoleRevokePermission: auth(A.RevokePermissionRequest, K.Done, "operator", "auth/role/revoke"),
 
   Check: Method.of("grpc.health.v1.Health")(C.HealthRequest, C.HealthResponse, "anyone"),
   /** etcd's Watch has the same name, so the rest of this one is cut off in its path. */

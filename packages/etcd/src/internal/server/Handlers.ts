@@ -1,4 +1,5 @@
 /** What gRPC and the JSON gateway call. */
+import type { Caller } from "@effect-raft/core/Caller"
 import type { CertificateRole } from "@effect-raft/core/CertificateRole"
 import type * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
@@ -9,8 +10,8 @@ import type { Methods, Name, Request, ResponseInit } from "../protocol/Methods.t
 export interface Peer {
   /** The role of its certificate; `undefined` without TLS. */
   readonly role?: CertificateRole | undefined
-  /** The common name of its certificate. */
-  readonly certificateName?: string | undefined
+  /** The owner of its certificate. */
+  readonly owner?: Caller | undefined
   /** Why only its health checks are answered. */
   readonly refusal?: EtcdError | undefined
 }

@@ -73,12 +73,11 @@ export const make = Effect.fnUntraced(function* (options: Options) {
 
   const identify = (socket: NodeTls.TLSSocket, { roleOf }: Tls.Credentials) => {
     const address = addressOf(socket)
-    const { distrust, role } = Tls.proofOf(socket, roleOf)
-    const name: unknown = socket.getPeerCertificate().subject?.CN
+    const { caller, distrust, role } = Tls.proofOf(socket, roleOf)
     if (distrust !== undefined) say(`Refused an etcd client at ${socket.remoteAddress}: ${distrust}`)
     const peer: Peer =
       distrust === undefined
-        ? { role, certificateName: typeof name === "string" ? name : undefined }
+        ? { role, owner: caller }
         : { refusal: EtcdError.own("Unauthenticated", `this client is refused: ${distrust}`) }
     peers.set(address, peer)
     socket.once("close", () => peers.get(address) === peer && peers.delete(address))

@@ -1,5 +1,7 @@
 /** What the client of a call may do. Every service reaches the store through it. */
-import { type Bounds, Kv } from "@effect-raft/kv/Kv"
+import * as Caller from "@effect-raft/core/Caller"
+import type { Auth } from "@effect-raft/kv/Auth"
+import type { Bounds, Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
 import type { KvState } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
@@ -13,6 +15,8 @@ export interface Access {
     call: Call,
     use: (kv: Kv["Service"]) => Effect.Effect<A, KvError | EtcdError>
   ) => Effect.Effect<A, EtcdError>
+  /** Runs methods of `Auth` on behalf of this client. */
+  readonly asCaller: <A>(call: Call, effect: Effect.Effect<A, EtcdError>) => Effect.Effect<A, EtcdError>
   /** For calls that show the cluster, but no keys. */
   readonly requireUser: (call: Call) => Effect.Effect<void, EtcdError>
   /** For calls that change the cluster. */
@@ -23,13 +27,35 @@ export interface Access {
   ) => Effect.Effect<(state: KvState, range: Bounds) => EtcdError | undefined, EtcdError>
 }
 
-export const make: Effect.Effect<Access, never, Kv> = Effect.gen(function* () {
-  const kv = yield* Kv
+export const make = (auth: Auth["Service"]): Access => {
+  const identify = ({ owner, token }: Call) =>
+    auth.identify({
+      // An empty header counts as none.
+      token: token?.replace(/^Bearer /, "") || undefined,
+      certificateName: owner?.name ?? undefined,
+      role: owner?.role
+    })
+  const withCaller = <A>(call: Call, use: (caller: Caller.Caller) => Effect.Effect<A, KvError | EtcdError>) =>
+    Effect.mapError(Effect.flatMap(identify(call), use), (error) =>
+      error._tag === "KvError" ? ofKv(error) : error
+    )
+
   return {
-    withKv: (_call, use) =>
-      Effect.mapError(use(kv), (error) => (error._tag === "KvError" ? ofKv(error) : error)),
-    requireUser: () => Effect.void,
-    requireRoot: () => Effect.void,
-    readCheck: () => Effect.succeed(() => undefined)
+    withKv: (call, use) => withCaller(call, (caller) => use(auth.kvOf(caller))),
+    asCaller: (call, effect) =>
+      withCaller(call, (caller) => Effect.provideService(effect, Caller.Current, caller)),
+    requireUser: (call) => withCaller(call, auth.requireUser),
+    requireRoot: (call) => withCaller(call, auth.requireRoot),
+    readCheck: (call) =>
+      Effect.matchEffect(identify(call), {
+        onSuccess: (caller) =>
+          Effect.succeed((state: KvState, range: Bounds) => {
+            const error = auth.checkRead(state, caller, range)
+            return error && ofKv(error)
+          }),
+        // As in etcd, each watch is canceled. Then the client gets a new token, and opens another stream.
+        onFailure: (error) =>
+          error.reason._tag === "AccessDenied" ? Effect.succeed(() => ofKv(error)) : Effect.fail(ofKv(error))
+      })
   }
-})
+}

@@ -100,6 +100,12 @@ const ofUnavailable = (
   }
 }
 
+const denials = {
+  Unauthenticated: EtcdError.emptyUser,
+  InvalidCredentials: EtcdError.known("Unauthenticated", "invalid auth token"),
+  PermissionDenied: EtcdError.permissionDenied
+}
+
 export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
   switch (reason._tag) {
     case "Unavailable":
@@ -127,6 +133,8 @@ export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
       return EtcdError.leaseExists
     case "LeaseInvalid":
       return EtcdError.leaseTtlTooLarge
+    case "AccessDenied":
+      return denials[reason.kind]
     case "Forbidden":
     case "AccessDenied":
       return EtcdError.permissionDenied

@@ -40,7 +40,9 @@ export const apply = (auth: AuthState, change: Change): AuthState | AuthError =>
   const changed = changedBy(auth, change)
   if (changed === undefined) return auth
   if (changed instanceof AuthError) return changed
-  const bytes = encode({ ...auth.data, ...changed, revision: auth.data.revision + 1 })
+  // etcd does not count this one.
+  const revision = auth.data.revision + (change._tag === "Enable" ? 0 : 1)
+  const bytes = encode({ ...auth.data, ...changed, revision })
   // The other changes must work at the limit too. They add a few bytes at most, once for each user.
   const isAddition = /^(Add|Grant)/.test(change._tag)
   // The bytes of the command are a view of a block of the log, so the state is made from a copy.

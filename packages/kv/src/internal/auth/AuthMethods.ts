@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 import type { KvState } from "../machine/KvState.ts"
 import * as AuthCommand from "./AuthCommand.ts"
 import { AuthError } from "./AuthError.ts"
-import { Permission, root } from "./AuthState.ts"
+import { Permission } from "./AuthState.ts"
 import * as Rules from "./Rules.ts"
 
 export const change = {
@@ -39,17 +39,12 @@ export const user = {
   read: ({ store }: KvState, { name }: { readonly name: string }) => store.auth.users.get(name)?.roles ?? null
 }
 
-const allKeys: ReadonlyArray<Permission> = [{ range: { from: "", to: null }, access: "readwrite" }]
-
 export const role = {
   payload: ofName,
   success: Schema.NullOr(Schema.Array(Permission)),
   authorize: Rules.ownRole,
-  read: ({ store }: KvState, { name }: { readonly name: string }) => {
-    const found = store.auth.roles.get(name)
-    if (found === undefined) return null
-    return name === root ? allKeys : found.permissions
-  }
+  read: ({ store }: KvState, { name }: { readonly name: string }) =>
+    store.auth.roles.get(name)?.permissions ?? null
 }
 
 /** Opens a cursor that is also asked for an item when permissions change, so that a forbidden one ends at once. */

@@ -21,7 +21,7 @@ const stale = { consistency: "stale" } as const
 /** The stores of callers are kept, because making one takes longer than a call. */
 const maxStores = 1024
 
-export const make = Effect.fnUntraced(function* (tokenTtlMillis: number) {
+export const make = Effect.fnUntraced(function* () {
   const node = yield* KvMachine.Node
   const machine = yield* KvMachine
   const { maxValueBytes } = yield* Kv
@@ -83,7 +83,7 @@ export const make = Effect.fnUntraced(function* (tokenTtlMillis: number) {
   const requireRoot = (caller: Caller.Caller) => ask(node.authorize(caller))
 
   return {
-    ...Identities.make(node, Secrets, tokenTtlMillis),
+    ...Identities.make(node, Secrets),
     kvOf,
     requireRoot,
     requireRead,

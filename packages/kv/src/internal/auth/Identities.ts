@@ -18,12 +18,14 @@ import type * as SecretsModule from "./Secrets.ts"
 
 type Check = (auth: AuthState) => Effect.Effect<User | undefined, KvError>
 
+/** Longer than etcd's five minutes, because those begin again with each use, which a signed token cannot. */
+const tokenTtlMillis = 3_600_000
+
 const wrongPassword = "wrong user or password"
 
 export const make = (
   node: (typeof KvMachine.Node)["Service"],
-  Secrets: typeof SecretsModule,
-  tokenTtlMillis: number
+  Secrets: typeof SecretsModule
 ): Pick<Auth["Service"], "authenticate" | "identify"> => {
   const read = (consistency: Consistency) =>
     Effect.mapError(
