@@ -272,10 +272,12 @@ const beginBackup = ({ request, url }: Node) => {
     request(({ node }) => node.backup({}), firstPieceTimeout),
     {
       onFailure: (error) =>
-        ofRead({
-          kind: "error" in error ? "NotSent" : error.kind,
-          message: `No node can make a backup: ${"error" in error ? `${url}: ${error.message}` : `${error.message}. See that node's log`}`
-        }),
+        !("error" in error) && (error.status === 401 || error.status === 403)
+          ? new AdminError({ kind: "Invalid", message: error.message })
+          : ofRead({
+              kind: "error" in error ? "NotSent" : error.kind,
+              message: `No node can make a backup: ${"error" in error ? `${url}: ${error.message}` : `${error.message}. See that node's log`}`
+            }),
       onSuccess: (bytes) =>
         bytes.pipe(
           Stream.mapError(({ message }) => interrupted(message)),

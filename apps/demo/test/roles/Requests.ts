@@ -67,7 +67,7 @@ const json = (body: unknown) => ({ type: "application/json", body: JSON.stringif
 /** Bodies that the routes accept. */
 const bodies = [
   json({ ttlMillis: 60_000 }),
-  json({ then: [{ put: { key: "k", value: "changed" } }] }),
+  json({ then: [{ put: { key: "k", value: btoa("changed") } }] }),
   json({ _tag: "Remove", nodeId: "n2" }),
   json({}),
   { type: "application/octet-stream", body: put }
