@@ -95,6 +95,7 @@ const loaders = {
   member: async () => (await import("./commands/Members.ts")).member,
   transfer: async () => (await import("./commands/Members.ts")).transfer,
   backup: async () => (await import("./commands/Backup.ts")).backup,
+  import: async () => (await import("./commands/Import.ts")).importCommand,
   restore: async () => (await import("./commands/Restore.ts")).restore,
   recover: async () => (await import("./commands/Recover.ts")).recover,
   inspect: async () => (await import("./commands/Inspect.ts")).inspect,

@@ -73,7 +73,7 @@ export class EtcdServer extends Context.Service<
 
 /**
  * Listens until the layer is released. Then streams end with Unavailable, so that their clients continue at another node,
- * and other calls get two seconds.
+ * and other calls get two seconds. For requests of etcd's size, start the node with `config: { maxCommandBytes }` of `Kv`.
  *
  * @example
  * ```ts

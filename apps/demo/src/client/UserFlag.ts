@@ -35,6 +35,9 @@ const fromEnvironment = Effect.mapError(Config.Redacted("EFFECT_RAFT_PASSWORD"),
   misuse("--user has no password: write NAME:PASSWORD, or set EFFECT_RAFT_PASSWORD")
 )
 
+export const passwordOf = ({ password }: User): Effect.Effect<Redacted.Redacted<string>, CommandFailed> =>
+  password === undefined ? fromEnvironment : Effect.succeed(password)
+
 /** Lets an HTTP client send the user's password. */
 export const layer = (
   user: User | undefined
@@ -44,7 +47,7 @@ export const layer = (
     Effect.gen(function* () {
       const client = yield* HttpClient.HttpClient
       if (user === undefined) return client
-      const password = user.password ?? (yield* fromEnvironment)
+      const password = yield* passwordOf(user)
       return HttpClient.mapRequest(client, HttpClientRequest.basicAuth(user.name, password))
     })
   )

@@ -2,6 +2,7 @@
  * The state of the key-value machine: the newest record of each key (`RecordHeap`), the order of the keys (`KeyOrder`), and the leases.
  */
 import * as Schema from "effect/Schema"
+import type { Entry } from "./Entry.ts"
 import { KeyOrder } from "./KeyOrder.ts"
 import * as KeyText from "./KeyText.ts"
 import * as KvKey from "./KvKey.ts"
@@ -67,6 +68,18 @@ export class KvStore {
     this.current.revision = revision
     this.leases.attach(key, lease)
     if (this.heap.put(key, value, revision, lease)) this.keys.add(key)
+  }
+
+  /** Puts an entry with the history that it has in another store. */
+  putEntry({ key, value, ...numbers }: Entry): void {
+    this.put(key, value, numbers.revision, numbers.lease)
+    const record = this.current.bytesOf(key)!
+    const view = new DataView(record.buffer, record.byteOffset)
+    RecordFormat.writeHeader(view, 0, {
+      ...numbers,
+      keyLength: RecordFormat.keyLengthOf(view, 0),
+      valueLength: value.byteLength
+    })
   }
 
   /** Removes a key. Returns whether it existed. */

@@ -1,0 +1,137 @@
+/**
+ * Copies the keys and leases of an etcd cluster, as they are at one revision. `effect-raft import` uses it.
+ *
+ * @since 0.1.0
+ */
+import * as Key from "@effect-raft/kv/Key"
+import * as KvImport from "@effect-raft/kv/KvImport"
+import * as Data from "effect/Data"
+import * as Effect from "effect/Effect"
+import type * as Stream from "effect/Stream"
+import type { EtcdClient, EtcdError, Metadata, Response } from "./EtcdClient.ts"
+import { codes, compacted } from "./internal/protocol/EtcdError.ts"
+
+/**
+ * etcd could not be read, or has data that the store cannot hold. etcd is never changed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class ImportFailed extends Data.TaggedError("ImportFailed")<{
+  readonly message: string
+  readonly cause: unknown
+}> {}
+
+/**
+ * How far the copy is.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Progress {
+  readonly revision: number
+  readonly keys: number
+  readonly totalKeys: number
+  /** Of the keys and values. */
+  readonly bytes: number
+  readonly leases: number
+}
+
+/**
+ * The options of {@link read}.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options {
+  /** For each call, such as the `token` of a user who may read everything. */
+  readonly metadata?: Metadata | undefined
+  /** Runs after each page. */
+  readonly onProgress?: ((progress: Progress) => Effect.Effect<void>) | undefined
+}
+
+const first = Uint8Array.of(0)
+const pageBytes = 8 * 1024 * 1024
+const maxPageKeys = 10_000
+
+/**
+ * Reads all keys, with their revisions, versions and leases, and returns the bytes of a backup. Writes after the revision
+ * are not in it, nor are history, users and roles.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const read: (
+  etcd: EtcdClient,
+  options?: Options
+) => Effect.Effect<Progress & { readonly backup: Stream.Stream<Uint8Array> }, ImportFailed> =
+  Effect.fnUntraced(
+    function* (etcd: EtcdClient, { metadata, onProgress = () => Effect.void }: Options = {}) {
+      const { count, header } = yield* etcd.call(
+        "Range",
+        { key: first, range_end: first, count_only: true },
+        metadata
+      )
+      const revision = header?.revision ?? 1
+      const state = KvImport.make(revision)
+      const leases = new Set<bigint>()
+      let [keys, bytes] = [0, 0]
+      const progress = (): Progress => ({ revision, keys, totalKeys: count, bytes, leases: leases.size })
+
+      // Leases have no history. One that has ended since the revision gets the shortest time, so its keys are deleted here too.
+      const addLease = Effect.fnUntraced(function* (ID: bigint) {
+        if (ID === 0n || leases.has(ID)) return
+        leases.add(ID)
+        const { grantedTTL } = yield* etcd.call("LeaseTimeToLive", { ID }, metadata)
+        yield* state.addLease(ID, grantedTTL * 1000)
+      })
+      const listed = yield* etcd.call("LeaseLeases", {}, metadata)
+      yield* Effect.forEach(listed.leases, ({ ID }) => addLease(ID), { concurrency: 32, discard: true })
+
+      /** Values can be a million times larger than those of the page before. */
+      const page = (key: Uint8Array, limit: number): Effect.Effect<Response<"Range">, EtcdError> =>
+        Effect.catchIf(
+          etcd.call("Range", { key, range_end: first, revision, limit }, metadata),
+          ({ code }) => code === codes.ResourceExhausted && limit > 1,
+          () => page(key, Math.ceil(limit / 16))
+        )
+
+      for (let [from, limit] = [first as Uint8Array, 16]; ;) {
+        const { kvs, more } = yield* page(from, limit)
+        const bytesBefore = bytes
+        for (const { create_revision, lease, mod_revision, value, version, ...kv } of kvs) {
+          yield* addLease(lease)
+          const key = Key.fromBytes(kv.key)
+          yield* Effect.mapError(
+            state.add({
+              key,
+              value,
+              version,
+              revision: mod_revision,
+              createRevision: create_revision,
+              lease: lease === 0n ? null : lease
+            }),
+            (cause) =>
+              new ImportFailed({
+                message: `Cannot copy the key ${JSON.stringify(key.slice(0, 100))}: ${cause.message}`,
+                cause
+              })
+          )
+          bytes += kv.key.byteLength + value.byteLength
+        }
+        keys += kvs.length
+        yield* onProgress(progress())
+        if (!more) return { ...progress(), backup: state.backup }
+        from = Uint8Array.of(...kvs.at(-1)!.key, 0)
+        limit = Math.min(maxPageKeys, 4 * limit, Math.ceil((pageBytes * kvs.length) / (bytes - bytesBefore)))
+      }
+    },
+    Effect.mapError((cause) => {
+      if (cause._tag === "ImportFailed") return cause
+      const message =
+        cause.message === compacted.message
+          ? "etcd was compacted during the copy. Stop what compacts it, such as kube-apiserver, and try again"
+          : `Cannot copy from etcd: ${cause.message}`
+      return new ImportFailed({ message, cause })
+    })
+  )
