@@ -9,16 +9,17 @@ import * as Pages from "./Pages.ts"
 const plantedBugs = resolve(import.meta.dirname, "../../../packages/core/test/planted/preload.ts")
 
 describe("chaos", () => {
-  scenario("finds the results of the clients linearizable although nodes are killed and paused", () =>
-    Effect.gen(function* () {
-      const flags = ["--nodes", "3", "--duration", "3s", "--faults", "kill,pause", "--json"]
-      const { code, stderr, stdout } = yield* run(["chaos", ...flags])
-      expect([stderr, code]).toEqual(["", 0])
-      const report = JSON.parse(stdout) as Record<string, unknown>
-      expect(report).toMatchObject({ verdict: "linearizable", counterexample: [] })
-      expect(report["acknowledgedWrites"]).toBeGreaterThan(0)
-    })
-  )
+  for (const api of ["http", "etcd"])
+    scenario(`finds the results of ${api} clients linearizable although nodes are killed and paused`, () =>
+      Effect.gen(function* () {
+        const flags = ["--nodes", "3", "--duration", "3s", "--faults", "kill,pause", "--api", api, "--json"]
+        const { code, stderr, stdout } = yield* run(["chaos", ...flags])
+        expect([stderr, code]).toEqual(["", 0])
+        const report = JSON.parse(stdout) as Record<string, unknown>
+        expect(report).toMatchObject({ verdict: "linearizable", counterexample: [] })
+        expect(report["acknowledgedWrites"]).toBeGreaterThan(0)
+      })
+    )
 
   scenario("shows the cluster in a browser, which can neither break it nor write", () =>
     Effect.gen(function* () {

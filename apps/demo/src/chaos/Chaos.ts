@@ -14,6 +14,7 @@ import type { ClusterPlan } from "../cluster/ClusterPlan.ts"
 import * as Ports from "../cluster/Ports.ts"
 import * as StatusBoard from "../cluster/StatusBoard.ts"
 import * as FaultServer from "../faults/FaultServer.ts"
+import type * as Apis from "./Apis.ts"
 import * as Clients from "./Clients.ts"
 import * as Faults from "./Faults.ts"
 import type * as Report from "./Report.ts"
@@ -23,6 +24,7 @@ export interface Options {
   readonly durationMillis: number
   readonly faults: ReadonlyArray<Faults.Name>
   readonly seed: number
+  readonly api: Apis.Name
   /** Prints nothing. */
   readonly isQuiet: boolean
 }
@@ -42,7 +44,7 @@ const runWith = Effect.fnUntraced(function* (options: Options, lines: LiveLines.
   yield* Faults.start(members)
   yield* StatusBoard.awaitLeader(members)
 
-  const clients = yield* Clients.make(plan.nodes, String(seed))
+  const clients = yield* Clients.make(plan.nodes, String(seed), options.api)
   const startedMillis = yield* Monotonic.currentMillis
   const elapsedMillis = Effect.map(Monotonic.currentMillis, (millis) => millis - startedMillis)
   const events: Array<Report.Event> = []

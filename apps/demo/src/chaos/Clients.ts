@@ -4,14 +4,12 @@
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/Linearizability"
-import { Kv } from "@effect-raft/kv/Kv"
-import type { KvError } from "@effect-raft/kv/KvError"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import type { CommandFailed } from "../client/ExitCode.ts"
-import * as Store from "../client/Store.ts"
 import type { NodePlan } from "../cluster/ClusterPlan.ts"
+import * as Apis from "./Apis.ts"
 
 export interface Clients {
   /** Runs until it is interrupted. */
@@ -30,14 +28,15 @@ const clientsPerNode = 3
 /** The longest pause of a client between two calls. */
 const pauseMillis = 30
 
-/** How long a call is retried. While a node is paused, its clients begin new calls, which it must not answer from its old state. */
-const timeoutMillis = 1_000
-
 /** The node of a client. Clients are numbered from 1. */
 export const nodeOf = (nodes: ReadonlyArray<NodePlan>, client: number): NodePlan =>
   nodes[(client - 1) % nodes.length]!
 
-export const make = Effect.fnUntraced(function* (nodes: ReadonlyArray<NodePlan>, seed: string) {
+export const make = Effect.fnUntraced(function* (
+  nodes: ReadonlyArray<NodePlan>,
+  seed: string,
+  api: Apis.Name
+) {
   const recorder = yield* Linearizability.makeRecorder<KvInput, KvOutput>()
   let operations = 0
   let lastWriteMillis = yield* Monotonic.currentMillis
@@ -46,7 +45,7 @@ export const make = Effect.fnUntraced(function* (nodes: ReadonlyArray<NodePlan>,
   const call = <A>(
     client: number,
     input: KvInput,
-    effect: Effect.Effect<A, KvError>,
+    effect: Effect.Effect<A, Apis.Failure>,
     output: (value: A) => KvOutput
   ): Effect.Effect<Option.Option<A>> =>
     recorder
@@ -63,14 +62,13 @@ export const make = Effect.fnUntraced(function* (nodes: ReadonlyArray<NodePlan>,
         })
       )
 
-  const read = (kv: Kv["Service"], client: number, key: string) =>
+  const read = (kv: Apis.Api, client: number, key: string) =>
     call(client, { op: "get", key }, kv.get(key), (entry) =>
       Option.getOrNull(Option.map(entry, ({ value }) => decoder.decode(value)))
     )
 
   /** Reads and writes at random. After half of the reads it replaces the value if it is still the same. */
-  const run = Effect.fnUntraced(function* (client: number) {
-    const kv = yield* Kv
+  const run = Effect.fnUntraced(function* (kv: Apis.Api, client: number) {
     for (let count = 1; ; count++) {
       const key = yield* Random.choice(keys)
       // Each value is written once, so a read shows which write it has seen.
@@ -95,19 +93,20 @@ export const make = Effect.fnUntraced(function* (nodes: ReadonlyArray<NodePlan>,
     }
   })
 
-  const at = (node: NodePlan) => ({ endpoints: [node.url], timeoutMillis })
   const numbers = Array.from({ length: nodes.length * clientsPerNode }, (_, index) => index + 1)
   const clients: Clients = {
     run: Effect.forEach(
       numbers,
       (client) =>
-        Store.run(at(nodeOf(nodes, client)), run(client)).pipe(Random.withSeed(`${seed} client ${client}`)),
+        Apis.use(api, nodeOf(nodes, client), (kv) => run(kv, client)).pipe(
+          Random.withSeed(`${seed} client ${client}`)
+        ),
       { concurrency: "unbounded", discard: true }
     ).pipe(Effect.andThen(Effect.never)),
     readAll: Effect.forEach(
       nodes,
       (node, index) =>
-        Store.use(at(node), (kv) =>
+        Apis.use(api, node, (kv) =>
           Effect.forEach(keys, (key) => read(kv, index + 1, key), { discard: true })
         ),
       { concurrency: "unbounded", discard: true }

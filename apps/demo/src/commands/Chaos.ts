@@ -7,6 +7,7 @@ import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
+import * as Apis from "../chaos/Apis.ts"
 import * as Chaos from "../chaos/Chaos.ts"
 import * as Faults from "../chaos/Faults.ts"
 import * as Report from "../chaos/Report.ts"
@@ -44,6 +45,10 @@ const flags = {
     ),
     Flag.withDefault(5)
   ),
+  api: Flag.Literals("api", Apis.names).pipe(
+    Flag.withDescription("The API that the clients use; http by default"),
+    Flag.withDefault("http" as const)
+  ),
   seed: Flags.intAtLeast("seed", 0).pipe(
     Flag.withDescription(
       "Chooses the order of the faults, their nodes and what the clients do; random by default. The times differ from run to run"
@@ -56,14 +61,14 @@ const flags = {
 export const chaos = Command.make(
   "chaos",
   flags,
-  Effect.fnUntraced(function* ({ duration, faults, json, nodes, seed: chosen }) {
+  Effect.fnUntraced(function* ({ api, duration, faults, json, nodes, seed: chosen }) {
     const seed = Option.isSome(chosen) ? chosen.value : yield* Random.nextIntBetween(1, 1_000_000)
     const directory = yield* ClusterPlan.temporaryDirectory
     const plan = yield* ClusterPlan.claim({ directory, nodes }, (nodes) =>
       Ports.freeBase((base) => ClusterPlan.portsFrom(base, nodes))
     )
     if (!json) yield* Console.log(`${nodes} nodes, seed ${seed}, faults: ${faults.join(", ")}`)
-    const run = yield* Chaos.run({ plan, seed, faults, durationMillis: duration, isQuiet: json }).pipe(
+    const run = yield* Chaos.run({ api, plan, seed, faults, durationMillis: duration, isQuiet: json }).pipe(
       Effect.mapError(({ message }) => fail(`${message}\nThe logs of the nodes are ${directory}/*.log`))
     )
     const report = Report.make(run)
