@@ -507,6 +507,9 @@ importers:
       '@effect-raft/demo':
         specifier: workspace:*
         version: link:../../apps/demo
+      '@effect-raft/etcd':
+        specifier: workspace:*
+        version: link:../../packages/etcd
       '@effect-raft/kv':
         specifier: workspace:*
         version: link:../../packages/kv

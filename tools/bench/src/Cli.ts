@@ -27,6 +27,7 @@ import { restart } from "./scenarios/Restart.ts"
 import { runners } from "./scenarios/Runners.ts"
 import { scale } from "./scenarios/Scale.ts"
 import { subscriptions } from "./scenarios/Subscriptions.ts"
+import { etcdApi } from "./scenarios/EtcdApi.ts"
 import { versus } from "./scenarios/Versus.ts"
 import { watches } from "./scenarios/Watches.ts"
 
@@ -34,6 +35,7 @@ const benchmarks: ReadonlyArray<Scenario> = [
   budget,
   disk,
   versus,
+  etcdApi,
   failover,
   restart,
   idle,

@@ -1,6 +1,6 @@
 /**
  * Our own servers on the loopback interface: `effect-raft serve` processes, with their defaults but for
- * what a scenario asks for. They serve both protocols, so one cluster has two faces.
+ * what a scenario asks for. One cluster has a face for each protocol.
  */
 import * as NodePath from "node:path"
 import * as NodeProcess from "@effect-raft/demo/cluster/NodeProcess"
@@ -22,6 +22,8 @@ export const make = Effect.fnUntraced(function* (options: {
   readonly directory: string
   readonly size: number
   readonly timing?: Timing
+  /** Whether they serve the etcd API, which takes memory. */
+  readonly hasEtcd?: boolean
   /** Whether the probe is in each member. It looks at the clock 200 times a second. True unless told. */
   readonly hasProbe?: boolean
   /** Handed to the Node of each member, such as `--cpu-prof`; the program then runs from its sources. */
@@ -31,12 +33,13 @@ export const make = Effect.fnUntraced(function* (options: {
   const { hasProbe = true } = options
   const { command, args } = options.nodeFlags === undefined ? yield* Program.bundled : Program.sources
   yield* Effect.orDie(fs.makeDirectory(options.directory, { recursive: true }))
-  const ports = yield* Cluster.freePorts(3 * options.size)
+  const ports = yield* Cluster.freePorts(4 * options.size)
   const places = Array.from({ length: options.size }, (_, at) => ({
     id: `n${at + 1}`,
-    http: `127.0.0.1:${ports[3 * at]}`,
-    native: `127.0.0.1:${ports[3 * at + 1]}`,
-    peer: `127.0.0.1:${ports[3 * at + 2]}`
+    http: `127.0.0.1:${ports[4 * at]}`,
+    native: `127.0.0.1:${ports[4 * at + 1]}`,
+    peer: `127.0.0.1:${ports[4 * at + 2]}`,
+    etcd: `127.0.0.1:${ports[4 * at + 3]}`
   }))
   const timing =
     options.timing === undefined
@@ -45,7 +48,7 @@ export const make = Effect.fnUntraced(function* (options: {
           ...["--heartbeat", String(options.timing.heartbeatMillis)],
           ...["--election-timeout", String(options.timing.electionMillis)]
         ]
-  const members = yield* Effect.forEach(places, ({ http, id, native, peer }) =>
+  const members = yield* Effect.forEach(places, ({ etcd, http, id, native, peer }) =>
     Member.make({
       id,
       command,
@@ -58,6 +61,7 @@ export const make = Effect.fnUntraced(function* (options: {
         ...["--listen", peer],
         ...["--http", http],
         ...["--clients", native],
+        ...(options.hasEtcd === true ? ["--etcd", etcd] : []),
         ...places.flatMap((other) => ["--member", `${other.id}=${other.peer}`]),
         "--stop-with-stdin",
         ...timing
@@ -91,7 +95,12 @@ export const make = Effect.fnUntraced(function* (options: {
     leader,
     electedMillis
   }
-  return { native, http }
+  const etcd: Cluster.Cluster = {
+    ...native,
+    protocol: "etcd",
+    addressOf: ({ id }) => places.find((place) => place.id === id)!.etcd
+  }
+  return { native, http, etcd }
 })
 
 /** When the last of the elections was of which these logs tell. */

@@ -21,6 +21,8 @@ export interface EtcdStatus {
 
 export interface EtcdClient {
   readonly put: (key: string, value: Uint8Array) => Effect.Effect<void, EtcdFailed>
+  /** Compares the revision of the key, which holds, and puts it; otherwise it would read it. */
+  readonly txn: (key: string, value: Uint8Array) => Effect.Effect<unknown, EtcdFailed>
   /** The number of values found: 0 or 1. `serializable` reads what the node has, without a quorum. */
   readonly get: (
     key: string,
@@ -58,6 +60,33 @@ export const make = (options: EtcdClientOptions): Effect.Effect<EtcdClient, neve
             ])
           )
         ),
+      txn: (key, value) => {
+        const [notEqual, modRevision] = [3, 2]
+        const compare = Protobuf.encode([
+          [1, notEqual],
+          [2, modRevision],
+          [3, key],
+          [6, 1]
+        ])
+        const put = Protobuf.encode([
+          [
+            2,
+            Protobuf.encode([
+              [1, key],
+              [2, value]
+            ])
+          ]
+        ])
+        const range = Protobuf.encode([[1, Protobuf.encode([[1, key]])]])
+        return call(
+          "/etcdserverpb.KV/Txn",
+          Protobuf.encode([
+            [1, compare],
+            [2, put],
+            [3, range]
+          ])
+        )
+      },
       get: (key, { serializable }) =>
         Effect.map(
           call(

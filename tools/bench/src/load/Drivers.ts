@@ -20,6 +20,8 @@ export interface Driver {
     key: string,
     consistency: "linearizable" | "stale"
   ) => Effect.Effect<unknown, { readonly message: string }>
+  /** A put as Kubernetes sends it. */
+  readonly txn?: Driver["put"]
   /** Whether this is what `get` answers where there is no such key. */
   readonly isNothing: (answer: unknown) => boolean
 }
@@ -53,6 +55,7 @@ const etcd = ({ clients, endpoints }: LoadSpec) =>
     }),
     (client): Driver => ({
       put: client.put,
+      txn: client.txn,
       get: (key, consistency) => client.get(key, { serializable: consistency === "stale" }),
       isNothing: (count) => count === 0
     })

@@ -85,6 +85,8 @@ const operationOf = (
     case "put":
     case "fill":
       return put
+    case "kubernetes txn":
+      return (client: number) => driverOf(client).txn!(nextKey(), value)
     case "linearizable get":
       return (client: number) => get(client, "linearizable")
     case "stale get":

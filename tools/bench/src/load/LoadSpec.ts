@@ -4,8 +4,15 @@
  */
 import * as Schema from "effect/Schema"
 
-/** What the clients do. A mix is nine reads to one put; a fill writes every key once and ends. */
-export const operations = ["put", "linearizable get", "stale get", "mix 90:10", "fill"] as const
+/** What the clients do. A mix is nine reads to one put; a fill writes every key once and ends. Only etcd's API has the transaction. */
+export const operations = [
+  "put",
+  "linearizable get",
+  "stale get",
+  "mix 90:10",
+  "fill",
+  "kubernetes txn"
+] as const
 export const Operation = Schema.Literals(operations)
 export type Operation = typeof Operation.Type
 

@@ -83,7 +83,7 @@ export const startClusters = Effect.fnUntraced(function* (bench: Bench) {
 })
 
 /** Servers run for long. What they cost in their first seconds, while code is compiled, is not of interest. */
-const settle = (bench: Bench, cluster: Cluster) =>
+export const settle = (bench: Bench, cluster: Cluster) =>
   Effect.flatMap(cluster.leader, (leader) =>
     LoadRun.generate({
       protocol: cluster.protocol,
