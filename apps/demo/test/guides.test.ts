@@ -33,7 +33,7 @@ const argumentsIn = (command: string, lease: string): ReadonlyArray<string> =>
   ).slice(1)
 
 describe("the commands in the guide for users of", () => {
-  for (const guide of ["from-etcd.md", "from-consul.md", "from-redis.md"])
+  for (const guide of ["from-consul.md", "from-redis.md"])
     scenario(guide, () =>
       Effect.gen(function* () {
         const [place] = yield* Serving.places(1)

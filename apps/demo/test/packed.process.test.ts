@@ -63,7 +63,7 @@ scenario(
       const home = yield* temporaryDirectory
       const directory = NodePath.join(home, "project")
       const modules = NodePath.join(directory, "node_modules")
-      for (const scope of ["@effect", "@types"])
+      for (const scope of ["@effect", "@grpc", "@types"])
         NodeFs.mkdirSync(NodePath.join(modules, scope), { recursive: true })
       NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{ "type": "module" }')
       NodeFs.mkdirSync(NodePath.join(directory, "test"))
@@ -72,12 +72,15 @@ scenario(
         const installed = NodePath.resolve(import.meta.dirname, "../node_modules", library)
         NodeFs.symlinkSync(NodeFs.realpathSync(installed), NodePath.join(modules, library))
       }
-      // A dependency of the transport, which npm would install.
-      const sockets = "node_modules/@effect/platform-node-shared"
-      NodeFs.symlinkSync(
-        NodeFs.realpathSync(NodePath.join(root, "packages/transport-tcp", sockets)),
-        NodePath.join(directory, sockets)
-      )
+      // Dependencies of the packages, which npm would install.
+      for (const [owner, library] of [
+        ["transport-tcp", "@effect/platform-node-shared"],
+        ["etcd", "@grpc/grpc-js"]
+      ] as const)
+        NodeFs.symlinkSync(
+          NodeFs.realpathSync(NodePath.join(root, "packages", owner, "node_modules", library)),
+          NodePath.join(modules, library)
+        )
       const archives = NodeFs.globSync(`*-${manifest.version}.tgz`, { cwd: NodePath.join(root, "packed") })
       const names = archives.map((archive) => /^effect-raft-(?:([a-z-]+)-)?\d/.exec(archive)![1])
       const places = names.map((name) =>

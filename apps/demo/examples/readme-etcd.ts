@@ -1,0 +1,20 @@
+import { Layer } from "effect"
+import { EtcdServer } from "@effect-raft/etcd"
+import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import { NodeRaft } from "@effect-raft/node"
+import { NodeRuntime } from "@effect/platform-node"
+
+const node = NodeRaft.layer(KvMachine, {
+  nodeId: "n1",
+  members: { n1: "127.0.0.1:7001" },
+  directory: "data/etcd",
+  attributes: { etcd: "http://127.0.0.1:2379" }, // so that other nodes can list it
+  config: { maxCommandBytes }, // etcd's 1.5 MiB
+  exactlyOnce: false // etcd's clients have no sessions
+})
+const app = EtcdServer.layer({ listen: "127.0.0.1:2379" }).pipe(
+  Layer.provide(Kv.layer),
+  Layer.provideMerge(node)
+)
+NodeRuntime.runMain(NodeRaft.launch(KvMachine, app))
