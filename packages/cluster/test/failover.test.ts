@@ -21,7 +21,7 @@ const pass = (millis: number) =>
 const shards = ["default:1", "default:2", "default:3", "default:4"]
 
 /** A runner that exists only in the state machine, and holds all shards. */
-const addRunner = Effect.fnUntraced(function* (address: string, weight = 1) {
+const addRunner = Effect.fnUntraced(function* (address: string, weight: number = 1) {
   const cluster = yield* ClusterMachine
   const [host, port] = address.split(":")
   const runner = JSON.stringify({ address: { host, port: Number(port) }, groups: ["default"], weight })

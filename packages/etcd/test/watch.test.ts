@@ -1,7 +1,7 @@
 import { assert, it } from "@effect/vitest"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
+import type * as Exit from "effect/Exit"
 import * as Schedule from "effect/Schedule"
 import * as Nodes from "./support/Nodes.ts"
 import { bytes, text } from "./support/Nodes.ts"

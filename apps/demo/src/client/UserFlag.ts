@@ -35,7 +35,7 @@ const fromEnvironment = Effect.mapError(Config.Redacted("EFFECT_RAFT_PASSWORD"),
   misuse("--user has no password: write NAME:PASSWORD, or set EFFECT_RAFT_PASSWORD")
 )
 
-export const passwordOf = ({ password }: User): Effect.Effect<Redacted.Redacted<string>, CommandFailed> =>
+export const passwordOf = ({ password }: User): Effect.Effect<Redacted.Redacted, CommandFailed> =>
   password === undefined ? fromEnvironment : Effect.succeed(password)
 
 /** Lets an HTTP client send the user's password. */

@@ -28,8 +28,6 @@ export interface Options {
   readonly historyBytes?: number
 }
 
-export type Node = Effect.Success<ReturnType<typeof start>>[number]
-
 /** Returns when every node serves linearizable reads. */
 export const start = Effect.fnUntraced(
   function* ({ historyBytes = 8 * 1024 * 1024, server, size = 1, tlsOf }: Options) {

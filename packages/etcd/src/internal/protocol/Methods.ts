@@ -109,7 +109,7 @@ export type ResponseInit<N extends Name> = Init<Response<N>>
 export const names = Object.keys(methods) as ReadonlyArray<Name>
 
 /** A method without the types of its messages. */
-export const any = (name: Name): Method.Any => methods[name] as Method.Any
+export const any = (name: Name): Method.Any => methods[name]
 
 /** The path of a method in gRPC. */
 export const pathOf = (name: Name): string => `/${methods[name].service}/${name.split("/")[0]}`

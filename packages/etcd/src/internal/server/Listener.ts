@@ -86,7 +86,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   const listen = (serve: Record<"grpc" | "json", (socket: Net.Socket) => void>) =>
     Effect.callback<number, TransportError>((resume) => {
       server.on(credentials === undefined ? "connection" : "secureConnection", (socket: Net.Socket) => {
-        if (credentials !== undefined) identify(socket as NodeTls.TLSSocket, credentials)
+        if (credentials !== undefined && socket instanceof NodeTls.TLSSocket) identify(socket, credentials)
         run(
           Effect.map(protocolOf(socket), (protocol) =>
             protocol === undefined ? socket.destroy() : serve[protocol](socket)

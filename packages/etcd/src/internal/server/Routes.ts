@@ -16,12 +16,12 @@ import type { Call, Handlers, Peer, Route, Routes } from "./Handlers.ts"
 /** The most calls and streams of all clients together. */
 const maxCalls = 16_384
 
-export const callsTotal = Metric.counter("etcd_calls_total", {
+const callsTotal = Metric.counter("etcd_calls_total", {
   description: "Calls and streams of the etcd API that have ended, by method and by gRPC status",
   incremental: true
 })
 
-export const callSeconds = Metric.histogram("etcd_call_duration_seconds", {
+const callSeconds = Metric.histogram("etcd_call_duration_seconds", {
   description: "Time from a request of the etcd API to its response, in seconds, without streams",
   boundaries: [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5]
 })
@@ -77,7 +77,10 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
     const ended = (exit: Exit.Exit<unknown, EtcdError.EtcdError>): Effect.Effect<void> | undefined => {
       open -= 1
       if (open === 0) idle.openUnsafe()
-      if (Exit.isSuccess(exit)) return void succeeded.updateUnsafe(1, context)
+      if (Exit.isSuccess(exit)) {
+        succeeded.updateUnsafe(1, context)
+        return undefined
+      }
       const code = EtcdError.nameOf(statusOf(exit.cause).code)
       Metric.withAttributes(callsTotal, { ...attributes, code }).updateUnsafe(1, context)
       return Cause.hasDies(exit.cause)

@@ -136,7 +136,6 @@ export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
     case "AccessDenied":
       return denials[reason.kind]
     case "Forbidden":
-    case "AccessDenied":
       return EtcdError.permissionDenied
     // Limits that etcd does not have.
     case "TooManyLeases":

@@ -15,7 +15,7 @@ import { type Backend, idOf, ofRaft } from "./Backend.ts"
 type Change = "MemberAdd" | "MemberPromote" | "MemberRemove" | "MemberUpdate"
 
 /** The attribute in which a node tells its peers the URL of its etcd API. */
-export const attribute = "etcd"
+const attribute = "etcd"
 
 export interface Options {
   readonly url: () => string

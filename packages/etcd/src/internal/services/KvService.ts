@@ -57,7 +57,7 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
         entries.push(...page.entries)
       }
       return { ...head, entries, more: page.more }
-    }, largeReads.withPermit)
+    }, Semaphore.withPermit(largeReads))
     return Effect.flatMap(first, (head) =>
       isDone(head, head.entries.length) ? Effect.succeed(head) : withRest(head)
     )

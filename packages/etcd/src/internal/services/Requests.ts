@@ -55,7 +55,7 @@ export const mistakeInRange = (request: M.RangeRequest): EtcdError.EtcdError | u
   return isSortValid ? undefined : EtcdError.invalidSort
 }
 
-export const mistakeInPut = (request: M.PutRequest): EtcdError.EtcdError | undefined => {
+const mistakeInPut = (request: M.PutRequest): EtcdError.EtcdError | undefined => {
   if (request.key.byteLength === 0) return EtcdError.emptyKey
   if (request.ignore_value && request.value.byteLength > 0) return EtcdError.valueProvided
   return request.ignore_lease && request.lease !== 0n ? EtcdError.leaseProvided : undefined
