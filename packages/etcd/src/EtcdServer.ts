@@ -4,7 +4,7 @@
  *
  * @since 0.1.0
  */
-import { InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions, toBytes, toMillis } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
 import { Auth } from "@effect-raft/kv/Auth"
@@ -12,6 +12,7 @@ import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
+import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -56,6 +57,11 @@ export interface Options {
   readonly insecure?: boolean | undefined
   /** Further connections are closed. Default: a quarter of the files that the process may open, at most 10,000. */
   readonly maxConnections?: number | undefined
+  /**
+   * The memory for requests in transfer and for unread responses, of all connections together. Watches wait at a third of it. At the
+   * limit, the connection that uses the most is closed. Default: 256 MiB.
+   */
+  readonly maxHeldBytes?: ByteSize.Input | undefined
   /** How often a watch with `progress_notify` hears of the revision while nothing changes. Default: 5 seconds. */
   readonly progressInterval?: Duration.Input | undefined
 }
@@ -98,7 +104,7 @@ export const layer = (
 const shutdownMillis = 2000
 
 const make = Effect.fnUntraced(function* (options: Options) {
-  const { listen, maxConnections, progressMillis } = yield* check(options)
+  const { listen, maxConnections, maxHeldBytes, progressMillis } = yield* check(options)
   const { tls } = options
   const backend = yield* Backend.make
   const auth = yield* Auth
@@ -122,7 +128,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
     },
     { nodeId, cutOff: backend.cutOff, stopping }
   )
-  const listener = yield* Listener.make({ listen, tls, nodeId, maxConnections })
+  const listener = yield* Listener.make({ listen, tls, nodeId, maxConnections, maxHeldBytes })
   const grpc = yield* Grpc.make(routes, listener.peerAt)
   const isHealthy = Effect.filterOrFail(
     backend.node.status,
@@ -165,6 +171,7 @@ const names: ReadonlyArray<string> = [
   "tls",
   "insecure",
   "maxConnections",
+  "maxHeldBytes",
   "progressInterval"
 ] satisfies ReadonlyArray<keyof Options>
 
@@ -194,6 +201,7 @@ const check = Effect.fnUntraced(function* (options: Options) {
     return yield* invalid("url", 'the URL at which clients reach this node, such as "https://db-1:2379"')
   if (!(Number.isInteger(maxConnections) && maxConnections > 0))
     return yield* invalid("maxConnections", "a positive integer")
+  const maxHeldBytes = yield* toBytes("maxHeldBytes", options.maxHeldBytes, 256 * 1024 * 1024)
   const progressMillis = yield* toMillis("progressInterval", options.progressInterval ?? "5 seconds")
-  return { listen, maxConnections, progressMillis }
+  return { listen, maxConnections, maxHeldBytes, progressMillis }
 })

@@ -3,9 +3,11 @@ import { Kv } from "@effect-raft/kv/Kv"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
+import * as LockService from "../src/internal/services/LockService.ts"
 import * as Nodes from "./support/Nodes.ts"
 import { bytes, text } from "./support/Nodes.ts"
 
@@ -55,6 +57,35 @@ it.live("a waiter leaves the queue when it gives up, and fails when its lease en
     yield* untilKeys(2)
     yield* kv.leases.revoke(second)
     assert.strictEqual((yield* Fiber.join(waiter)).message, "mutex: session is expired")
+  })
+)
+
+it.live("a caller that gives up while its key is being written leaves no key", () =>
+  Effect.gen(function* () {
+    const { first, kv } = yield* setUp
+    const proposed = yield* Latch.make(false)
+    const slow: typeof kv = {
+      ...kv,
+      txn: (txn, options) =>
+        Effect.tap(kv.txn(txn, options), () => Effect.andThen(proposed.open, Effect.sleep("20 millis")))
+    }
+    yield* Effect.raceFirst(LockService.acquire(slow, "job", first, undefined), proposed.await)
+    assert.strictEqual((yield* kv.range({ prefix: "job/" })).count, 0)
+  })
+)
+
+it.live("a retry that gets the lock keeps it when the first call gives up late", () =>
+  Effect.gen(function* () {
+    const { etcd, first, kv, second, untilKeys } = yield* setUp
+    const held = yield* etcd.call("Lock", { name, lease: first })
+    // The node of the first call hears of no changes.
+    const cutOff: typeof kv = { ...kv, watch: () => Stream.never }
+    const firstCall = yield* Effect.forkChild(LockService.acquire(cutOff, "job", second, undefined))
+    yield* untilKeys(2)
+    yield* etcd.call("Unlock", { key: held.key })
+    yield* etcd.call("Lock", { name, lease: second })
+    yield* Fiber.interrupt(firstCall)
+    assert.strictEqual((yield* kv.range({ prefix: "job/" })).count, 1)
   })
 )
 

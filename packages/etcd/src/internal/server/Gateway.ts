@@ -11,10 +11,12 @@ import * as Stream from "effect/Stream"
 import * as Http from "node:http"
 import type { Socket } from "node:net"
 import * as EtcdError from "../protocol/EtcdError.ts"
+import { isExcessiveJson } from "../protocol/FieldCount.ts"
 import * as Json from "../protocol/Json.ts"
 import * as Methods from "../protocol/Methods.ts"
 import type { Codec } from "../protocol/Table.ts"
 import { type Call, maxRequestBytes, type Peer, type Routes } from "./Handlers.ts"
+import type { Account } from "./Memory.ts"
 
 export interface Options {
   readonly routes: Routes
@@ -27,7 +29,7 @@ export interface Options {
 }
 
 /** Base64 takes a third more. */
-const maxBody = ByteSize.bytes(Math.ceil((maxRequestBytes * 4) / 3))
+const maxBodyBytes = Math.ceil((maxRequestBytes * 4) / 3)
 
 const httpStatusOf: Record<number, number> = {
   1: 408,
@@ -65,17 +67,28 @@ const parse = (codec: Codec<object>, text: string) =>
       EtcdError.make("InvalidArgument", error instanceof Error ? error.message : String(error))
   })
 
-/** The requests of a stream are one JSON document, or one in each line. */
+/** The requests of a stream are one JSON document, or several objects. */
 const parseAll = (codec: Codec<object>, text: string) =>
   parse(codec, text).pipe(
     Effect.map((only) => [only]),
-    Effect.catch(() =>
-      Effect.forEach(text.trim().split(/(?<=\})\s*\n\s*(?=\{)/), (line) => parse(codec, line))
-    )
+    Effect.catch(() => Effect.forEach(text.split(/(?<=\})\s*(?=\{)/), (line) => parse(codec, line)))
   )
 
 const encoder = new TextEncoder()
 const lineOf = (json: object) => encoder.encode(`${JSON.stringify(json)}\n`)
+
+/** Lines are in memory until the next ones are taken: by then they are sent. */
+const counted = (lines: Stream.Stream<Uint8Array>, account: Account) =>
+  Stream.transformPull(lines, (pull) => {
+    let held = 0
+    const hold = (bytes: number) =>
+      Effect.sync(() => {
+        account.add(bytes - held)
+        held = bytes
+      })
+    const take = Effect.tap(pull, (taken) => hold(taken.reduce((bytes, line) => bytes + line.byteLength, 0)))
+    return Effect.succeed(Effect.andThen(hold(0), take))
+  })
 
 /** The server does not listen: the listener passes it connections. */
 export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, version }: Options) {
@@ -117,14 +130,25 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
     ]
   ])
 
-  const serve = Effect.fnUntraced(function* (request: HttpServerRequest, name: Methods.Name, peer: Peer) {
+  const serve = Effect.fnUntraced(function* (
+    request: HttpServerRequest,
+    name: Methods.Name,
+    peer: Peer,
+    account: Account
+  ) {
     const { headers } = request
     if (peer.refusal !== undefined) return yield* peer.refusal
     if (headers["origin"] !== undefined) return yield* fromBrowser
+    account.add(
+      headers["transfer-encoding"] === undefined
+        ? Math.min(Number(headers["content-length"] ?? 0), maxBodyBytes)
+        : maxBodyBytes
+    )
     const body = yield* request.text.pipe(
-      Effect.provideService(HttpIncomingMessage.MaxBodySize, maxBody),
+      Effect.provideService(HttpIncomingMessage.MaxBodySize, ByteSize.bytes(maxBodyBytes)),
       Effect.mapError(() => EtcdError.requestTooLarge)
     )
+    if (isExcessiveJson(body)) return yield* EtcdError.tooManyOperations
     const call: Call = {
       ...peer,
       token: headers["authorization"],
@@ -147,19 +171,27 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
         Stream.succeed(lineOf({ error: { grpc_code: code, http_code: httpStatusOf[code] ?? 500, message } }))
       )
     )
-    return HttpServerResponse.stream(lines, { contentType: "application/json" })
+    return HttpServerResponse.stream(counted(lines, account), { contentType: "application/json" })
   })
 
-  const app = Effect.flatMap(HttpServerRequest, (request) => {
+  const respond = (request: HttpServerRequest, peer: Peer, account: Account) => {
     const path = request.url.split("?")[0]!
-    const peer = peerOf(NodeHttpServerRequest.toIncomingMessage(request).socket)
     const page = pages.get(path)
     if (page !== undefined) return page(peer)
     const name = byPath.get(path.replace(/^\/v3(alpha|beta)?\//, ""))
     if (name === undefined) return Effect.succeed(failure(EtcdError.make("NotFound", "Not Found")))
     if (request.method !== "POST")
       return Effect.succeed(failure(EtcdError.make("Unimplemented", "Method Not Allowed"), 405))
-    return Effect.catch(serve(request, name, peer), (error) => Effect.succeed(failure(error)))
+    return Effect.catch(serve(request, name, peer, account), (error) => Effect.succeed(failure(error)))
+  }
+
+  const app = Effect.flatMap(HttpServerRequest, (request) => {
+    const peer = peerOf(NodeHttpServerRequest.toIncomingMessage(request).socket)
+    const account = peer.openAccount()
+    NodeHttpServerRequest.toServerResponse(request).once("close", account.close)
+    return Effect.tap(respond(request, peer, account), ({ body }) =>
+      Effect.sync(() => account.add(body._tag === "Uint8Array" ? body.contentLength : 0))
+    )
   })
 
   const handler = yield* NodeHttpServer.makeHandler(app, { scope: yield* Effect.scope })

@@ -1,14 +1,20 @@
 /** Serves the routes by gRPC, on connections that the listener has accepted. Each call is a fiber. */
 import * as NodeStream from "@effect/platform-node/NodeStream"
 import * as Grpc from "@grpc/grpc-js"
+import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
+import { identity } from "effect/Function"
 import * as Stream from "effect/Stream"
+import type { ServerHttp2Stream } from "node:http2"
 import * as EtcdError from "../protocol/EtcdError.ts"
+import { isExcessiveProtobuf } from "../protocol/FieldCount.ts"
 import * as Methods from "../protocol/Methods.ts"
+import type { Codec } from "../protocol/Table.ts"
 import { toBuffer, write } from "../protocol/Wire.ts"
 import { type Call, forwardedHeader, maxRequestBytes, type Peer, type Routes } from "./Handlers.ts"
+import type { Account } from "./Memory.ts"
 import { statusOf } from "./Routes.ts"
 
 const settings: Grpc.ServerOptions = {
@@ -22,11 +28,34 @@ const settings: Grpc.ServerOptions = {
   "grpc.keepalive_permit_without_calls": 1
 }
 
+/** What precedes each message. */
+const prefixBytes = 5
+/** The requests of streams wait in queues, and have at most two keys. */
+const maxStreamedBytes = 16 * 1024
+
+/** Private fields of grpc-js, which has no other way to see a message that is incomplete. bounds.test.ts depends on each. */
+interface RawCall {
+  readonly stream: ServerHttp2Stream
+  readonly metadata: Grpc.Metadata
+  incomingEncoding: string
+}
+
 /** `peerAt` gets the client's `host:port`. */
 export const make = Effect.fnUntraced(function* (routes: Routes, peerAt: (address: string) => Peer) {
   const run = yield* FiberSet.makeRuntime()
+  const accounts = new WeakMap<Grpc.Metadata, Account>()
+  const meter: Grpc.ServerInterceptor = (_, call) => {
+    const raw = call as unknown as RawCall
+    const account = peerAt(call.getPeer()).openAccount()
+    accounts.set(raw.metadata, account)
+    raw.stream.on("data", (chunk) => account.add(chunk.length)).once("close", account.close)
+    // A compressed message would grow a thousandfold before it is counted. With an unknown encoding, it gets Unimplemented.
+    if (raw.incomingEncoding !== "identity") raw.incomingEncoding += " (turn compression off)"
+    // oxlint-disable-next-line typescript/no-unsafe-class-instance-assignment -- grpc-js needs only the interface, and a wrapper costs CPU time
+    return call as Grpc.ServerInterceptingCall
+  }
   const server = yield* Effect.acquireRelease(
-    Effect.sync(() => new Grpc.Server(settings)),
+    Effect.sync(() => new Grpc.Server({ ...settings, interceptors: [meter] })),
     (opened) => Effect.sync(() => opened.forceShutdown())
   )
 
@@ -44,17 +73,21 @@ export const make = Effect.fnUntraced(function* (routes: Routes, peerAt: (addres
     const route = routes[name]
     const { request, response } = Methods.any(name)
     const register = (type: "unary" | "bidi", handle: Grpc.UntypedHandleCall) =>
-      server.register(
-        Methods.pathOf(name),
-        handle,
-        (message: object) => toBuffer(response().encode(message)),
-        (bytes) => request().decode(bytes),
-        type
-      )
+      server.register<Buffer, Buffer>(Methods.pathOf(name), handle, identity, identity, type)
+    const encode = (message: object, account: Account) => {
+      const bytes = toBuffer(response().encode(message))
+      account.add(bytes.byteLength)
+      return bytes
+    }
 
     if ("unary" in route) {
-      register("unary", (call: Grpc.ServerUnaryCall<object, object>, answer: Grpc.sendUnaryData<object>) => {
-        const fiber = run(route.unary(call.request, callOf(call)))
+      register("unary", (call: Grpc.ServerUnaryCall<Buffer, Buffer>, answer: Grpc.sendUnaryData<Buffer>) => {
+        const fiber = run(
+          decode(request(), call.request).pipe(
+            Effect.flatMap((message) => route.unary(message, callOf(call))),
+            Effect.map((message) => encode(message, accounts.get(call.metadata)!))
+          )
+        )
         call.once("cancelled", () => fiber.interruptUnsafe())
         fiber.addObserver((exit) =>
           Exit.isSuccess(exit) ? answer(null, exit.value) : answer(toStatus(statusOf(exit.cause)))
@@ -62,14 +95,27 @@ export const make = Effect.fnUntraced(function* (routes: Routes, peerAt: (addres
       })
       continue
     }
-    register("bidi", (call: Grpc.ServerDuplexStream<object, object>) => {
-      const requests = NodeStream.fromReadable<object, EtcdError.EtcdError>({
+    register("bidi", (call: Grpc.ServerDuplexStream<Buffer, Buffer>) => {
+      const account = accounts.get(call.metadata)!
+      const requests = NodeStream.fromReadable<Buffer, EtcdError.EtcdError>({
         evaluate: () => call,
         onError: (error) => EtcdError.make("Canceled", String(error)),
         closeOnDone: false
-      })
+      }).pipe(
+        Stream.mapEffect((bytes) => {
+          account.add(-prefixBytes - bytes.byteLength)
+          return bytes.byteLength > maxStreamedBytes
+            ? Effect.fail(EtcdError.requestTooLarge)
+            : decode(request(), bytes)
+        })
+      )
       const fiber = run(
-        Stream.runForEachArray(route.stream(requests, callOf(call)), (messages) => write(call, messages))
+        Stream.runForEachArray(route.stream(requests, callOf(call)), (messages) => {
+          const chunks = Arr.map(messages, (message) => encode(message, account))
+          return Effect.map(write(call, chunks), () =>
+            chunks.forEach(({ byteLength }) => account.add(-byteLength))
+          )
+        })
       )
       call.once("cancelled", () => fiber.interruptUnsafe())
       fiber.addObserver((exit) =>
@@ -81,4 +127,13 @@ export const make = Effect.fnUntraced(function* (routes: Routes, peerAt: (addres
   return server.createConnectionInjector(Grpc.ServerCredentials.createInsecure())
 })
 
-const toStatus = ({ code, message }: EtcdError.EtcdError) => ({ code, details: message })
+const decode = (codec: Codec<object>, bytes: Buffer): Effect.Effect<object, EtcdError.EtcdError> =>
+  isExcessiveProtobuf(codec.descriptor, bytes)
+    ? Effect.fail(EtcdError.tooManyOperations)
+    : Effect.try({
+        try: () => codec.decode(bytes),
+        catch: (error) => EtcdError.own("InvalidArgument", `invalid request: ${String(error)}`)
+      })
+
+/** grpc-js would throw at a lone surrogate, which a key can have. */
+const toStatus = ({ code, message }: EtcdError.EtcdError) => ({ code, details: message.toWellFormed() })

@@ -5,9 +5,12 @@ import type * as Effect from "effect/Effect"
 import type * as Stream from "effect/Stream"
 import type { EtcdError } from "../protocol/EtcdError.ts"
 import type { Methods, Name, Request, ResponseInit } from "../protocol/Methods.ts"
+import type { Account } from "./Memory.ts"
 
 /** What is known about the client of a connection. */
 export interface Peer {
+  /** Counts memory that a call keeps for this client, until the account is closed. */
+  readonly openAccount: () => Account
   /** The role of its certificate; `undefined` without TLS. */
   readonly role?: CertificateRole | undefined
   /** The owner of its certificate. */

@@ -12,12 +12,14 @@ import * as Net from "node:net"
 import * as NodeTls from "node:tls"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type { Peer } from "./Handlers.ts"
+import * as Memory from "./Memory.ts"
 
 export interface Options {
   readonly listen: Host.HostPort
   readonly tls: Tls.TlsFiles | undefined
   readonly nodeId: string
   readonly maxConnections: number
+  readonly maxHeldBytes: number
 }
 
 /** The time for the TLS handshake, and for the first bytes. Some clients open connections before they need them. */
@@ -30,7 +32,10 @@ const http2Preface = Buffer.from("PRI")
 export const addressOf = ({ remoteAddress, remotePort }: Net.Socket): string =>
   `${remoteAddress}:${remotePort}`
 
-const unknownPeer: Peer = { refusal: EtcdError.own("Unavailable", "the connection has ended") }
+const unknownPeer: Peer = {
+  openAccount: () => Memory.noAccount,
+  refusal: EtcdError.own("Unavailable", "the connection has ended")
+}
 
 /** Connections are accepted from `listen` on, and closed with the scope. */
 export const make = Effect.fnUntraced(function* (options: Options) {
@@ -48,6 +53,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   const sockets = new Set<Net.Socket>()
   const drained = yield* Latch.make(false)
   const peers = new Map<string, Peer>()
+  const accountsOf = Memory.make(options.maxHeldBytes, say)
 
   const credentials =
     options.tls && (yield* Effect.mapError(Tls.make(options.tls), ({ message }) => cannotListen(message)))
@@ -72,13 +78,19 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   )
 
   const identify = (socket: NodeTls.TLSSocket, { roleOf }: Tls.Credentials) => {
-    const address = addressOf(socket)
     const { caller, distrust, role } = Tls.proofOf(socket, roleOf)
     if (distrust !== undefined) say(`Refused an etcd client at ${socket.remoteAddress}: ${distrust}`)
-    const peer: Peer =
-      distrust === undefined
-        ? { role, owner: caller }
-        : { refusal: EtcdError.own("Unauthenticated", `this client is refused: ${distrust}`) }
+    return distrust === undefined
+      ? { role, owner: caller }
+      : { refusal: EtcdError.own("Unauthenticated", `this client is refused: ${distrust}`) }
+  }
+
+  const register = (socket: Net.Socket) => {
+    const address = addressOf(socket)
+    const peer: Peer = {
+      ...(credentials && socket instanceof NodeTls.TLSSocket && identify(socket, credentials)),
+      openAccount: accountsOf(socket)
+    }
     peers.set(address, peer)
     socket.once("close", () => peers.get(address) === peer && peers.delete(address))
   }
@@ -86,7 +98,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   const listen = (serve: Record<"grpc" | "json", (socket: Net.Socket) => void>) =>
     Effect.callback<number, TransportError>((resume) => {
       server.on(credentials === undefined ? "connection" : "secureConnection", (socket: Net.Socket) => {
-        if (credentials !== undefined && socket instanceof NodeTls.TLSSocket) identify(socket, credentials)
+        register(socket)
         run(
           Effect.map(protocolOf(socket), (protocol) =>
             protocol === undefined ? socket.destroy() : serve[protocol](socket)
@@ -112,7 +124,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     close: Effect.sync(() => void server.close(() => drained.openUnsafe())),
     /** Waits until they have ended. */
     drained: drained.await,
-    peerAt: (address: string): Peer => (credentials === undefined ? {} : (peers.get(address) ?? unknownPeer))
+    peerAt: (address: string): Peer => peers.get(address) ?? unknownPeer
   }
 })
 
@@ -123,14 +135,13 @@ const protocolOf = (socket: Net.Socket) =>
   Effect.callback<"grpc" | "json" | undefined>((resume) => {
     const end = () => resume(Effect.undefined)
     const look = () => {
-      const first = socket.read() as Buffer | null
+      // Fewer bytes must stay unread: putting them back would emit "readable" again, for ever.
+      const first = socket.read(http2Preface.byteLength) as Buffer | null
       if (first === null) return
+      if (first.byteLength < http2Preface.byteLength) return end()
       socket.unshift(first)
-      if (first.byteLength < http2Preface.byteLength) return
       socket.off("readable", look).off("close", end)
-      resume(
-        Effect.succeed(first.subarray(0, http2Preface.byteLength).equals(http2Preface) ? "grpc" : "json")
-      )
+      resume(Effect.succeed(first.equals(http2Preface) ? "grpc" : "json"))
     }
     socket.on("readable", look).on("close", end).on("error", end)
   }).pipe(Effect.timeoutOrElse({ duration: handshakeMillis, orElse: () => Effect.undefined }))

@@ -72,6 +72,8 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
       bytes += sizeOf(result.entries)
       if (bytes > maxResponseBytes) return yield* tooLarge
       past.set(range, result)
+      // Each read searches the history.
+      yield* Effect.yieldNow
     }
     return past
   })

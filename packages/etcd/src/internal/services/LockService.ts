@@ -7,6 +7,7 @@ import type { Entry, Kv } from "@effect-raft/kv/Kv"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type { LeaderKey } from "../protocol/ClusterMessages.ts"
@@ -55,7 +56,7 @@ const awaitChange = (kv: Store, range: Parameters<Store["watch"]>[0], after: num
   )
 
 /** A second call with the same lease keeps the place of the first. */
-const acquire = Effect.fnUntraced(function* (
+export const acquire = Effect.fnUntraced(function* (
   kv: Store,
   name: string,
   given: bigint,
@@ -67,21 +68,46 @@ const acquire = Effect.fnUntraced(function* (
   const put = Txn.put(key, value ?? new Uint8Array(), { lease })
   const changesValue =
     value === undefined ? [] : [Txn.txn({ if: [Txn.compareValue(key, "!=", value)], then: [put] })]
-  const entered = yield* kv.txn({
-    if: [Txn.isMissing(key)],
-    then: [put, Txn.get(key)],
-    else: [...changesValue, Txn.get(key)]
-  })
-  const own = (entered.results.at(-1) as Txn.RangeResult).entries[0]!
+  // In a fiber of its own, because the key may be written although the caller has given up.
+  const entering = yield* kv
+    .txn({ if: [Txn.isMissing(key)], then: [put, Txn.get(key)], else: [...changesValue, Txn.get(key)] })
+    .pipe(
+      Effect.map(({ results, succeeded }) => ({
+        isFirst: succeeded,
+        own: (results.at(-1) as Txn.RangeResult).entries[0]!
+      })),
+      Effect.forkChild
+    )
   // A caller that gives up must not block those after it. If this fails, its lease ends.
-  const leave = Effect.ignore(
-    Effect.timeout(Effect.interruptible(kv.delete(key, { ifMatch: own.revision })), "2 seconds")
+  const leave = Fiber.join(entering).pipe(
+    Effect.flatMap(({ isFirst, own }) => (isFirst ? kv.delete(key, { ifMatch: own.revision }) : Effect.void)),
+    Effect.interruptible,
+    Effect.timeout("2 seconds"),
+    Effect.ignore
   )
-  const revision = yield* Effect.onError(awaitTurn(kv, name, own), () =>
-    entered.succeeded ? leave : Effect.void
-  )
-  return { own, lease, revision }
+  return yield* Effect.gen(function* () {
+    const { isFirst, own } = yield* Fiber.join(entering)
+    const revision = yield* awaitTurn(kv, name, own).pipe(
+      Effect.flatMap((turn) => (isFirst ? Effect.succeed(turn) : takeOver(kv, own))),
+      // The key may remain, so the error must not say that the call had no effect.
+      Effect.catchReason("KvError", "Unavailable", () => Effect.fail(EtcdError.timedOut))
+    )
+    return { own, lease, revision }
+  }).pipe(Effect.onError(() => leave))
 })
+
+/** After a retry, the first call may still be about to delete the key, at another node. With a new revision it cannot. */
+const takeOver = (kv: Store, { createRevision, key }: Entry) =>
+  kv
+    .txn({
+      if: [Txn.compare(key, "createRevision", "=", createRevision)],
+      then: [Txn.put(key, "keep", { lease: "keep" })]
+    })
+    .pipe(
+      Effect.flatMap(({ revision, succeeded }) =>
+        succeeded ? Effect.succeed(revision) : Effect.fail(expired)
+      )
+    )
 
 const leaderOf = (kv: Store, name: string) => kv.range(below(name), { sortBy: "createRevision", limit: 1 })
 

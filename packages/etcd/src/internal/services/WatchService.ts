@@ -10,7 +10,7 @@ import type { WatchRequest } from "../protocol/KvMessages.ts"
 import type { Handlers } from "../server/Handlers.ts"
 import type { Access } from "./Access.ts"
 import type { Backend } from "./Backend.ts"
-import { Watchers } from "./Watchers.ts"
+import { bytesOf, Watchers } from "./Watchers.ts"
 
 export const make = (
   { header, read }: Backend,
@@ -21,6 +21,10 @@ export const make = (
     Stream.fromPull(
       Effect.gen(function* () {
         const refusalOf = yield* access.readCheck(call)
+        const account = yield* Effect.acquireRelease(Effect.sync(call.openAccount), ({ close }) =>
+          Effect.sync(close)
+        )
+        let held = 0
         const awake = yield* Latch.make(false)
         const inbox = yield* Queue.bounded<WatchRequest, EtcdError>(64)
         const watchers = yield* Effect.acquireRelease(
@@ -40,19 +44,25 @@ export const make = (
         )
 
         return Effect.gen(function* () {
+          // The previous responses were passed on.
+          account.add(-held)
           while (true) {
             yield* awake.await
+            yield* account.awaitRoom
             // The latch opens in the middle of a command. After this turn, the changes of a whole batch go into one response.
             yield* Effect.yieldNow
             yield* awake.close
             const received = yield* Queue.clear(inbox)
-            const responses = yield* read(
-              (state) => [
-                ...received.flatMap((request) => watchers.handle(state, request)),
-                ...watchers.deliver(state)
-              ],
-              "stale"
-            )
+            const responses = yield* read((state) => {
+              const answers = received.flatMap((request) => watchers.handle(state, request))
+              // Reads wait for their turn, so only here is it known whether the events have room.
+              const hasRoom = account.hasRoom()
+              if (!hasRoom) awake.openUnsafe()
+              const delivered = hasRoom ? watchers.deliver(state) : []
+              held = bytesOf(delivered)
+              account.add(held)
+              return [...answers, ...delivered]
+            }, "stale")
             if (Arr.isArrayNonEmpty(responses)) return responses
           }
         })

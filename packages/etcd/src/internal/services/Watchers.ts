@@ -11,13 +11,13 @@ import * as Watch from "@effect-raft/kv/Watch"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type * as M from "../protocol/KvMessages.ts"
 import type { Init } from "../protocol/Table.ts"
-import { boundsOf, clamp, keyValueOf } from "./Requests.ts"
+import { boundsOf, clamp, keyValueOf, revisionOf } from "./Requests.ts"
 
 type Response = Init<M.WatchResponse>
 
 interface Watcher {
   readonly id: bigint
-  readonly request: M.WatchCreateRequest
+  readonly request: Pick<M.WatchCreateRequest, "filters" | "fragment" | "progress_notify">
   readonly range: Bounds
   readonly cursor: Cursor<Watch.Event>
   /** The revision after which the client would resume. */
@@ -102,13 +102,21 @@ export class Watchers {
       return { header, watch_id: noWatch, created: true, canceled: true, cancel_reason: refusal }
     while (request.watch_id === 0n && this.all.has(this.nextId)) this.nextId += 1n
     const id = request.watch_id === 0n ? this.nextId++ : request.watch_id
-    const after = request.start_revision === 0 ? state.revision : clamp(request.start_revision) - 1
+    const after =
+      request.start_revision === 0 ? state.revision : revisionOf(clamp(request.start_revision) - 1)
     const onReady = () => {
       this.ready.add(watcher)
       this.options.wake()
     }
     const cursor = Watch.open(state, { range, after, previous: request.prev_kv }, onReady)
-    const watcher: Watcher = { id, request, range, cursor, known: after, isNew: true, isQuiet: true }
+    // The whole request could be kilobytes.
+    const { fragment, progress_notify } = request
+    const kept = {
+      filters: [0, 1].filter((type) => request.filters.includes(type)),
+      fragment,
+      progress_notify
+    }
+    const watcher: Watcher = { id, request: kept, range, cursor, known: after, isNew: true, isQuiet: true }
     this.all.set(id, watcher)
     onReady()
     return { header, watch_id: id, created: true }
@@ -219,6 +227,13 @@ const sizeOf = ({ kv, prev_kv }: Init<M.Event>): number =>
   kv!.key!.byteLength +
   (kv!.value?.byteLength ?? 0) +
   (prev_kv === undefined ? 0 : sizeOf({ kv: prev_kv }))
+
+/** About the memory of their events. */
+export const bytesOf = (responses: ReadonlyArray<Response>): number => {
+  let bytes = 0
+  for (const { events = [] } of responses) for (const event of events) bytes += sizeOf(event)
+  return bytes
+}
 
 const fragmentsOf = (events: ReadonlyArray<Init<M.Event>>): ReadonlyArray<ReadonlyArray<Init<M.Event>>> => {
   const fragments: Array<Array<Init<M.Event>>> = [[]]

@@ -1,0 +1,136 @@
+/** Clients that send too little or too much, or do not read. */
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import { once } from "node:events"
+import * as Http2 from "node:http2"
+import * as Net from "node:net"
+import { gzipSync } from "node:zlib"
+import * as Methods from "../src/internal/protocol/Methods.ts"
+import * as Nodes from "./support/Nodes.ts"
+import { bytes } from "./support/Nodes.ts"
+
+const key = bytes("a")
+const server = { maxHeldBytes: "2 MiB" } as const
+const value = new Uint8Array(100_000)
+const ignore = () => undefined
+
+const connect = (url: string) =>
+  Effect.acquireRelease(
+    Effect.sync(() => Net.connect(Number(new URL(url).port), "127.0.0.1").on("error", ignore)),
+    (socket) => Effect.sync(() => socket.destroy())
+  )
+
+const frameOf = (message: Uint8Array, { isCompressed = false, length = message.byteLength } = {}) => {
+  const frame = Buffer.concat([Buffer.alloc(5, Number(isCompressed)), message])
+  frame.writeUInt32BE(length, 1)
+  return frame
+}
+
+/** A gRPC client that reads no messages. */
+const rawClient = Effect.fnUntraced(function* (url: string) {
+  const socket = yield* connect(url)
+  const session = Http2.connect(url, { createConnection: () => socket }).on("error", ignore)
+  const closed = new Promise((resolve) => socket.once("close", resolve))
+  const open = (name: Methods.Name, headers = {}) =>
+    session
+      .request({
+        ":method": "POST",
+        ":path": Methods.pathOf(name),
+        "content-type": "application/grpc",
+        ...headers
+      })
+      .on("error", ignore)
+  const refusalOf = (name: Methods.Name, frame: Buffer, headers = {}) =>
+    Effect.promise(async () => {
+      const [response]: ReadonlyArray<unknown> = await once(open(name, headers).end(frame), "response")
+      return decodeURI(String((response as Http2.IncomingHttpHeaders)["grpc-message"]))
+    })
+  return { open, refusalOf, closed: Effect.promise(() => closed) }
+})
+
+it.live("a connection may send its first bytes one by one, or end after one", () =>
+  Effect.gen(function* () {
+    const { url } = yield* Nodes.one()
+    const [slow, short] = yield* Effect.all([connect(url), connect(url)])
+    short.end("P")
+    slow.write("G")
+    yield* Effect.promise(() => once(short.resume(), "close"))
+    slow.write("ET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+    assert.include(String(yield* Effect.promise(() => once(slow, "data"))), "200 OK")
+  })
+)
+
+it.live("requests that would take long to decode are refused, and the largest transaction is not", () =>
+  Effect.gen(function* () {
+    const { etcd, url } = yield* Nodes.one()
+    const { refusalOf } = yield* rawClient(url)
+    // Unknown fields, which no later check would count.
+    const fields = frameOf(Buffer.alloc(100_000, Buffer.from([0x78, 0])))
+    assert.include(yield* refusalOf("Txn", fields), "too many operations")
+    assert.include(yield* refusalOf("Watch", fields), "request is too large")
+    assert.include(yield* refusalOf("Put", frameOf(Buffer.from([0x0a, 9]))), "invalid request")
+    const compressed = frameOf(gzipSync(new Uint8Array(1_000_000)), { isCompressed: true })
+    assert.include(yield* refusalOf("Put", compressed, { "grpc-encoding": "gzip" }), "turn compression off")
+
+    const post = (path: string, body: string) =>
+      Effect.promise(async () => (await fetch(`${url}/v3/${path}`, { method: "POST", body })).text())
+    assert.include(yield* post("kv/txn", `{"x":[${"{},".repeat(100_000)}0]}`), "too many operations")
+    assert.include(yield* post("kv/put", `{"lease":${"9".repeat(100_000)}}`), "an integer of 64 bits")
+    assert.include(yield* post("watch", `{}${"\n".repeat(500_000)}x`), '"code":3')
+
+    const range = {
+      key: bytes("a".repeat(100)),
+      range_end: bytes("b"),
+      limit: 1,
+      sort_order: 1,
+      keys_only: true
+    }
+    const ranges = Array.from(
+      { length: 63 },
+      () => ({ request: { _tag: "request_range", value: range } }) as const
+    )
+    const success = Array.from(
+      { length: 16 },
+      () => ({ request: { _tag: "request_txn", value: { success: ranges } } }) as const
+    )
+    assert.isTrue((yield* etcd.call("Txn", { success })).succeeded)
+  })
+)
+
+it.live("a client that does not finish its requests, or does not read, is closed; others are served", () =>
+  Effect.gen(function* () {
+    const { etcd, url } = yield* Nodes.one({ server })
+    yield* etcd.call("Put", { key, value })
+
+    const [writer, reader] = yield* Effect.all([rawClient(url), rawClient(url)])
+    for (let call = 0; call < 30; call++) writer.open("Put").write(frameOf(value, { length: 200_000 }))
+    yield* writer.closed
+    const range = frameOf(Methods.methods.Range.request().encode({ key }))
+    for (let call = 0; call < 60; call++) reader.open("Range").end(range)
+    yield* reader.closed
+
+    const json = yield* connect(url)
+    const post = (path: string, body: string) =>
+      `POST /v3/${path} HTTP/1.1\r\nHost: a\r\nContent-Length: ${body.length}\r\n\r\n${body}`
+    // The responses wait behind the first one, which never ends.
+    json.write(post("watch", "{}") + post("kv/range", '{"key":"YQ=="}').repeat(30))
+    yield* Effect.promise(() => new Promise((resolve) => json.resume().once("close", resolve)))
+
+    // More than the limit in all, so memory is given back.
+    for (let call = 0; call < 25; call++) yield* etcd.call("Range", { key })
+  })
+)
+
+it.live("watches wait for memory, so that an event for many streams closes no connection", () =>
+  Effect.gen(function* () {
+    const { etcd, kv } = yield* Nodes.one({ server })
+    const streams = yield* Effect.forEach(Array.from({ length: 50 }), () =>
+      Effect.tap(Nodes.watchStream(etcd), ({ create }) => create({ key }))
+    )
+    const received = yield* Effect.forkChild(Effect.forEach(streams, ({ next }) => next))
+    const revision = yield* kv.put("a", value)
+    for (const { events } of yield* Fiber.join(received))
+      assert.strictEqual(events[0]?.kv?.mod_revision, revision)
+  })
+)
