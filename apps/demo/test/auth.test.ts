@@ -282,7 +282,7 @@ scenario("passwords and tokens work on every node, and streams that are open end
     yield* etcd.call("Put", { key: bytes("public/late") }, asRoot)
     expect((yield* Queue.take(watch)).cancel_reason).toContain("permission denied")
     expect(yield* events).toMatch(/^(?!.*late).*Access denied/s)
-    expect(String(yield* Effect.flip(Queue.take(followed)))).toContain("may not read")
+    expect(yield* Effect.flip(Queue.take(followed))).toMatchObject({ reason: { kind: "PermissionDenied" } })
   })
 )
 

@@ -6,11 +6,15 @@ import {
 } from "@effect-raft/core/internal/ports/RaftClientTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
 import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
+import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import { scenario, temporaryDirectory, until } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
@@ -167,6 +171,21 @@ describe("a client", () => {
       expect(yield* at("reader", ["get", "k"], "raft")).toEqual([0, ""])
       expect(yield* at("reader", ["put", "k", "v"])).toEqual(refused("reader", "writer"))
       expect(yield* at("reader", ["put", "k", "v"], "raft")).toEqual(refused("reader", "writer"))
+      const tls = issue("writer", "writer")
+      const clients = [
+        ...[true, false].map((exactlyOnce) =>
+          NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], tls, exactlyOnce })
+        ),
+        Layer.provide(
+          KvHttp.layerClient({ endpoints: [`https://127.0.0.1:${httpPort}`] }),
+          NodeHttp.layerClient(tls)
+        )
+      ]
+      for (const client of clients) {
+        const setQuota = KvMachine.use(({ SetQuota }) => Effect.flip(SetQuota({ bytes: 1 })))
+        const { reason } = yield* Effect.provide(setQuota, client)
+        expect(reason).toMatchObject({ _tag: "Forbidden", needed: "operator" })
+      }
       expect(yield* at("writer", transfer)).toEqual(refused("writer", "operator"))
       expect((yield* at("operator", transfer))[0]).toBe(0)
       expect(yield* at(undefined, ["get", "k"])).toEqual([2, expect.stringContaining("has no role")])

@@ -37,6 +37,14 @@ export interface Caller {
 export const maxNameBytes = 255
 
 /**
+ * The most that a caller adds to a command, in bytes. It counts for `maxCommandBytes`.
+ *
+ * @category constants
+ * @since 0.1.0
+ */
+export const maxHeaderBytes = 13 + maxNameBytes
+
+/**
  * A client without credentials.
  *
  * @category constants

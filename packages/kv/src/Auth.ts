@@ -26,7 +26,7 @@ export { AuthError } from "./internal/auth/AuthError.ts"
  * @category models
  * @since 0.1.0
  */
-export type Password = string | Redacted.Redacted<string>
+export type Password = string | Redacted.Redacted
 
 /**
  * What a role allows for the keys of a range.

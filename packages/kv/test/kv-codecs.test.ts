@@ -57,12 +57,14 @@ describe("the codecs", () => {
 
   it("a command takes no more than the stated overhead beyond its value", () => {
     const key = "k".repeat(KvKey.maxKeyBytes)
+    const longestCaller = { "~caller": { name: "n".repeat(255), epoch: 1 } }
     const encoded = encode({
       _tag: "Put",
       key,
       value: new Uint8Array(100),
       condition: { _tag: "IfMatch", revision: Number.MAX_SAFE_INTEGER },
-      lease: 2n ** 63n - 1n
+      lease: 2n ** 63n - 1n,
+      ...longestCaller
     })
     assert.strictEqual(encoded.byteLength, 100 + KeyCodecs.maxOverheadBytes)
   })

@@ -12,7 +12,7 @@ import { type CommandFailed, misuse } from "./ExitCode.ts"
 export interface User {
   readonly name: string
   /** `undefined`: it is in the environment. */
-  readonly password: Redacted.Redacted<string> | undefined
+  readonly password: Redacted.Redacted | undefined
 }
 
 const parse = (text: string): User => {

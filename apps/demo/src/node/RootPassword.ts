@@ -7,7 +7,7 @@ import type * as Redacted from "effect/Redacted"
 import * as Schedule from "effect/Schedule"
 
 /** Sets the password as soon as the cluster has a leader. The node serves meanwhile, because it may be needed for that. */
-export const layer = (password: Redacted.Redacted<string>) =>
+export const layer = (password: Redacted.Redacted) =>
   Auth.use(({ users }) => users.changePassword("root", password)).pipe(
     Effect.retry({
       while: (error) => error._tag === "KvError" && KvError.isTransient(error),

@@ -34,7 +34,7 @@ export const make = (
     )
 
   const byPassword =
-    (name: string, password: string | Redacted.Redacted<string>): Check =>
+    (name: string, password: string | Redacted.Redacted): Check =>
     ({ users }) => {
       const user = users.get(name)
       return Effect.map(Secrets.verify(textOf(password), user?.password ?? null), (isRight) =>
@@ -95,5 +95,5 @@ export const make = (
   return { authenticate, identify }
 }
 
-export const textOf = (password: string | Redacted.Redacted<string>): string =>
+export const textOf = (password: string | Redacted.Redacted): string =>
   typeof password === "string" ? password : Redacted.value(password)

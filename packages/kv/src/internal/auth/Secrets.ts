@@ -31,7 +31,7 @@ const derive = (password: string, salt: Uint8Array): Effect.Effect<Uint8Array, K
             Effect.uninterruptible,
             thread.withPermits(1)
           ),
-    () => Effect.sync(() => void waiting--)
+    () => Effect.sync(() => (waiting -= 1))
   )
 
 export const hash = (password: string): Effect.Effect<Uint8Array, KvError.KvError> =>

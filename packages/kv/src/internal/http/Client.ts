@@ -40,7 +40,7 @@ export interface ClientOptions {
    */
   readonly clusterId?: string | undefined
   /** Who the client is, for a store with authentication. Without TLS, the password is sent in plain text. */
-  readonly user?: { readonly name: string; readonly password: string | Redacted.Redacted<string> } | undefined
+  readonly user?: { readonly name: string; readonly password: string | Redacted.Redacted } | undefined
   /** The timeout of a call, including all attempts. Default: 10 seconds. */
   readonly timeout?: Duration.Input | undefined
   /** The timeout for one node. It must be longer than the node's `requestTimeout`. Default: 5 seconds. */

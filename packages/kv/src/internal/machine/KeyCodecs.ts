@@ -14,6 +14,7 @@
  * Its reply is a float64. A get is the key, and its answer a record (`RecordFormat`), or empty.
  */
 import { type BinaryCodec, ByteSlab } from "@effect-raft/core/BinaryCodec"
+import * as Caller from "@effect-raft/core/Caller"
 import { type Entry, isRevision } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"
 import * as KvKey from "../store/KvKey.ts"
@@ -24,8 +25,8 @@ import * as LeaseId from "../store/LeaseId.ts"
 const headerBytes = 11
 const numberBytes = 8
 
-/** The most that a put takes beyond its value, with the four bytes that name the command. */
-export const maxOverheadBytes = 4 + headerBytes + numberBytes + KvKey.maxKeyBytes
+/** The most that a put takes beyond its value, with its caller and the four bytes that name the command. */
+export const maxOverheadBytes = Caller.maxHeaderBytes + 4 + headerBytes + numberBytes + KvKey.maxKeyBytes
 
 const conditionCodes = { IfAbsent: 1, IfMatch: 2 } as const
 const withLease = 4
