@@ -164,12 +164,9 @@ const authorized = (
       if (caller === undefined) return propose(command, options)
       const check = (history: History<unknown>) => guard(history, caller, () => command)
       const send = () => propose({ ...command, "~caller": caller }, options)
-      return Effect.flatMap(raft().readStale(check), ({ value }) =>
-        value === undefined
-          ? send()
-          : Effect.flatMap(raft().read(check), (refusal) =>
-              refusal === undefined ? send() : Effect.fail(fromReason(refusal))
-            )
+      if (check(raft().view()) === undefined) return send()
+      return Effect.flatMap(raft().read(check), (refusal) =>
+        refusal === undefined ? send() : Effect.fail(fromReason(refusal))
       )
     })
 }

@@ -147,6 +147,9 @@ export interface Raft<Command, Reply, View> {
   /** The number of calls that wait, for metrics and tests. */
   readonly waiting: Effect.Effect<Waiting>
 
+  /** The applied state, at once. Only for a short check that must not wait behind reads. */
+  readonly view: () => View
+
   /** The service that listeners use to serve remote clients. */
   readonly clientService: RaftClientService["Service"]
 
@@ -298,6 +301,7 @@ const serviceOf = <Command, Reply, View>(
     attributesOf: (id) => (id === nodeId ? attributes : node.attributesOf(id)),
     waiting: Effect.sync(node.waiting),
     clientService: ClientService.make({ machine, node, clusterName, groupId, nodeId, config, streams }),
+    view: node.view,
     outdated: node.untilOutdated,
     failure: node.failure
   }

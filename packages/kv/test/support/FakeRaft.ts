@@ -137,6 +137,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
         if (fiber !== "quota") fake.reads.push(options?.consistency ?? "linearizable")
         return fake.failWith === undefined ? Effect.succeed(f(instance.view())) : Effect.fail(fake.failWith)
       }),
+    view: instance.view,
     readStale: (f) =>
       Effect.succeed({ value: f(instance.view()), index: status().appliedIndex, ageMillis: 0 }),
     transferLeadership: (options) =>

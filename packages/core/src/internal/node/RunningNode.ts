@@ -31,7 +31,7 @@ export interface RunningNode<View>
     ForwardingNode,
     ReadingNode<View>,
     Pick<AdminCalls, "changeMembership" | "transferLeadership">,
-    Pick<Applier<View>, "appliedIndex" | "restoredIndex" | "subscribe" | "tookEffect">,
+    Pick<Applier<View>, "appliedIndex" | "restoredIndex" | "subscribe" | "tookEffect" | "view">,
     Pick<Handshakes, "clusterId" | "missingFounders" | "refusals">,
     Pick<Endpoint, "attributesOf">,
     Pick<Supervisor, "failure" | "fork" | "runFork"> {

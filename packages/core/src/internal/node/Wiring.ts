@@ -133,6 +133,7 @@ const start = Effect.fnUntraced(function* <Command, Reply, View>(
         })
       ),
     subscribe: applier.subscribe,
+    view: () => applier.view(),
     machineVersion: applier.version,
     snapshot: snapshots.capture,
     appliedIndex: applier.appliedIndex,

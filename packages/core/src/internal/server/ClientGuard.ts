@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import type { Caller } from "../../Caller.ts"
 import { AccessDenied, type RaftErrorReason } from "../../RaftError.ts"
+import * as Reads from "../calls/Reads.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
 import type { Machine } from "../model/Machine.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
@@ -29,18 +30,16 @@ export const admit = <Command, Reply, View, A>(
   request: ProposalRequest,
   proposed: Effect.Effect<A, RaftErrorReason>
 ): Effect.Effect<A, RaftErrorReason> => {
-  const check = node.look((view) => {
+  const check = (view: View) => {
     const refusal = request._tag === "Propose" ? undefined : machine.guard!(view, caller)
     if (refusal !== undefined) return ofSession(refusal)
     const bytes = commandIn(request)
     return bytes && machine.guard!(view, caller, () => machine.command.decode(bytes))
-  })
-  return Effect.flatMap(check, (first) =>
-    first === undefined
-      ? proposed
-      : Effect.flatMap(Effect.andThen(node.confirmRead({ mayUseLease: false }), check), (refusal) =>
-          refusal === undefined ? proposed : Effect.fail(refusal)
-        )
+  }
+  // At once, so that commands keep their order.
+  if (check(node.view()) === undefined) return proposed
+  return Effect.flatMap(Reads.read(node, check, { mayUseLease: false }), (refusal) =>
+    refusal === undefined ? proposed : Effect.fail(refusal)
   )
 }
 
