@@ -25,7 +25,8 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>) => 
       HttpClient.head(url, { headers }).pipe(
         Effect.map(({ status }) => status),
         Effect.filterOrFail((status) => status !== 503),
-        Effect.timeout("1 second")
+        // Checking a password can take long on a busy machine.
+        Effect.timeout(authorization === undefined ? "1 second" : "5 seconds")
       )
     )
     return atNodes.length === 0
@@ -39,7 +40,8 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>) => 
       Effect.suspend(() => ask(authorization)),
       (answer) => {
         const wasAdmitted = admitted !== undefined && admitted.authorization === authorization
-        const status = Option.getOrElse(answer, () => (wasAdmitted ? 200 : 401))
+        if (Option.isNone(answer)) return wasAdmitted ? undefined : unanswered
+        const status = answer.value
         const refusal = status === 401 ? unauthenticated : status === 403 ? denied : undefined
         if (refusal === undefined) admitted = { authorization }
         else if (wasAdmitted || admitted?.authorization === undefined) admitted = undefined
@@ -72,6 +74,15 @@ const message = "Authentication is enabled, and this page needs a user with the 
 const unauthenticated = HttpServerResponse.jsonUnsafe(
   { error: "Unauthenticated", message, outcome: "none" } satisfies Refusal,
   { status: 401, headers: { "www-authenticate": 'Basic realm="effect-raft", charset="UTF-8"' } }
+)
+
+const unanswered = HttpServerResponse.jsonUnsafe(
+  {
+    error: "Unavailable",
+    message: "No node answers, so the user cannot be checked",
+    outcome: "none"
+  } satisfies Refusal,
+  { status: 503, headers: { "retry-after": "1" } }
 )
 
 const denied = HttpServerResponse.jsonUnsafe(
