@@ -37,3 +37,17 @@ it("order and prefixes are those of the bytes", () => {
     assert.strictEqual(KeyRange.contains(KeyRange.from({ prefix }), key), hasPrefix)
   }
 })
+
+it("a string is a key only if its bytes return it", () => {
+  const units = ["a", "é", "\ud83d", "\ude00", "\udc7f", "\udc80", "\udca9", "\udcc3", "\udce0", "\udcf0"]
+  for (let round = 0; round < 10_000; round++) {
+    const text = Array.from({ length: 1 + dice(5) }, () => units[dice(units.length)]).join("")
+    const isKey = Key.fromBytes(Key.toBytes(text)) === text
+    assert.strictEqual(Key.problemWith(text) === undefined, isKey, JSON.stringify(text))
+  }
+})
+
+it("a bound of a million bytes is converted", () => {
+  const original = Buffer.alloc(1_000_000, 0xff)
+  assert.isTrue(original.equals(Key.toBytes(Key.fromBytes(original))))
+})

@@ -16,15 +16,30 @@ const isEscape = (code: number): boolean => code >= escapeOffset + 0x80 && code 
 export const fromBytes = (bytes: Uint8Array): string => {
   const decoded = decoder.decode(bytes)
   if (!decoded.includes("\ufffd")) return decoded
-  let text = ""
-  for (let at = 0; at < bytes.byteLength;) {
+  const units: Array<number> = []
+  for (let at = 0, size = bytes.length; at < size;) {
+    if (bytes[at]! <= lastAscii) {
+      units.push(bytes[at++]!)
+      continue
+    }
     const length = sequenceLength(bytes, at)
-    if (length > 1) text += decoder.decode(bytes.subarray(at, at + length))
-    else text += String.fromCharCode(bytes[at]! + (length === 0 ? escapeOffset : 0))
-    at += Math.max(1, length)
+    const end = at + Math.max(1, length)
+    let code = length === 0 ? escapeOffset + bytes[at]! : bytes[at]! & (0xff >> length)
+    while (++at < end) code = (code << 6) | (bytes[at]! & 0x3f)
+    if (code <= 0xffff) units.push(code)
+    else units.push(0xd800 + ((code - 0x10000) >> 10), 0xdc00 + (code & 0x3ff))
   }
-  return text
+  return stringOf(units)
 }
+
+/** A call takes a limited number of arguments. */
+const maxArguments = 8192
+
+/** Joining a string character by character takes ten times as long, which a deletion of many keys cannot afford. */
+const stringOf = (units: Array<number> | Uint8Array): string =>
+  units.length <= maxArguments
+    ? String.fromCharCode.apply(null, units as Array<number>)
+    : stringOf(units.slice(0, units.length >> 1)) + stringOf(units.slice(units.length >> 1))
 
 /** The length of the UTF-8 sequence at `at`; 0 if it is ill-formed (Unicode, table 3-7). */
 const sequenceLength = (bytes: Uint8Array, at: number): number => {
@@ -40,30 +55,47 @@ const sequenceLength = (bytes: Uint8Array, at: number): number => {
   return length
 }
 
+/** The last string with escapes that was converted. One write looks up its key several times. */
+let last = { text: "", bytes: new Uint8Array(0), isCanonical: true }
+
 /** The bytes of a string. */
-export const toBytes = (text: string): Uint8Array => {
-  if (text.isWellFormed()) return encoder.encode(text)
-  const bytes = new Uint8Array(3 * text.length + 4)
+export const toBytes = (text: string): Uint8Array =>
+  text.isWellFormed() ? encoder.encode(text) : unescaped(text).bytes.slice()
+
+const unescaped = (text: string): typeof last => {
+  if (text === last.text) return last
+  const bytes = new Uint8Array(3 * text.length)
+  const escapes: Array<number> = []
   let length = 0
-  for (const character of text) {
-    const code = character.codePointAt(0)!
-    if (code <= lastAscii || isEscape(code)) bytes[length++] = code & 0xff
-    else length += encoder.encodeInto(character, bytes.subarray(length)).written
+  let isCanonical = true
+  for (let at = 0; at < text.length; at++) {
+    let code = text.codePointAt(at)!
+    if (isEscape(code)) escapes.push(length)
+    if (code <= lastAscii || isEscape(code)) {
+      bytes[length++] = code & 0xff
+      continue
+    }
+    if (code > 0xffff) at += 1
+    else if (code >= 0xd800 && code <= 0xdfff) [code, isCanonical] = [0xfffd, false]
+    const following = code < 0x800 ? 1 : code <= 0xffff ? 2 : 3
+    bytes[length++] = ((0xff80 >> following) & 0xff) | (code >> (6 * following))
+    for (let i = following - 1; i >= 0; i--) bytes[length++] = 0x80 | ((code >> (6 * i)) & 0x3f)
   }
-  return bytes.slice(0, length)
+  // Escapes that form a valid sequence would be read as its character.
+  isCanonical &&= escapes.every((at) => sequenceLength(bytes, at) === 0)
+  return (last = { text, bytes: bytes.subarray(0, length), isCanonical })
 }
 
 /** Why `fromBytes` never returns this string; `undefined` if it does. Otherwise two strings could name one key. */
 export const problemWith = (text: string): string | undefined =>
-  text.isWellFormed() || fromBytes(toBytes(text)) === text
+  text.isWellFormed() || unescaped(text).isCanonical
     ? undefined
     : "it has half of a surrogate pair: expected well-formed Unicode, or the result of Key.fromBytes"
 
 const nonAscii = /[^\0-\x7f]/
 
 /** One character for each byte, so that `<` and `startsWith` compare bytes. ASCII stays as it is. */
-export const toLatin1 = (text: string): string =>
-  nonAscii.test(text) ? Array.from(toBytes(text), (byte) => String.fromCharCode(byte)).join("") : text
+export const toLatin1 = (text: string): string => (nonAscii.test(text) ? stringOf(toBytes(text)) : text)
 
 /** Compares the bytes of two strings: negative if `one` is first, 0 if they are equal. */
 export const compare = (one: string, other: string): number => {
