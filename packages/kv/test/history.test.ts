@@ -53,6 +53,17 @@ describe("a watch of a quiet range", () => {
     assert.isAbove(state.watches.journal.oldest, 15_000)
     assert.isBelow(revisions.length, 20)
   })
+
+  it("learns the revision of a snapshot, and so resumes after a restart", () => {
+    const state = new KvState(mebibyte)
+    const read = open(state, { prefix: "quiet/" }, 0)
+    read()
+    write(state, 3)
+    const restarted = restored(state)
+    assert.deepStrictEqual(read(), [progress(3)])
+    write(restarted, 1)
+    assert.deepStrictEqual(open(restarted, { prefix: "quiet/" }, 3)(), [progress(4)])
+  })
 })
 
 describe("a watch of one key, without history,", () => {

@@ -78,7 +78,8 @@ export class KvState {
 }
 
 export const structure: Structure<KvState> = {
-  snapshot: ({ store }) => {
+  snapshot: ({ store, watches }) => {
+    watches.snapshotTaken()
     const preamble = KvSnapshot.preambleOf(store)
     return KvSnapshot.encodeSmall(store.current, preamble) ?? piecesOf(store, preamble)
   },

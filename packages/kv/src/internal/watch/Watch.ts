@@ -147,7 +147,12 @@ export class Watch implements Cursor<Uint8Array> {
   /** Another quarter of the history was written, which began at the revision `recent`. A client that is behind that gets a progress notice. */
   onQuarter(recent: number): void {
     this.listing?.onQuarter()
-    if (this.reader.revision >= recent) return
+    this.notifyIfBefore(recent)
+  }
+
+  /** Sends a progress notice to a client that does not know this revision. */
+  notifyIfBefore(revision: number): void {
+    if (this.reader.revision >= revision) return
     this.reportsProgress = true
     this.onReady()
   }

@@ -18,6 +18,9 @@ import { WatchIndex } from "./WatchIndex.ts"
  */
 const maxLookups = 128
 
+/** A snapshot follows each 2 MiB of log, so notices for more watches than this would cost more than the writes. */
+const maxNotifiedOfSnapshot = 2048
+
 export class Watches implements WatchedNode {
   store: KvStore
   journal: Journal
@@ -69,6 +72,12 @@ export class Watches implements WatchedNode {
     this.watches.delete(watch)
     this.index.delete(watch)
     this.waiting.delete(watch)
+  }
+
+  /** After a restart, the history begins at the last snapshot. Only a client that knows its revision can resume then. */
+  snapshotTaken(): void {
+    if (this.watches.size > maxNotifiedOfSnapshot) return
+    for (const watch of this.watches) watch.notifyIfBefore(this.store.current.revision)
   }
 
   /** The state was restored from a snapshot at this index of the log. */
