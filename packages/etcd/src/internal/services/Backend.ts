@@ -2,6 +2,7 @@
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { KvError } from "@effect-raft/kv/KvError"
 import { KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Stream from "effect/Stream"
@@ -15,7 +16,7 @@ export type Backend = Effect.Success<typeof make>
 export const idOf = (name: string): bigint => createHash("sha256").update(name).digest().readBigUInt64BE()
 
 /** If watches were refused during each election, Kubernetes would list all objects again. etcd waits three election timeouts. */
-const cutOffMillis = 3000
+const minCutOffMillis = 3000
 const checkMillis = 500
 
 export const make = Effect.gen(function* () {
@@ -34,6 +35,7 @@ export const make = Effect.gen(function* () {
 
   // Health changes with time alone, so it is polled. A node that is stuck counts as cut off, too.
   const cutOff = yield* Latch.make(false)
+  const cutOffMillis = Math.max(minCutOffMillis, 3 * Duration.toMillis(node.config.electionTimeout))
   yield* Effect.gen(function* () {
     for (let badMillis = 0; ; yield* Effect.sleep(checkMillis)) {
       const status = yield* node.status
