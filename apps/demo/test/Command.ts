@@ -86,10 +86,11 @@ export const start = (
 export const startProgram = (
   path: string,
   args: ReadonlyArray<string>,
-  env: Readonly<Record<string, string>> = {}
+  env: Readonly<Record<string, string>> = {},
+  input = ""
 ) =>
   // The shell gets Node and the command's module first.
-  start(args, "", { shell: 'shift 2 && exec "$PROGRAM" "$@"', env: { ...env, PROGRAM: path } })
+  start(args, input, { shell: 'shift 2 && exec "$PROGRAM" "$@"', env: { ...env, PROGRAM: path } })
 
 /** Starts a program of the examples in this directory. */
 export const startExample = (directory: string, program: string, args: ReadonlyArray<string>) =>

@@ -3,23 +3,54 @@ import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import { existsSync } from "node:fs"
+import { homedir } from "node:os"
 import { delimiter, join } from "node:path"
+import { inspect } from "node:util"
 import * as Ports from "../../src/cluster/Ports.ts"
 import * as Command from "../Command.ts"
 import * as Serving from "../Serving.ts"
 
-/** Fails the test with what to install, if the program is not on the PATH. */
+export const isRoot = process.getuid?.() === 0
+
+/** `CLIENTS=short` asks for fewer kills and changes. */
+export const isShort = process.env["CLIENTS"] === "short"
+
+/** Where .ci/install-clients puts the programs. */
+const installed = join(isRoot ? "/var/cache" : join(homedir(), ".cache"), "effect-raft-clients", "bin")
+
+/** Fails the test with what to install, if the program is missing. */
 export const find = (name: string): string => {
-  const found = (process.env["PATH"] ?? "")
-    .split(delimiter)
+  const found = [installed, ...(process.env["PATH"] ?? "").split(delimiter)]
     .map((directory) => join(directory, name))
     .find(existsSync)
   if (found === undefined)
     throw new Error(
-      `${name} is not on the PATH. See "Tests with real clients" in docs/guides/etcd.md for what to install`
+      `${name} is not installed. On Debian, run .ci/install-clients. Elsewhere, put etcd and etcdctl 3.5, ` +
+        "kube-apiserver, kube-controller-manager and kubectl 1.34, Patroni 4 and PostgreSQL on the PATH"
     )
   return found
 }
+
+export const start = (name: string, args: ReadonlyArray<string>, input = "") =>
+  Command.startProgram(find(name), args, {}, input)
+
+/** Runs a program to its end. Succeeds with its standard output, or fails with all that it has printed. */
+export const run = Effect.fnUntraced(function* (name: string, args: ReadonlyArray<string>, input = "") {
+  const { ended, stderr, stdout } = yield* start(name, args, input)
+  const code = yield* ended
+  if (code === 0) return stdout()
+  return yield* Effect.fail(`${name} ${args.join(" ")} exited with ${code}: ${stdout()}${stderr()}`)
+}, Effect.scoped)
+
+/** Retries until the effect succeeds with a value that is accepted. After two minutes, it fails with the last result. */
+export const eventually = <A, E, R>(
+  effect: Effect.Effect<A, E, R>,
+  accept: (value: A) => boolean = () => true
+) =>
+  effect.pipe(
+    Effect.filterOrFail(accept, (value) => `still ${inspect(value)}, expected ${String(accept)}`),
+    Effect.retry(Schedule.spaced("250 millis").pipe(Schedule.upTo({ duration: "2 minutes" })))
+  )
 
 /** A client, once the endpoint serves linearizable reads. */
 export const connect = Effect.fnUntraced(function* (endpoint: string) {
