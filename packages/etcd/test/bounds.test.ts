@@ -122,6 +122,19 @@ it.live("a client that does not finish its requests, or does not read, is closed
   })
 )
 
+it.live("large ranges that wait for their turn are complete", () =>
+  Effect.gen(function* () {
+    const { etcd, kv } = yield* Nodes.one()
+    for (const name of ["a1", "a2", "a3"]) yield* kv.put(name, new Uint8Array(1_450_000))
+    const range = etcd.call("Range", { key, range_end: bytes("b") })
+    const found = yield* Effect.all([range, range, range], { concurrency: 3 })
+    assert.deepStrictEqual(
+      found.map(({ kvs }) => kvs.length),
+      [3, 3, 3]
+    )
+  })
+)
+
 it.live("watches wait for memory, so that an event for many streams closes no connection", () =>
   Effect.gen(function* () {
     const { etcd, kv } = yield* Nodes.one({ server })

@@ -151,6 +151,7 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
     if (isExcessiveJson(body)) return yield* EtcdError.tooManyOperations
     const call: Call = {
       ...peer,
+      account,
       token: headers["authorization"],
       requiresLeader: headers["grpc-metadata-hasleader"] === "true",
       isForwarded: false

@@ -63,6 +63,7 @@ export const make = Effect.fnUntraced(function* (routes: Routes, peerAt: (addres
     const header = (name: string) => call.metadata.get(name)[0]?.toString()
     return {
       ...peerAt(call.getPeer()),
+      account: accounts.get(call.metadata)!,
       token: header("token") ?? header("authorization"),
       requiresLeader: header("hasleader") === "true",
       isForwarded: header(forwardedHeader) !== undefined

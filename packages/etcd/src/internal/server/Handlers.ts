@@ -9,7 +9,7 @@ import type { Account } from "./Memory.ts"
 
 /** What is known about the client of a connection. */
 export interface Peer {
-  /** Counts memory that a call keeps for this client, until the account is closed. */
+  /** For each call, from its first byte. */
   readonly openAccount: () => Account
   /** The role of its certificate; `undefined` without TLS. */
   readonly role?: CertificateRole | undefined
@@ -20,6 +20,8 @@ export interface Peer {
 }
 
 export interface Call extends Peer {
+  /** For results that a handler keeps while it waits. It is closed when the call ends. */
+  readonly account: Account
   /** From `Authenticate`. */
   readonly token: string | undefined
   /** Whether the call must fail when the node has had no leader for some time. */

@@ -3,6 +3,7 @@ import * as Key from "@effect-raft/kv/Key"
 import type { Entry, Kv } from "@effect-raft/kv/Kv"
 import type * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type * as M from "../protocol/KvMessages.ts"
@@ -24,6 +25,23 @@ const tooLarge = EtcdError.own(
 
 const sizeOf = (entries: ReadonlyArray<Entry>): number =>
   entries.reduce((bytes, { key, value }) => bytes + entryBytes + key.length + value.byteLength, 0)
+
+const sizeOfResults = ({ results }: Done): number =>
+  results.reduce((bytes: number, result) => {
+    if ("results" in result) return bytes + sizeOfResults(result as Done)
+    if ("entries" in result) return bytes + sizeOf(result.entries)
+    return bytes + ("previous" in result ? sizeOf([result.previous ?? []].flat()) : 0)
+  }, 0)
+
+/** Counts a result while its call waits, behind the reads of all other calls. */
+const keeping = <A, E>({ account }: Call, bytes: number, wait: Effect.Effect<A, E>): Effect.Effect<A, E> =>
+  Effect.suspend(() => {
+    account.add(bytes)
+    return Effect.map(wait, (value) => {
+      account.add(-bytes)
+      return value
+    })
+  })
 
 const rangeResponseOf = ({ count, entries, more }: Txn.RangeResult) => ({
   kvs: entries.map(Requests.keyValueOf),
@@ -57,18 +75,34 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
         entries.push(...page.entries)
       }
       return { ...head, entries, more: page.more }
-    }, Semaphore.withPermit(largeReads))
-    return Effect.flatMap(first, (head) =>
-      isDone(head, head.entries.length) ? Effect.succeed(head) : withRest(head)
+    })
+    return first.pipe(
+      Effect.flatMap((head) =>
+        isDone(head, head.entries.length)
+          ? Effect.succeedSome(head)
+          : largeReads.withPermitsIfAvailable(1)(withRest(head))
+      ),
+      // Thousands may wait, so they do not keep their first page.
+      Effect.flatMap(
+        Option.match({
+          onSome: Effect.succeed,
+          onNone: () => largeReads.withPermit(Effect.flatMap(first, withRest))
+        })
+      )
     )
   }
 
   /** No result of a command may depend on the history, which differs between nodes. The past does not change, so it is read before. */
-  const readPast = Effect.fnUntraced(function* (kv: Kv["Service"], ranges: ReadonlyArray<M.RangeRequest>) {
+  const readPast = Effect.fnUntraced(function* (
+    kv: Kv["Service"],
+    ranges: ReadonlyArray<M.RangeRequest>,
+    { account }: Call
+  ) {
     const past = new Map<M.RangeRequest, Txn.RangeResult>()
     let bytes = 0
     for (const range of ranges) {
       const result = yield* read(kv, range)
+      account.add(sizeOf(result.entries))
       bytes += sizeOf(result.entries)
       if (bytes > maxResponseBytes) return yield* tooLarge
       past.set(range, result)
@@ -88,12 +122,15 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
         const mistake = (isRead ? undefined : refusalOfRole(call, "writer")) ?? Requests.mistakeInTxn(request)
         if (mistake !== undefined) return yield* mistake
         const pastRanges = ranges.filter(({ revision }) => revision > 0)
-        const past = pastRanges.length === 0 ? undefined : yield* readPast(kv, pastRanges)
+        const past = pastRanges.length === 0 ? undefined : yield* readPast(kv, pastRanges, call)
         const isStale = isRead && ranges.length > 0 && ranges.every(({ serializable }) => serializable)
         const done = yield* kv.txn(Requests.txnOf(request), {
           consistency: isStale ? "stale" : "linearizable"
         })
-        return { ...responseOf(request, done, past), header: yield* headerAfter(done.revision) }
+        return {
+          ...responseOf(request, done, past),
+          header: yield* keeping(call, sizeOfResults(done), headerAfter(done.revision))
+        }
       })
     )
 
@@ -114,7 +151,10 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
           const result = yield* read(kv, request)
           return {
             ...rangeResponseOf(result),
-            header: request.revision > 0 ? yield* localHeader : header(result.revision)
+            header:
+              request.revision > 0
+                ? yield* keeping(call, sizeOf(result.entries), localHeader)
+                : header(result.revision)
           }
         })
       ),

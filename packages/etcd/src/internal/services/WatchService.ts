@@ -21,9 +21,7 @@ export const make = (
     Stream.fromPull(
       Effect.gen(function* () {
         const refusalOf = yield* access.readCheck(call)
-        const account = yield* Effect.acquireRelease(Effect.sync(call.openAccount), ({ close }) =>
-          Effect.sync(close)
-        )
+        const { account } = call
         let held = 0
         const awake = yield* Latch.make(false)
         const inbox = yield* Queue.bounded<WatchRequest, EtcdError>(64)
