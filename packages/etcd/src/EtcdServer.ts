@@ -160,7 +160,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
       yield* idle
       gateway.closeIdleConnections()
       yield* listener.drained
-    }).pipe(Effect.interruptible, Effect.timeoutOption(shutdownMillis))
+    }).pipe(Effect.interruptible, Effect.timeoutOption(shutdownMillis), Effect.andThen(listener.destroy))
   )
   return { url: url(), port }
 })

@@ -2,6 +2,7 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Schedule from "effect/Schedule"
 import { once } from "node:events"
 import * as Http2 from "node:http2"
 import * as Net from "node:net"
@@ -20,6 +21,9 @@ const connect = (url: string) =>
     Effect.sync(() => Net.connect(Number(new URL(url).port), "127.0.0.1").on("error", ignore)),
     (socket) => Effect.sync(() => socket.destroy())
   )
+
+const rawPost = (path: string, body: string) =>
+  `POST /v3/${path} HTTP/1.1\r\nHost: a\r\nContent-Length: ${body.length}\r\n\r\n${body}`
 
 const frameOf = (message: Uint8Array, { isCompressed = false, length = message.byteLength } = {}) => {
   const frame = Buffer.concat([Buffer.alloc(5, Number(isCompressed)), message])
@@ -111,10 +115,8 @@ it.live("a client that does not finish its requests, or does not read, is closed
     yield* reader.closed
 
     const json = yield* connect(url)
-    const post = (path: string, body: string) =>
-      `POST /v3/${path} HTTP/1.1\r\nHost: a\r\nContent-Length: ${body.length}\r\n\r\n${body}`
     // The responses wait behind the first one, which never ends.
-    json.write(post("watch", "{}") + post("kv/range", '{"key":"YQ=="}').repeat(30))
+    json.write(rawPost("watch", "{}") + rawPost("kv/range", '{"key":"YQ=="}').repeat(30))
     yield* Effect.promise(() => new Promise((resolve) => json.resume().once("close", resolve)))
 
     // More than the limit in all, so memory is given back.
@@ -146,4 +148,30 @@ it.live("watches wait for memory, so that an event for many streams closes no co
     for (const { events } of yield* Fiber.join(received))
       assert.strictEqual(events[0]?.kv?.mod_revision, revision)
   })
+)
+
+it.live(
+  "a call of the gateway ends with its connection, and neither it nor an unread response holds up the shutdown",
+  () =>
+    Effect.gen(function* () {
+      const { etcd, kv, stop, url } = yield* Nodes.one()
+      const [leaving, waiting, stalled] = yield* Effect.all([connect(url), connect(url), connect(url)])
+      const untilKeys = (count: number) =>
+        Effect.repeat(kv.range({ prefix: "a/" }), {
+          until: (found) => found.count === count,
+          schedule: Schedule.spaced("5 millis")
+        })
+      yield* etcd.call("Lock", { name: key })
+      for (const socket of [leaving, waiting]) socket.write(rawPost("lock/lock", '{"name":"YQ=="}'))
+      yield* untilKeys(3)
+      leaving.destroy()
+      yield* untilKeys(2)
+
+      yield* kv.put("a", new Uint8Array(1_000_000))
+      // More than the buffers of the connection take. The put shows that they were handled.
+      stalled.write(rawPost("kv/range", '{"key":"YQ=="}').repeat(12) + rawPost("kv/put", '{"key":"YS94"}'))
+      yield* untilKeys(3)
+      yield* stop
+      assert.include(String(yield* Effect.promise(() => once(waiting, "data"))), "etcdserver: server stopped")
+    })
 )

@@ -7,6 +7,7 @@ import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Http from "node:http"
 import type { Socket } from "node:net"
@@ -190,12 +191,14 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
     const peer = peerOf(NodeHttpServerRequest.toIncomingMessage(request).socket)
     const account = peer.openAccount()
     NodeHttpServerRequest.toServerResponse(request).once("close", account.close)
-    return Effect.tap(respond(request, peer, account), ({ body }) =>
+    // Otherwise a call would continue when its client has left, and could take a lock for nobody.
+    return Effect.tap(Effect.interruptible(respond(request, peer, account)), ({ body }) =>
       Effect.sync(() => account.add(body._tag === "Uint8Array" ? body.contentLength : 0))
     )
   })
 
-  const handler = yield* NodeHttpServer.makeHandler(app, { scope: yield* Effect.scope })
+  // In the server's own scope, calls would be interrupted before the orderly shutdown, because they were added later.
+  const handler = yield* NodeHttpServer.makeHandler(app, { scope: yield* Scope.fork(yield* Effect.scope) })
   const server = Http.createServer(
     { keepAliveTimeout: 75_000, headersTimeout: 60_000, requestTimeout: 60_000 },
     handler

@@ -70,12 +70,11 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     sockets.add(socket)
     socket.once("close", () => sockets.delete(socket))
   })
-  yield* Effect.addFinalizer(() =>
-    Effect.sync(() => {
-      server.close()
-      for (const socket of sockets) socket.destroy()
-    })
-  )
+  const destroy = Effect.sync(() => {
+    server.close()
+    for (const socket of sockets) socket.destroy()
+  })
+  yield* Effect.addFinalizer(() => destroy)
 
   const identify = (socket: NodeTls.TLSSocket, { roleOf }: Tls.Credentials) => {
     const { caller, distrust, role } = Tls.proofOf(socket, roleOf)
@@ -124,6 +123,8 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     close: Effect.sync(() => void server.close(() => drained.openUnsafe())),
     /** Waits until they have ended. */
     drained: drained.await,
+    /** Ends them, and with them the calls that wait for a client to read. */
+    destroy,
     peerAt: (address: string): Peer => peers.get(address) ?? unknownPeer
   }
 })
