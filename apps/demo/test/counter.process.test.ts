@@ -57,7 +57,7 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
       const { code, errorLines } = yield* run(...command)
       expect([code, errorLines.join()]).toEqual([
         2,
-        expect.stringContaining("does not serve the key-value store")
+        expect.stringContaining("does not serve the store's HTTP API")
       ])
     }
 

@@ -184,5 +184,5 @@ const metadataOf = (fields: Metadata = {}): Grpc.Metadata => {
 
 const errorOf = (error: unknown): EtcdError => {
   const { code = Grpc.status.UNKNOWN, details = String(error) } = error as Partial<Grpc.ServiceError>
-  return new EtcdError({ code, message: details })
+  return new EtcdError({ code, message: details.replace(/\. Resolution note: $/, "") })
 }

@@ -65,7 +65,10 @@ export const importCommand = Command.make(
     const metadata = user === undefined ? {} : yield* signIn(etcd, user)
     const { backup, bytes, keys, leases, revision } = yield* Effect.mapError(
       EtcdImport.read(etcd, { metadata, onProgress: makeProgress() }),
-      ({ message }) => fail(`${message}. Nothing was written`)
+      ({ message }) =>
+        fail(
+          `${message}. Nothing was written${message.includes("user name is empty") ? ". Give --user" : ""}`
+        )
     )
     yield* BackupFile.write(file, backup)
     yield* Console.log(
@@ -73,8 +76,8 @@ export const importCommand = Command.make(
         ? JSON.stringify({ file, revision, keys, bytes, leases })
         : [
             `imported: ${keys} keys and ${leases} leases at revision ${revision} into ${file}`,
-            "next: restore it for each member of the new cluster, and start them with --etcd:",
-            `  effect-raft restore ${file} --directory DIRECTORY --node-id ID --member ID=HOST:PORT … --continue-after MICROS`
+            "next: take `now=$(date +%s)000000` once, restore the file for each member, and start them with --etcd:",
+            `  effect-raft restore ${file} --directory DIRECTORY --node-id ID --member ID=HOST:PORT … --continue-after $now`
           ].join("\n")
     )
   }, Effect.scoped)

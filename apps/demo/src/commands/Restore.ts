@@ -80,7 +80,7 @@ export const restore = Command.make(
           ? [
               "next: restore the same file with the same --continue-after for every other --member, and start all of them:",
               `  effect-raft serve --cluster-name ${owner.clusterName} --node-id ${nodeId} --directory ${directory} ` +
-                `--listen ${members[nodeId]} --http HOST:PORT ` +
+                `--listen ${members[nodeId]} --http HOST:PORT [--etcd HOST:PORT] ` +
                 Object.entries(members)
                   .map(([id, address]) => `--member ${id}=${address}`)
                   .join(" ")

@@ -181,7 +181,15 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
     const page = pages.get(path)
     if (page !== undefined) return page(peer)
     const name = byPath.get(path.replace(/^\/v3(alpha|beta)?\//, ""))
-    if (name === undefined) return Effect.succeed(failure(EtcdError.make("NotFound", "Not Found")))
+    if (name === undefined)
+      return Effect.succeed(
+        failure(
+          EtcdError.make(
+            "NotFound",
+            "Not Found: this is the port of the etcd API; the effect-raft command needs that of --http"
+          )
+        )
+      )
     if (request.method !== "POST")
       return Effect.succeed(failure(EtcdError.make("Unimplemented", "Method Not Allowed"), 405))
     return Effect.catch(serve(request, name, peer, account), (error) => Effect.succeed(failure(error)))

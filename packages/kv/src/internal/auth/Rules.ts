@@ -29,12 +29,12 @@ const userOf = ({ users }: AuthState, caller: Caller): User | AccessDenied => {
     return new AccessDenied({
       kind: "Unauthenticated",
       detail:
-        "authentication is enabled: give a user and a password, a token, or a certificate with the user's name. The native protocol accepts only certificates"
+        "authentication is enabled: give a user and a password (--user), a token, or a certificate with the user's name. The native protocol accepts only certificates"
     })
   const user = users.get(caller.name)
   if (caller.epoch !== 0 && caller.epoch !== user?.epoch)
     return invalidCredentials("the password was changed, or the user was deleted")
-  return user ?? denied(caller, "does not exist")
+  return user ?? denied(caller, "of this certificate does not exist")
 }
 
 /** As in the core, which asks no rule about a node. The caller of a command in the log has no role. */

@@ -156,7 +156,7 @@ const explained = ({ request, url }: Endpoint.Endpoint<typeof KvApi>): Endpoint.
         ? new Endpoint.RequestFailed({
             url,
             kind: "Refused",
-            detail: `it does not serve the key-value store (${failure.detail})`
+            detail: `it does not serve the store's HTTP API (${failure.detail})`
           })
         : failure
     )
