@@ -46,9 +46,10 @@ const rawClient = Effect.fnUntraced(function* (url: string) {
       })
       .on("error", ignore)
   const refusalOf = (name: Methods.Name, frame: Buffer, headers = {}) =>
-    Effect.promise(async () => {
-      const [response]: ReadonlyArray<unknown> = await once(open(name, headers).end(frame), "response")
-      return decodeURI(String((response as Http2.IncomingHttpHeaders)["grpc-message"]))
+    Effect.callback<string>((resume) => {
+      open(name, headers)
+        .once("response", (response) => resume(Effect.succeed(decodeURI(String(response["grpc-message"])))))
+        .end(frame)
     })
   return { open, refusalOf, closed: Effect.promise(() => closed) }
 })

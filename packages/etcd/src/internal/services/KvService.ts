@@ -28,7 +28,7 @@ const sizeOf = (entries: ReadonlyArray<Entry>): number =>
 
 const sizeOfResults = ({ results }: Done): number =>
   results.reduce((bytes: number, result) => {
-    if ("results" in result) return bytes + sizeOfResults(result as Done)
+    if ("results" in result) return bytes + sizeOfResults(result)
     if ("entries" in result) return bytes + sizeOf(result.entries)
     return bytes + ("previous" in result ? sizeOf([result.previous ?? []].flat()) : 0)
   }, 0)
