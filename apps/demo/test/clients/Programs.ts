@@ -35,7 +35,7 @@ export const start = (name: string, args: ReadonlyArray<string>, input = "") =>
   Command.startProgram(find(name), args, {}, input)
 
 /** Runs a program to its end. Succeeds with its standard output, or fails with all that it has printed. */
-export const run = Effect.fnUntraced(function* (name: string, args: ReadonlyArray<string>, input = "") {
+export const run = Effect.fnUntraced(function* (name: string, args: ReadonlyArray<string>, input?: string) {
   const { ended, stderr, stdout } = yield* start(name, args, input)
   const code = yield* ended
   if (code === 0) return stdout()

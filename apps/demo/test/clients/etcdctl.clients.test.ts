@@ -11,6 +11,8 @@ import * as Programs from "./Programs.ts"
 import { eventually } from "./Programs.ts"
 import * as Store from "./Store.ts"
 
+const rangeOf = (json: string) => JSON.parse(json) as { header: { revision: number }; count?: number }
+
 const etcdctlAt = (endpoints: string) => {
   const argsOf = (line: string) => [
     ...[`--endpoints=${endpoints}`, "--command-timeout=30s", "--dial-timeout=30s"],
@@ -30,9 +32,9 @@ const etcdctlAt = (endpoints: string) => {
     fails: (line: string, expected: string) =>
       Effect.map(Effect.flip(run(line)), (error) => expect(error).toContain(expected)),
     start: (line: string) => Programs.start("etcdctl", argsOf(line)),
-    revision: Effect.map(run("get x -w json"), (json): number => JSON.parse(json).header.revision),
+    revision: Effect.map(run("get x -w json"), (json) => rangeOf(json).header.revision),
     holds: (prefix: string, count: number) =>
-      eventually(run(`get --prefix ${prefix} -w json`), (json) => (JSON.parse(json).count ?? 0) === count),
+      eventually(run(`get --prefix ${prefix} -w json`), (json) => (rangeOf(json).count ?? 0) === count),
     idOf: (name: string) =>
       Effect.map(run("member list"), (list) => new RegExp(`^\\w+(?=, \\w+, ${name},)`, "m").exec(list)![0])
   }
@@ -113,7 +115,7 @@ scenario("etcdctl inspects the cluster, moves its leader and changes its members
       "endpoint status --cluster",
       new RegExp(`${old.url}, \\w+, 3\\.5\\.\\d+, \\d+ B, true, false`)
     )
-    const health = JSON.parse(yield* run("endpoint health --cluster -w json"))
+    const health: unknown = JSON.parse(yield* run("endpoint health --cluster -w json"))
     expect(health).toMatchObject([{ health: true }, { health: true }, { health: true }])
     yield* prints("alarm list", "")
     yield* prints("alarm disarm", "")
@@ -265,7 +267,7 @@ scenario(
   () =>
     Effect.gen(function* () {
       const { holds, run } = etcdctlAt((yield* Store.start).endpoints)
-      const results = (output: string) => output.match(/(PASS|FAIL).*/g)?.join("\n")
+      const results = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*/g)?.join("\n")
       const memory = results(yield* run("check datascale --auto-compact --auto-defrag"))
       expect(memory).toContain("PASS")
       yield* Console.log(memory)

@@ -65,6 +65,16 @@ const startKubernetes = Effect.fnUntraced(function* ({ endpoints }: Store.Store)
 
 type Kubernetes = Effect.Success<ReturnType<typeof startKubernetes>>
 
+interface Resource {
+  readonly metadata: { readonly name: string }
+}
+
+const pageOf = (json: string) =>
+  JSON.parse(json) as {
+    metadata: { resourceVersion: string; remainingItemCount: number }
+    items: Array<Resource>
+  }
+
 const configMap = (name: string, value: string) => ({
   apiVersion: "v1",
   kind: "ConfigMap",
@@ -102,15 +112,15 @@ const storesObjects = Effect.fnUntraced(function* ({ kubectl, names }: Kubernete
   )
 
   const firstPage = "get --raw /api/v1/namespaces/demo/configmaps?limit=1"
-  const page = JSON.parse(yield* kubectl(firstPage))
+  const page = pageOf(yield* kubectl(firstPage))
   expect(page.metadata.remainingItemCount).toBe(59)
   yield* kubectl('-n demo patch configmap c0 -p {"data":{"value":"second"}}')
-  const stale = { ...configMap("c0", "third"), metadata: page.items[0].metadata }
+  const stale = { ...configMap("c0", "third"), metadata: page.items[0]!.metadata }
   expect(yield* Effect.flip(kubectl("replace --validate=false -f -", stale))).toContain("Conflict")
   const oldList = kubectl(
     `${firstPage}&resourceVersion=${page.metadata.resourceVersion}&resourceVersionMatch=Exact`
   )
-  expect(JSON.parse(yield* oldList).items).toEqual(page.items)
+  expect(pageOf(yield* oldList).items).toEqual(page.items)
 
   yield* kubectl("create --validate=false -f -", widgets)
   const widget = { apiVersion: "example.org/v1", kind: "Widget", metadata: { name: "w" }, size: 3 }
@@ -181,7 +191,7 @@ const survivesKills = Effect.fnUntraced(function* (
     .stdout()
     .trim()
     .split("\n")
-    .map((line) => JSON.parse(line))
+    .map((line) => JSON.parse(line) as { type: string; object: Resource })
   expect(Arr.difference(confirmed, existing), "confirmed, but lost").toEqual([])
   expect(events.map(({ object, type }) => `${type} ${object.metadata.name}`).toSorted()).toEqual(
     existing.map((name) => `ADDED ${name}`).toSorted()
