@@ -216,7 +216,7 @@ const gatewayOf = ({ id, url }: Serving.Place) =>
         nodes: () => [{ id, url }],
         stateOf: () => undefined,
         cut: () => [],
-        cause: () => Effect.die("a fault")
+        cause: (_, authorization) => Effect.fail({ message: `caused by ${authorization}` })
       }),
       NodeHttp.layerServer({ listen: "127.0.0.1:0" })
     )
@@ -253,8 +253,17 @@ scenario("passwords and tokens work on every node, and streams that are open end
       expect(yield* statuses("/events")).toEqual([401, 401, 403, 403, 200])
       expect((yield* get(`${url}/`)).headers.get("www-authenticate")).toMatch(/^Basic /)
     }
-    const fault = { method: "POST", headers: { ...ann, "content-type": "application/json" }, body: "{}" }
-    expect((yield* Effect.promise(() => fetch(`${gateway}/faults`, fault))).status).toBe(403)
+    const add = (as: Record<string, string>) =>
+      Effect.promise(async () => {
+        const headers = { ...as, "content-type": "application/json" }
+        const answer = await fetch(`${gateway}/faults`, { method: "POST", headers, body: '{"_tag":"Add"}' })
+        return { status: answer.status, text: await answer.text() }
+      })
+    expect((yield* add(ann)).status).toBe(403)
+    // The gateway adds headers, so some of these are too large only for the node, which then checks no user.
+    for (let length = 16_000; length < 16_300; length += 20)
+      expect((yield* add({ authorization: "x".repeat(length) })).status).toBeOneOf([401, 431, 503])
+    expect((yield* add(root)).text).toContain(`caused by ${root.authorization}`)
 
     const run = (user: string, ...args: ReadonlyArray<string>) =>
       Effect.map(InProcess.run([...args, "--endpoint", other.url, "--user", user]), ({ code }) => code)

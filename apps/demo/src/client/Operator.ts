@@ -21,7 +21,7 @@ export interface Nodes {
   readonly timeoutMillis?: number
   /** The flags that name this client's certificate. */
   readonly tls?: TlsFlags.Flags
-  readonly user?: UserFlag.User | undefined
+  readonly user?: UserFlag.Credentials | undefined
 }
 
 /** The default timeout for a node's status. */

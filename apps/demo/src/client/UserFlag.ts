@@ -15,6 +15,9 @@ export interface User {
   readonly password: Redacted.Redacted | undefined
 }
 
+/** A user, or the header `Authorization` of a request on whose behalf this process acts. */
+export type Credentials = User | { readonly authorization: string }
+
 const parse = (text: string): User => {
   const [name = "", ...rest] = text.split(":")
   return { name, password: rest.length === 0 ? undefined : Redacted.make(rest.join(":")) }
@@ -38,15 +41,17 @@ const fromEnvironment = Effect.mapError(Config.Redacted("EFFECT_RAFT_PASSWORD"),
 export const passwordOf = ({ password }: User): Effect.Effect<Redacted.Redacted, CommandFailed> =>
   password === undefined ? fromEnvironment : Effect.succeed(password)
 
-/** Lets an HTTP client send the user's password. */
+/** Lets an HTTP client send the credentials. */
 export const layer = (
-  user: User | undefined
+  user: Credentials | undefined
 ): Layer.Layer<HttpClient.HttpClient, CommandFailed, HttpClient.HttpClient> =>
   Layer.effect(
     HttpClient.HttpClient,
     Effect.gen(function* () {
       const client = yield* HttpClient.HttpClient
       if (user === undefined) return client
+      if ("authorization" in user)
+        return HttpClient.mapRequest(client, HttpClientRequest.setHeader("authorization", user.authorization))
       const password = yield* passwordOf(user)
       return HttpClient.mapRequest(client, HttpClientRequest.basicAuth(user.name, password))
     })

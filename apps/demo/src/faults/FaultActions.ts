@@ -69,7 +69,7 @@ export const make = (cluster: Cluster) => {
     }
   })
 
-  const add = Effect.gen(function* () {
+  const add = Effect.fnUntraced(function* (authorization: string | undefined) {
     const larger = next ?? (yield* ClusterPlan.withAnother(plan))
     const node = larger.nodes.at(-1)!
     // It is known already if an earlier attempt has failed.
@@ -77,15 +77,22 @@ export const make = (cluster: Cluster) => {
       cluster.members.find(({ plan }) => plan.id === node.id) ?? (yield* cluster.add(larger, node))
     next = larger
     yield* member.start
-    yield* Effect.onError(Effect.andThen(member.ready, join(node)), () => member.kill("SIGTERM"))
+    yield* Effect.onError(Effect.andThen(member.ready, join(node, authorization)), () =>
+      member.kill("SIGTERM")
+    )
     plan = larger
     next = undefined
     yield* ClusterPlan.keep(larger)
   })
 
-  const join = ({ id, peer }: ClusterPlan.NodePlan) =>
+  const join = ({ id, peer }: ClusterPlan.NodePlan, authorization: string | undefined) =>
     Operator.use(
-      { endpoints: plan.nodes.map(({ url }) => url), timeoutMillis: joinMillis, tls: TlsFlags.none },
+      {
+        endpoints: plan.nodes.map(({ url }) => url),
+        timeoutMillis: joinMillis,
+        tls: TlsFlags.none,
+        user: authorization === undefined ? undefined : { authorization }
+      },
       (admin) =>
         admin
           .changeMembership({
@@ -104,8 +111,8 @@ export const make = (cluster: Cluster) => {
       "effect-raft member list"
     )
 
-  /** Ends when the fault has taken effect. */
-  const cause = (fault: Fault) => {
+  /** Ends when the fault has taken effect. `authorization` is that header of the request. */
+  const cause = (fault: Fault, authorization?: string) => {
     switch (fault._tag) {
       case "Kill":
         return when(["running", "paused"], fault.node, (member) => {
@@ -128,7 +135,7 @@ export const make = (cluster: Cluster) => {
       case "Heal":
         return setCut(fault.links ?? cutLinks(cluster), false)
       case "Add":
-        return inTurn(add)
+        return inTurn(add(authorization))
     }
   }
 

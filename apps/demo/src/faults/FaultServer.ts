@@ -26,7 +26,8 @@ export const start = Effect.fnUntraced(function* (cluster: Cluster, faults?: Fau
     nodes: () => cluster.members.map(({ plan }) => plan),
     stateOf: (id) => stateOf(cluster, id),
     cut: () => FaultActions.cutLinks(cluster),
-    cause: faults && ((fault) => Effect.provideContext(faults.cause(fault), files))
+    cause:
+      faults && ((fault, authorization) => Effect.provideContext(faults.cause(fault, authorization), files))
   })
   yield* Layer.build(
     Layer.provide(gateway, NodeHttp.layerServer({ listen: Host.formatHostPort(listen) }))

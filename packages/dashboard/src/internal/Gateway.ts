@@ -38,8 +38,16 @@ export interface GatewayOptions {
   readonly stateOf: (id: string) => "starting" | "paused" | "down" | undefined
   /** The links on which all messages are lost. */
   readonly cut: () => ReadonlyArray<Link>
-  /** Does what a button of the page asks for. Without it, the page has no such buttons and can change nothing. */
-  readonly cause?: ((fault: Fault) => Effect.Effect<unknown, { readonly message: string }>) | undefined
+  /**
+   * Does what a button of the page asks for. `authorization` is that header of the page's request, for requests to the
+   * nodes. Without this function, the page has no such buttons and can change nothing.
+   */
+  readonly cause?:
+    | ((
+        fault: Fault,
+        authorization: string | undefined
+      ) => Effect.Effect<unknown, { readonly message: string }>)
+    | undefined
 }
 
 /** A client that asks for one key after the other does not connect to all nodes each time. */
@@ -85,7 +93,8 @@ const onFault = (cause: NonNullable<GatewayOptions["cause"]>, notes: Notes.Notes
       onSuccess: (fault) => {
         // A node that is added takes seconds to join, and what happens meanwhile is a consequence of the fault.
         const atMillis = notes.nowMillis()
-        return cause(fault).pipe(
+        return HttpServerRequest.HttpServerRequest.pipe(
+          Effect.flatMap(({ headers }) => cause(fault, headers["authorization"])),
           Effect.tap(() => Effect.sync(() => notes.add({ _tag: "Fault", fault }, atMillis))),
           Effect.annotateLogs({ fiber: `fault ${fault._tag}` }),
           // It continues when the page has gone: a node that was added only in part could not be added again.

@@ -18,13 +18,13 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>) => 
   /** While all nodes are down, the last user can still start one. At first that is anybody. */
   let admitted: { readonly authorization: string | undefined } | undefined = { authorization: undefined }
 
-  /** The status of the first node that decides. */
+  /** The status of the first node that decides. With any other, such as 431 for a long header, it has checked no user. */
   const ask = (authorization: string | undefined) => {
     const headers = authorization === undefined ? {} : { authorization }
     const atNodes = running().map(({ url }) =>
       HttpClient.head(url, { headers }).pipe(
         Effect.map(({ status }) => status),
-        Effect.filterOrFail((status) => status !== 503),
+        Effect.filterOrFail((status) => status === 200 || status === 401 || status === 403),
         // Checking a password can take long on a busy machine.
         Effect.timeout(authorization === undefined ? "1 second" : "5 seconds")
       )
