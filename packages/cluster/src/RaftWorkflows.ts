@@ -94,7 +94,7 @@ export class RaftWorkflows extends Context.Service<
     readonly show: (id: string) => Effect.Effect<Details, WorkflowNotFound | RaftError>
     /**
      * Continues a failed workflow. The steps at which it has failed get one more attempt, also jobs and children. Completed steps
-     * are not repeated, nor are failed ones after which it went on.
+     * are not repeated, nor are failed ones after which it continued.
      *
      * Compensations may have undone completed steps. If they ran as activities, the retry is refused; others leave no trace.
      * `fromStart` is for such workflows: it discards all steps and children, and runs the workflow again with its payload.

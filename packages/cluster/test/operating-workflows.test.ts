@@ -262,7 +262,7 @@ describe("RaftWorkflows", () => {
   const slow = Activity.make({ name: "slow", execute: Effect.sleep("2 seconds") })
   const shortNap = DurableClock.sleep({ name: "nap", duration: "2 seconds", inMemoryThreshold: 1 })
 
-  it.effect("does not give a new run the steps of one that went on after it was deleted", () =>
+  it.effect("does not give a new run the steps of one that continued after it was deleted", () =>
     scenario(
       { body: Effect.andThen(slow, Effect.tap(step("pay"), shortNap)) },
       Effect.fnUntraced(function* (workflows, id, start) {

@@ -58,25 +58,29 @@ const blocking: ReadonlyArray<Methods.Name> = ["Lock", "Campaign"]
 export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Options) {
   const context = yield* Effect.context()
   const clock = yield* Effect.clockWith(Effect.succeed)
-  let open = 0
+  // Health checks need no certificate, so they must not take the places of other calls.
+  const open = { calls: 0, checks: 0 }
   const idle = yield* Latch.make(true)
 
   const routeOf = (name: Methods.Name): Route => {
     const { kind, role } = Methods.methods[name]
+    const group = role === "anyone" ? "checks" : "calls"
     const attributes = { node: options.nodeId, method: name }
     const succeeded = Metric.withAttributes(callsTotal, { ...attributes, code: "OK" })
     const seconds = Metric.withAttributes(callSeconds, attributes)
 
     const refusalOf = (call: Call) => {
-      if (role === "anyone") return open > 2 * maxCalls ? EtcdError.tooManyRequests : undefined
+      if (role === "anyone") return open.checks > maxCalls ? EtcdError.tooManyRequests : undefined
       if (call.requiresLeader && options.cutOff.isOpen()) return call.refusal ?? EtcdError.noLeader
       return (
-        call.refusal ?? refusalOfRole(call, role) ?? (open > maxCalls ? EtcdError.tooManyRequests : undefined)
+        call.refusal ??
+        refusalOfRole(call, role) ??
+        (open.calls > maxCalls ? EtcdError.tooManyRequests : undefined)
       )
     }
     const ended = (exit: Exit.Exit<unknown, EtcdError.EtcdError>): Effect.Effect<void> | undefined => {
-      open -= 1
-      if (open === 0) idle.openUnsafe()
+      open[group] -= 1
+      if (open.calls + open.checks === 0) idle.openUnsafe()
       if (Exit.isSuccess(exit)) {
         succeeded.updateUnsafe(1, context)
         return undefined
@@ -101,7 +105,7 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
       return {
         unary: (request, call) =>
           Effect.suspend(() => {
-            open += 1
+            open[group] += 1
             idle.closeUnsafe()
             const startNanos = clock.monotonicTimeNanosUnsafe()
             const refusal = refusalOf(call)
@@ -118,7 +122,7 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
     return {
       stream: (requests, call) =>
         Stream.suspend(() => {
-          open += 1
+          open[group] += 1
           idle.closeUnsafe()
           const refusal = refusalOf(call)
           const responses =
