@@ -49,6 +49,31 @@ const rangeResponseOf = ({ count, entries, more }: Txn.RangeResult) => ({
   more
 })
 
+const isComplete = (page: Txn.RangeResult, found: number, { limit = Infinity }: Txn.RangeOptions): boolean =>
+  page.next === null || found >= limit
+
+/** Adds the further pages, at the revision of the first. */
+const withRest = Effect.fnUntraced(function* (
+  kv: Kv["Service"],
+  head: Txn.RangeResult,
+  options: Txn.RangeOptions
+) {
+  const entries = [...head.entries]
+  let page = head
+  for (
+    let bytes = sizeOf(entries);
+    !isComplete(page, entries.length, options);
+    bytes += sizeOf(page.entries)
+  ) {
+    if (bytes > maxResponseBytes) return yield* tooLarge
+    yield* Effect.yieldNow
+    const limit = options.limit === undefined ? undefined : options.limit - entries.length
+    page = yield* kv.range(page.next!, { ...options, limit, revision: head.revision, consistency: "stale" })
+    entries.push(...page.entries)
+  }
+  return { ...head, entries, more: page.more }
+})
+
 export const make = ({ header, headerAfter, localHeader }: Backend, access: Access) => {
   const largeReads = Semaphore.makeUnsafe(2)
 
@@ -62,32 +87,17 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
       consistency: request.serializable ? "stale" : "linearizable",
       ...(request.revision > 0 && { revision: Requests.revisionOf(request.revision) })
     })
-    const { limit = Infinity } = options
-    const isDone = (page: Txn.RangeResult, found: number) => page.next === null || found >= limit
-    const withRest = Effect.fnUntraced(function* (head: Txn.RangeResult) {
-      const entries = [...head.entries]
-      let page = head
-      for (let bytes = sizeOf(entries); !isDone(page, entries.length); bytes += sizeOf(page.entries)) {
-        if (bytes > maxResponseBytes) return yield* tooLarge
-        yield* Effect.yieldNow
-        const rest = { ...(limit !== Infinity && { limit: limit - entries.length }), revision: head.revision }
-        page = yield* kv.range(page.next!, { ...options, ...rest, consistency: "stale" })
-        entries.push(...page.entries)
-      }
-      return { ...head, entries, more: page.more }
-    })
     return first.pipe(
       Effect.flatMap((head) =>
-        isDone(head, head.entries.length)
+        isComplete(head, head.entries.length, options)
           ? Effect.succeedSome(head)
-          : largeReads.withPermitsIfAvailable(1)(withRest(head))
+          : largeReads.withPermitsIfAvailable(1)(withRest(kv, head, options))
       ),
       // Thousands may wait, so they do not keep their first page.
-      Effect.flatMap(
-        Option.match({
-          onSome: Effect.succeed,
-          onNone: () => largeReads.withPermit(Effect.flatMap(first, withRest))
-        })
+      Effect.flatMap((found) =>
+        Option.isSome(found)
+          ? Effect.succeed(found.value)
+          : largeReads.withPermit(Effect.flatMap(first, (head) => withRest(kv, head, options)))
       )
     )
   }
@@ -112,27 +122,38 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
     return past
   })
 
-  const txn = (request: M.TxnRequest, call: Call) =>
-    access.withKv(
-      call,
-      Effect.fnUntraced(function* (kv) {
-        const operations = Requests.operationsIn(request)
-        const ranges = operations.flatMap((one) => (one._tag === "request_range" ? [one.value] : []))
-        const isRead = ranges.length === operations.length
-        const mistake = (isRead ? undefined : refusalOfRole(call, "writer")) ?? Requests.mistakeInTxn(request)
-        if (mistake !== undefined) return yield* mistake
-        const pastRanges = ranges.filter(({ revision }) => revision > 0)
-        const past = pastRanges.length === 0 ? undefined : yield* readPast(kv, pastRanges, call)
-        const isStale = isRead && ranges.length > 0 && ranges.every(({ serializable }) => serializable)
-        const done = yield* kv.txn(Requests.txnOf(request), {
-          consistency: isStale ? "stale" : "linearizable"
-        })
-        return {
-          ...responseOf(request, done, past),
-          header: yield* keeping(call, sizeOfResults(done), headerAfter(done.revision))
-        }
-      })
-    )
+  const runTxn = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.TxnRequest, call: Call) {
+    const operations = Requests.operationsIn(request)
+    const ranges = operations.flatMap((one) => (one._tag === "request_range" ? [one.value] : []))
+    const isRead = ranges.length === operations.length
+    const mistake = (isRead ? undefined : refusalOfRole(call, "writer")) ?? Requests.mistakeInTxn(request)
+    if (mistake !== undefined) return yield* mistake
+    const pastRanges = ranges.filter(({ revision }) => revision > 0)
+    const past = pastRanges.length === 0 ? undefined : yield* readPast(kv, pastRanges, call)
+    const isStale = isRead && ranges.length > 0 && ranges.every(({ serializable }) => serializable)
+    const done = yield* kv.txn(Requests.txnOf(request), {
+      consistency: isStale ? "stale" : "linearizable"
+    })
+    return {
+      ...responseOf(request, done, past),
+      header: yield* keeping(call, sizeOfResults(done), headerAfter(done.revision))
+    }
+  })
+
+  const txn = (request: M.TxnRequest, call: Call) => access.withKv(call, (kv) => runTxn(kv, request, call))
+
+  const range = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.RangeRequest, call: Call) {
+    const mistake = Requests.mistakeInRange(request)
+    if (mistake !== undefined) return yield* mistake
+    const result = yield* read(kv, request)
+    return {
+      ...rangeResponseOf(result),
+      header:
+        request.revision > 0
+          ? yield* keeping(call, sizeOf(result.entries), localHeader)
+          : header(result.revision)
+    }
+  })
 
   /** A request that needs more than the store's plain commands offer. */
   const single = (request: M.RequestOp["request"], call: Call) =>
@@ -142,22 +163,7 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
     }))
 
   return {
-    Range: (request, call) =>
-      access.withKv(
-        call,
-        Effect.fnUntraced(function* (kv) {
-          const mistake = Requests.mistakeInRange(request)
-          if (mistake !== undefined) return yield* mistake
-          const result = yield* read(kv, request)
-          return {
-            ...rangeResponseOf(result),
-            header:
-              request.revision > 0
-                ? yield* keeping(call, sizeOf(result.entries), localHeader)
-                : header(result.revision)
-          }
-        })
-      ),
+    Range: (request, call) => access.withKv(call, (kv) => range(kv, request, call)),
     Put: (request, call) => {
       if (request.prev_kv || request.ignore_value || request.ignore_lease || request.key.byteLength === 0)
         return single({ _tag: "request_put", value: request }, call)
