@@ -268,7 +268,12 @@ scenario(
     Effect.gen(function* () {
       const { holds, run } = etcdctlAt((yield* Store.start).endpoints)
       const results = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*/g)?.join("\n")
-      const memory = results(yield* run("check datascale --auto-compact --auto-defrag"))
+      // It deletes 10,000 long binary keys at once. On a busy machine, that can outlast the nodes' request timeout.
+      const datascale = Effect.retry(run("check datascale --auto-compact --auto-defrag"), {
+        while: (error) => error.includes("request timed out"),
+        times: 2
+      })
+      const memory = results(yield* datascale)
       expect(memory).toContain("PASS")
       yield* Console.log(memory)
       // It takes a minute, and judges the speed of the machine.
