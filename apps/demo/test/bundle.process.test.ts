@@ -49,7 +49,9 @@ scenario("every command of the bundle works without the sources", () =>
     }
     const places = yield* Serving.places(3)
     const nodes = yield* Effect.forEach(places, (place) =>
-      start(["serve", ...place.flags, ...tlsOf(place.id)], "", { program })
+      start(["serve", ...place.flags, "--etcd", `127.0.0.1:${place.etcdPort}`, ...tlsOf(place.id)], "", {
+        program
+      })
     )
     yield* Effect.forEach(nodes, (node, at) =>
       node.waitForOutput(new RegExp(`^node n${at + 1} ready: https:`, "m"))
@@ -77,6 +79,11 @@ scenario("every command of the bundle works without the sources", () =>
     yield* expectDone(["member", "list", ...client], /^n3 +voter /m)
     yield* expectDone(["transfer", ...client], /^n\d is the leader\n$/)
     yield* expectDone(["backup", backup, ...client], /^as of: index \d+/m)
+    const etcd = ["--from-etcd", `https://127.0.0.1:${places[0]!.etcdPort}`, ...tlsOf("client")]
+    expect((yield* run(["import", ...etcd, `${backup}.etcd`], "", { program })).stdout).toMatch(
+      /^imported: 1 keys/
+    )
+    tried.add("import")
 
     for (const node of nodes) node.kill("SIGTERM")
     expect(yield* Effect.forEach(nodes, ({ ended }) => ended)).toEqual([0, 0, 0])

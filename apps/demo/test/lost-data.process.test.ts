@@ -191,7 +191,7 @@ describe("a node", () => {
         expect(status.errorLines.join("\n")).toMatch(/the nodes refuse to connect: .* but its store is new/)
         yield* putMany(asked, "after")
         expect(yield* hasItself(victim, "after-5")).toBe(false)
-        expect((yield* statusOf(first)).leader).toBe(leader)
+        expect((yield* statusOf(asked)).leader).toBe(leader)
       })
   )
 })

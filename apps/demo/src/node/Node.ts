@@ -59,7 +59,7 @@ export interface NodeOptions {
   /** Allows plain text to other machines. */
   readonly insecure: boolean
   /** The password to give to the user root. */
-  readonly rootPassword: Option.Option<Redacted.Redacted<string>>
+  readonly rootPassword: Option.Option<Redacted.Redacted>
   /** The file for the trace. */
   readonly trace: Option.Option<string>
   /** Between this node and its transport; only for nodes of `effect-raft up`. */
