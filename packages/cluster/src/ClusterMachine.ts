@@ -1,11 +1,8 @@
 /**
  * The replicated state behind Effect's cluster, workflows and persistence.
  *
- * ```ts
- * NodeRaft.layer(ClusterMachine, { nodeId: "n1", members, directory: "data/n1" })
- * ```
- *
- * A process that is not a node uses `NodeRaft.layerClient(ClusterMachine, { endpoints })`.
+ * `RaftCluster.layer` runs a node of it together with a runner. A process that needs only the persistence layers uses
+ * `NodeRaft.layer(ClusterMachine, …)` or `NodeRaft.layerClient(ClusterMachine, …)`.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
