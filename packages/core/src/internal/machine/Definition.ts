@@ -7,6 +7,7 @@ import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
 import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
+import type { OnDisk } from "../../OnDisk.ts"
 import type { AccessDenied, RaftError } from "../../RaftError.ts"
 import type { ApplyMeta, Restoration, SnapshotOrigin } from "../model/Machine.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
@@ -34,9 +35,15 @@ export interface Structure<State> {
   /**
    * Begins a digest of the state, which nodes compare to detect divergence. The returned function does a few
    * milliseconds of work per call, and returns a natural number at the end. Later commands must not change the result.
-   * Default: the digest of a snapshot, which is right only if equal states have equal snapshots.
+   * Default: the digest of a snapshot, which is right only if equal states have equal snapshots. `index` is that of the
+   * last applied entry; by it a large state can choose one slice to hash.
    */
-  readonly digest?: (state: State) => () => number | undefined
+  readonly digest?: (state: State, index: number) => () => number | undefined
+  /**
+   * Keeps the state in files, in a node whose storage has a directory. Needs a `digest`. All versions must have it, and
+   * `migrate` changes the state in place; until then, a query that only the new version has fails with `VersionNotActive`.
+   */
+  readonly onDisk?: OnDisk<State>
 }
 
 /**
@@ -90,9 +97,9 @@ export type Origin<S, P> = [P] extends [Previous]
       /**
        * Converts the previous version's state when the group switches to this version, and until then for reads that only
        * this version has. Must be deterministic, and must not modify its argument; the result may share parts with it. The
-       * open cursors of a Structure continue only if it shares what they use.
+       * open cursors of a Structure continue only if it shares what they use. `meta` is that of the entry that switches.
        */
-      readonly migrate: (previous: P["~types"]["state"]) => StateOf<S>
+      readonly migrate: (previous: P["~types"]["state"], meta?: ApplyMeta) => StateOf<S>
     }
   : {
       /** Only in the first version. For a Structure a function, because every node needs its own. */

@@ -50,7 +50,7 @@ export const make = (implementation: Implementation): Running => {
     snapshot: () => structureOf(at(history.version)).snapshot(history.state),
     digest: () => {
       const { digest, snapshot } = structureOf(at(history.version))
-      return digest?.(history.state) ?? StateDigest.ofPieces(snapshot(history.state))
+      return digest?.(history.state, history.appliedIndex) ?? StateDigest.ofPieces(snapshot(history.state))
     },
     restore: (origin) => {
       const version = at(origin.version)

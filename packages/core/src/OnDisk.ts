@@ -1,0 +1,89 @@
+/**
+ * The port for a state that lives in files of its own, as in `@effect-raft/sqlite`. Give it to a `Structure` as `onDisk`.
+ *
+ * Such a state need not fit in memory, and it is the node's snapshot: the node commits it several times a second, each
+ * time with its *position* in the log, and after a restart applies only the entries after that position. A copy is made
+ * only for a follower that needs one, or for a backup. The log is what makes a command durable, so a commit needs no fsync.
+ *
+ * `OnDiskContract` of `@effect-raft/testing` checks an implementation.
+ *
+ * @since 0.1.0
+ */
+import type * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import type * as Stream from "effect/Stream"
+import type { StorageError } from "./internal/ports/RaftStorage.ts"
+
+/**
+ * Opens the files of a state. A node whose storage has no directory does not call it, and keeps the state in memory.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface OnDisk<State> {
+  /**
+   * Opens the state until the Scope closes, which discards what is not committed. Without files it is the initial state
+   * of version 0. The node has locked `directory`; the names in it that begin with `state` belong to the state machine.
+   */
+  readonly open: (directory: string) => Effect.Effect<Files<State>, StorageError, Scope.Scope>
+}
+
+/**
+ * An open state. After a crash its files contain exactly one commit, and none before the last `flush` or `install`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Files<State> {
+  /** The same object until the files are closed. Commands, migrations and `install` change it in place. */
+  readonly state: State
+  /** The position of the commit that was found, which is durable now; `undefined` for the initial state. */
+  readonly recovered: Uint8Array | undefined
+  /** The approximate size of a copy. Must be fast. */
+  readonly sizeBytes: () => number
+  /**
+   * Stores all changes so far atomically with `position`, whose bytes only the node understands. Called between two
+   * entries. Must not wait for an fsync. If it throws, the node stops.
+   */
+  readonly commit: (position: Uint8Array) => void
+  /**
+   * Backpressure. The node runs it after a `commit`, and applies no entry and makes no commit until it has completed.
+   * Queries continue.
+   */
+  readonly afterCommit: Effect.Effect<void, StorageError>
+  /** Makes all commits so far durable, while commands continue. If it fails, the node stops. */
+  readonly flush: Effect.Effect<void, StorageError>
+  /**
+   * Makes a copy of a commit, the last one or a later one, while commands continue. The copy exists until the Scope
+   * closes. Called only after a commit or `install`, or with a `recovered` position. A failure affects only this copy.
+   */
+  readonly export: Effect.Effect<Copy, StorageError, Scope.Scope>
+  /**
+   * Stores the bytes of a copy, or of the Structure's `snapshot`, durably as a commit with `position`. Meanwhile queries
+   * see the current state, and there are no commands and no commits. The returned function replaces the state at once;
+   * until it is called, a crash may leave either state. Fails, and changes nothing, if the bytes are invalid.
+   */
+  readonly install: (
+    bytes: Stream.Stream<Uint8Array, StorageError>,
+    position: Uint8Array
+  ) => Effect.Effect<() => void, StorageError>
+  /**
+   * Tries the migrations between two versions on a copy of the last commit, while commands continue. Returns why they
+   * failed, or `undefined`. The leader does this before it switches the group, because a migration that fails in the log
+   * stops every node.
+   */
+  readonly rehearse: (from: number, to: number) => Effect.Effect<string | undefined, StorageError>
+}
+
+/**
+ * The state of one commit, in the format of the Structure's `snapshot`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Copy {
+  readonly position: Uint8Array
+  readonly sizeBytes: number
+  /** At least one byte, and at most `maxBytes`, from an `offset` below `sizeBytes`. Any offset may be read again. */
+  readonly read: (offset: number, maxBytes: number) => Effect.Effect<Uint8Array, StorageError>
+}
