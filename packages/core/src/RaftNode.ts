@@ -8,6 +8,7 @@
  */
 import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { BackupHeader } from "./Backup.ts"
 import type { Caller } from "./Caller.ts"
@@ -193,12 +194,16 @@ export interface RaftNode<State, Command> {
   readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>
 
   /**
-   * Takes a backup with all writes that were acknowledged before the call; see the module `Backup`. The call is cheap,
-   * and `bytes` can be run once. While `bytes` is referenced and not consumed, memory use grows with later writes.
+   * Takes a backup with all writes that were acknowledged before the call; see the module `Backup`. `bytes` can be run
+   * once, while the Scope is open.
+   *
+   * With a state in memory the call is cheap, and memory use grows with later writes until `bytes` is consumed. A state
+   * on disk is copied first, which takes time and disk space. A `StorageError` affects only this backup.
    */
   readonly backup: Effect.Effect<
-    { readonly header: BackupHeader; readonly bytes: Stream.Stream<Uint8Array> },
-    RaftError
+    { readonly header: BackupHeader; readonly bytes: Stream.Stream<Uint8Array, StorageError> },
+    RaftError | StorageError,
+    Scope.Scope
   >
 
   /**

@@ -258,18 +258,25 @@ const ofOperation = (
   }
 }
 
-/** The timeouts for the first piece of a backup, and between two pieces. */
-const firstPieceTimeout = "5 seconds"
+/** A state on disk is copied before the first piece is sent. Meanwhile the node must answer other requests. */
+const firstPieceTimeout = "5 minutes"
+const livenessTimeout = "5 seconds"
+/** The timeout between two pieces. */
 const nextPieceSeconds = 60
 
-const beginBackup = ({ request, url }: Node) => {
+const beginBackup = (endpoint: Node) => {
+  const { request, url } = endpoint
+  const untilSilent = Effect.forever(Effect.delay(ask(endpoint, livenessTimeout), "1 second"))
   const interrupted = (detail: string) =>
     new AdminError({
       kind: "Refused",
       message: `The backup from ${url} was interrupted: ${detail}. See that node's log`
     })
   return Effect.mapBoth(
-    request(({ node }) => node.backup({}), firstPieceTimeout),
+    Effect.raceFirst(
+      request(({ node }) => node.backup({}), firstPieceTimeout),
+      untilSilent
+    ),
     {
       onFailure: (error) =>
         !("error" in error) && (error.status === 401 || error.status === 403)

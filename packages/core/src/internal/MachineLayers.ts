@@ -34,7 +34,6 @@ import * as CallerHeader from "./model/CallerHeader.ts"
 import type { LogIndex } from "./model/LogIndex.ts"
 import { CommandFailed, type RemoteMachine } from "./model/Machine.ts"
 import { ResolvedConfig } from "./model/ResolvedConfig.ts"
-import * as TimeSlice from "./model/TimeSlice.ts"
 import { encodeReply } from "./node/Replica.ts"
 import { clientAttribute } from "./server/ClientService.ts"
 
@@ -232,16 +231,6 @@ const accessAt = (
   }))
 }
 
-/** One piece at a time, because all of them together are as large as the state, and take long to encode. */
-const inSteps = (pieces: Iterable<Uint8Array>): Stream.Stream<Uint8Array> =>
-  Stream.transformPull(Stream.fromIterable(pieces, { chunkSize: 1 }), (pull) =>
-    Effect.succeed(
-      Effect.flatMap(Effect.timed(pull), ([took, piece]) =>
-        Effect.as(TimeSlice.restAfter(Duration.toMillis(took)), piece)
-      )
-    )
-  )
-
 const nodeOf = (
   implementation: Implementation.Implementation,
   raft: UntypedRaft,
@@ -273,10 +262,10 @@ const nodeOf = (
     transferLeadership: raft.transferLeadership,
     backup: Effect.gen(function* () {
       const { clusterName, groupId, nodeId } = yield* raft.status
-      const { meta, pieces } = yield* raft.snapshot
+      const { meta, pieces } = yield* raft.backup
       const takenAtMillis = yield* Clock.currentTimeMillis
       const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis, snapshot: meta }
-      const bytes = Backup.encode(header, inSteps(pieces))
+      const bytes = Backup.encode(header, pieces)
       return { header, bytes: Stream.provide(bytes, Digest.layerWebCrypto) }
     }),
     outdated: raft.outdated,

@@ -3,6 +3,8 @@
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import { constVoid } from "effect/Function"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { RaftClientListener, type RaftClientService } from "./ports/RaftClientTransport.ts"
@@ -12,6 +14,7 @@ import * as LogSummary from "./LogSummary.ts"
 import type { ResolvedConfig } from "./model/ResolvedConfig.ts"
 import * as RaftOptions from "./RaftOptions.ts"
 import type { Options } from "./RaftOptions.ts"
+import type { BackupSource } from "./backup/BackupSource.ts"
 import * as Proposals from "./calls/Proposals.ts"
 import * as Reads from "./calls/Reads.ts"
 import * as LeadershipTransfer from "./consensus/LeadershipTransfer.ts"
@@ -22,12 +25,12 @@ import type { Machine } from "./model/Machine.ts"
 import type { Membership, MembershipChange } from "./model/Membership.ts"
 import type { GroupId, NodeId } from "./model/NodeId.ts"
 import type { AnnouncedStatus, RaftStatus } from "./model/RaftStatus.ts"
-import type { MachineSnapshot } from "./model/Snapshot.ts"
 import * as CommittedCommands from "./node/CommittedCommands.ts"
 import type { Committed } from "./node/CommittedCommands.ts"
 import * as Node from "./node/Node.ts"
 import * as Wiring from "./node/Wiring.ts"
 import type { RunningNode, Waiting } from "./node/RunningNode.ts"
+import type { StorageError } from "./ports/RaftStorage.ts"
 import * as ClientService from "./server/ClientService.ts"
 import * as ClientStreams from "./server/ClientStreams.ts"
 import * as LocalStream from "./server/LocalStream.ts"
@@ -108,11 +111,8 @@ export interface Raft<Command, Reply, View> {
    */
   readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
 
-  /**
-   * The current state as bytes, for a backup, with all writes that were acknowledged before the call began. The call is
-   * cheap. Until the bytes are consumed, memory use grows with later writes.
-   */
-  readonly snapshot: Effect.Effect<MachineSnapshot, RaftError>
+  /** The state with all writes that were acknowledged before the call began; see `RaftNode`. */
+  readonly backup: Effect.Effect<BackupSource, RaftError | StorageError, Scope.Scope>
 
   /**
    * Transfers leadership to `to`, or to the voter with the longest log, and returns the new leader. Commands wait
@@ -283,7 +283,7 @@ const serviceOf = <Command, Reply, View>(
     read: (f, options) => readState(f, options?.consistency ?? "linearizable"),
     subscribe: (request) => LocalStream.subscribe(streams, request),
     changeMembership: (change) => Effect.mapError(node.changeMembership(change), fromReason),
-    snapshot: readState(node.snapshot, "linearizable"),
+    backup: Effect.andThen(readState(constVoid, "linearizable"), node.backup),
     readStale: (f) =>
       readState(
         (view) => ({

@@ -7,6 +7,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
+import * as Stream from "effect/Stream"
 import * as MemoryStorage from "../../src/internal/memory/MemoryStorage.ts"
 import * as ClusterIdentity from "../../src/internal/model/ClusterIdentity.ts"
 import type { MembershipChange } from "../../src/internal/model/Membership.ts"
@@ -190,8 +191,13 @@ optionsTest(
   (cluster) =>
     Effect.gen(function* () {
       yield* cluster.propose("in the backup")
-      const { meta, pieces } = yield* cluster.drive(cluster.raft(n1).snapshot)
-      const backup = { meta, pieces: Array.from(pieces) }
+      const backup = yield* cluster.raft(n1).backup.pipe(
+        Effect.flatMap(({ meta, pieces }) =>
+          Effect.map(Stream.runCollect(pieces), (all) => ({ meta, pieces: all }))
+        ),
+        Effect.scoped,
+        cluster.drive
+      )
       yield* cluster.propose("later", n3)
       const { lastIndex } = cluster.state(n3).log
       yield* cluster.kill(n3)

@@ -17,6 +17,7 @@ import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessi
 import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { invalidQuery } from "@effect-raft/core/internal/machine/Channel"
 import type { Subscription } from "@effect-raft/core/internal/model/Machine"
+import * as BackupSource from "@effect-raft/core/internal/backup/BackupSource"
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -149,9 +150,11 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
         fake.changes.push(change)
         return fake.failWith === undefined ? Effect.succeed(status().membership) : Effect.fail(fake.failWith)
       }),
-    snapshot: Effect.suspend(() =>
+    backup: Effect.suspend(() =>
       fake.failWith === undefined
-        ? Effect.succeed({ meta: snapshotMeta(status()), pieces: instance.snapshot() })
+        ? Effect.succeed(
+            BackupSource.fromMemory({ meta: snapshotMeta(status()), pieces: instance.snapshot() })
+          )
         : Effect.fail(fake.failWith)
     ),
     status: Effect.sync(status),

@@ -1,6 +1,7 @@
 /** `GET /backup`: its contents, and that no client can block it for ever. */
 import * as Backup from "@effect-raft/core/Backup"
 import { fromReason, NoLeader } from "@effect-raft/core/RaftError"
+import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -86,6 +87,30 @@ describe("backups of a node", () => {
       yield* backups.take
       const failure = yield* Effect.flip(Stream.runDrain(bodyOf(abandoned)))
       assert.propertyVal(failure, "_tag", "ReaderTooSlow")
+    })
+  )
+
+  it.effect("release their copy when they are abandoned", () =>
+    Effect.gen(function* () {
+      let copies = 0
+      const copy = Effect.acquireRelease(
+        Effect.sync(() => copies++),
+        () => Effect.sync(() => copies--)
+      )
+      yield* Backups.make({ backup: Effect.as(copy, { header, bytes }) }).take
+      assert.strictEqual(copies, 1)
+      yield* TestClock.adjust(Backups.patienceMillis)
+      assert.strictEqual(copies, 0)
+    })
+  )
+
+  it.effect("say why the state could not be copied", () =>
+    Effect.gen(function* () {
+      const reason = new IoFailed({ operation: "copy", location: "state", detail: "ENOSPC" })
+      const refused = yield* Effect.flip(
+        Backups.make({ backup: Effect.fail(new StorageError({ reason })) }).take
+      )
+      assert.include(refused.message, "could not be copied for the backup: copy failed on state: ENOSPC")
     })
   )
 

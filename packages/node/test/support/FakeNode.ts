@@ -63,8 +63,8 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
     changes: [],
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error))
   }
-  const orFail = <B>(effect: Effect.Effect<B, RaftError>, record?: () => void) =>
-    Effect.suspend(() => {
+  const orFail = <B, E, R>(effect: Effect.Effect<B, E, R>, record?: () => void) =>
+    Effect.suspend((): Effect.Effect<B, E | RaftError, R> => {
       record?.()
       return raft.failWith === undefined ? effect : Effect.fail(raft.failWith)
     })

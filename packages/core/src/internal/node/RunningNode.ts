@@ -14,6 +14,7 @@ import type { Endpoint } from "../ports/RaftTransport.ts"
 import type { Applier } from "./Applier.ts"
 import type { Handshakes } from "./Handshakes.ts"
 import type { HealthMonitor } from "./Health.ts"
+import type { Snapshots } from "./Snapshots.ts"
 import type { Supervisor } from "./Supervisor.ts"
 
 /** The number of calls that wait. */
@@ -34,6 +35,7 @@ export interface RunningNode<View>
     Pick<Applier<View>, "appliedIndex" | "restoredIndex" | "subscribe" | "tookEffect" | "view">,
     Pick<Handshakes, "clusterId" | "missingFounders" | "refusals">,
     Pick<Endpoint, "attributesOf">,
+    Pick<Snapshots, "backup">,
     Pick<Supervisor, "failure" | "fork" | "runFork"> {
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
   readonly health: Pick<HealthMonitor, "current" | "lagMillis" | "whyOutdated">

@@ -2,8 +2,11 @@
  * Starts the fibers that take and receive a node's snapshots. Those that send them belong to the leader's role.
  */
 import * as Effect from "effect/Effect"
+import type * as Scope from "effect/Scope"
+import * as BackupSource from "../backup/BackupSource.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
 import type { MachineSnapshot } from "../model/Snapshot.ts"
+import type { StorageError } from "../ports/RaftStorage.ts"
 import * as SnapshotReceiver from "../snapshots/SnapshotReceiver.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Applier } from "./Applier.ts"
@@ -18,8 +21,10 @@ export interface Snapshots {
   readonly onApplied: () => void
   /** The state was restored from a snapshot of this size. */
   readonly onRestored: (sizeBytes: number) => void
-  /** The applied state as a snapshot, for a backup. */
+  /** The applied state as a snapshot in memory. */
   readonly capture: () => MachineSnapshot
+  /** The applied state, or a later one, for a backup. */
+  readonly backup: Effect.Effect<BackupSource.BackupSource, StorageError, Scope.Scope>
   /** The size of the newest snapshot on disk. */
   readonly sizeBytes: () => number
 }
@@ -75,6 +80,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
       const snapshot = state.snapshot()
       return { meta: describe(state.lastEntry, snapshot), pieces: snapshot.pieces }
     },
+    backup: Effect.sync(() => BackupSource.fromMemory(snapshots.capture())),
     sizeBytes: snapshotter.sizeBytes
   }
   return snapshots

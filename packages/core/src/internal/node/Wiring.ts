@@ -136,6 +136,7 @@ const start = Effect.fnUntraced(function* <Command, Reply, View>(
     view: () => applier.view(),
     machineVersion: applier.version,
     snapshot: snapshots.capture,
+    backup: snapshots.backup,
     appliedIndex: applier.appliedIndex,
     appliedBeyond: (index) =>
       Effect.suspend(() =>

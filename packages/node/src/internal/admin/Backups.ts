@@ -1,12 +1,13 @@
 /**
  * Backups of a running node, one at a time.
  *
- * During a backup, the state machine keeps the previous state too. So a backup ends if its client reads nothing for
+ * During a backup, the state machine keeps the previous state, or a copy on disk. So a backup ends if its client reads nothing for
  * {@link patienceMillis}, and its stream then fails.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import { messageOf } from "@effect-raft/core/RaftError"
+import type { StorageError } from "@effect-raft/core/RaftStorage"
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
@@ -38,8 +39,8 @@ class ReaderTooSlow extends Data.TaggedError("ReaderTooSlow")<{}> {}
 /** A backup that is being read. */
 interface Reading {
   /** `undefined` after the end. */
-  pieces: Pull.Pull<NonEmptyReadonlyArray<Uint8Array>> | undefined
-  /** Holds the stream of the pieces. */
+  pieces: Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, StorageError> | undefined
+  /** Holds the backup and the stream of its pieces. */
   readonly scope: Scope.Closeable
   /** When the client last read a piece. */
   takenMillis: number
@@ -72,11 +73,18 @@ export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
   const take = Effect.gen(function* () {
     const begun = yield* Effect.acquireRelease(claim, end)
     const { clusterName, snapshot } = yield* node.backup.pipe(
-      Effect.mapError(ApiError.unavailable),
+      Scope.provide(begun.scope),
+      Effect.tapErrorTag("StorageError", logFailure),
+      Effect.mapError((error) =>
+        error._tag === "RaftError" ? ApiError.unavailable(error) : copyFailed(error)
+      ),
       // Only `begun` refers to the bytes, so that its end releases the state.
       Effect.flatMap(({ bytes, header }) =>
         Effect.map(Scope.provide(Stream.toPull(bytes), begun.scope), (pieces) => {
-          begun.pieces = Effect.tapDefect(pieces, logFailure)
+          begun.pieces = pieces.pipe(
+            Effect.tapErrorTag("StorageError", logFailure),
+            Effect.tapDefect(logFailure)
+          )
           return header
         })
       )
@@ -92,15 +100,22 @@ export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
   return { take }
 }
 
-/** The response has begun, so its client only sees the connection close. */
-const logFailure = (defect: unknown) => Effect.logError(`The backup failed: ${messageOf(defect)}`)
+/** After the response has begun, its client only sees the connection close. */
+const logFailure = (cause: unknown) => Effect.logError(`The backup failed: ${messageOf(cause)}`)
 
-const contentsOf = (reading: Reading): Stream.Stream<Uint8Array, ReaderTooSlow> =>
+const copyFailed = ({ message }: StorageError): typeof ApiError.Unavailable.Type => ({
+  error: "Unavailable",
+  message: `the state could not be copied for the backup: ${message}`,
+  outcome: "none",
+  reason: "StorageFailure"
+})
+
+const contentsOf = (reading: Reading): Stream.Stream<Uint8Array, ReaderTooSlow | StorageError> =>
   Stream.fromPull(
     Effect.succeed(
       Effect.flatMap(
         Monotonic.currentMillis,
-        (nowMillis): Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, ReaderTooSlow> => {
+        (nowMillis): Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, ReaderTooSlow | StorageError> => {
           reading.takenMillis = nowMillis
           return reading.pieces ?? Effect.fail(new ReaderTooSlow())
         }
