@@ -97,7 +97,7 @@ export interface RaftConfig {
   readonly maxCommandBytes?: ByteSize.Input | undefined
   /** A snapshot is taken at the latest after this many entries. Default: 1,000,000. */
   readonly snapshotEveryEntries?: number | undefined
-  /** A snapshot is taken at the latest after this many bytes of log. Default: 64 MiB. */
+  /** A snapshot is taken at the latest after this many bytes of log. Default: 64 MiB; on disk 8 MiB. */
   readonly snapshotEveryBytes?: ByteSize.Input | undefined
   /**
    * The smallest log for which a snapshot is taken. Above it, a snapshot is due when the log is six times as large
@@ -107,7 +107,8 @@ export interface RaftConfig {
   readonly snapshotAtLeastBytes?: ByteSize.Input | undefined
   /**
    * The largest number of entries that remain in the log before the end of a snapshot, for followers that are a
-   * little behind. None remain if the snapshot covers the whole log and all followers respond. Default: 10,000.
+   * little behind. None remain if the snapshot covers the whole log and all followers respond. Default: 10,000;
+   * for a state on disk, of which some always remain, 250,000.
    */
   readonly snapshotTrailingEntries?: number | undefined
   /**
@@ -115,6 +116,7 @@ export interface RaftConfig {
    * A leader keeps up to the whole size for a follower that still needs the entries. So the log is at most as large
    * as this value and `snapshotEveryBytes` together, except while the leader sends a snapshot: then it also keeps
    * the entries since the previous snapshot, or this many bytes if snapshots are more frequent. Default: 16 MiB.
+   * For a state on disk, as much remains as the state has, and four times this value during a transfer. Default: 32 MiB.
    */
   readonly snapshotTrailingBytes?: ByteSize.Input | undefined
   /** The size of one piece of a snapshot that is sent to a follower. Default: 256 KiB. */

@@ -129,7 +129,8 @@ export const snapshotSeconds = Metric.histogram("raft_snapshot_duration_seconds"
  * @since 0.1.0
  */
 export const snapshotsFailed = Metric.counter("raft_snapshots_failed_total", {
-  description: "Snapshots that could not be written to disk, by purpose: taken by the node, or received",
+  description:
+    "Snapshots that could not be written to disk, by purpose: taken by the node, received, or copied for a follower",
   incremental: true
 })
 

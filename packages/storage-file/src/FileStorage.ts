@@ -46,7 +46,7 @@ export const layer = (options: Options): Layer.Layer<RaftStorage, InvalidOptions
     segmentBytes: toBytes("segmentBytes", options.segmentBytes, undefined, gibibyte),
     snapshotChunkBytes: toBytes("snapshotChunkBytes", options.snapshotChunkBytes, undefined, gibibyte)
   }).pipe(
-    Effect.map((sizes) => FileStore.layer({ directory: options.directory, ...sizes })),
+    Effect.map((sizes) => FileStore.layer({ directory: options.directory, hasRealFiles: true, ...sizes })),
     Layer.unwrap,
     Layer.provide(NodeLogFileSystem.layer)
   )

@@ -80,13 +80,21 @@ const of = (report: InspectionReport): string =>
       report.snapshots.map(({ name, meta, sizeBytes, problem }) => [
         name,
         meta === null ? "unreadable" : `up to ${meta.lastIndex} of term ${meta.lastTerm}`,
-        sizeBytes === null ? "" : `${sizeBytes} bytes`,
+        meta?.onDiskBytes !== undefined
+          ? `${meta.onDiskBytes} bytes in the state's own files`
+          : sizeBytes === null
+            ? ""
+            : `${sizeBytes} bytes`,
         problem ?? "all checksums correct"
       ])
     ),
     ...section(
       "unfinished snapshots",
       report.parts.map(({ name, wholeBytes }) => [name, `${wholeBytes} bytes`])
+    ),
+    ...section(
+      "state on disk (contents not checked)",
+      report.stateFiles.map((name) => [name])
     ),
     `verdict: ${ofVerdict(report.verdict)}`
   ].join("\n")

@@ -179,7 +179,10 @@ export const make = Effect.fnUntraced(function* <Command, Reply, View>(
   options: Options
 ) {
   const listener = yield* RaftClientListener
-  const checked = ClientService.withAddress(yield* RaftOptions.check(options), listener.address)
+  const checked = ClientService.withAddress(
+    yield* RaftOptions.check(options, machine.onDisk !== undefined),
+    listener.address
+  )
   const node = yield* Wiring.make({ machine, ...checked })
   const streams = yield* ClientStreams.make(node, checked.config)
   const raft = serviceOf(machine, node, streams, checked)

@@ -18,12 +18,19 @@ export interface Options extends Omit<RaftNode.Options, "config" | "exactlyOnce"
 /** The validated options, as `Wiring` needs them. */
 export type Checked = Omit<Node.Options<never, never, never>, "machine">
 
+/** A snapshot of a state on disk is only an fsync, but a follower that the log no longer reaches needs a whole copy. */
+const defaultsOnDisk = {
+  snapshotEveryBytes: 8 * 1024 * 1024,
+  snapshotTrailingEntries: 250_000,
+  snapshotTrailingBytes: 32 * 1024 * 1024
+}
+
 /** Validates all options before anything is started. */
-export const check = (options: Options): Effect.Effect<Checked, InvalidOptions> =>
+export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked, InvalidOptions> =>
   Effect.gen(function* () {
     const nodeId = yield* decode("nodeId", NodeId, options.nodeId)
     const config = yield* Effect.mapError(
-      ResolvedConfig.makeEffect(options.config ?? {}),
+      ResolvedConfig.makeEffect({ ...(isOnDisk && defaultsOnDisk), ...options.config }),
       (issue) =>
         new InvalidOptions({ option: "config", detail: publicNames(new Schema.SchemaError(issue).message) })
     )

@@ -23,6 +23,8 @@ export interface Options {
   readonly directory: string | ((owner: StoreOwner) => string)
   readonly segmentBytes?: number | undefined
   readonly snapshotChunkBytes?: number | undefined
+  /** Whether a state on disk can open the directory. It does not use `LogFileSystem`. */
+  readonly hasRealFiles?: boolean
 }
 
 export const defaultSegmentBytes = 16 * 1024 * 1024
@@ -92,6 +94,7 @@ const open = Effect.fnUntraced(function* (
   yield* directory.sign(StoreDirectory.describe(owner))
   return {
     recovered: { ...log.recovered, snapshot: newest(), identity: saved },
+    directory: options.hasRealFiles === true ? directory.path : undefined,
     write: log.write,
     saveIdentity: (changed) => StoreDirectory.write(directory, changed),
     snapshots

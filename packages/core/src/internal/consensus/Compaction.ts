@@ -6,6 +6,8 @@
  * at least the entries that a responding follower still needs, up to the configured maximum of the window. When there
  * are no new writes, the log is emptied: all followers have caught up, and an empty log makes a restart fast.
  *
+ * A state on disk may be so large that a copy takes minutes. Its window is as large as the state, and is never emptied.
+ *
  * While a leader sends a snapshot, it also keeps the entries after it. Otherwise, with many writes, the follower would
  * install one snapshot after another without ever catching up. These entries are kept back to the previous snapshot, or
  * for the bytes of the largest window if snapshots are more frequent. So the log stays bounded, and a follower that
@@ -13,6 +15,7 @@
  */
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as LogIndex from "../model/LogIndex.ts"
+import type { NodeId } from "../model/NodeId.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { NodeState, Readings } from "./NodeState.ts"
 import type { Progress } from "./Progress.ts"
@@ -32,19 +35,29 @@ export const lastToDrop = (state: NodeState, snapshots: Snapshots, context: Read
   )
 
 /** The last index that can be removed, considering only the snapshot. */
-const lastToCover = (state: NodeState, { lastIndex }: SnapshotMeta, context: Readings): LogIndex.LogIndex =>
-  lastIndex === state.log.lastIndex && !hasUnresponsivePeer(state, context)
+const lastToCover = (
+  state: NodeState,
+  { lastIndex, onDiskBytes }: SnapshotMeta,
+  context: Readings
+): LogIndex.LogIndex =>
+  onDiskBytes === undefined && lastIndex === state.log.lastIndex && !hasUnresponsivePeer(state, context)
     ? lastIndex
-    : lastBeforeWindow(state, lastIndex)
+    : lastBeforeWindow(state, lastIndex, onDiskBytes)
 
 /** Whether a peer does not respond. It may be restarting, and lack only a few entries. Only a leader knows this. */
 const hasUnresponsivePeer = ({ config, role }: NodeState, context: Readings): boolean =>
   role._tag === "Leader" && role.progress.values().some((peer) => !isResponding(peer, config, context))
 
+/** Whether this node leads, and `peer` has answered it within the last election timeout. */
+export const isPeerResponding = ({ config, role }: NodeState, peer: NodeId, nowMillis: number): boolean => {
+  const progress = role._tag === "Leader" ? role.progress.get(peer) : undefined
+  return progress !== undefined && isResponding(progress, config, { nowMillis })
+}
+
 const isResponding = (
   { contactMillis, isLost }: Progress,
   { electionTimeoutMillis }: ResolvedConfig,
-  { nowMillis }: Readings
+  { nowMillis }: Pick<Readings, "nowMillis">
 ): boolean => !isLost && nowMillis - contactMillis < electionTimeoutMillis
 
 /** A smaller window would cover only a moment of a busy leader's writes. */
@@ -60,9 +73,13 @@ interface Window {
 }
 
 /** The last index before the window, without regard to any peer's progress. */
-const lastBeforeWindow = ({ config, log }: NodeState, lastIndex: LogIndex.LogIndex): LogIndex.LogIndex => {
+const lastBeforeWindow = (
+  { config, log }: NodeState,
+  lastIndex: LogIndex.LogIndex,
+  onDiskBytes = 0
+): LogIndex.LogIndex => {
   const coveredBytes = RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), lastIndex)
-  const proportionBytes = Math.max(leastWindowBytes, coveredBytes / coveredToWindow)
+  const proportionBytes = Math.max(leastWindowBytes, coveredBytes / coveredToWindow, onDiskBytes)
   return lastBefore(log, lastIndex, {
     entries: config.snapshotTrailingEntries,
     bytes: Math.min(config.snapshotTrailingBytes, proportionBytes)

@@ -44,6 +44,11 @@ export interface Structure<State> {
    * `migrate` changes the state in place; until then, a query that only the new version has fails with `VersionNotActive`.
    */
   readonly onDisk?: OnDisk<State>
+  /**
+   * What must not change within a version, besides the Schemas of the commands: for example the hash of a SQL schema. A
+   * node whose data was written with another one fails to start with `IncompatibleSchema`.
+   */
+  readonly signature?: string
 }
 
 /**
@@ -97,7 +102,8 @@ export type Origin<S, P> = [P] extends [Previous]
       /**
        * Converts the previous version's state when the group switches to this version, and until then for reads that only
        * this version has. Must be deterministic, and must not modify its argument; the result may share parts with it. The
-       * open cursors of a Structure continue only if it shares what they use. `meta` is that of the entry that switches.
+       * open cursors of a Structure continue only if it shares what they use. Only a state on disk gets `meta`, that
+       * of the entry that switches.
        */
       readonly migrate: (previous: P["~types"]["state"], meta?: ApplyMeta) => StateOf<S>
     }

@@ -88,10 +88,10 @@ export const around = <Reply, View>(
     ...instance,
     apply,
     ...(upgrade !== undefined && {
-      upgrade: (from, to) => {
+      upgrade: (from, to, meta) => {
         const migration = `the migration to version ${to}`
         const checkUnchanged = isImmutable ? watch(migration) : undefined
-        deterministic(migration, () => upgrade(from, to))
+        deterministic(migration, () => upgrade(from, to, meta))
         checkUnchanged?.()
       }
     })

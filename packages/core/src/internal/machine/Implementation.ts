@@ -52,7 +52,7 @@ export interface AnyDefinition {
   readonly state: PlainSchema | Structure<unknown>
   readonly initial?: unknown
   readonly previous?: { readonly internals: { readonly implementation: Implementation } }
-  readonly migrate?: (previous: unknown) => unknown
+  readonly migrate?: (previous: unknown, meta?: ApplyMeta) => unknown
   readonly authorize?: (state: unknown, caller: Caller) => AccessDenied | undefined
   readonly commands: Readonly<Record<string, AnyCommand>>
   readonly queries?: Readonly<Record<string, AnyQuery>>
@@ -90,7 +90,10 @@ export interface Implementation {
   readonly variants: Readonly<Record<"command" | "query" | "stream", Variants.Variants>>
   /** The implementation of this version or an earlier one. Throws for a later one. */
   readonly at: (version: number) => Implementation
-  /** A state of this version or an earlier one, migrated to this version. */
+  /**
+   * A state of this version or an earlier one, migrated to this version. Throws `VersionNotActive` for an earlier state on
+   * disk, which only the switch may migrate.
+   */
   readonly stateOf: (at: StateAt<unknown>) => unknown
   /** Applies a command as every node does. Command and state are those of the version `meta.machineVersion`. */
   readonly apply: (
@@ -154,6 +157,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   const migrated = new WeakMap<StateAt<unknown>, unknown>()
   const stateOf: Implementation["stateOf"] = (given) => {
     if (at(given.version) === implementation) return given.state
+    if (onDiskOf(definition)) throw new VersionNotActive({ needed: version, current: given.version })
     if (!migrated.has(given)) migrated.set(given, migrate!(previous!.stateOf(given)))
     return migrated.get(given)
   }
@@ -293,17 +297,20 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
           ? RemoteState.firstItem(history, implementation.stateCodec)
           : answer(history.current, asked)
       },
+      onDisk: onDiskOf(definition),
       make: () => Instance.make(implementation)
     }
   }
   return implementation
 }
 
+const onDiskOf = ({ state }: AnyDefinition) => (Instance.isSchema(state) ? undefined : state.onDisk)
+
 /** Queries and streams are not replicated, so they may change within a version. */
 const signatureOf = ({ commands, state }: AnyDefinition): Signature.Signature =>
   Object.entries(commands).reduce(
     (signature, [tag, schemas]) => Object.assign(signature, Variants.signatureOf(`commands.${tag}`, schemas)),
-    Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: "Structure" }
+    Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
   )
 
 const formatIssue = (issue: SchemaIssue.Issue): string =>
@@ -321,15 +328,21 @@ const checkMethod = (where: string, schemas: AnySchemas): void => {
       throw new Error(`${where}: ${key} must be one Schema; combine several with Schema.Union`)
 }
 
-const checkDefinition = (
-  name: string,
-  { commands, migrate, previous, queries, state, streams }: AnyDefinition
-): void => {
+const checkDefinition = (name: string, definition: AnyDefinition): void => {
+  const { commands, migrate, previous, queries, state, streams } = definition
   const previousName = previous?.internals.implementation.machine.name ?? name
   if (previousName !== name)
     throw new Error(`${name}: the previous version is named ${previousName}; all versions need the same name`)
   if ((previous === undefined) !== (migrate === undefined))
     throw new Error(`${name}: give both previous and migrate, or neither`)
+  if (previous && !onDiskOf(previous.internals.implementation.definition) !== !onDiskOf(definition))
+    throw new Error(
+      `${name}: either all versions keep their state on disk, or none; copy the data to a new machine`
+    )
+  if (!Instance.isSchema(state) && state.onDisk !== undefined && state.digest === undefined)
+    throw new Error(
+      `${name}: a Structure with onDisk needs a digest, because its snapshot may not fit in memory`
+    )
   const methods = [commands, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
     checkMethod(`${name}: "${tag}"`, schemas)

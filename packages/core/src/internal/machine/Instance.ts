@@ -62,16 +62,21 @@ export const make = (implementation: Implementation): Running => {
       return {
         add: (piece) => restoring.add(piece),
         ...(restoring.step && { step: restoring.step }),
-        finish: () =>
-          history.replace({
-            ...origin,
-            state: restoring.finish(isSchema(form) ? undefined : version.stateOf(history.current))
-          })
+        finish: () => {
+          const current = isSchema(form) || form.onDisk ? history.state : version.stateOf(history.current)
+          history.replace({ ...origin, state: restoring.finish(current) })
+        }
       }
     },
     view: () => history,
     onEntry: (index) => history.reach(index),
-    upgrade: (_from, to) => history.upgrade(at(to).stateOf(history.current), to),
+    upgrade: (from, to, meta) => {
+      if (machine.onDisk === undefined) return history.upgrade(at(to).stateOf(history.current), to)
+      let { state } = history
+      for (let next = from + 1; next <= to; next++) state = at(next).definition.migrate!(state, meta)
+      history.upgrade(state, to)
+    },
+    adopt: (state, origin) => history.replace({ ...origin, state }),
     subscribe: subscriptionsOf(implementation, history)
   }
 }

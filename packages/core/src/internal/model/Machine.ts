@@ -6,6 +6,7 @@ import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 import type { Caller } from "../../Caller.ts"
+import type { OnDisk } from "../../OnDisk.ts"
 import type { RaftErrorReason } from "../../RaftError.ts"
 import { LogIndex } from "./LogIndex.ts"
 import type { Signature } from "./Signature.ts"
@@ -110,7 +111,10 @@ export interface Instance<Command, Reply, View> {
   readonly restore: (origin: SnapshotOrigin) => Restoration
 
   /** Converts the state when the group changes to a newer version. */
-  readonly upgrade?: (from: number, to: number) => void
+  readonly upgrade?: (from: number, to: number, meta?: ApplyMeta) => void
+
+  /** For a machine with `onDisk`: continues with the state of its files, which is that of `origin`. */
+  readonly adopt?: (state: unknown, origin: SnapshotOrigin) => void
 
   /**
    * Computes a digest of the current state, which nodes compare. Later commands must not change it. Only needed if
@@ -227,6 +231,8 @@ export interface Machine<Command, Reply, View> {
    */
   readonly decodeAt?: (version: number, bytes: Uint8Array) => Command
   readonly make: () => Instance<Command, Reply, View>
+  /** The files in which a node with a directory keeps the state. Its copy then gets that state through `adopt`. */
+  readonly onDisk?: OnDisk<unknown> | undefined
   /** The machine writes the name of each handler here before it calls it, for the warning about a slow one. */
   readonly lastHandler?: { name: string | undefined }
   /** Answers an encoded query; throws if it is invalid. Absent if the state machine supports no queries. */

@@ -43,7 +43,9 @@ export const SnapshotMeta = Schema.Struct({
   /** The hash of that version's Schemas, so that a backup is not read with other ones. */
   signatureHash: Schema.optionalKey(Schema.Natural),
   /** For a snapshot that was restored from a backup: the name of its state machine. A node of another one refuses it. */
-  machine: Schema.optionalKey(Schema.String)
+  machine: Schema.optionalKey(Schema.String),
+  /** Only for a mark, an empty snapshot that says how far a state on disk is durable: the size of that state. */
+  onDiskBytes: Schema.optionalKey(Schema.Natural)
 })
 export type SnapshotMeta = typeof SnapshotMeta.Type
 

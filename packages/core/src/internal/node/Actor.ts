@@ -21,7 +21,7 @@ export const run = Effect.fnUntraced(function* (
   snapshots: Snapshots
 ) {
   const outbox = new Outbox(peers.send)
-  const roles = yield* RoleFibers.make(node, peers.send)
+  const roles = yield* RoleFibers.make(node, peers.send, snapshots.onDisk?.copyForPeer)
   let { snapshotIndex } = node.recovered
   while (true) {
     const batch = yield* Queue.takeAll(node.mailbox.queue)

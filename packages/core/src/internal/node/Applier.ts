@@ -23,6 +23,7 @@ import * as Term from "../model/Term.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
+import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import type { AppliedEntry, AppliedState } from "../snapshots/Snapshotter.ts"
 import type { ConsistencyCheck } from "./ConsistencyCheck.ts"
@@ -38,6 +39,7 @@ export interface ApplyingNode extends Pick<
 > {
   readonly state: () => { readonly log: RaftLog.RaftLog }
   readonly store: { readonly snapshots: SnapshotStore }
+  readonly disk?: DiskState | undefined
 }
 
 /** The parts that follow the applied state. */
@@ -66,7 +68,7 @@ export class Applier<View> {
   constructor(node: ApplyingNode, replica: Replica.Replica<View>) {
     this.node = node
     this.replica = replica
-    this.restorer = SnapshotRestorer.make(replica.restore, node.store.snapshots)
+    this.restorer = Replica.restorerOf(replica, node.store.snapshots, node.disk)
     this.view = replica.view
     this.subscribe = replica.subscribe
     this.version = replica.version
@@ -165,7 +167,7 @@ export class Applier<View> {
 export const make = <Command, Reply, View>(
   node: ApplyingNode,
   machine: Machine<Command, Reply, View>
-): Applier<View> => new Applier(node, Replica.make(machine))
+): Applier<View> => new Applier(node, Replica.make(machine, node.disk?.files))
 
 export const run = Effect.fnUntraced(function* (
   node: ApplyingNode,
@@ -176,17 +178,18 @@ export const run = Effect.fnUntraced(function* (
     node.reads.onApplied(applier.appliedIndex())
     return SubscriptionRef.set(node.applied, applier.appliedIndex())
   }
+  const change = <A, E>(effect: Effect.Effect<A, E>) => node.disk?.change(effect) ?? effect
   while (true) {
     const message = yield* Queue.take(node.applyCh)
     if (applier.appliedIndex() < message.snapshotIndex) {
-      yield* applier.restore(message.snapshotIndex, observers)
+      yield* change(applier.restore(message.snapshotIndex, observers))
       yield* announce()
     }
     while (applier.appliedIndex() < message.commitIndex) {
       const failures = yield* Effect.try({
         try: () => applier.applyBatch(message, observers),
         catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
-      })
+      }).pipe(change)
       observers.snapshots.onApplied()
       yield* announce()
       if (failures.length > 0) yield* report(failures)

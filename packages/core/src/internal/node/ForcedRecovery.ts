@@ -12,6 +12,8 @@ import * as LogEntry from "../model/LogEntry.ts"
 import type { Machine } from "../model/Machine.ts"
 import * as Membership from "../model/Membership.ts"
 import type { LogStore } from "../ports/RaftStorage.ts"
+import type { DiskState } from "../snapshots/DiskState.ts"
+import * as Position from "../snapshots/Position.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import * as Replica from "./Replica.ts"
@@ -21,9 +23,12 @@ import * as Replica from "./Replica.ts"
  * Returns the newest snapshot. `Snapshotting.reconcile` then empties the log, also after a crash in between.
  */
 export const complete = Effect.fnUntraced(function* <Command, Reply, View>(
-  { recovered: { blocks, snapshot }, snapshots }: LogStore,
-  machine: Machine<Command, Reply, View>
+  { recovered, snapshots }: LogStore,
+  machine: Machine<Command, Reply, View>,
+  disk: DiskState | undefined
 ) {
+  const { blocks } = recovered
+  const snapshot = disk === undefined ? recovered.snapshot : disk.position?.meta
   const block = blocks.at(-1)
   const last = block && LogEntry.entryAt(block, LogEntry.lastIndex(block))
   const recovery = last?.kind === "Configuration" ? Membership.recoveryFromPayload(last.payload) : undefined
@@ -33,9 +38,9 @@ export const complete = Effect.fnUntraced(function* <Command, Reply, View>(
 
   const attempt = <A>(index: LogEntry.LogEntry["index"], use: () => A) =>
     Effect.try({ try: use, catch: (cause) => SnapshotRestorer.failure(index, cause) })
-  const replica = Replica.make(machine)
+  const replica = Replica.make(machine, disk?.files)
   if (snapshot !== undefined)
-    yield* SnapshotRestorer.make(replica.restore, snapshots).restore(snapshot.lastIndex, () => {})
+    yield* Replica.restorerOf(replica, snapshots, disk).restore(snapshot.lastIndex, () => {})
   for (const each of blocks)
     for (const entry of LogEntry.entries(each))
       if (entry.index > snapshotIndex) yield* attempt(entry.index, () => replica.apply(entry))
@@ -52,14 +57,19 @@ export const complete = Effect.fnUntraced(function* <Command, Reply, View>(
     { ...last, index: recovery.continuesAfter },
     taken
   )
-  const writer = yield* snapshots.writer({ meta, purpose: "Take" })
-  const pieces = taken.pieces[Symbol.iterator]()
-  while (true) {
-    const piece = yield* attempt(last.index, () => pieces.next())
-    if (piece.done === true) break
-    yield* writer.write(piece.value)
+  if (disk === undefined) {
+    const writer = yield* snapshots.writer({ meta, purpose: "Take" })
+    const pieces = taken.pieces[Symbol.iterator]()
+    while (true) {
+      const piece = yield* attempt(last.index, () => pieces.next())
+      if (piece.done === true) break
+      yield* writer.write(piece.value)
+    }
+    yield* writer.commit
+  } else {
+    yield* disk.commit(() => Position.ofSnapshot({ meta, pieces: taken.pieces }))
+    yield* disk.mark(meta)
   }
-  yield* writer.commit
   yield* Effect.logWarning(
     `This node was recovered as a cluster of one on ${DateTime.formatIso(DateTime.makeUnsafe(recovery.atMillis))}. ` +
       `Its log ended at index ${last.index}, and continues after ${meta.lastIndex}`

@@ -6,7 +6,7 @@
  * from there on. An upgrade to a version that is not newer has no effect.
  */
 import * as Effect from "effect/Effect"
-import { constVoid } from "effect/Function"
+import { constUndefined, constVoid } from "effect/Function"
 import * as Result from "effect/Result"
 import { messageOf } from "../../RaftError.ts"
 import * as NodeState from "../consensus/NodeState.ts"
@@ -14,6 +14,7 @@ import type { Machine } from "../model/Machine.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { MachineSnapshot } from "../model/Snapshot.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
+import type { DiskSnapshots } from "./DiskSnapshots.ts"
 import * as Replica from "./Replica.ts"
 import type { RunningNode } from "./RunningNode.ts"
 
@@ -23,7 +24,8 @@ const retryMillis = 60_000
 /** Runs until the group has the highest version that this node supports. */
 export const run = Effect.fnUntraced(function* <Command, Reply, View>(
   node: RunningNode<View>,
-  machine: Machine<Command, Reply, View>
+  machine: Machine<Command, Reply, View>,
+  onDisk: DiskSnapshots | undefined
 ) {
   const supported = highestOf(machine, node.state().config)
   while (node.machineVersion() < supported) {
@@ -35,9 +37,14 @@ export const run = Effect.fnUntraced(function* <Command, Reply, View>(
     // The rehearsal needs the state with all entries of earlier terms.
     const isReady = state.role._tag === "Leader" && common > node.machineVersion()
     if (isReady && Result.isSuccess(yield* Effect.result(node.confirmRead({ mayUseLease: false })))) {
-      const rehearsal = yield* Effect.result(rehearse(machine, node.snapshot(), common))
-      if (Result.isFailure(rehearsal)) {
-        yield* Effect.logError(describeFailure(node.machineVersion(), common, rehearsal.failure.cause))
+      const problem = yield* onDisk === undefined
+        ? Effect.match(rehearse(machine, node.snapshot(), common), {
+            onSuccess: constUndefined,
+            onFailure: ({ cause }) => messageOf(cause)
+          })
+        : Effect.catch(onDisk.rehearse(common), ({ message }) => Effect.succeed(message))
+      if (problem !== undefined) {
+        yield* Effect.logError(describeFailure(node.machineVersion(), common, problem))
         yield* Effect.sleep(retryMillis)
         continue
       }
@@ -81,9 +88,9 @@ const rehearse = Effect.fnUntraced(function* <Command, Reply, View>(
   yield* inSteps(upgraded.pieces, constVoid)
 })
 
-const describeFailure = (from: number, to: number, cause: unknown): string =>
+const describeFailure = (from: number, to: number, problem: string): string =>
   `The group stays at version ${from} of its state machine, because the migration to version ${to} failed on a copy of ` +
-  `the state: ${messageOf(cause)}. Nothing was changed. Deploy a binary with a correct migration, or the previous one`
+  `the state: ${problem}. Nothing was changed. Deploy a binary with a correct migration, or the previous one`
 
 /** The transport attribute that contains the highest version that a node supports. */
 const attribute = "machineVersion"

@@ -82,7 +82,7 @@ export const make = Effect.fnUntraced(function* <Command, Reply, View>(
   const randomNumber = () => Math.floor(random.nextDoubleUnsafe() * 2 ** 45)
 
   const owner = { clusterName, groupId, nodeId }
-  const { actions, founders, identity, state, store } = yield* Recovery.recover({
+  const { actions, disk, founders, identity, state, store } = yield* Recovery.recover({
     machine: options.machine,
     owner,
     config,
@@ -105,6 +105,8 @@ export const make = Effect.fnUntraced(function* <Command, Reply, View>(
     owner,
     config,
     store,
+    /** Absent if the state is in memory. */
+    disk,
     /** What the node found in its store when it started. */
     recovered: { identity, founders, snapshotIndex, term: state.currentTerm },
     supervisor,

@@ -22,6 +22,7 @@ import {
   DamagedStore,
   RaftStorage
 } from "../ports/RaftStorage.ts"
+import * as DiskState from "../snapshots/DiskState.ts"
 import * as ForcedRecovery from "./ForcedRecovery.ts"
 import * as SchemaCheck from "./SchemaCheck.ts"
 
@@ -106,7 +107,8 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
   const signatures = options.machine.signatures?.() ?? []
   const incompatible = SchemaCheck.problemWith(store.recovered, signatures)
   if (incompatible !== undefined) return yield* incompatible
-  const snapshot = yield* ForcedRecovery.complete(store, options.machine)
+  const disk = yield* DiskState.open(store, options.machine.onDisk)
+  const snapshot = yield* ForcedRecovery.complete(store, options.machine, disk)
   const firstRequestId = newRequestId()
   const readings = takeReadings()
   const initial = NodeState.initial({
@@ -130,5 +132,5 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
   const reconciled = Snapshotting.reconcile(found, emit)
   const state = FirstElection.atStart(reconciled, readings)
   if (state.hasCluster) yield* warnIfMembersDiffer(membership, state)
-  return { store, state, actions, identity, founders }
+  return { store, state, actions, identity, founders, disk }
 })

@@ -2,6 +2,7 @@
  * The replicated state of a node: the state machine, its version, and the clients' sessions, which decide whether a
  * command from a session is applied.
  */
+import { constVoid } from "effect/Function"
 import { messageOf, BinaryTooOld } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
 import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
@@ -10,6 +11,7 @@ import {
   type ApplyMeta,
   CommandDefect,
   CommandFailed,
+  type Instance,
   type Restoration,
   type Machine,
   type Subscribe
@@ -20,9 +22,12 @@ import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as Term from "../model/Term.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import type { SnapshotStore } from "../ports/RaftStorage.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionAnswer } from "../sessions/SessionRecord.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
+import type { DiskState } from "../snapshots/DiskState.ts"
+import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import type { ReplicaSnapshot } from "../snapshots/Snapshotter.ts"
 
 /**
@@ -48,8 +53,12 @@ export interface Replica<View> {
   readonly restore: (meta: SnapshotMeta) => Restoration
 }
 
-export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View>): Replica<View> => {
-  const instance = machine.make()
+/** With `files` the state is theirs, and the snapshots that are taken and restored contain only the sessions. */
+export const make = <Command, Reply, View>(
+  machine: Machine<Command, Reply, View>,
+  files?: { readonly state: unknown }
+): Replica<View> => {
+  const instance = files === undefined ? machine.make() : overFiles(machine.make(), files.state)
   const sessions = new SessionTable()
   const supported = machine.version ?? 0
   let version = 0
@@ -75,7 +84,7 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
   const upgrade = (index: LogIndex.LogIndex, to: number): void => {
     if (to <= version) return
     if (to > supported) throw new BinaryTooOld({ index, version: to, supported })
-    instance.upgrade?.(version, to)
+    instance.upgrade?.(version, to, last)
     version = to
   }
 
@@ -170,6 +179,28 @@ export const make = <Command, Reply, View>(machine: Machine<Command, Reply, View
         }
       }
     }
+  }
+}
+
+/** What restores the replica from the store's snapshots. */
+export const restorerOf = (
+  { restore }: Replica<unknown>,
+  snapshots: SnapshotStore,
+  disk: DiskState | undefined
+) =>
+  disk === undefined
+    ? SnapshotRestorer.make(restore, snapshots)
+    : SnapshotRestorer.forDisk(restore, snapshots, disk)
+
+const overFiles = <Command, Reply, View>(
+  instance: Instance<Command, Reply, View>,
+  state: unknown
+): Instance<Command, Reply, View> => {
+  instance.adopt!(state, { index: 0, version: 0 })
+  return {
+    ...instance,
+    snapshot: () => [],
+    restore: (origin) => ({ add: constVoid, finish: () => instance.adopt!(state, origin) })
   }
 }
 

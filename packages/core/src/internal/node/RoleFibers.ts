@@ -27,7 +27,8 @@ export interface Roles {
 /** Starts the fibers of the node's current role. They end with the Scope. */
 export const make = Effect.fnUntraced(function* (
   { mailbox, nowMillis, state: currentState, store, supervisor: { fork } }: Node,
-  send: RoleContext["send"]
+  send: RoleContext["send"],
+  makeCopy?: SnapshotSender.SendingNode["makeCopy"]
 ): Effect.fn.Return<Roles, never, Scope.Scope> {
   const parent = yield* Effect.scope
   const node = {
@@ -36,6 +37,7 @@ export const make = Effect.fnUntraced(function* (
     send,
     post: mailbox.post,
     openSnapshot: store.snapshots.reader,
+    makeCopy,
     fork
   }
   const readsWait = Latch.makeUnsafe(false)

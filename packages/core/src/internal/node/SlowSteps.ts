@@ -53,7 +53,7 @@ const timedInstance = <Command, Reply, View>(
   return {
     ...instance,
     apply: (command, meta, bytes) => time("a command", () => apply(command, meta, bytes)),
-    upgrade: (from, to) => time(`the upgrade to version ${to}`, () => upgrade?.(from, to)),
+    upgrade: (from, to, meta) => time(`the upgrade to version ${to}`, () => upgrade?.(from, to, meta)),
     snapshot: () => timedPieces(time("a snapshot step", snapshot), time),
     restore: (origin) => timedRestoration(restore(origin), time),
     ...(digest && {

@@ -7,9 +7,11 @@ import * as BackupSource from "../backup/BackupSource.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
 import type { MachineSnapshot } from "../model/Snapshot.ts"
 import type { StorageError } from "../ports/RaftStorage.ts"
+import { bytesOf } from "../snapshots/DiskState.ts"
 import * as SnapshotReceiver from "../snapshots/SnapshotReceiver.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Applier } from "./Applier.ts"
+import * as DiskSnapshots from "./DiskSnapshots.ts"
 import type { Node } from "./Node.ts"
 import type { Peers } from "./Peers.ts"
 import type { Turn } from "./Turn.ts"
@@ -25,12 +27,14 @@ export interface Snapshots {
   readonly capture: () => MachineSnapshot
   /** The applied state, or a later one, for a backup. */
   readonly backup: Effect.Effect<BackupSource.BackupSource, StorageError, Scope.Scope>
+  /** Absent if the state is in memory. */
+  readonly onDisk: DiskSnapshots.DiskSnapshots | undefined
   /** The size of the newest snapshot on disk. */
   readonly sizeBytes: () => number
 }
 
 export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier<unknown>) {
-  const { mailbox, store, supervisor } = node
+  const { disk, mailbox, store, supervisor } = node
   const describe = (lastEntry: Snapshotter.AppliedEntry, snapshot: Snapshotter.ReplicaSnapshot) =>
     Snapshotter.metaOf(
       node.owner.nodeId,
@@ -39,15 +43,23 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
       lastEntry,
       snapshot
     )
+  const capture = (): MachineSnapshot => {
+    const state = applier.currentState()
+    const snapshot = state.snapshot()
+    return { meta: describe(state.lastEntry, snapshot), pieces: snapshot.pieces }
+  }
+  const onDisk = disk && DiskSnapshots.make(node, disk, applier, capture)
   const snapshotter = yield* Snapshotter.make({
     config: node.config,
-    store: store.snapshots,
+    store: onDisk?.store ?? store.snapshots,
+    sizeBytes: disk?.files.sizeBytes,
     nowMillis: node.nowMillis,
     lastIndex: node.recovered.snapshotIndex,
-    describe,
+    describe: disk ? (lastEntry, snapshot) => disk.markOf(describe(lastEntry, snapshot)) : describe,
     onTaken: mailbox.post
   })
   const offerState = (consider: (state: Snapshotter.AppliedState) => void) => (): void => {
+    if (onDisk?.isLogHeld() === true) return
     const state = applier.currentState()
     if (Snapshotter.hasMembershipAt(node.state().configurations, state.lastEntry)) consider(state)
   }
@@ -62,6 +74,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
   })
 
   const onIdle = offerState(snapshotter.considerIdle)
+  if (onDisk !== undefined) yield* supervisor.fork("committer", onDisk.run)
   yield* supervisor.fork("snapshotter", snapshotter.run)
   yield* supervisor.fork("idleSnapshots", Snapshotter.runIdle({ applier, snapshotter, onIdle }))
   yield* supervisor.fork("snapshotReceiver", Effect.scoped(receiver.run))
@@ -75,12 +88,12 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
     },
     onApplied: offerState(snapshotter.consider),
     onRestored: snapshotter.restored,
-    capture: () => {
-      const state = applier.currentState()
-      const snapshot = state.snapshot()
-      return { meta: describe(state.lastEntry, snapshot), pieces: snapshot.pieces }
-    },
-    backup: Effect.sync(() => BackupSource.fromMemory(snapshots.capture())),
+    capture,
+    onDisk,
+    backup:
+      onDisk === undefined
+        ? Effect.sync(() => BackupSource.fromMemory(capture()))
+        : Effect.map(onDisk.copy, (copy) => ({ meta: copy.meta, pieces: bytesOf(copy, 0, copy.sizeBytes) })),
     sizeBytes: snapshotter.sizeBytes
   }
   return snapshots

@@ -11,6 +11,7 @@
  * | reads | readers that have found their time slice used up |
  * | timeouts | the request timeout of the oldest call |
  * | snapshotter, idle snapshots, snapshot receiver | a snapshot to write; a second without entries; a leader's pieces |
+ * | committer, for a state on disk | applied entries that are not committed |
  * | peer directory, cluster | a change of members or addresses; the founding members, and nodes that join |
  * | consistency check | digests to compute or compare |
  * | health | the next check of the lag and the disk |
@@ -151,7 +152,7 @@ const start = Effect.fnUntraced(function* <Command, Reply, View>(
     stopped: supervisor.stopped,
     failure: supervisor.failure
   }
-  yield* fork("machineUpgrade", MachineUpgrade.run(running, machine))
+  yield* fork("machineUpgrade", MachineUpgrade.run(running, machine, snapshots.onDisk))
 
   yield* supervisor.watch((reason) =>
     Effect.suspend(() => {

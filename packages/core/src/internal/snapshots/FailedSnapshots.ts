@@ -20,7 +20,10 @@ export interface FailedSnapshots {
   readonly onSuccess: () => void
 }
 
-export const make = (purpose: SnapshotPurpose): FailedSnapshots => {
+/** "Send" is the copy of a state on disk for a peer. */
+type Purpose = SnapshotPurpose | "Send"
+
+export const make = (purpose: Purpose): FailedSnapshots => {
   const failed = Metric.withAttributes(RaftMetrics.snapshotsFailed, { purpose })
   let pauseMillis = firstPauseMillis
   return {
@@ -43,7 +46,8 @@ export const make = (purpose: SnapshotPurpose): FailedSnapshots => {
   }
 }
 
-const consequence: Readonly<Record<SnapshotPurpose, string>> = {
+const consequence: Readonly<Record<Purpose, string>> = {
   Take: "No snapshot was written, so the log keeps growing",
-  Receive: "The leader's snapshot was not written, so this node stays behind"
+  Receive: "The leader's snapshot was not written, so this node stays behind",
+  Send: "No copy of the state was sent, so a follower stays behind"
 }

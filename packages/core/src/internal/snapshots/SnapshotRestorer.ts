@@ -7,11 +7,14 @@
  * or when the transfer continued an earlier one, because then the first pieces were not decoded.
  */
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import { MachineFailure, messageOf, BinaryTooOld } from "../../RaftError.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
 import type { Restoration } from "../model/Machine.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { DiskState } from "./DiskState.ts"
+import type { Position } from "./Position.ts"
 
 /** A piece of a leader's snapshot. Each one begins where the previous one ended. */
 export interface ReceivedPiece {
@@ -85,10 +88,7 @@ export const make = (
     index: LogIndex.LogIndex,
     onReplaced: (restored: Restored) => void
   ) {
-    const reader = yield* snapshots.reader
-    if (reader === undefined || reader.meta.lastIndex < index) {
-      return yield* new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
-    }
+    const reader = yield* openCovering(snapshots, index)
     const { meta, sizeBytes } = reader
     const hasArrived = arriving?.meta.id === meta.id && arriving.bytes === sizeBytes
     const arrived = hasArrived ? arriving : undefined
@@ -126,6 +126,38 @@ export const make = (
     }
   }
 }
+
+/** The same for a state on disk. When the node starts, its files already have the state, and only the sessions are read. */
+export const forDisk = (
+  beginRestore: (meta: SnapshotMeta) => Restoration,
+  snapshots: SnapshotStore,
+  disk: DiskState
+): SnapshotRestorer => ({
+  addPiece: constVoid,
+  decodeAdded: Effect.void,
+  forget: constVoid,
+  restore: Effect.fnUntraced(function* (index, onReplaced) {
+    const reader = disk.index < index ? yield* openCovering(snapshots, index) : undefined
+    const { meta } = reader ?? disk.position!
+    // First, so that a binary that is too old for the snapshot leaves the files as they are.
+    const restoration = yield* attempt(meta, () => beginRestore(meta))
+    const replace = (switchState: () => void, { sessions }: Position) =>
+      attempt(meta, () => {
+        switchState()
+        restoration.add(sessions)
+        restoration.finish()
+        onReplaced({ meta, sizeBytes: disk.files.sizeBytes() })
+      })
+    yield* reader === undefined ? replace(constVoid, disk.position!) : disk.install(reader, replace)
+  }, Effect.scoped)
+})
+
+const openCovering = (snapshots: SnapshotStore, index: LogIndex.LogIndex) =>
+  Effect.filterOrFail(
+    snapshots.reader,
+    (reader): reader is SnapshotReader => reader !== undefined && reader.meta.lastIndex >= index,
+    () => new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
+  )
 
 const add = (prepared: Prepared, piece: Uint8Array): void => {
   prepared.restoration.add(piece)

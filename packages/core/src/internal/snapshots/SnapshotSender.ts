@@ -12,12 +12,14 @@ import * as FiberMap from "effect/FiberMap"
 import * as Latch from "effect/Latch"
 import * as Scope from "effect/Scope"
 import type { SnapshotReader, StorageError } from "../ports/RaftStorage.ts"
+import * as Compaction from "../consensus/Compaction.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import * as Replication from "../consensus/Replication.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
 import type { TransferProgress } from "../consensus/Snapshotting.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
+import * as FailedSnapshots from "./FailedSnapshots.ts"
 
 /** What a sender can access of its node. */
 export interface SendingNode {
@@ -28,7 +30,12 @@ export interface SendingNode {
   readonly send: (to: NodeId, message: RaftMessage) => void
   /** The newest snapshot on disk, to send it to a peer. */
   readonly openSnapshot: Effect.Effect<SnapshotReader | undefined, StorageError, Scope.Scope>
+  /** Instead of that, for a state on disk. A copy is costly, so it exists only while its peer responds. */
+  readonly makeCopy?: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
 }
+
+/** A copy is given up when its peer has not responded for this many election timeouts. */
+const copyPatience = 60
 
 /** The number of pieces that are read from the disk at once. */
 const readPieces = 4
@@ -57,7 +64,7 @@ export const makeAll = (
 
     const wake = (latches: Latches, peer: NodeId): void => {
       latches.moved.openUnsafe()
-      if (Replication.needsSnapshot(node.state(), peer)) latches.needed.openUnsafe()
+      if (isDue(node, peer)) latches.needed.openUnsafe()
     }
 
     const start = (peer: NodeId) => {
@@ -85,6 +92,10 @@ export const makeAll = (
     }
   })
 
+const isDue = (node: SendingNode, peer: NodeId): boolean =>
+  Replication.needsSnapshot(node.state(), peer) &&
+  (node.makeCopy === undefined || Compaction.isPeerResponding(node.state(), peer, node.nowMillis()))
+
 /** `needed` is open while the peer needs a snapshot. `moved` is opened after every turn. */
 interface Latches {
   readonly needed: Latch.Latch
@@ -93,20 +104,26 @@ interface Latches {
 
 /**
  * Sends a snapshot whenever the peer needs one. After a transfer it checks again, because the peer may already need the
- * next snapshot. If nothing was sent, it waits for the next turn. A snapshot that cannot be read stops the node.
+ * next snapshot. If nothing was sent, it waits for the next turn. A snapshot that cannot be read stops the node,
+ * but not a copy that fails: the state itself is intact, and the next leader's disk may be as full.
  */
 const sendWhenNeeded = (
   node: SendingNode,
   peer: NodeId,
   { moved, needed }: Latches
 ): Effect.Effect<never, StorageError> => {
-  const sendNewest = Effect.flatMap(node.openSnapshot, (reader) =>
+  const sendNewest = Effect.flatMap(node.makeCopy ?? node.openSnapshot, (reader) =>
     reader === undefined ? Effect.succeed(false) : transfer(node, peer, moved, reader)
+  ).pipe(Effect.scoped)
+  const failures = FailedSnapshots.make("Send")
+  const sendCopy = sendNewest.pipe(
+    Effect.tap(() => Effect.sync(failures.onSuccess)),
+    Effect.catch((error) => Effect.as(failures.onFailure(error), false))
   )
   return Latch.await(needed).pipe(
-    Effect.andThen(Effect.scoped(sendNewest)),
+    Effect.andThen(node.makeCopy === undefined ? sendNewest : sendCopy),
     Effect.map((hasSent) => {
-      if (!hasSent || !Replication.needsSnapshot(node.state(), peer)) needed.closeUnsafe()
+      if (!hasSent || !isDue(node, peer)) needed.closeUnsafe()
     }),
     Effect.forever
   )
@@ -128,6 +145,8 @@ const transfer = (node: SendingNode, peer: NodeId, moved: Latch.Latch, reader: S
       const offset = progress.offset < sizeBytes ? progress.offset : 0
       window = onPeerProgress(window, { ...progress, offset }, node.nowMillis(), options)
       if (!window.isResponding && Snapshotting.isOutdated(node.state(), meta)) return hasSent
+      const silentMillis = node.nowMillis() - progress.contactMillis
+      if (node.makeCopy !== undefined && silentMillis > copyPatience * electionTimeoutMillis) return hasSent
       if (!hasRoom(window, options)) {
         moved.closeUnsafe()
         yield* Effect.timeoutOption(Latch.await(moved), electionTimeoutMillis)

@@ -76,13 +76,15 @@ export interface Snapshotter {
 
 export const make = (options: {
   readonly config: ResolvedConfig
-  readonly store: SnapshotStore
+  readonly store: Pick<SnapshotStore, "writer">
   readonly nowMillis: () => number
   /** The last index of the newest snapshot on disk. */
   readonly lastIndex: LogIndex.LogIndex
   /** The metadata for a snapshot of the current state. */
   readonly describe: (lastEntry: AppliedEntry, snapshot: ReplicaSnapshot) => SnapshotMeta
   readonly onTaken: (event: SnapshotTaken) => void
+  /** The size of a state on disk, whose snapshots are empty. */
+  readonly sizeBytes?: (() => number) | undefined
 }): Effect.Effect<Snapshotter> =>
   Effect.gen(function* () {
     const { config, store } = options
@@ -91,6 +93,7 @@ export const make = (options: {
     let lastIndex = options.lastIndex
     /** The size of the newest snapshot. */
     let snapshotBytes = 0
+    const sizeBytes = options.sizeBytes ?? (() => snapshotBytes)
     let isBusy = false
 
     const isDue = ({ log, lastEntry: { index } }: AppliedState, dueBytes: number): boolean =>
@@ -144,8 +147,8 @@ export const make = (options: {
     )
 
     return {
-      consider: (state) => consider(state, bytesUntilDue(config, snapshotBytes)),
-      considerIdle: (state) => consider(state, bytesUntilDueWhenIdle(config, snapshotBytes)),
+      consider: (state) => consider(state, bytesUntilDue(config, sizeBytes())),
+      considerIdle: (state) => consider(state, bytesUntilDueWhenIdle(config, sizeBytes())),
       isBusy: () => isBusy,
       startAfter: (index) => {
         lastIndex = LogIndex.max(lastIndex, index)
@@ -153,7 +156,7 @@ export const make = (options: {
       restored: (bytes) => {
         snapshotBytes = bytes
       },
-      sizeBytes: () => snapshotBytes,
+      sizeBytes,
       run: Effect.forever(takeNext, { disableYield: true })
     }
   })
@@ -220,7 +223,11 @@ export const hasMembershipAt = (
   { index }: AppliedEntry
 ): boolean => Configurations.at(configurations, index).voters.length > 0
 
-/** The metadata of a snapshot. `number` makes its id unique. */
+/** The id of a snapshot, which `number` makes unique. */
+export const idOf = (nodeId: NodeId, index: number, number: number): string =>
+  `${nodeId}-${index}-${number.toString(36)}`
+
+/** The metadata of a snapshot. */
 export const metaOf = (
   nodeId: NodeId,
   number: number,
@@ -228,7 +235,7 @@ export const metaOf = (
   { index, term, timestampMillis }: AppliedEntry,
   { machineVersion, sessionBytes, signatureHash, termStartMillis, uptimeMillis }: ReplicaSnapshot
 ): SnapshotMeta => ({
-  id: `${nodeId}-${index}-${number.toString(36)}`,
+  id: idOf(nodeId, index, number),
   lastIndex: index,
   lastTerm: term,
   lastTimestampMillis: timestampMillis,

@@ -73,6 +73,7 @@ const scanAll = Effect.fnUntraced(function* (directory: ReadableDirectory, names
     segments: segments.map((look) => look.report),
     snapshots: snapshots.map((look) => look.report),
     parts,
+    stateFiles: names.filter(StoreDirectory.isOfState),
     verdict: judge(directory, { names, log, ids, newest: snapshots.at(-1) })
   }
   return report
@@ -135,6 +136,8 @@ const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findin
     newest?.report.meta ?? undefined
   )
   if (detail !== undefined) return damaged(directory.path, 0, detail)
+  if (newest?.report.meta?.onDiskBytes !== undefined && !names.some(StoreDirectory.isOfState))
+    return damaged(directory.path, 0, "the state is on disk, but its files (state*) are missing")
   const fileOf = (number: number) => join(directory.path, SegmentHeader.nameOf(number))
   if (ahead !== undefined && ahead.tornBytes > 0) {
     const offset = SegmentHeader.headerBytes
@@ -379,6 +382,8 @@ export const InspectionReport = Schema.Struct({
   /** The last is the newest. */
   snapshots: Schema.Array(SnapshotReport),
   parts: Schema.Array(PartReport),
+  /** The files of a state on disk. They are not opened, because closing them would release the locks of a node in this process. */
+  stateFiles: Schema.Array(Schema.String),
   verdict: Verdict
 })
 export type InspectionReport = typeof InspectionReport.Type

@@ -61,6 +61,9 @@ export const lostLogIn = (path: string, names: Names): DamagedStore | undefined 
 const isOfSnapshot = (name: string): boolean =>
   SnapshotFormat.isSnapshotName(name) || SnapshotFormat.isPartName(name)
 
+/** The files of a state on disk (see the core's module `OnDisk`). */
+export const isOfState = (name: string): boolean => name.startsWith("state")
+
 /** Hidden files, and `lost+found` at the root of a file system. */
 export const isOfFileSystem = (name: string): boolean => name.startsWith(".") || name === "lost+found"
 

@@ -143,7 +143,10 @@ export const make = <State>(
             latest.set(nodeId, { instance, command, index: meta.index })
             try {
               const reply = checked.apply(command, meta, bytes)
-              if (invariant !== undefined)
+              // A state on disk cannot be migrated just to look at it.
+              const hasNewestForm =
+                internals.machine.onDisk === undefined || meta.machineVersion === internals.machine.version
+              if (invariant !== undefined && hasNewestForm)
                 checkInvariant(nodeId, stateOf(instance.view().current) as State, () =>
                   after(command, meta.index)
                 )
