@@ -1,6 +1,7 @@
 /** Test replicated state machines and adapters: clusters in memory, faults from a seed, simulation, contract suites. */
 export * as Faults from "./Faults.ts"
 export * as Linearizability from "./Linearizability.ts"
+export * as OnDiskContract from "./OnDiskContract.ts"
 export * as RaftClientTransportContract from "./RaftClientTransportContract.ts"
 export * as RaftStorageContract from "./RaftStorageContract.ts"
 export * as RaftTest from "./RaftTest.ts"
