@@ -31,15 +31,20 @@ export type {
   ApplyResult,
   CommandMethods,
   CommandOptions,
+  Commands,
   CommandUnion,
   Consistency,
   Cursor,
+  ErrorAt,
+  Queries,
   QueryMethods,
   QueryOptions,
+  ReadResult,
   StreamMethods,
   StreamOptions,
   Structure,
-  StructureRestoration
+  StructureRestoration,
+  SuccessAt
 } from "./internal/machine/Definition.ts"
 export type { Change } from "./internal/machine/StateReplay.ts"
 export { CommandDefect, hasLeaseEnded, leaseRemainingMillis } from "./internal/model/Machine.ts"
@@ -168,18 +173,18 @@ export const Service =
     CA,
     CE,
     const CO extends {
-      readonly [K in keyof CO]: D.ApplyResult<D.StateOf<S>, D.Success<D.At<CA, K>>, D.Failure<D.At<CE, K>>> &
+      readonly [K in keyof CO]: D.ApplyResult<D.StateOf<S>, D.SuccessAt<CA, K>, D.ErrorAt<CE, K>> &
         D.KnownFields<S, CO[K]>
     },
     QP,
     QA,
     QE,
     const QO extends {
-      readonly [K in keyof QO]: D.ReadResult<D.Success<D.At<QA, K>>, D.Failure<D.At<QE, K>>>
+      readonly [K in keyof QO]: D.ReadResult<D.SuccessAt<QA, K>, D.ErrorAt<QE, K>>
     },
     SP,
     SA,
-    const SO extends { readonly [K in keyof SO]: D.Cursor<D.Success<D.At<SA, K>>> },
+    const SO extends { readonly [K in keyof SO]: D.Cursor<D.SuccessAt<SA, K>> },
     Previous extends D.Previous | undefined = undefined
   >(
     name: Name,
@@ -201,12 +206,9 @@ export const Service =
        */
       readonly authorize?: NoInfer<(state: D.StateOf<S>, caller: Caller) => AccessDenied | undefined>
       /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */
-      readonly commands: D.Payloads<CP> &
-        D.Successes<CA> &
-        D.Errors<CE> &
-        D.Appliers<D.StateOf<S>, CP, CA, CO>
+      readonly commands: D.Commands<D.StateOf<S>, CP, CA, CE, CO>
       /** Answered from the state of one node, without a log entry. `read` returns the answer, or `{ error }`. */
-      readonly queries?: D.Payloads<QP> & D.Successes<QA> & D.Errors<QE> & D.Readers<D.StateOf<S>, QP, QA, QO>
+      readonly queries?: D.Queries<D.StateOf<S>, QP, QA, QE, QO>
       /** For a Structure: items that one node sends to a subscriber as it applies commands, such as a watch. */
       readonly streams?: D.Payloads<SP> & D.Successes<SA> & D.Openers<D.StateOf<S>, SP, SA, SO>
     } & NoInfer<D.Origin<S, Previous>>

@@ -1,6 +1,167 @@
 /**
- * A replicated state machine whose state is a SQLite database.
+ * A replicated state machine whose state is a SQLite database. Start with {@link Service}.
+ *
+ * It has the same methods, layers, clients and test kit as a `StateMachine`. Its handlers get a synchronous {@link Sql}.
+ * A node with a directory keeps the database in a file there; tests keep it in memory. A node needs Node 26.1 or later,
+ * while a remote client runs anywhere.
+ *
+ * Every node runs every command, so SQL must be deterministic. In a command or migration, `'now'`, `CURRENT_TIMESTAMP`
+ * and `random()` come from the log entry, and are predictable; a query cannot use them. Other SQL whose result could
+ * differ between nodes is refused, with a message that names the alternative.
  *
  * @since 0.1.0
  */
-export type { Database } from "./internal/sql/Database.ts"
+import type { Caller } from "@effect-raft/core/Caller"
+import type { AccessDenied } from "@effect-raft/core/RaftError"
+import type * as StateMachine from "@effect-raft/core/StateMachine"
+import type * as Schema from "effect/Schema"
+import * as Machine from "./internal/sql/Machine.ts"
+import type { FullScan } from "./internal/sql/Scans.ts"
+import type { ConstraintViolated, ReadSql, Sql } from "./internal/sql/Sql.ts"
+
+export type { FullScan } from "./internal/sql/Scans.ts"
+export { ConstraintViolated, type ReadSql, type Row, type Sql, type Value } from "./internal/sql/Sql.ts"
+
+/**
+ * The result of `apply`: nothing or the reply, or an error, which undoes the command's statements.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ApplyResult<A, E> =
+  | ([A] extends [void] ? void : never)
+  | { readonly success: A; readonly error?: undefined }
+  | { readonly error: E | ConstraintViolated }
+
+/**
+ * The class of any version of a machine.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Version {
+  readonly "~types": { readonly state: ReadSql; readonly command: unknown }
+  readonly fromChannel: (channel: StateMachine.Channel) => unknown
+}
+
+/**
+ * The Schemas of the commands' errors, each with {@link ConstraintViolated}. The compiler infers it, and names it in
+ * declaration files.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Errors<Out, E> = {
+  readonly [K in keyof Out]: Schema.Codec<StateMachine.ErrorAt<E, K> | ConstraintViolated, unknown>
+}
+
+/**
+ * Defines a state machine by its SQL schema, commands and queries. Each of them becomes a typed method of the service.
+ *
+ * A command is a transaction. If its handler returns an `error`, violates a constraint or throws, it changes nothing, and
+ * the caller gets that error, a {@link ConstraintViolated} or a `RaftError` with `CommandFailed`. An I/O error or a full
+ * disk stops the node. A statement blocks the event loop until it ends; see {@link fullScans}.
+ *
+ * Once a cluster has data, change the schema, the commands or their handlers only in a new version. That names this class
+ * as `previous`, has a `migration`, and keeps the commands, queries and `authorize` that it does not define again.
+ *
+ * `layer` fails with `InvalidOptions` if the version of Node is unsuitable, or a script fails on an empty database.
+ *
+ * @example
+ * ```ts
+ * import { Effect, Schema } from "effect"
+ * import { SqlMachine } from "@effect-raft/sqlite"
+ *
+ * class Users extends SqlMachine.Service<Users>()("app/Users", {
+ *   schema: "CREATE TABLE users (email TEXT PRIMARY KEY) STRICT",
+ *   commands: {
+ *     Register: {
+ *       payload: { email: Schema.String },
+ *       apply: (sql, { email }) => void sql.run`INSERT INTO users VALUES (${email})`
+ *     }
+ *   }
+ * }) {}
+ *
+ * const program = Users.use((users) => users.Register({ email: "ann@example.com" })).pipe(
+ *   Effect.catchTag("ConstraintViolated", () => Effect.log("already registered")),
+ *   Effect.provide(Users.layerMemory)
+ * )
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const Service =
+  <Self>() =>
+  <
+    const Name extends string,
+    CP,
+    CA,
+    CE,
+    QP,
+    QA,
+    QE,
+    const CO extends {
+      readonly [K in keyof CO]: ApplyResult<StateMachine.SuccessAt<CA, K>, StateMachine.ErrorAt<CE, K>>
+    } = {},
+    const QO extends {
+      readonly [K in keyof QO]: StateMachine.ReadResult<
+        StateMachine.SuccessAt<QA, K>,
+        StateMachine.ErrorAt<QE, K>
+      >
+    } = {},
+    Previous extends Version | undefined = undefined
+  >(
+    name: Name,
+    definition: {
+      /** The class of the version before this one, unchanged. Needs `migration` instead of `schema`. */
+      readonly previous?: Previous
+      /** As in `StateMachine.Service`. If it throws, access is denied. */
+      readonly authorize?: (sql: ReadSql, caller: Caller) => AccessDenied | undefined
+      /** Replicated through the log. `apply` returns nothing, `{ success }` or `{ error }`. */
+      readonly commands?: StateMachine.Commands<Sql, CP, CA, CE, CO, ReadSql>
+      /** Answered from the database of one node, without a log entry. `read` returns the answer, or `{ error }`. */
+      readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO>
+    } & NoInfer<
+      [Previous] extends [Version]
+        ? {
+            /** The SQL script that each node runs when the group switches to this version. May be empty. */
+            readonly migration: string
+          }
+        : {
+            /** The SQL script that creates the tables. Only in the first version. Its time is 1970. */
+            readonly schema: string
+          }
+    >
+  ): StateMachine.Class<
+    Self,
+    Name,
+    ReadSql,
+    | StateMachine.CommandUnion<CO, CP>
+    | (Previous extends Version
+        ? Exclude<Previous["~types"]["command"], { readonly _tag: keyof CO }>
+        : never),
+    StateMachine.CommandMethods<CO, CP, CA, Errors<CO, CE>> &
+      StateMachine.QueryMethods<QO, QP, QA, QE> &
+      (Previous extends Version ? Omit<ReturnType<Previous["fromChannel"]>, keyof CO | keyof QO> : unknown)
+  > =>
+    // The code below works with schemas and does not know their types.
+    Machine.make(name, definition as unknown as Machine.Definition) as never
+
+/**
+ * For tests: the statements of this version that have run in this process and read a whole table or index, however few
+ * rows the test has. On a large table such a statement blocks the event loop, which causes elections. A scan that a
+ * `LIMIT` ends early is reported too. Only the first 1,000 statements are examined.
+ *
+ * @example
+ * ```ts
+ * import { SqlMachine } from "@effect-raft/sqlite"
+ * import { assert } from "@effect/vitest"
+ *
+ * const assertIndexed = (machine: SqlMachine.Version) => assert.deepEqual(SqlMachine.fullScans(machine), [])
+ * ```
+ *
+ * @category testing
+ * @since 0.1.0
+ */
+export const fullScans = (machine: Version): ReadonlyArray<FullScan> => Machine.fullScans(machine)

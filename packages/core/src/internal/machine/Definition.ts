@@ -141,7 +141,12 @@ export type ApplyResult<State, A, E> =
       : { readonly state: State; readonly success: A; readonly error?: undefined })
   | ([E] extends [never] ? never : { readonly error: E; readonly state?: undefined })
 
-/** The result of `read`: the answer, or an error. */
+/**
+ * The result of `read`: the answer, or an error.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export type ReadResult<A, E> = A | ([E] extends [never] ? never : { readonly error: E })
 
 /** The compiler does not look for excess properties in a result, so a misspelled field after a spread would pass. */
@@ -161,21 +166,58 @@ type FieldsOf<Result> = Result extends { readonly state: infer State } ? keyof S
 
 // The definition is inferred from one record for each kind of schema, and one for the handlers.
 
+/**
+ * The `commands` of a definition, for a constructor that wraps `Service`, as that of `@effect-raft/sqlite` does. Handlers
+ * get a `State`, and their `authorize` a `View`. The compiler infers the other parameters, each a record by the names of
+ * the commands: the payloads, the Schemas of successes and errors, and what the handlers return.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Commands<State, P, A, E, Out, View = State> = Payloads<P> &
+  Successes<A> &
+  Errors<E> &
+  Appliers<State, P, A, Out, View>
+
+/**
+ * The same for its `queries`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Queries<State, P, A, E, Out> = Payloads<P> & Successes<A> & Errors<E> & Readers<State, P, A, Out>
+
+/**
+ * The success of the method `K`, by the parameter `A` of {@link Commands} or {@link Queries}.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type SuccessAt<A, K> = Success<At<A, K>>
+
+/**
+ * Its error, by the parameter `E`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type ErrorAt<E, K> = Failure<At<E, K>>
+
 export type Payloads<P> = {
   readonly [K in keyof P]: { readonly payload?: P[K] & (Schema.Struct.Fields | AnyStruct) }
 }
 export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
-export type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
-export type Appliers<State, P, A, Out> = {
+type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
+type Appliers<State, P, A, Out, View> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
-    readonly authorize?: RuleAt<State, P, K>
+    readonly authorize?: RuleAt<View, P, K>
     /** The role that a client's certificate needs for this command. Default: `writer`. */
     readonly role?: CertificateRole
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: ApplyMeta) => Out[K]
   }
 }
-export type Readers<State, P, A, Out> = {
+type Readers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
     readonly authorize?: RuleAt<State, P, K>

@@ -1,34 +1,330 @@
-/** The one connection that commands and queries use. Its transaction stays open over many commands. */
-import type { DatabaseSync } from "node:sqlite"
-import type { ApplyMeta } from "@effect-raft/core/StateMachine"
+/**
+ * The one connection that commands and queries use. Its transaction stays open over many commands: the log makes them
+ * durable, and each commit writes every changed page once more. Each command that writes has a savepoint.
+ *
+ * This object is the state of the machine. As a `ReadSql` it is what queries, `authorize` and tests get.
+ */
+import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
+import { messageOf } from "@effect-raft/core/RaftError"
+import { CommandDefect } from "@effect-raft/core/StateMachine"
+import * as Catalog from "./Catalog.ts"
+import * as Functions from "./Functions.ts"
+import * as Rules from "./Rules.ts"
+import { ConstraintViolated, type ReadSql, type Sql } from "./Sql.ts"
+import * as Sqlite from "./Sqlite.ts"
+import * as Values from "./Values.ts"
 
-/** Tables whose names begin like this belong to the node: handlers cannot use them, and the digest skips them. */
-export const reservedPrefix = "raft_"
+export { reservedPrefix } from "./Rules.ts"
 
-export class Database {
+interface Prepared {
+  readonly statement: StatementSync
+  readonly writes: boolean
+  readonly placeholders: number
+}
+
+/** What the handler of a command returns. */
+export interface Outcome {
+  readonly success?: unknown
+  readonly error?: unknown
+}
+
+type Text = TemplateStringsArray | string
+type Step<A> = (prepared: Prepared, values: ReadonlyArray<SQLInputValue>) => A
+
+/** Is told the text of each statement that a handler prepares. */
+export type OnPrepared = (text: string) => void
+
+export const maxStatements = 500
+const maxCachedChars = 2 ** 20
+
+const all: Step<never> = ({ statement }, values) => Values.rowsOf(statement, values) as never
+const get: Step<never> = ({ statement }, values) => statement.get(...values) as never
+const run: Step<number> = ({ statement, writes }, values) => {
+  // Otherwise `run` throws whenever the last rowid of this connection is above 2^53.
+  statement.setReadBigInts(true)
+  try {
+    const { changes } = statement.run(...values)
+    // After a SELECT it is the count of an earlier statement.
+    return writes ? Number(changes) : 0
+  } finally {
+    statement.setReadBigInts(false)
+  }
+}
+
+const texts = new WeakMap<TemplateStringsArray, string>()
+
+const textOf = (text: Text): string => {
+  if (typeof text === "string") return text
+  if (!texts.has(text)) texts.set(text, text.join("?"))
+  return texts.get(text)!
+}
+
+const refuse = (reason: string | undefined): void => {
+  if (reason !== undefined) throw new Error(reason)
+}
+
+export class Database implements ReadSql {
   /** For the node's own statements, which are not checked. */
   db!: DatabaseSync
+  private own!: Record<"begin" | "commit" | "save" | "release" | "undo", StatementSync>
+  private readonly statements = new Map<string, Prepared>()
+  private cachedChars = 0
+  private hiddenTables: ReadonlySet<string> = new Set()
+  private readonly environment: Functions.Environment = { entry: undefined, draws: 0, stored: new Set() }
+  /** Set while a statement of a handler or migration is prepared. */
+  private findings: Rules.Findings | undefined
+  private onPrepared: OnPrepared | undefined
+  private checkVirtualRowids!: () => void
+  private hasSavepoint = false
+  /** A fault of this node, after which the state is unknown. A handler cannot hide it by catching it. */
+  private fault: unknown
 
   constructor(db: DatabaseSync) {
     this.use(db)
   }
 
-  /** Continues with another connection. The caller closes the previous one. */
+  /** Continues with another connection, which has no open transaction. The caller closes the previous one. */
   use(db: DatabaseSync): void {
+    const { SQLITE_DENY, SQLITE_OK } = Sqlite.load().constants
     this.db = db
+    db.exec("PRAGMA foreign_keys = ON; PRAGMA temp_store = MEMORY")
+    db.limits.length = Functions.maxValueBytes
+    Functions.replace(db, this.environment)
+    db.setAuthorizer((action, first, second, schema) => {
+      const { findings } = this
+      if (findings === undefined) return SQLITE_OK
+      findings.refusal ??= Rules.ofAction(findings, action, first, second, schema)
+      return findings.refusal === undefined ? SQLITE_OK : SQLITE_DENY
+    })
+    this.own = {
+      begin: db.prepare("BEGIN IMMEDIATE"),
+      commit: db.prepare("COMMIT"),
+      save: db.prepare("SAVEPOINT command"),
+      release: db.prepare("RELEASE command"),
+      undo: db.prepare("ROLLBACK TO command")
+    }
+    Catalog.dropGuards(db)
+    Catalog.guardRowids(db)
+    this.readSchema()
   }
 
-  /** Runs a script in the open transaction. Throws if it fails or is refused. */
-  migrate(script: string, _meta?: Pick<ApplyMeta, "index" | "timestampMillis">): void {
-    this.begin()
-    this.db.exec(script)
+  readonly all: ReadSql["all"] = (text, ...values) => this.step(false, text, values, all)
+  readonly get: ReadSql["get"] = (text, ...values) => this.step(false, text, values, get)
+  readonly execute: ReadSql["execute"] = (text, values = []) => this.step(false, text, values, all)
+
+  private readonly writable: Sql = {
+    all: (text, ...values) => this.step(true, text, values, all),
+    get: (text, ...values) => this.step(true, text, values, get),
+    run: (text, ...values) => this.step(true, text, values, run),
+    execute: (text, values = []) => this.step(true, text, values, all)
+  }
+
+  /** Runs the handler of a command. After an error or a `CommandDefect` nothing has changed; all else is a fault. */
+  command(entry: Functions.Entry, handle: (sql: Sql) => Outcome, onPrepared?: OnPrepared): Outcome {
+    this.enter(entry, onPrepared)
+    let isKept = false
+    try {
+      const outcome = handle(this.writable)
+      if (this.hasSavepoint) this.checkVirtualRowids()
+      isKept = outcome.error === undefined
+      return outcome
+    } catch (cause) {
+      if (cause instanceof ConstraintViolated) return { error: cause }
+      // Another node may have more stack or memory.
+      if (Values.isFault(cause)) this.fault ??= cause
+      throw new CommandDefect(cause)
+    } finally {
+      this.leave(isKept)
+    }
+  }
+
+  /** Runs the handler of a query. */
+  query<A>(read: (sql: ReadSql) => A, onPrepared?: OnPrepared): A {
+    this.onPrepared = onPrepared
+    try {
+      return read(this)
+    } finally {
+      this.onPrepared = undefined
+      this.checkFault()
+    }
+  }
+
+  /** Runs a script in the open transaction. Throws, and changes nothing, if it fails or is refused. */
+  migrate(script: string, entry: Functions.Entry = { index: 0, timestampMillis: 0 }): void {
+    const reserved = () =>
+      Catalog.definitionsOf(this.db).filter(({ name }) => Catalog.isReserved(name)).length
+    this.enter(entry, undefined)
+    let isKept = false
+    try {
+      this.save()
+      const before = reserved()
+      Catalog.dropGuards(this.db)
+      const masked = Rules.mask(script)
+      for (let at = 0; /[^\s;]/.test(masked.slice(at));)
+        at += this.migrateOnce(script.slice(at), masked.slice(at))
+      // The authorizer does not see the new name of a table.
+      if (reserved() > before) refuse(Rules.reservedNames)
+      for (const type of ["table", "virtual"] as const) Catalog.rowidCheck(this.db, type)()
+      Catalog.guardRowids(this.db)
+      isKept = true
+    } catch (cause) {
+      if (Values.isFault(cause)) this.fault ??= cause
+      throw cause
+    } finally {
+      this.leave(isKept)
+      this.readSchema()
+    }
   }
 
   begin(): void {
-    if (!this.db.isTransaction) this.db.exec("BEGIN IMMEDIATE")
+    if (!this.db.isTransaction) this.own.begin.get()
   }
 
+  /** Throws after a fault, also one in a query. */
   commit(): void {
-    if (this.db.isTransaction) this.db.exec("COMMIT")
+    this.checkFault()
+    if (this.db.isTransaction) this.own.commit.get()
   }
+
+  checkFault(): void {
+    if (this.fault !== undefined) throw this.fault
+  }
+
+  /** Runs the first statement of a script, and returns its length. */
+  private migrateOnce(script: string, masked: string): number {
+    let text = script
+    try {
+      const { statement } = this.prepare(script, masked, true)
+      text = statement.sourceSQL
+      // The authorizer cannot tell these reads from SQLite's own.
+      if (/\bsqlite_(temp_)?(master|schema)\b/i.test(text)) refuse(Rules.internalTables)
+      this.environment.stored = new Set([...this.environment.stored, ...Rules.storedFunctionsIn(text)])
+      run({ statement, writes: true, placeholders: 0 }, [])
+      return text.length
+    } catch (cause) {
+      if (Values.isFault(cause) || !this.db.isTransaction) this.fault ??= cause
+      const start = text
+        .slice(masked.search(/[^\s;]/))
+        .replaceAll(/\s+/g, " ")
+        .slice(0, 80)
+      throw new Error(`${messageOf(cause)} (in: ${start})`, { cause })
+    }
+  }
+
+  private enter(entry: Functions.Entry, onPrepared: OnPrepared | undefined): void {
+    this.checkFault()
+    this.environment.entry = entry
+    this.environment.draws = 0
+    this.onPrepared = onPrepared
+  }
+
+  private leave(isKept: boolean): void {
+    this.environment.entry = undefined
+    this.onPrepared = undefined
+    this.checkFault()
+    if (!this.hasSavepoint) return
+    this.hasSavepoint = false
+    try {
+      if (!isKept) this.own.undo.get()
+      this.own.release.get()
+    } catch (cause) {
+      this.fault = cause
+      throw cause
+    }
+  }
+
+  private save(): void {
+    if (this.hasSavepoint) return
+    this.begin()
+    this.own.save.get()
+    this.hasSavepoint = true
+  }
+
+  private step<A>(mayWrite: boolean, text: Text, values: ReadonlyArray<unknown>, step: Step<A>): A {
+    this.checkFault()
+    if (mayWrite && this.environment.entry === undefined)
+      refuse("sql was used after its command had returned; a handler must be synchronous")
+    const wasOpen = this.db.isTransaction
+    try {
+      const prepared = this.cached(textOf(text))
+      if (values.length !== prepared.placeholders)
+        refuse(
+          `the statement takes ${prepared.placeholders} values, but has got ${values.length}; write no quotes around a placeholder`
+        )
+      if (prepared.writes) {
+        if (!mayWrite) refuse("only a command can write; move the statement into one")
+        this.save()
+      }
+      return step(prepared, values.map(Values.toInput))
+    } catch (cause) {
+      // If SQLite has ended the transaction, earlier commands are undone.
+      if (Values.isFault(cause) || ((wasOpen || this.hasSavepoint) && !this.db.isTransaction))
+        this.fault ??= cause
+      throw Values.toError(cause)
+    }
+  }
+
+  private cached(text: string): Prepared {
+    const found = this.statements.get(text)
+    if (found !== undefined) return found
+    const masked = Rules.mask(text)
+    const prepared = this.prepare(text, masked, false)
+    if (/[^\s;]/.test(masked.slice(prepared.statement.sourceSQL.length)))
+      refuse("the text has more than one statement; make one call for each")
+    if (this.statements.size >= maxStatements || this.cachedChars > maxCachedChars) this.forgetStatements()
+    this.statements.set(text, prepared)
+    this.cachedChars += text.length
+    this.onPrepared?.(text)
+    return prepared
+  }
+
+  /** Prepares and checks the first statement of a text. */
+  private prepare(text: string, masked: string, isMigration: boolean): Prepared {
+    const keyword = Rules.keywordOf(masked)
+    refuse(Rules.ofKeyword(keyword, isMigration))
+    const changesSchema = Rules.schemaKeywords.includes(keyword)
+    const findings: Rules.Findings = {
+      changesSchema,
+      hiddenTables: this.hiddenTables,
+      writes: false,
+      refusal: undefined
+    }
+    this.findings = findings
+    try {
+      const statement = this.db.prepare(text)
+      const first = masked.slice(0, statement.sourceSQL.length)
+      refuse(Rules.ofClauses(first))
+      const placeholders = Rules.placeholdersIn(first)
+      if (placeholders === undefined) throw new Error("placeholders with names are not supported; use ?")
+      return { statement, writes: findings.writes, placeholders }
+    } catch (cause) {
+      throw findings.refusal === undefined ? cause : new Error(findings.refusal, { cause })
+    } finally {
+      this.findings = undefined
+    }
+  }
+
+  private readSchema(): void {
+    this.forgetStatements()
+    this.checkVirtualRowids = Catalog.rowidCheck(this.db, "virtual")
+    const hidden = Catalog.tablesOf(this.db).filter(Catalog.isHidden)
+    this.hiddenTables = new Set(hidden.map(({ name }) => name.toLowerCase()))
+    this.environment.stored = new Set(
+      Catalog.definitionsOf(this.db).flatMap(({ sql }) => Rules.storedFunctionsIn(sql))
+    )
+  }
+
+  private forgetStatements(): void {
+    this.statements.clear()
+    this.cachedChars = 0
+  }
+}
+
+/** A database in memory after these scripts, or with the pages of an `image`. */
+export const inMemory = (scripts: ReadonlyArray<string>, image?: Uint8Array): Database => {
+  const db = new (Sqlite.load().DatabaseSync)(":memory:")
+  if (image !== undefined) db.deserialize(image)
+  const database = new Database(db)
+  for (const script of scripts) database.migrate(script)
+  return database
 }

@@ -1,5 +1,33 @@
 /** Loads `node:sqlite` on first use, so that a remote client can import a state machine in any runtime. */
 import type * as NodeSqlite from "node:sqlite"
 
+/** Earlier versions can corrupt a database when one connection resets the WAL while another makes a checkpoint. */
+const leastVersion = "3.51.3"
+
+let loaded: typeof NodeSqlite | undefined
+
 /** Throws if this runtime is unsuitable. Import only types from `node:sqlite`. */
-export const load = (): typeof NodeSqlite => process.getBuiltinModule("node:sqlite")
+export const load = (): typeof NodeSqlite => (loaded ??= suitable(globalThis.process))
+
+interface Runtime {
+  readonly version?: string
+  readonly versions?: Readonly<Record<string, string | undefined>>
+  readonly getBuiltinModule?: (name: "node:sqlite") => typeof NodeSqlite | undefined
+}
+
+export const suitable = (runtime: Runtime | undefined): typeof NodeSqlite => {
+  const sqlite = runtime?.getBuiltinModule?.("node:sqlite")
+  const version = runtime?.versions?.["sqlite"] ?? "0"
+  if (
+    sqlite !== undefined &&
+    ["serialize", "setAuthorizer"].every((method) => method in sqlite.DatabaseSync.prototype) &&
+    version.localeCompare(leastVersion, "en", { numeric: true }) >= 0
+  )
+    return sqlite
+  const found = sqlite === undefined ? "without node:sqlite" : `with SQLite ${version}`
+  throw new Error(
+    `@effect-raft/sqlite needs Node 26.1 or later with SQLite ${leastVersion} or later, but this is ` +
+      `${runtime?.version === undefined ? "a runtime" : `Node ${runtime.version}`} ${found}. ` +
+      "Upgrade Node; only a remote client runs without it"
+  )
+}

@@ -1,0 +1,76 @@
+/** The tables of a database, and the triggers that guard their rowids. */
+import type { DatabaseSync } from "node:sqlite"
+import * as Rules from "./Rules.ts"
+
+export const quote = (name: string): string => `"${name.replaceAll('"', '""')}"`
+
+export interface Table {
+  readonly name: string
+  readonly type: "table" | "shadow" | "virtual" | "view"
+  readonly withoutRowid: 0 | 1
+}
+
+export const isReserved = (name: string): boolean => name.toLowerCase().startsWith(Rules.reservedPrefix)
+
+/** Those of the state machine, by name. */
+export const tablesOf = (db: DatabaseSync): ReadonlyArray<Table> =>
+  (
+    db
+      .prepare(
+        `SELECT name, type, wr AS withoutRowid FROM pragma_table_list WHERE schema = 'main' AND name <> 'sqlite_schema' ORDER BY name`
+      )
+      .all() as unknown as Array<Table>
+  ).filter(({ name }) => !isReserved(name))
+
+/** The statements that have made the schema, by the names of their objects. */
+export const definitionsOf = (db: DatabaseSync) =>
+  db
+    .prepare("SELECT tbl_name AS name, sql FROM sqlite_schema WHERE sql NOT NULL ORDER BY sqlite_schema.name")
+    .all() as Array<{
+    readonly name: string
+    readonly sql: string
+  }>
+
+/** An FTS5 table keeps its rows in `_content`, and reads `_config` when it is opened. */
+export const isHidden = ({ name, type }: Table): boolean =>
+  type === "shadow" && !/_(content|config)$/.test(name)
+
+const largestRowid = "9223372036854775807"
+const rowidReason = `after the rowid ${largestRowid} SQLite would choose random ones; use smaller ids, or WITHOUT ROWID`
+
+/** Returns a function that throws if a table of this type has the largest rowid. */
+export const rowidCheck = (db: DatabaseSync, type: "table" | "virtual"): (() => void) => {
+  const lookups = tablesOf(db)
+    .filter((table) => table.type === type && table.withoutRowid === 0)
+    .map(({ name }) => db.prepare(`SELECT 1 FROM ${quote(name)} WHERE _rowid_ = ${largestRowid}`))
+  return () => {
+    if (lookups.some((lookup) => lookup.get() !== undefined)) throw new Error(rowidReason)
+  }
+}
+
+/**
+ * Refuses the largest rowid, after which AUTOINCREMENT would also report a full disk. The triggers are temporary, so they
+ * are not in the file. A virtual table cannot have one.
+ */
+export const guardRowids = (db: DatabaseSync): void => {
+  const tables = tablesOf(db).filter(
+    ({ name, type, withoutRowid }) => type === "table" && withoutRowid === 0 && name !== "sqlite_sequence"
+  )
+  for (const [at, { name }] of tables.entries()) {
+    const table = `main.${quote(name)}`
+    const keys = db
+      .prepare("SELECT name FROM pragma_table_info(?) WHERE pk > 0 AND type = 'INTEGER' COLLATE NOCASE")
+      .all(name)
+    const columns = ["rowid", "oid", "_rowid_", ...keys.map((key) => quote(String(key["name"])))]
+    for (const [kind, event] of ["INSERT", `UPDATE OF ${columns.join()}`].entries())
+      db.exec(
+        `CREATE TEMP TRIGGER ${Rules.reservedPrefix}${at}_${kind} AFTER ${event} ON ${table} WHEN new._rowid_ = ${largestRowid}
+         BEGIN SELECT RAISE(ABORT, '${rowidReason}'); END`
+      )
+  }
+}
+
+export const dropGuards = (db: DatabaseSync): void => {
+  for (const { name } of db.prepare("SELECT name FROM sqlite_temp_schema WHERE type = 'trigger'").all())
+    db.exec(`DROP TRIGGER temp.${quote(String(name))}`)
+}

@@ -1,0 +1,117 @@
+/** Replaces SQLite's functions for time and random numbers with ones that return the same on every node. */
+import type { DatabaseSync, SQLInputValue, SQLOutputValue, StatementSync } from "node:sqlite"
+import type { ApplyMeta } from "@effect-raft/core/StateMachine"
+import * as Rules from "./Rules.ts"
+import * as Sqlite from "./Sqlite.ts"
+
+export type Entry = Pick<ApplyMeta, "timestampMillis"> & { readonly index: number }
+
+/** What the functions depend on. */
+export interface Environment {
+  /** The log entry that is being applied; `undefined` in a query. */
+  entry: Entry | undefined
+  /** How many random numbers it has taken. */
+  draws: number
+  /** The functions that an index or a generated column calls. */
+  stored: ReadonlySet<string>
+}
+
+/** The size of a string, a blob or a row. */
+export const maxValueBytes = 256 * 2 ** 20
+
+/** A hash of 32 bits (lowbias32). */
+export const mix = (value: number): number => {
+  let x = Math.imul(value ^ (value >>> 16), 0x7feb352d)
+  x = Math.imul(x ^ (x >>> 15), 0x846ca68b)
+  return (x ^ (x >>> 16)) >>> 0
+}
+
+/** The built-in functions cannot be reached in a connection that has replaced them. */
+let plain: DatabaseSync | undefined
+/** Bounded by the limit on the number of arguments. */
+const calls = new Map<string, StatementSync>()
+
+const callBuiltIn = (name: string, values: ReadonlyArray<SQLInputValue>): SQLOutputValue => {
+  plain ??= new (Sqlite.load().DatabaseSync)(":memory:", { readBigInts: true })
+  const text = `SELECT ${name}(${values.map(() => "?").join()}) AS value`
+  if (!calls.has(text)) calls.set(text, plain.prepare(text))
+  return calls.get(text)!.get(...values)!["value"]!
+}
+
+/** The positions of the arguments that are a time. */
+const timeFunctions = {
+  date: [0],
+  time: [0],
+  datetime: [0],
+  julianday: [0],
+  unixepoch: [0],
+  strftime: [1],
+  timediff: [0, 1]
+}
+const timeKeywords = { current_date: "date", current_time: "time", current_timestamp: "datetime" }
+
+/** SQLite reads an argument as a C string, also a blob, and ignores its case. */
+const wordOf = (value: SQLOutputValue | undefined): string => {
+  const text = value instanceof Uint8Array ? String.fromCharCode(...value.subarray(0, 16)) : value
+  return typeof text === "string" ? text.split("\0", 1)[0]!.toLowerCase() : ""
+}
+
+export const replace = (db: DatabaseSync, environment: Environment): void => {
+  const entryFor = (what: string): Entry => {
+    if (environment.entry !== undefined) return environment.entry
+    throw new Error(
+      `only a command can use ${what}, which comes from its log entry; put it into the query's payload`
+    )
+  }
+  const now = () => new Date(entryFor("the current time").timestampMillis).toISOString()
+  /** 64 bits by SplitMix64. They are not secret. */
+  const random = (): bigint => {
+    const { index, timestampMillis } = entryFor("a random value")
+    const seed = splitMix(splitMix(BigInt(index)) ^ BigInt(Math.trunc(timestampMillis)))
+    return BigInt.asIntN(64, splitMix(seed + BigInt(++environment.draws) * 0x9e3779b97f4a7c15n))
+  }
+
+  for (const [name, times] of Object.entries(timeFunctions)) {
+    // An index entry that depends on the time could never be found again. A function cannot tell who calls it.
+    const nowUnlessStored = () => {
+      if (!environment.stored.has(name)) return now()
+      throw new Error(
+        `${name}() cannot take 'now', because an index or a generated column calls it; use ${name}(CURRENT_TIMESTAMP)`
+      )
+    }
+    db.function(name, { varargs: true, useBigIntArguments: true, deterministic: true }, (...values) => {
+      const words = values.map(wordOf)
+      if (words.some((word, at) => at > times.at(-1)! && (word === "localtime" || word === "utc")))
+        throw new Error(
+          `${name}() must not depend on the time zone of a node; use an offset such as '+2 hours'`
+        )
+      for (const at of times) {
+        if (at === values.length || words[at] === "now") values[at] = nowUnlessStored()
+        else if (words[at] === "subsec" || words[at] === "subsecond")
+          values.splice(at, 1, nowUnlessStored(), ...(name === "timediff" ? [] : ["subsec"]))
+      }
+      return callBuiltIn(name, values)
+    })
+  }
+  for (const [name, same] of Object.entries(timeKeywords)) db.function(name, () => callBuiltIn(same, [now()]))
+  db.function("random", random)
+  db.function("randomblob", (length) => {
+    const bytes = Math.max(1, Math.trunc(Number(length)) || 1)
+    if (bytes > 65_536) throw new Error("randomblob() returns at most 65536 bytes; put more into the payload")
+    const view = new DataView(new ArrayBuffer(bytes + 7))
+    for (let at = 0; at < bytes; at += 8) view.setBigInt64(at, random())
+    return new Uint8Array(view.buffer, 0, bytes)
+  })
+  // The authorizer does not see the DEFAULT of a column.
+  for (const [name, reason] of Rules.refusedFunctions)
+    db.function(name, { varargs: true }, () => {
+      throw new Error(reason)
+    })
+}
+
+const splitMix = (value: bigint): bigint => {
+  let x = BigInt.asUintN(64, value)
+  x = BigInt.asUintN(64, (x ^ (x >> 30n)) * 0xbf58476d1ce4e5b9n)
+  x = BigInt.asUintN(64, (x ^ (x >> 27n)) * 0x94d049bb133111ebn)
+  return x ^ (x >> 31n)
+}

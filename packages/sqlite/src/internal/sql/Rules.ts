@@ -1,0 +1,156 @@
+/**
+ * The SQL that is refused, because its result could differ between nodes or it could harm other commands. Each reason
+ * names the alternative. SQLite's authorizer reports most of it; the rest is found in the text.
+ */
+import * as Sqlite from "./Sqlite.ts"
+
+/** Tables whose names begin like this belong to the node: handlers cannot use them, and the digest skips them. */
+export const reservedPrefix = "raft_"
+
+const literalsAndComments = /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*[^]*?(?:\*\/|$)/g
+
+/** The text in the same length, with spaces for comments, and `#` for strings and quoted names. */
+export const mask = (text: string): string =>
+  text.replaceAll(literalsAndComments, (found) => (/^[-/]/.test(found) ? " " : "#").repeat(found.length))
+
+export const keywordOf = (masked: string): string => /^[\s;]*(\w*)/.exec(masked)![1]!.toUpperCase()
+
+const dataKeywords = ["SELECT", "VALUES", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"]
+export const schemaKeywords = ["CREATE", "ALTER", "DROP", "REINDEX"]
+
+const keywordReasons: ReadonlyArray<readonly [ReadonlyArray<string>, string]> = [
+  [schemaKeywords, "change the schema in the migration of a new version"],
+  [
+    ["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"],
+    "a command or migration is a transaction already; return an error to undo a command"
+  ],
+  [["PRAGMA"], "the node owns the settings, and foreign keys are on; keep values of your own in a table"],
+  [["ATTACH", "DETACH"], "other databases are not replicated; use a table in this one"],
+  [["VACUUM"], "the node owns the file, and reuses free pages; for a copy, take a backup"],
+  [["ANALYZE"], "statistics could change the order of rows on one node; choose an index with INDEXED BY"],
+  [["EXPLAIN"], "its result differs between nodes; use SqlMachine.fullScans in a test"]
+]
+
+/** Checked before the statement is prepared, because a PRAGMA takes effect then. */
+export const ofKeyword = (keyword: string, isMigration: boolean): string | undefined => {
+  if (dataKeywords.includes(keyword) || (isMigration && schemaKeywords.includes(keyword))) return undefined
+  const reason = keywordReasons.find(([keywords]) => keywords.includes(keyword))?.[1]
+  return reason === undefined
+    ? `invalid statement "${keyword}": expected one of ${[...dataKeywords, ...(isMigration ? schemaKeywords : [])].join(", ")}`
+    : `${keyword} is not allowed: ${reason}`
+}
+
+/** These act on SQLite's transaction, which spans other commands on each node. */
+export const ofClauses = (masked: string): string | undefined => {
+  if (/\b((INSERT|UPDATE)\s+OR\s|ON\s+CONFLICT\s|RAISE\s*\()\s*ROLLBACK\b/i.test(masked))
+    return "ROLLBACK would also undo earlier commands; use ABORT, which is the default"
+  if (/(?<!\bNOT\s+)\bDEFERRABLE\s+INITIALLY\s+DEFERRED\b/i.test(masked))
+    return "a deferred foreign key would fail after the command is answered; use an immediate one, and insert the parent first"
+  return undefined
+}
+
+/** The number of values that a statement takes, or `undefined` if a placeholder has a name. */
+export const placeholdersIn = (masked: string): number | undefined =>
+  /[:@]|(?<![\w$\u0080-\uffff])\$/.test(masked)
+    ? undefined
+    : Array.from(masked.matchAll(/\?(\d*)/g)).reduce(
+        (count, [, number]) => (number === "" ? count + 1 : Math.max(count, Number(number))),
+        0
+      )
+
+/** The functions that an index or a generated column in this statement may call. */
+export const storedFunctionsIn = (statement: string): ReadonlyArray<string> => {
+  const masked = mask(statement)
+  const parts = /^[\s;]*CREATE\s+(UNIQUE\s+)?INDEX\b/i.test(masked)
+    ? [statement]
+    : /^[\s;]*(CREATE|ALTER)\s+TABLE\b/i.test(masked)
+      ? Array.from(masked.matchAll(/\bAS\s*\(/gi), ({ index }) =>
+          statement.slice(index, closingAfter(masked, index))
+        )
+      : []
+  return parts.flatMap((part) =>
+    Array.from(part.matchAll(/(\w+)(?=["'`\]]?\s*(?:\(|--|\/\*))/g), ([, name]) => name!.toLowerCase())
+  )
+}
+
+const closingAfter = (masked: string, from: number): number => {
+  let depth = 0
+  for (let at = from; at < masked.length; at++) {
+    if (masked[at] === "(") depth++
+    else if (masked[at] === ")" && --depth === 0) return at
+  }
+  return masked.length
+}
+
+const refuse = (names: ReadonlyArray<string>, reason: string) =>
+  names.map((name) => [name, `${name}() ${reason}`] as const)
+
+export const refusedFunctions: ReadonlyMap<string, string> = new Map([
+  ...refuse(["last_insert_rowid"], "depends on the history of a node's connection; use INSERT … RETURNING"),
+  ...refuse(
+    ["changes", "total_changes"],
+    "depends on the history of a node's connection; use the result of sql.run"
+  ),
+  ...refuse(
+    [
+      "sqlite_version",
+      "sqlite_source_id",
+      "sqlite_offset",
+      "sqlite_compileoption_get",
+      "sqlite_compileoption_used",
+      "fts5_source_id"
+    ],
+    "differs between nodes; read process.versions.sqlite outside the state machine"
+  ),
+  ...refuse(
+    ["load_extension", "fts3_tokenizer"],
+    "loads code into one node; compute the value in the handler"
+  )
+])
+
+/** What the authorizer has found in one statement. */
+export interface Findings {
+  /** SQLite reads and writes its own tables for such a statement. */
+  readonly changesSchema: boolean
+  /** The tables in which FTS5 keeps its index. Their layout is not part of the state. */
+  readonly hiddenTables: ReadonlySet<string>
+  writes: boolean
+  refusal: string | undefined
+}
+
+type Name = string | null
+
+export const internalTables =
+  "SQLite's own tables and pragma functions differ between nodes; keep what you need in a table of your own"
+
+export const ofAction = (
+  findings: Findings,
+  action: number,
+  first: Name,
+  second: Name,
+  schema: Name
+): string | undefined => {
+  const { constants: c } = Sqlite.load()
+  if (action === c.SQLITE_FUNCTION) return refusedFunctions.get(second!.toLowerCase())
+  // FTS5 runs a PRAGMA when it opens a table.
+  if (action === c.SQLITE_SELECT || action === c.SQLITE_RECURSIVE || action === c.SQLITE_PRAGMA)
+    return undefined
+  const isRead = action === c.SQLITE_READ
+  findings.writes ||= !isRead
+  if (action === c.SQLITE_INSERT && schema === "temp")
+    return "temporary objects exist on one node only; use a WITH clause or an ordinary table"
+  if (action === c.SQLITE_CREATE_VTABLE && second!.toLowerCase() !== "fts5")
+    return `the virtual table module ${second} is not supported; use fts5 or an ordinary table`
+  const names = (isRead || action === c.SQLITE_UPDATE ? [first] : [first, second]).map(
+    (name) => name?.toLowerCase() ?? ""
+  )
+  if (names.some((name) => name.startsWith(reservedPrefix))) return reservedNames
+  const table = names[0]!
+  // ALTER TABLE checks the existing rows with it.
+  if (findings.changesSchema && table === "pragma_quick_check") return undefined
+  if (/^(dbstat$|pragma_)/.test(table)) return internalTables
+  if (findings.changesSchema || (isRead && table === "sqlite_sequence")) return undefined
+  return table.startsWith("sqlite_") || findings.hiddenTables.has(table) ? internalTables : undefined
+}
+
+export const reservedNames = `names that begin with ${reservedPrefix} belong to the node; use another name`

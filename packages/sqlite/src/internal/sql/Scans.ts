@@ -1,0 +1,40 @@
+/** Finds statements that read a whole table. Without statistics a plan does not depend on the rows, so no data is needed. */
+import { inMemory } from "./Database.ts"
+
+/**
+ * A statement whose time grows with the size of a table.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface FullScan {
+  /** The command or query that has first run it. */
+  readonly handler: string
+  readonly statement: string
+  /** The step of SQLite's query plan, such as "SCAN orders". */
+  readonly plan: string
+}
+
+/** `handlers` has the name of a handler for the text of each statement. */
+export const find = (
+  scripts: ReadonlyArray<string>,
+  handlers: ReadonlyMap<string, string>
+): ReadonlyArray<FullScan> => {
+  const { db } = inMemory(scripts)
+  try {
+    return Array.from(handlers).flatMap(([statement, handler]) => {
+      const steps = db
+        .prepare(`EXPLAIN QUERY PLAN ${statement}`)
+        .all()
+        .map((step) => String(step["detail"]))
+      // The steps that make an intermediate result are listed too.
+      const intermediate = steps.map((step) => /^(?:MATERIALIZE|CO-ROUTINE) (\S+)/.exec(step)?.[1])
+      return steps
+        .filter((step) => /^SCAN (?!.*(CONSTANT ROW|VALUES CLAUSE|VIRTUAL TABLE))|USING AUTOMATIC/.test(step))
+        .filter((step) => !intermediate.includes(step.split(" ")[1]))
+        .map((plan) => ({ handler, statement, plan }))
+    })
+  } finally {
+    db.close()
+  }
+}

@@ -1,0 +1,67 @@
+/** What handlers see of the database. */
+import * as Schema from "effect/Schema"
+
+/**
+ * A value for a placeholder. A whole number is bound as an integer, and a boolean as 1 or 0. `undefined`, `NaN` and a
+ * `Date` are refused.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Value = string | number | bigint | boolean | Uint8Array | null
+
+/**
+ * A row, by the names of its columns. Reading an integer beyond ±2^53 throws; cast it to text.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Row = Readonly<Record<string, string | number | Uint8Array | null>>
+
+/**
+ * The database for a query, for `authorize`, and as the state in a test. All functions are synchronous, run one
+ * statement, and throw if it fails. The type of a row is not checked, but an answer is, by its Schema.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface ReadSql {
+  /** The rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the SQL text. */
+  readonly all: <A = Row>(text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => Array<A>
+  /** The first row. */
+  readonly get: <A = Row>(text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => A | undefined
+  /** Like `all`, for a text with a `?` for each {@link Value}, as a query builder makes it. */
+  readonly execute: <A = Row>(text: string, values?: ReadonlyArray<unknown>) => Array<A>
+}
+
+/**
+ * The database for a command, whose statements may also write. It is valid until the handler returns.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Sql extends ReadSql {
+  /** Returns the number of rows that the statement has inserted, updated or deleted. */
+  readonly run: (text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => number
+}
+
+/**
+ * A statement has violated a constraint. Every command can fail with it, and has then changed nothing. The statement
+ * throws it, so a handler can also catch it and continue, or return its own error.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class ConstraintViolated extends Schema.TaggedError<ConstraintViolated>()("ConstraintViolated", {
+  /** A primary key is "Unique". "Type" is a column type of a STRICT table, and "Trigger" a `RAISE`. */
+  kind: Schema.Literals(["Unique", "NotNull", "Check", "ForeignKey", "Type", "Trigger"]),
+  /**
+   * The columns, such as "users.email"; the name of a CHECK constraint, or else its expression; or the message of a
+   * `RAISE`. Empty for a foreign key, because SQLite does not say which one.
+   */
+  constraint: Schema.String
+}) {
+  override get message() {
+    return `${this.kind} constraint violated${this.constraint === "" ? "" : `: ${this.constraint}`}`
+  }
+}

@@ -1,0 +1,83 @@
+/** Converts between the values and errors of handlers and those of `node:sqlite`. */
+import type { SQLInputValue, StatementSync } from "node:sqlite"
+import { ConstraintViolated, type Row } from "./Sql.ts"
+
+const maxRows = 100_000
+const maxResultBytes = 64 * 2 ** 20
+
+/** Left alone, `node:sqlite` binds 5 as 5.0, and `undefined`, `NaN` and most objects as NULL. */
+export const toInput = (value: unknown, at: number): SQLInputValue => {
+  if (typeof value === "string" || typeof value === "bigint") return value
+  if (typeof value === "number" && !Number.isNaN(value))
+    return Number.isSafeInteger(value) ? BigInt(value) : value
+  if (typeof value === "boolean") return BigInt(value)
+  if (value === null || value instanceof Uint8Array) return value
+  const [found, advice] =
+    value === undefined || typeof value === "number"
+      ? [String(value), "use null"]
+      : value instanceof Date
+        ? ["a Date", "use its milliseconds or its ISO text"]
+        : [
+            `of type ${typeof value}`,
+            "use JSON.stringify, and for a list IN (SELECT value FROM json_each(…))"
+          ]
+  throw new Error(`value ${at + 1} of the statement is ${found}; ${advice}`)
+}
+
+/** An estimate that is the same on every node. */
+export const sizeOf = (value: unknown): number =>
+  typeof value === "string" || value instanceof Uint8Array ? 8 + value.length : 8
+
+export const rowsOf = (statement: StatementSync, values: ReadonlyArray<SQLInputValue>): Array<Row> => {
+  const rows: Array<Row> = []
+  let bytes = 0
+  for (const row of statement.iterate(...values)) {
+    for (const column in row) bytes += sizeOf(row[column])
+    if (rows.push(row as Row) > maxRows || bytes > maxResultBytes)
+      throw new Error(`the result has more than ${maxRows} rows or ${maxResultBytes} bytes; add a LIMIT`)
+  }
+  return rows
+}
+
+const codeOf = (cause: unknown): number | undefined => (cause as { errcode?: number } | undefined)?.errcode
+
+/** ERROR, TOOBIG, CONSTRAINT, MISMATCH, AUTH and RANGE follow from the statement and the rows. */
+const deterministicCodes = new Set([1, 18, 19, 20, 23, 25])
+
+/** Whether an exception says something about this node, such as its disk or memory, and may not occur on the others. */
+export const isFault = (cause: unknown): boolean => {
+  const code = codeOf(cause)
+  return code === undefined
+    ? cause instanceof RangeError && /call stack|allocation failed/i.test(cause.message)
+    : !deterministicCodes.has(code & 0xff)
+}
+
+/** By SQLite's extended result codes. */
+const constraintKinds: Readonly<Record<number, ConstraintViolated["kind"]>> = {
+  275: "Check",
+  787: "ForeignKey",
+  1299: "NotNull",
+  1555: "Unique",
+  1811: "Trigger",
+  2067: "Unique",
+  2579: "Unique",
+  3091: "Type"
+}
+
+/** What a handler sees of an exception that is not a fault. */
+export const toError = (cause: unknown): unknown => {
+  if (!(cause instanceof Error)) return cause
+  const { message } = cause
+  if ("code" in cause && cause.code === "ERR_OUT_OF_RANGE")
+    return new Error(`${message}; select it with CAST(… AS TEXT)`, { cause })
+  const kind = constraintKinds[codeOf(cause) ?? 0]
+  if (kind === undefined) return cause
+  // ON DELETE RESTRICT has the code of a trigger.
+  if (message === "FOREIGN KEY constraint failed")
+    return new ConstraintViolated({ kind: "ForeignKey", constraint: "" })
+  const prefix = /^[A-Z ]+ constraint failed: |^cannot store \w+ value in \w+ column /
+  return new ConstraintViolated({
+    kind,
+    constraint: kind === "Trigger" ? message : message.replace(prefix, "")
+  })
+}
