@@ -1,0 +1,122 @@
+/** Copies of the database: for a follower or a backup, from a leader or a backup, and to try a migration on. */
+import type { Copy } from "@effect-raft/core/OnDisk"
+import type { StorageError } from "@effect-raft/core/RaftStorage"
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import * as CopyFormat from "./CopyFormat.ts"
+import * as Disk from "./Disk.ts"
+import { codeOf, ioFailed, messageOf, toStorageError } from "./FileErrors.ts"
+import * as Position from "./Position.ts"
+import * as Thread from "./Thread.ts"
+
+/** What a copy leaves free. If it filled the disk even for a moment, a write of the log could fail and stop the node. */
+const reserveBytes = 64 * 1024 * 1024
+
+export const checkSpace = Effect.fnUntraced(function* (directory: string, sizeBytes: number) {
+  const [free, needed] = [yield* Disk.freeBytes(directory), sizeBytes + reserveBytes]
+  if (free >= needed) return
+  const detail = `the disk is too full for a copy of the database: ${free} bytes are free, ${needed} are needed; free space`
+  return yield* ioFailed("copy", directory, detail)
+})
+
+/** Copies the last commit of `source`, and returns its position. Meanwhile the WAL of `source` cannot be reset. */
+export const copyLastCommit = Effect.fnUntraced(function* (source: string, target: string) {
+  yield* Disk.create(target)
+  const thread = yield* Thread.open(source)
+  yield* thread.exec("BEGIN")
+  const position = Position.ofRow(yield* thread.get(Position.read))
+  yield* thread.copy(target)
+  return position
+}, Effect.scoped)
+
+/** A copy is removed after a crash, so it needs no fsync. Without a WAL it is a single file that can be deserialized. */
+const asScratch = "PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY"
+
+/** Turns the result of {@link copyLastCommit} into the bytes of a snapshot. */
+export const serve = Effect.fnUntraced(function* (path: string, position: Uint8Array) {
+  yield* Effect.scoped(Effect.flatMap(Thread.open(path), ({ exec }) => exec(`${asScratch}; ${Position.drop}`)))
+  const file = yield* Disk.open(path, "r")
+  const imageBytes = yield* file.sizeBytes
+  const read = (offset: number, buffer: Uint8Array) =>
+    Effect.filterOrFail(
+      file.read(offset, buffer),
+      (piece) => piece.byteLength > 0,
+      () => ioFailed("read", path, `the copy ends before byte ${offset}`)
+    )
+  const buffer = new Uint8Array(1024 * 1024)
+  let checksum = 0
+  for (let offset = 0; offset < imageBytes; ) {
+    const piece = yield* read(offset, buffer)
+    checksum = CopyFormat.checksum(piece, checksum)
+    offset += piece.byteLength
+  }
+  const header = CopyFormat.header(imageBytes, checksum)
+  const copy: Copy = {
+    position,
+    sizeBytes: header.byteLength + imageBytes,
+    read: (offset, maxBytes) =>
+      Effect.suspend(() =>
+        offset < header.byteLength
+          ? Effect.succeed(header.slice(offset, offset + maxBytes))
+          : read(offset - header.byteLength, new Uint8Array(Math.min(maxBytes, imageBytes)))
+      )
+  }
+  return copy
+})
+
+/** SQLITE_ERROR, TOOBIG, CONSTRAINT and MISMATCH depend on the data. All others are faults of this node. */
+const dataCodes: ReadonlyArray<unknown> = [1, 18, 19, 20]
+
+/** Runs migrations on the result of {@link copyLastCommit}. Returns why they failed. */
+export const rehearse = Effect.fnUntraced(function* (path: string, scripts: ReadonlyArray<string>) {
+  const thread = yield* Thread.open(path)
+  // A journal in memory would grow with the changes. The transaction is never rolled back.
+  yield* thread.exec("PRAGMA synchronous = OFF; PRAGMA journal_mode = OFF; PRAGMA foreign_keys = ON; BEGIN")
+  for (const script of [...scripts, "COMMIT"]) {
+    const error = yield* thread.tryExec(script)
+    if (error === undefined) continue
+    return dataCodes.includes(codeOf(error)) ? messageOf(error) : yield* toStorageError("SQLite", path)(error)
+  }
+  return undefined
+}, Effect.scoped)
+
+/** Writes the image in a snapshot durably to a new file. The caller removes that after a failure. */
+export const writeImage = Effect.fnUntraced(function* <E, R, Invalid>(
+  snapshot: Stream.Stream<Uint8Array, E, R>,
+  path: string,
+  onInvalid: (message: string) => Invalid
+) {
+  const file = yield* Disk.open(path, "wx")
+  const { add, finish } = CopyFormat.decoder()
+  const decode = <A>(run: () => A) => Effect.try({ try: run, catch: (cause) => onInvalid(messageOf(cause)) })
+  let unsyncedBytes = 0
+  const syncIfDue = Effect.suspend(() => {
+    if (unsyncedBytes < Disk.stepBytes) return Effect.void
+    unsyncedBytes = 0
+    return file.sync
+  })
+  yield* Stream.runForEach(snapshot, (piece) => {
+    unsyncedBytes += piece.byteLength
+    return decode(() => add(piece)).pipe(Effect.flatMap(file.append), Effect.andThen(syncIfDue))
+  })
+  yield* decode(finish)
+  yield* file.sync
+}, Effect.scoped)
+
+/** Stores a snapshot durably as a database with one commit, in a single file that can be renamed. */
+export const receive = Effect.fnUntraced(function* (
+  snapshot: Stream.Stream<Uint8Array, StorageError>,
+  path: string,
+  position: Uint8Array
+) {
+  yield* writeImage(snapshot, path, (message) => ioFailed("install", path, message))
+  yield* Effect.scoped(
+    Effect.gen(function* () {
+      const thread = yield* Thread.open(path)
+      yield* thread.exec(`${asScratch}; ${Position.create}`)
+      yield* thread.get(Position.write, position)
+      yield* thread.exec("PRAGMA journal_mode = WAL")
+    })
+  )
+  yield* Disk.sync(path)
+})

@@ -1,0 +1,81 @@
+/**
+ * The bytes of a snapshot: a header, and then a plain SQLite file, the *image*. SQLite's pages have no checksums, so the
+ * header has one for the whole image. Numbers are little-endian:
+ *
+ * | bytes | contents |
+ * | --- | --- |
+ * | 8 | "raft-sql" |
+ * | 4 | format version |
+ * | 4 | CRC-32 of the image |
+ * | 8 | length of the image (float64) |
+ */
+import * as Bytes from "effect/Bytes"
+
+const magic = new TextEncoder().encode("raft-sql")
+const formatVersion = 1
+export const headerBytes = 24
+
+const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+
+/** Continues a checksum, which begins at 0. zlib would begin again after an empty piece. */
+export const checksum = (piece: Uint8Array, before: number): number =>
+  piece.byteLength === 0 ? before : process.getBuiltinModule("node:zlib").crc32(piece, before)
+
+export const header = (imageBytes: number, imageChecksum: number): Uint8Array => {
+  const bytes = new Uint8Array(headerBytes)
+  bytes.set(magic)
+  viewOf(bytes).setUint32(8, formatVersion, true)
+  viewOf(bytes).setUint32(12, imageChecksum, true)
+  viewOf(bytes).setFloat64(16, imageBytes, true)
+  return bytes
+}
+
+/** The snapshot of an image in memory. */
+export const wrap = (image: Uint8Array): Array<Uint8Array> => [header(image.byteLength, checksum(image, 0)), image]
+
+/** Takes the image out of a snapshot that comes in pieces. Both functions throw if the snapshot is invalid. */
+export interface Decoder {
+  /** Returns the part of `piece` that belongs to the image. */
+  readonly add: (piece: Uint8Array) => Uint8Array
+  readonly finish: () => void
+}
+
+export const decoder = (): Decoder => {
+  const head = new Uint8Array(headerBytes)
+  let seenBytes = 0
+  let sum = 0
+  const checkHeader = () => {
+    if (seenBytes < headerBytes || !Bytes.Equivalence(head.subarray(0, magic.byteLength), magic)) {
+      throw new Error("the snapshot does not contain a SQLite database: it is of another kind of state machine")
+    }
+    const version = viewOf(head).getUint32(8, true)
+    if (version !== formatVersion) {
+      throw new Error(`the snapshot has format version ${version}, but this binary reads only version ${formatVersion}`)
+    }
+  }
+  return {
+    add: (piece) => {
+      const missingBytes = Math.max(0, headerBytes - seenBytes)
+      if (missingBytes > 0) head.set(piece.subarray(0, missingBytes), seenBytes)
+      seenBytes += piece.byteLength
+      if (missingBytes > 0 && seenBytes >= headerBytes) checkHeader()
+      const part = piece.subarray(missingBytes)
+      sum = checksum(part, sum)
+      return part
+    },
+    finish: () => {
+      checkHeader()
+      const [found, expected] = [seenBytes - headerBytes, viewOf(head).getFloat64(16, true)]
+      if (found !== expected) throw new Error(`the snapshot is damaged: it has ${found} bytes, expected ${expected}`)
+      if (sum !== viewOf(head).getUint32(12, true)) throw new Error("the snapshot is damaged: its checksum does not match")
+    }
+  }
+}
+
+/** The image of a snapshot in memory. Throws if the snapshot is invalid. */
+export const unwrap = (pieces: ReadonlyArray<Uint8Array>): Uint8Array => {
+  const { add, finish } = decoder()
+  const parts = pieces.map(add)
+  finish()
+  return Bytes.concat(parts)
+}

@@ -1,0 +1,88 @@
+/**
+ * Operations on files. Node's modules are loaded on first use, so that a remote client can import a state machine in any
+ * runtime.
+ *
+ * Never open a database with these while SQLite uses it: closing any descriptor of a file releases all of the process's
+ * locks on it. The WAL has no locks.
+ */
+import type { StorageError } from "@effect-raft/core/RaftStorage"
+import * as Effect from "effect/Effect"
+import type { FileHandle } from "node:fs/promises"
+import { toStorageError } from "./FileErrors.ts"
+
+const fs = () => process.getBuiltinModule("node:fs/promises")
+
+/** The most that is fsynced or freed at once. More would stall the fsyncs of the log, which share the journal. */
+export const stepBytes = 8 * 1024 * 1024
+
+export const join = (directory: string, name: string): string =>
+  process.getBuiltinModule("node:path").join(directory, name)
+
+/** Uninterruptible, so that no operation is still running when a finalizer removes its file. */
+const io = <A>(operation: string, path: string, run: () => Promise<A>): Effect.Effect<A, StorageError> =>
+  Effect.uninterruptible(Effect.tryPromise({ try: run, catch: toStorageError(operation, path) }))
+
+/** For finalizers. What they leave behind is removed at the next start. */
+export const orWarn = <R>(effect: Effect.Effect<unknown, StorageError, R>): Effect.Effect<void, never, R> =>
+  Effect.catch(Effect.asVoid(effect), ({ message }) => Effect.logWarning(message))
+
+export type File = ReturnType<typeof toFile>
+
+const toFile = (path: string, handle: FileHandle) => ({
+  sizeBytes: Effect.map(
+    io("stat", path, () => handle.stat()),
+    ({ size }) => size
+  ),
+  /** Returns the part of `buffer` that was filled. */
+  read: (offset: number, buffer: Uint8Array) =>
+    Effect.map(
+      io("read", path, () => handle.read(buffer, 0, buffer.byteLength, offset)),
+      ({ bytesRead }) => buffer.subarray(0, bytesRead)
+    ),
+  append: (bytes: Uint8Array) => io("write", path, () => handle.writeFile(bytes)),
+  truncate: (sizeBytes: number) => io("truncate", path, () => handle.truncate(sizeBytes)),
+  sync: io("fsync", path, () => handle.sync())
+})
+
+export const open = (path: string, flags: "r" | "r+" | "wx") =>
+  Effect.map(
+    Effect.acquireRelease(
+      io("open", path, () => fs().open(path, flags, 0o600)),
+      (handle) => orWarn(io("close", path, () => handle.close()))
+    ),
+    (handle) => toFile(path, handle)
+  )
+
+/** SQLite would let everyone read a file that it creates. A WAL gets the mode of its database. */
+export const create = (path: string) => Effect.scoped(Effect.asVoid(open(path, "wx")))
+
+export const sync = (path: string) => Effect.scoped(Effect.flatMap(open(path, "r"), (file) => file.sync))
+
+export const list = (directory: string) => io("list", directory, () => fs().readdir(directory))
+
+export const rename = (from: string, to: string) => io("rename", from, () => fs().rename(from, to))
+
+/** Unlike `rename`, it does not replace a file. */
+export const link = (from: string, to: string) => io("create", to, () => fs().link(from, to))
+
+export const unlink = (path: string) => io("remove", path, () => fs().rm(path, { force: true }))
+
+export const exists = (path: string): boolean => process.getBuiltinModule("node:fs").existsSync(path)
+
+export const freeBytes = (directory: string) =>
+  Effect.map(
+    io("statfs", directory, () => fs().statfs(directory)),
+    ({ bavail, bsize }) => bavail * bsize
+  )
+
+/** Removes the name at once, and then frees the blocks in steps. */
+export const remove = Effect.fnUntraced(function* (path: string) {
+  if (!exists(path)) return
+  const file = yield* open(path, "r+")
+  yield* unlink(path)
+  for (let left = (yield* file.sizeBytes) - stepBytes; left > 0; left -= stepBytes) yield* file.truncate(left)
+}, Effect.scoped)
+
+/** Removes a database to which no connection is open. */
+export const removeDatabase = (path: string) =>
+  Effect.forEach(["", "-wal", "-shm", "-journal"], (suffix) => remove(path + suffix), { discard: true })

@@ -1,0 +1,48 @@
+/** Errors of SQLite and of the file system as messages for operators, with what to do. */
+import { DamagedStore, IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
+import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
+
+const fullDisk = "the disk is full; free space"
+const diskError = "the disk reports an error; check it, its free space and the limits of this process"
+
+/** By errno, or by SQLite's primary result code. */
+const explanations: Readonly<Record<string | number, string>> = {
+  ENOSPC: fullDisk,
+  EDQUOT: "the disk quota is used up; free space",
+  EIO: diskError,
+  10: diskError,
+  13: fullDisk,
+  14: "the file cannot be opened; check owner and permissions"
+}
+
+/** SQLITE_CORRUPT and SQLITE_NOTADB. */
+const damageCodes: ReadonlyArray<unknown> = [11, 26]
+
+/** SQLite's primary result code, or the system's name of an error, such as `ENOENT`. */
+export const codeOf = (cause: unknown): number | string | undefined => {
+  if (Predicate.hasProperty(cause, "errcode") && Predicate.isNumber(cause.errcode)) return cause.errcode & 0xff
+  return Predicate.hasProperty(cause, "code") && Predicate.isString(cause.code) ? cause.code : undefined
+}
+
+export const messageOf = (cause: unknown): string =>
+  Predicate.hasProperty(cause, "message") ? String(cause.message) : String(cause)
+
+export const ioFailed = (operation: string, location: string, detail: string): StorageError =>
+  new StorageError({ reason: new IoFailed({ operation, location, detail }) })
+
+export const damaged = (location: string, detail: string): StorageError =>
+  new StorageError({ reason: new DamagedStore({ location, offset: 0, detail }) })
+
+export const toStorageError =
+  (operation: string, location: string) =>
+  (cause: unknown): StorageError => {
+    const [code, message] = [codeOf(cause), messageOf(cause)]
+    if (damageCodes.includes(code)) return damaged(location, `SQLite reports "${message}" (here or later)`)
+    const explanation = explanations[code ?? ""]
+    return ioFailed(operation, location, explanation === undefined ? message : `${explanation} (${message})`)
+  }
+
+/** A synchronous call of SQLite. */
+export const attempt = <A>(operation: string, location: string, run: () => A): Effect.Effect<A, StorageError> =>
+  Effect.try({ try: run, catch: toStorageError(operation, location) })

@@ -1,0 +1,171 @@
+/**
+ * The port `OnDisk` on SQLite.
+ *
+ * The database is `state.N.db` in the group's directory. An installed snapshot gets the next generation N once it is
+ * complete and durable, so the highest one is valid after a crash, and no database can be paired with the WAL of another.
+ * All other files whose names begin with `state` are removed at the start.
+ */
+import type { Files, OnDisk } from "@effect-raft/core/OnDisk"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import { Database } from "../sql/Database.ts"
+import * as Copies from "./Copies.ts"
+import * as Disk from "./Disk.ts"
+import { attempt, damaged, ioFailed, toStorageError } from "./FileErrors.ts"
+import * as Generation from "./Generation.ts"
+import * as Position from "./Position.ts"
+
+/** The script at index N of `migrations` creates version N. */
+export const onDisk = (
+  migrations: ReadonlyArray<string>,
+  limits: Generation.WalLimits = Generation.defaultLimits
+): OnDisk<Database> => ({ open: (directory) => open(directory, migrations, limits) })
+
+const nameOf = (generation: number) => `state.${generation}.db`
+
+/** Returns the highest generation, which is created if there is none. */
+const removeLeftovers = Effect.fnUntraced(function* (directory: string) {
+  const names = (yield* Disk.list(directory)).filter((name) => name.startsWith("state"))
+  const found = names.flatMap((name) => /^state\.(\d+)\.db$/.exec(name)?.slice(1) ?? []).map(Number)
+  const highest = Math.max(0, ...found)
+  // The crash may have come between the rename of the highest generation and its fsync.
+  yield* Disk.sync(directory)
+  for (const name of names) {
+    if (found.length === 0 || !name.startsWith(nameOf(highest))) yield* Disk.remove(Disk.join(directory, name))
+  }
+  if (found.length === 0) yield* Disk.create(Disk.join(directory, nameOf(0)))
+  return highest
+})
+
+const open = Effect.fnUntraced(function* (
+  directory: string,
+  migrations: ReadonlyArray<string>,
+  limits: Generation.WalLimits
+) {
+  const generations = yield* Scope.fork(yield* Effect.scope)
+  const openGeneration = Effect.fnUntraced(function* (number: number) {
+    const path = Disk.join(directory, nameOf(number))
+    const scope = yield* Scope.fork(generations)
+    const generation = yield* Generation.open(path, limits).pipe(
+      Scope.provide(scope),
+      // The name of the WAL must be durable before a `flush` can rely on it.
+      Effect.tap(() => Disk.sync(directory)),
+      Effect.onError(() => Scope.close(scope, Exit.void))
+    )
+    return { ...generation, path, scope }
+  })
+
+  let highest = yield* removeLeftovers(directory)
+  let current = yield* openGeneration(highest)
+  const database = yield* attempt("open", current.path, () => new Database(current.db))
+  const read = (text: string) => attempt("open", current.path, () => current.db.prepare(text).get())
+
+  if (highest === 0 && (yield* read("SELECT 1 FROM sqlite_schema")) === undefined) {
+    yield* attempt("creating the first schema", current.path, () => {
+      database.migrate(migrations[0] ?? "")
+      current.db.exec(Position.create)
+      database.commit()
+    })
+  }
+  if ((yield* read(Position.exists)) === undefined) {
+    return yield* damaged(current.path, "it has no position in the log, so a node did not write it")
+  }
+  const recovered = Position.ofRow(yield* read(Position.read))
+  // After a crash of the process, the last commits may be only in the page cache.
+  yield* current.flush
+  let sizeBytes = yield* attempt("open", current.path, current.sizeBytes)
+
+  /** Held while the current generation is copied, so that it is not removed meanwhile. */
+  const copying = yield* Semaphore.make(1)
+  const replaced = yield* Queue.unbounded<typeof current>()
+  const retire = ({ path, scope }: typeof current) =>
+    copying.withPermit(Effect.andThen(Scope.close(scope, Exit.void), Disk.orWarn(Disk.removeDatabase(path))))
+  // A Scope that is being closed here is not closed again at the end, so the end has to wait for it.
+  yield* Queue.take(replaced).pipe(
+    Effect.flatMap((generation) => Effect.uninterruptible(retire(generation))),
+    Effect.forever,
+    Effect.forkScoped
+  )
+  /** A generation that `install` has made durable, and that is not in use yet. */
+  let installed: typeof current | undefined
+
+  let temporaries = 0
+  /** A name whose files are removed when the Scope closes. */
+  const temporary = (purpose: string) =>
+    Effect.acquireRelease(
+      Effect.sync(() => Disk.join(directory, `state.${purpose}-${++temporaries}`)),
+      (path) => Disk.orWarn(Disk.removeDatabase(path))
+    )
+
+  const copyTo = (path: string) =>
+    copying.withPermit(
+      Effect.suspend(() =>
+        Effect.andThen(Copies.checkSpace(directory, sizeBytes), current.copyTo(path))
+      )
+    )
+
+  const promote = Effect.fnUntraced(function* (received: string) {
+    const path = Disk.join(directory, nameOf(++highest))
+    yield* Disk.rename(received, path)
+    const next = yield* Effect.onError(openGeneration(highest), () =>
+      Disk.orWarn(Effect.andThen(Disk.removeDatabase(path), Disk.sync(directory)))
+    )
+    if (installed !== undefined) Queue.offerUnsafe(replaced, installed)
+    installed = next
+    return () => {
+      if (installed !== next) throw new Error(`${path} was already put into use, or replaced`)
+      database.use(next.db)
+      Queue.offerUnsafe(replaced, current)
+      current = next
+      installed = undefined
+      sizeBytes = next.sizeBytes()
+    }
+  }, Effect.uninterruptible)
+
+  const files: Files<Database> = {
+    state: database,
+    recovered,
+    sizeBytes: () => sizeBytes,
+    commit: (position) => {
+      // A restart would choose the installed generation, and lose this commit.
+      if (installed !== undefined) throw new Error(`cannot commit: ${installed.path} is about to replace the state`)
+      try {
+        database.begin()
+        current.db.prepare(Position.write).get(position)
+        database.commit()
+        sizeBytes = current.sizeBytes()
+      } catch (cause) {
+        throw toStorageError("commit", current.path)(cause)
+      }
+    },
+    afterCommit: Effect.suspend(() => current.boundWal(() => database.begin())),
+    flush: Effect.suspend(() => current.flush),
+    export: Effect.gen(function* () {
+      // After a failure the space is needed at once, not when the caller's Scope closes.
+      const scope = yield* Scope.fork(yield* Effect.scope)
+      return yield* Effect.gen(function* () {
+        const path = yield* temporary("export")
+        const position = yield* copyTo(path)
+        if (position === undefined) return yield* ioFailed("copy", current.path, "nothing is committed yet")
+        return yield* Copies.serve(path, position)
+      }).pipe(
+        Scope.provide(scope),
+        Effect.onError(() => Scope.close(scope, Exit.void))
+      )
+    }),
+    install: Effect.fnUntraced(function* (bytes, position) {
+      const path = yield* temporary("install")
+      yield* Copies.receive(bytes, path, position)
+      return yield* promote(path)
+    }, Effect.scoped),
+    rehearse: Effect.fnUntraced(function* (from, to) {
+      const path = yield* temporary("rehearsal")
+      yield* copyTo(path)
+      return yield* Copies.rehearse(path, migrations.slice(from + 1, to + 1))
+    }, Effect.scoped)
+  }
+  return files
+})

@@ -1,0 +1,88 @@
+/**
+ * One database file in use, with its two connections: one for commands and queries, and one in a thread for checkpoints.
+ *
+ * A checkpoint copies SQLite's WAL into the database while commands continue. But the WAL is reset only after a
+ * checkpoint that no commit has overtaken, so commands wait for a second, short one.
+ */
+import type { StorageError } from "@effect-raft/core/RaftStorage"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
+import * as Sqlite from "../sql/Sqlite.ts"
+import * as Copies from "./Copies.ts"
+import * as Disk from "./Disk.ts"
+import { attempt } from "./FileErrors.ts"
+import * as Position from "./Position.ts"
+import * as Thread from "./Thread.ts"
+
+/** In frames of the WAL, which have one page each. */
+export interface WalLimits {
+  /** A checkpoint begins at this size. Commands wait for it when the WAL has grown by twice as much again. */
+  readonly checkpointFrames: number
+  /** Commands wait for a copy at this size. */
+  readonly maxFramesDuringCopy: number
+}
+
+/** 16 MiB and 1 GiB. */
+export const defaultLimits: WalLimits = { checkpointFrames: 4096, maxFramesDuringCopy: 262_144 }
+
+/** NORMAL fsyncs only around checkpoints. With OFF, a power failure could damage the file. */
+const settings = "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0"
+const cacheKibibytes = 16 * 1024
+const checkpoint = "PRAGMA wal_checkpoint(PASSIVE)"
+
+export type Generation = Effect.Success<ReturnType<typeof open>>
+
+export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits) {
+  const scope = yield* Effect.scope
+  // The first connection recovers the WAL and the last one to close makes a checkpoint, so both are the thread's.
+  const thread = yield* Thread.open(path)
+  yield* thread.exec(`${settings}; PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = ${4 * Disk.stepBytes};
+    SELECT 1 FROM sqlite_schema LIMIT 1`)
+  const db = yield* Effect.acquireRelease(
+    attempt("open", path, () => new (Sqlite.load().DatabaseSync)(path, { timeout: 10_000 })),
+    (opened) => Disk.orWarn(attempt("close", path, () => opened.close()))
+  )
+  yield* attempt("open", path, () => db.exec(`${settings}; PRAGMA cache_size = -${cacheKibibytes}`))
+  // It stays open, because only a descriptor that was open when a write failed is told so.
+  const wal = yield* Disk.open(`${path}-wal`, "r+")
+  const notCopying = yield* Latch.make(true)
+  let running: { readonly fiber: Fiber.Fiber<void, StorageError>; readonly beganAtFrames: number } | undefined
+
+  const pragma = (text: string, column: string) => Number(db.prepare(`PRAGMA ${text}`).get()?.[column])
+  const pageBytes = yield* attempt("open", path, () => pragma("page_size", "page_size"))
+
+  /**
+   * The first write after a complete checkpoint resets the WAL and fsyncs it. That must not happen on the event loop, and
+   * it cannot while the transaction of the commands is older than the checkpoint: `begin` opens it.
+   */
+  const boundWal = Effect.fnUntraced(function* (begin: () => void) {
+    const frames = yield* attempt("checkpoint", path, () => pragma("wal_checkpoint(NOOP)", "log"))
+    if (running === undefined) {
+      if (frames >= limits.maxFramesDuringCopy) yield* notCopying.await
+      if (frames < limits.checkpointFrames || !notCopying.isOpen()) return
+      yield* attempt("checkpoint", path, begin)
+      running = { fiber: yield* Effect.forkIn(thread.exec(checkpoint), scope), beganAtFrames: frames }
+      return
+    }
+    const { beganAtFrames, fiber } = running
+    if (fiber.pollUnsafe() === undefined && frames < beganAtFrames + 2 * limits.checkpointFrames) return
+    yield* Fiber.join(fiber)
+    running = undefined
+    if (!db.isTransaction) yield* thread.exec(`${checkpoint}; ${Position.rewrite}`)
+  })
+
+  return {
+    db,
+    boundWal,
+    sizeBytes: () => pragma("page_count", "page_count") * pageBytes,
+    flush: wal.sync,
+    /** One at a time. */
+    copyTo: (target: string) =>
+      Effect.acquireUseRelease(
+        notCopying.close,
+        () => Copies.copyLastCommit(path, target),
+        () => notCopying.open
+      )
+  }
+})

@@ -1,0 +1,100 @@
+/** A connection to a database in a thread of its own, for everything that is slow or waits for an fsync. */
+import type { StorageError } from "@effect-raft/core/RaftStorage"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Semaphore from "effect/Semaphore"
+import type { SQLInputValue, SQLOutputValue } from "node:sqlite"
+import * as Disk from "./Disk.ts"
+import { toStorageError } from "./FileErrors.ts"
+
+/** Text and not a module, so that it works wherever a bundler puts this package. */
+const program = `
+  const { parentPort, workerData: { path, interrupted } } = process.getBuiltinModule("node:worker_threads")
+  const { backup, DatabaseSync } = process.getBuiltinModule("node:sqlite")
+  const fs = process.getBuiltinModule("node:fs")
+  let db
+  const calls = {
+    open: () => void (db = new DatabaseSync(path, { timeout: 10000 })),
+    exec: (script) => db.exec(script),
+    get: (text, values) => db.prepare(text).get(...values),
+    copy: async (target, stepBytes) => {
+      const file = fs.openSync(target, "r+")
+      const progress = () => {
+        if (Atomics.load(interrupted, 0) === 1) throw new Error("interrupted")
+        fs.fdatasyncSync(file)
+      }
+      try {
+        await backup(db, target, { rate: stepBytes / db.prepare("PRAGMA page_size").get().page_size, progress })
+      } finally {
+        fs.closeSync(file)
+      }
+    },
+    close: () => db?.close()
+  }
+  parentPort.on("message", async ([name, ...values]) => {
+    try {
+      parentPort.postMessage({ value: await calls[name](...values) })
+    } catch ({ message, code, errcode }) {
+      parentPort.postMessage({ error: { message, code, errcode } })
+    }
+  })`
+
+type Reply = { readonly value?: unknown; readonly error?: unknown }
+type Row = Readonly<Record<string, SQLOutputValue>>
+
+/** One call runs at a time. Interruption waits for the current statement, because SQLite cannot abort it. */
+export interface Thread {
+  readonly exec: (script: string) => Effect.Effect<void, StorageError>
+  /** Returns SQLite's error instead of failing. */
+  readonly tryExec: (script: string) => Effect.Effect<unknown>
+  readonly get: (text: string, ...values: Array<SQLInputValue>) => Effect.Effect<Row | undefined, StorageError>
+  /** Copies the database, as the open transaction sees it, into an existing empty file. */
+  readonly copy: (target: string) => Effect.Effect<void, StorageError>
+}
+
+export const open = Effect.fnUntraced(function* (path: string) {
+  const { Worker } = process.getBuiltinModule("node:worker_threads")
+  const interrupted = new Int32Array(new SharedArrayBuffer(4))
+  const worker = yield* Effect.acquireRelease(
+    Effect.try({
+      try: () => new Worker(program, { eval: true, workerData: { path, interrupted }, execArgv: [] }),
+      catch: toStorageError("starting a thread", path)
+    }),
+    (started) => Effect.promise(() => started.terminate())
+  )
+  const turn = yield* Semaphore.make(1)
+  const ended = yield* Deferred.make<Reply>()
+  let reply = ended
+  worker.on("message", (message: Reply) => Deferred.doneUnsafe(reply, Effect.succeed(message)))
+  const end = (error: unknown) => {
+    for (const waiting of [reply, ended]) Deferred.doneUnsafe(waiting, Effect.succeed({ error }))
+  }
+  worker.on("error", end).on("exit", () => end(new Error("the thread has exited")))
+
+  const send = (...request: Array<unknown>): Effect.Effect<Reply> =>
+    Effect.uninterruptibleMask((restore) => {
+      if (Deferred.isDoneUnsafe(ended)) return Deferred.await(ended)
+      const replied = Deferred.await((reply = Deferred.makeUnsafe()))
+      Atomics.store(interrupted, 0, 0)
+      // oxlint-disable-next-line unicorn/require-post-message-target-origin -- not a window
+      worker.postMessage(request)
+      return Effect.onInterrupt(restore(replied), () => {
+        Atomics.store(interrupted, 0, 1)
+        return replied
+      })
+    }).pipe(turn.withPermit)
+
+  const call = <A = void>(operation: string, ...request: Array<unknown>) =>
+    Effect.flatMap(send(...request), ({ error, value }) =>
+      error === undefined ? Effect.succeed(value as A) : Effect.fail(toStorageError(operation, path)(error))
+    )
+
+  yield* Effect.acquireRelease(call("open", "open"), () => Disk.orWarn(call("close", "close")))
+  const thread: Thread = {
+    exec: (script) => call("SQLite", "exec", script),
+    tryExec: (script) => Effect.map(send("exec", script), ({ error }) => error),
+    get: (text, ...values) => call<Row | undefined>("SQLite", "get", text, values),
+    copy: (target) => call("copy", "copy", target, Disk.stepBytes)
+  }
+  return thread
+})
