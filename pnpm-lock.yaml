@@ -159,6 +159,9 @@ importers:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../../packages/node
+      '@effect-raft/sqlite':
+        specifier: workspace:*
+        version: link:../../packages/sqlite
       '@effect-raft/storage-file':
         specifier: workspace:*
         version: link:../../packages/storage-file
@@ -535,6 +538,9 @@ importers:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../../packages/node
+      '@effect-raft/sqlite':
+        specifier: workspace:*
+        version: link:../../packages/sqlite
       '@effect-raft/storage-file':
         specifier: workspace:*
         version: link:../../packages/storage-file

@@ -90,6 +90,11 @@ scenario("every command of the bundle works without the sources", () =>
     const { directory, peerPort } = places[0]!
     const address = `127.0.0.1:${peerPort}`
     yield* expectDone(["inspect", directory], /node n1 of cluster effect-raft/)
+    const converted = yield* run(["inspect", backup, "--sqlite", `${backup}.db`], "", { program })
+    expect([converted.code, converted.stderr]).toEqual([
+      1,
+      expect.stringContaining("another kind of state machine")
+    ])
     yield* expectDone(["recover", "--directory", directory, "--address", address, "--dry-run"], /^dry run: /)
     // Nothing listens there any more: `serve` cannot run the state machine of workflows.
     const listed = yield* run(["workflows", "list", "-e", `raft://${address}`, "--timeout", "100"], "", {

@@ -1,15 +1,18 @@
 /**
- * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It only reads.
+ * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It changes neither.
  */
 import type { GroupId } from "@effect-raft/core/Identity"
+import * as SqlBackup from "@effect-raft/sqlite/SqlBackup"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import { InspectionReport } from "@effect-raft/storage-file/FileAdmin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
+import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
 import * as BackupFile from "../client/BackupFile.ts"
 import { CommandFailed, fail, failed } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
@@ -25,9 +28,15 @@ export const inspect = Command.make(
       Argument.withDescription("The data directory of a node, or a backup file")
     ),
     group: Flags.group,
-    json: Flags.json("Print one JSON object")
+    json: Flags.json("Print one JSON object"),
+    sqlite: Flag.String("sqlite").pipe(
+      Flag.withMetavar("FILE"),
+      Flag.withDescription("Write the database in the backup of a SqlMachine to this new, plain SQLite file"),
+      Flag.optional
+    )
   },
-  Effect.fnUntraced(function* ({ group, json, path }) {
+  Effect.fnUntraced(function* ({ group, json, path, sqlite }) {
+    if (Option.isSome(sqlite)) return yield* toSqlite(path, sqlite.value, json)
     yield* (yield* isFile(path)) ? ofBackup(path, json) : ofDirectory(path, group, json)
   })
 ).pipe(
@@ -49,6 +58,14 @@ const isFile = (path: string) =>
 const ofBackup = Effect.fnUntraced(function* (path: string, json: boolean) {
   const report = yield* BackupFile.check(path)
   yield* Console.log(json ? BackupFile.toJson(report) : BackupFile.of(report))
+})
+
+const toSqlite = Effect.fnUntraced(function* (path: string, target: string, json: boolean) {
+  const report = yield* BackupFile.check(path)
+  yield* BackupFile.use(path, (backup) => SqlBackup.toFile(backup, target)).pipe(
+    Effect.mapError(({ message }) => fail(message))
+  )
+  yield* Console.log(json ? BackupFile.toJson(report) : `${BackupFile.of(report)}\nSQLite file: ${target}`)
 })
 
 const ofDirectory = Effect.fnUntraced(function* (path: string, group: GroupId, json: boolean) {

@@ -34,7 +34,9 @@ const asScratch = "PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY"
 
 /** Turns the result of {@link copyLastCommit} into the bytes of a snapshot. */
 export const serve = Effect.fnUntraced(function* (path: string, position: Uint8Array) {
-  yield* Effect.scoped(Effect.flatMap(Thread.open(path), ({ exec }) => exec(`${asScratch}; ${Position.drop}`)))
+  yield* Effect.scoped(
+    Effect.flatMap(Thread.open(path), ({ exec }) => exec(`${asScratch}; ${Position.drop}`))
+  )
   const file = yield* Disk.open(path, "r")
   const imageBytes = yield* file.sizeBytes
   const read = (offset: number, buffer: Uint8Array) =>
@@ -45,7 +47,7 @@ export const serve = Effect.fnUntraced(function* (path: string, position: Uint8A
     )
   const buffer = new Uint8Array(1024 * 1024)
   let checksum = 0
-  for (let offset = 0; offset < imageBytes; ) {
+  for (let offset = 0; offset < imageBytes;) {
     const piece = yield* read(offset, buffer)
     checksum = CopyFormat.checksum(piece, checksum)
     offset += piece.byteLength
@@ -70,8 +72,10 @@ const dataCodes: ReadonlyArray<unknown> = [1, 18, 19, 20]
 /** Runs migrations on the result of {@link copyLastCommit}. Returns why they failed. */
 export const rehearse = Effect.fnUntraced(function* (path: string, scripts: ReadonlyArray<string>) {
   const thread = yield* Thread.open(path)
-  // A journal in memory would grow with the changes. The transaction is never rolled back.
-  yield* thread.exec("PRAGMA synchronous = OFF; PRAGMA journal_mode = OFF; PRAGMA foreign_keys = ON; BEGIN")
+  // A journal in memory would grow with the changes.
+  yield* thread.exec(
+    "PRAGMA synchronous = OFF; PRAGMA journal_mode = DELETE; PRAGMA foreign_keys = ON; BEGIN"
+  )
   for (const script of [...scripts, "COMMIT"]) {
     const error = yield* thread.tryExec(script)
     if (error === undefined) continue

@@ -13,7 +13,7 @@ import * as Bytes from "effect/Bytes"
 
 const magic = new TextEncoder().encode("raft-sql")
 const formatVersion = 1
-export const headerBytes = 24
+const headerBytes = 24
 
 const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
@@ -31,7 +31,10 @@ export const header = (imageBytes: number, imageChecksum: number): Uint8Array =>
 }
 
 /** The snapshot of an image in memory. */
-export const wrap = (image: Uint8Array): Array<Uint8Array> => [header(image.byteLength, checksum(image, 0)), image]
+export const wrap = (image: Uint8Array): Array<Uint8Array> => [
+  header(image.byteLength, checksum(image, 0)),
+  image
+]
 
 /** Takes the image out of a snapshot that comes in pieces. Both functions throw if the snapshot is invalid. */
 export interface Decoder {
@@ -46,11 +49,15 @@ export const decoder = (): Decoder => {
   let sum = 0
   const checkHeader = () => {
     if (seenBytes < headerBytes || !Bytes.Equivalence(head.subarray(0, magic.byteLength), magic)) {
-      throw new Error("the snapshot does not contain a SQLite database: it is of another kind of state machine")
+      throw new Error(
+        "the snapshot does not contain a SQLite database: it is of another kind of state machine"
+      )
     }
     const version = viewOf(head).getUint32(8, true)
     if (version !== formatVersion) {
-      throw new Error(`the snapshot has format version ${version}, but this binary reads only version ${formatVersion}`)
+      throw new Error(
+        `the snapshot has format version ${version}, but this binary reads only version ${formatVersion}`
+      )
     }
   }
   return {
@@ -66,8 +73,10 @@ export const decoder = (): Decoder => {
     finish: () => {
       checkHeader()
       const [found, expected] = [seenBytes - headerBytes, viewOf(head).getFloat64(16, true)]
-      if (found !== expected) throw new Error(`the snapshot is damaged: it has ${found} bytes, expected ${expected}`)
-      if (sum !== viewOf(head).getUint32(12, true)) throw new Error("the snapshot is damaged: its checksum does not match")
+      if (found !== expected)
+        throw new Error(`the snapshot is damaged: it has ${found} bytes, expected ${expected}`)
+      if (sum !== viewOf(head).getUint32(12, true))
+        throw new Error("the snapshot is damaged: its checksum does not match")
     }
   }
 }

@@ -26,8 +26,6 @@ const io = <A>(operation: string, path: string, run: () => Promise<A>): Effect.E
 export const orWarn = <R>(effect: Effect.Effect<unknown, StorageError, R>): Effect.Effect<void, never, R> =>
   Effect.catch(Effect.asVoid(effect), ({ message }) => Effect.logWarning(message))
 
-export type File = ReturnType<typeof toFile>
-
 const toFile = (path: string, handle: FileHandle) => ({
   sizeBytes: Effect.map(
     io("stat", path, () => handle.stat()),
@@ -62,11 +60,6 @@ export const list = (directory: string) => io("list", directory, () => fs().read
 
 export const rename = (from: string, to: string) => io("rename", from, () => fs().rename(from, to))
 
-/** Unlike `rename`, it does not replace a file. */
-export const link = (from: string, to: string) => io("create", to, () => fs().link(from, to))
-
-export const unlink = (path: string) => io("remove", path, () => fs().rm(path, { force: true }))
-
 export const exists = (path: string): boolean => process.getBuiltinModule("node:fs").existsSync(path)
 
 export const freeBytes = (directory: string) =>
@@ -79,7 +72,7 @@ export const freeBytes = (directory: string) =>
 export const remove = Effect.fnUntraced(function* (path: string) {
   if (!exists(path)) return
   const file = yield* open(path, "r+")
-  yield* unlink(path)
+  yield* io("remove", path, () => fs().unlink(path))
   for (let left = (yield* file.sizeBytes) - stepBytes; left > 0; left -= stepBytes) yield* file.truncate(left)
 }, Effect.scoped)
 

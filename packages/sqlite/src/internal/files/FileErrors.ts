@@ -21,7 +21,8 @@ const damageCodes: ReadonlyArray<unknown> = [11, 26]
 
 /** SQLite's primary result code, or the system's name of an error, such as `ENOENT`. */
 export const codeOf = (cause: unknown): number | string | undefined => {
-  if (Predicate.hasProperty(cause, "errcode") && Predicate.isNumber(cause.errcode)) return cause.errcode & 0xff
+  if (Predicate.hasProperty(cause, "errcode") && Predicate.isNumber(cause.errcode))
+    return cause.errcode & 0xff
   return Predicate.hasProperty(cause, "code") && Predicate.isString(cause.code) ? cause.code : undefined
 }
 
@@ -44,5 +45,8 @@ export const toStorageError =
   }
 
 /** A synchronous call of SQLite. */
-export const attempt = <A>(operation: string, location: string, run: () => A): Effect.Effect<A, StorageError> =>
-  Effect.try({ try: run, catch: toStorageError(operation, location) })
+export const attempt = <A>(
+  operation: string,
+  location: string,
+  run: () => A
+): Effect.Effect<A, StorageError> => Effect.try({ try: run, catch: toStorageError(operation, location) })

@@ -12,6 +12,7 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import { Database } from "../sql/Database.ts"
+import * as Sqlite from "../sql/Sqlite.ts"
 import * as Copies from "./Copies.ts"
 import * as Disk from "./Disk.ts"
 import { attempt, damaged, ioFailed, toStorageError } from "./FileErrors.ts"
@@ -34,7 +35,8 @@ const removeLeftovers = Effect.fnUntraced(function* (directory: string) {
   // The crash may have come between the rename of the highest generation and its fsync.
   yield* Disk.sync(directory)
   for (const name of names) {
-    if (found.length === 0 || !name.startsWith(nameOf(highest))) yield* Disk.remove(Disk.join(directory, name))
+    if (found.length === 0 || !name.startsWith(nameOf(highest)))
+      yield* Disk.remove(Disk.join(directory, name))
   }
   if (found.length === 0) yield* Disk.create(Disk.join(directory, nameOf(0)))
   return highest
@@ -45,6 +47,7 @@ const open = Effect.fnUntraced(function* (
   migrations: ReadonlyArray<string>,
   limits: Generation.WalLimits
 ) {
+  yield* attempt("open", directory, Sqlite.load)
   const generations = yield* Scope.fork(yield* Effect.scope)
   const openGeneration = Effect.fnUntraced(function* (number: number) {
     const path = Disk.join(directory, nameOf(number))
@@ -102,9 +105,7 @@ const open = Effect.fnUntraced(function* (
 
   const copyTo = (path: string) =>
     copying.withPermit(
-      Effect.suspend(() =>
-        Effect.andThen(Copies.checkSpace(directory, sizeBytes), current.copyTo(path))
-      )
+      Effect.suspend(() => Effect.andThen(Copies.checkSpace(directory, sizeBytes), current.copyTo(path)))
     )
 
   const promote = Effect.fnUntraced(function* (received: string) {
@@ -131,7 +132,8 @@ const open = Effect.fnUntraced(function* (
     sizeBytes: () => sizeBytes,
     commit: (position) => {
       // A restart would choose the installed generation, and lose this commit.
-      if (installed !== undefined) throw new Error(`cannot commit: ${installed.path} is about to replace the state`)
+      if (installed !== undefined)
+        throw new Error(`cannot commit: ${installed.path} is about to replace the state`)
       try {
         database.begin()
         current.db.prepare(Position.write).get(position)

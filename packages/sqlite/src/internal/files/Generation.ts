@@ -31,8 +31,6 @@ const settings = "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0"
 const cacheKibibytes = 16 * 1024
 const checkpoint = "PRAGMA wal_checkpoint(PASSIVE)"
 
-export type Generation = Effect.Success<ReturnType<typeof open>>
-
 export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits) {
   const scope = yield* Effect.scope
   // The first connection recovers the WAL and the last one to close makes a checkpoint, so both are the thread's.

@@ -47,7 +47,10 @@ export interface Thread {
   readonly exec: (script: string) => Effect.Effect<void, StorageError>
   /** Returns SQLite's error instead of failing. */
   readonly tryExec: (script: string) => Effect.Effect<unknown>
-  readonly get: (text: string, ...values: Array<SQLInputValue>) => Effect.Effect<Row | undefined, StorageError>
+  readonly get: (
+    text: string,
+    ...values: Array<SQLInputValue>
+  ) => Effect.Effect<Row | undefined, StorageError>
   /** Copies the database, as the open transaction sees it, into an existing empty file. */
   readonly copy: (target: string) => Effect.Effect<void, StorageError>
 }
@@ -82,7 +85,7 @@ export const open = Effect.fnUntraced(function* (path: string) {
         Atomics.store(interrupted, 0, 1)
         return replied
       })
-    }).pipe(turn.withPermit)
+    }).pipe(Semaphore.withPermit(turn))
 
   const call = <A = void>(operation: string, ...request: Array<unknown>) =>
     Effect.flatMap(send(...request), ({ error, value }) =>

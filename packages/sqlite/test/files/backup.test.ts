@@ -1,0 +1,66 @@
+import type * as Backup from "@effect-raft/core/Backup"
+import { assert, describe, it } from "@effect/vitest"
+import * as Bytes from "effect/Bytes"
+import * as Digest from "effect/crypto/Digest"
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import { DatabaseSync } from "node:sqlite"
+import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
+import * as SqlBackup from "../../src/SqlBackup.ts"
+import { namesIn, schema, temporaryDirectory } from "./support.ts"
+
+const db = new DatabaseSync(":memory:")
+db.exec(schema)
+const image = db.serialize()
+const sessions = Uint8Array.of(1, 2, 3)
+const snapshot = Bytes.concat([sessions, ...CopyFormat.wrap(image)])
+
+/** The pieces end within the sessions, the header and the image. */
+const backupOf = <E = never>(
+  bytes: Uint8Array,
+  end: Stream.Stream<never, E> = Stream.empty
+): Backup.Backup<E> => ({
+  header: { machine: "test/Shop", snapshot: { sessionBytes: sessions.byteLength } } as Backup.BackupHeader,
+  contents: Stream.concat(Stream.make(bytes.subarray(0, 2), bytes.subarray(2, 9), bytes.subarray(9)), end),
+  digest: () => new Uint8Array()
+})
+
+const setUp = Effect.map(temporaryDirectory, (directory) => {
+  const path = NodePath.join(directory, "shop.db")
+  const convert = <E>(backup: Backup.Backup<E>) =>
+    Effect.provide(SqlBackup.toFile(backup, path), Digest.layerWebCrypto)
+  return { directory, path, convert }
+})
+
+describe("SqlBackup.toFile", () => {
+  it.effect("writes the database without the sessions, for its owner only", () =>
+    Effect.gen(function* () {
+      const { convert, directory, path } = yield* setUp
+      yield* convert(backupOf(snapshot))
+      assert.isTrue(NodeFs.readFileSync(path).equals(image))
+      assert.deepStrictEqual([namesIn(directory), NodeFs.statSync(path).mode & 0o777], [["shop.db"], 0o600])
+    })
+  )
+
+  it.effect.each(["shop.db", "shop.db-wal"])("refuses to write where %s exists", (name) =>
+    Effect.gen(function* () {
+      const { convert, directory } = yield* setUp
+      NodeFs.writeFileSync(NodePath.join(directory, name), "mine")
+      assert.include((yield* Effect.flip(convert(backupOf(snapshot)))).message, `${name}: it exists already`)
+      assert.strictEqual(NodeFs.readFileSync(NodePath.join(directory, name), "utf8"), "mine")
+      assert.deepStrictEqual(namesIn(directory), [name])
+    })
+  )
+
+  it.effect("leaves no file for a backup of another kind of machine, or one that fails at its end", () =>
+    Effect.gen(function* () {
+      const { convert, directory } = yield* setUp
+      const { message } = yield* Effect.flip(convert(backupOf(new Uint8Array(100))))
+      assert.match(message, /backup of test\/Shop cannot .* another kind of state machine/)
+      assert.strictEqual(yield* Effect.flip(convert(backupOf(snapshot, Stream.fail("cut off")))), "cut off")
+      assert.deepStrictEqual(namesIn(directory), [])
+    })
+  )
+})

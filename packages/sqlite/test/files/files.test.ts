@@ -1,0 +1,240 @@
+import { assert, describe, it } from "@effect/vitest"
+import * as Bytes from "effect/Bytes"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Stream from "effect/Stream"
+import * as NodeChildProcess from "node:child_process"
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import { DatabaseSync } from "node:sqlite"
+import { vi } from "vitest"
+import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
+import { onDisk } from "../../src/internal/files/Files.ts"
+import {
+  addRow,
+  bytesOf,
+  commitRow,
+  countRows,
+  filesOf,
+  namesIn,
+  schema,
+  temporaryDirectory
+} from "./support.ts"
+
+const migrations = [
+  schema,
+  "ALTER TABLE rows ADD COLUMN note TEXT",
+  "CREATE UNIQUE INDEX by_value ON rows (value)"
+]
+const limits = { checkpointFrames: 16, maxFramesDuringCopy: 64 }
+const { open } = onDisk(migrations, limits)
+
+const withRows = Effect.fnUntraced(function* (count: number) {
+  const directory = yield* temporaryDirectory
+  const files = yield* open(directory)
+  for (let row = 0; row < count; row++) yield* commitRow(files)
+  return { directory, files }
+})
+
+const snapshotOf = (rows: number) => {
+  const db = new DatabaseSync(":memory:")
+  db.exec(schema + "; INSERT INTO rows DEFAULT VALUES".repeat(rows))
+  return Bytes.concat(CopyFormat.wrap(db.serialize()))
+}
+
+/** The files as a crash of the process would leave them. Another process copies them, so that ours keeps its locks. */
+const afterCrash = Effect.fnUntraced(function* (directory: string) {
+  const copy = yield* temporaryDirectory
+  NodeChildProcess.execFileSync("cp", ["-R", `${directory}/.`, copy])
+  return copy
+})
+
+describe("the files", () => {
+  it.effect("can be read only by their owner, copies too", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(1)
+      yield* files.install(bytesOf(yield* files.export), Uint8Array.of(9))
+      assert.deepStrictEqual(namesIn(directory), [...filesOf(0), ...filesOf(1), "state.export-1"])
+      for (const name of namesIn(directory)) {
+        assert.strictEqual(NodeFs.statSync(NodePath.join(directory, name)).mode & 0o777, 0o600, name)
+      }
+    })
+  )
+
+  it.effect("are those of the highest generation after a crash, and leftovers are removed", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(3)
+      yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(0))
+      assert.throws(() => files.commit(Uint8Array.of(4)), /about to replace the state/)
+      const crashed = yield* afterCrash(directory)
+      for (const name of ["state.install-2", "state.export-1-journal", "state.2.db-wal", "other"]) {
+        NodeFs.writeFileSync(NodePath.join(crashed, name), "x")
+      }
+      const reopened = yield* open(crashed)
+      assert.deepStrictEqual([reopened.recovered, countRows(reopened)], [Uint8Array.of(0), 1])
+      assert.deepStrictEqual(namesIn(crashed), ["other", ...filesOf(1)])
+    })
+  )
+
+  it.effect("of a replaced generation are removed, after the copy that is being made of them", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(3)
+      const replace = yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(1))
+      const exporting = yield* Effect.forkChild(files.export, { startImmediately: true })
+      replace()
+      const copy = yield* Fiber.join(exporting)
+      assert.deepStrictEqual(copy.position, Uint8Array.of(3))
+      assert.isAbove(CopyFormat.unwrap(yield* Stream.runCollect(bytesOf(copy))).byteLength, 0)
+      yield* Effect.promise(() =>
+        vi.waitFor(
+          () => assert.deepStrictEqual(namesIn(directory), [...filesOf(1), "state.export-2"]),
+          60_000
+        )
+      )
+    })
+  )
+
+  it.effect("contain one whole commit, and the flushed one, wherever the rest of the WAL is lost", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(1)
+      yield* files.flush
+      const walBytes = () => NodeFs.statSync(NodePath.join(directory, "state.0.db-wal")).size
+      const flushedBytes = walBytes()
+      yield* Effect.replicateEffect(commitRow(files), 2)
+      const found = []
+      for (const keptBytes of [flushedBytes + 5000, walBytes() - 1]) {
+        const crashed = yield* afterCrash(directory)
+        NodeFs.truncateSync(NodePath.join(crashed, "state.0.db-wal"), keptBytes)
+        const reopened = yield* open(crashed)
+        found.push([countRows(reopened), reopened.recovered?.[0]])
+      }
+      assert.deepStrictEqual(found, [
+        [1, 1],
+        [2, 2]
+      ])
+    })
+  )
+
+  it.effect("are refused with advice if they are damaged, or were not written by a node", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const path = NodePath.join(directory, "state.1.db")
+      NodeFs.writeFileSync(path, "x".repeat(8192))
+      assert.match(
+        (yield* Effect.flip(open(directory))).message,
+        /state\.1\.db is damaged.*not a database.*Remove the node/
+      )
+      NodeFs.writeFileSync(path, CopyFormat.unwrap([snapshotOf(1)]))
+      assert.include((yield* Effect.flip(open(directory))).message, "no position in the log")
+    })
+  )
+
+  it.effect("keep a bounded WAL under continuous writes and copies", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(1)
+      const largestFrames = Effect.fnUntraced(function* () {
+        yield* Effect.replicateEffect(commitRow(files, 20_000), 40)
+        return NodeFs.statSync(NodePath.join(directory, "state.0.db-wal")).size / 4096
+      })
+      const framesPerCommit = 10
+      assert.isBelow(yield* largestFrames(), 3 * limits.checkpointFrames + 3 * framesPerCommit)
+      const exporting = yield* Effect.forkChild(files.export, { startImmediately: true })
+      assert.isBelow(
+        yield* largestFrames(),
+        limits.maxFramesDuringCopy + 4 * limits.checkpointFrames + 3 * framesPerCommit
+      )
+      const copy = yield* Fiber.join(exporting)
+      const db = new DatabaseSync(":memory:")
+      db.deserialize(CopyFormat.unwrap(yield* Stream.runCollect(bytesOf(copy))))
+      assert.strictEqual(db.prepare("SELECT count(*) AS count FROM rows").get()?.["count"], copy.position[0])
+    })
+  )
+})
+
+describe("trap 9", () => {
+  it.effect(
+    "the database is still locked against other processes after a flush, a copy and a rehearsal",
+    () =>
+      Effect.gen(function* () {
+        const { directory, files } = yield* withRows(1)
+        yield* Effect.all([files.flush, Effect.scoped(files.export), files.rehearse(0, 1)])
+        // It needs the exclusive lock of the file, which a process that closes the last connection also takes to remove the WAL.
+        const script = `new (require("node:sqlite").DatabaseSync)(process.argv[1]).exec("PRAGMA journal_mode = DELETE")`
+        const { stderr } = NodeChildProcess.spawnSync(process.execPath, [
+          "-e",
+          script,
+          `${directory}/state.0.db`
+        ])
+        assert.include(String(stderr), "database is locked")
+      })
+  )
+
+  it.effect("a snapshot with a changed bit, a missing end or another format changes nothing", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(1)
+      const good = snapshotOf(2)
+      const cases = [
+        [good.with(5000, 1), "its checksum does not match"],
+        [good.subarray(0, -4096), "it has 4096 bytes, expected 8192"],
+        [good.with(8, 2), "format version 2"],
+        [good.subarray(1), "another kind of state machine"],
+        [good.subarray(0, 0), "another kind of state machine"]
+      ] as const
+      for (const [bytes, expected] of cases) {
+        assert.include(
+          (yield* Effect.flip(files.install(Stream.make(bytes), Uint8Array.of(2)))).message,
+          expected
+        )
+        assert.throws(() => CopyFormat.unwrap([bytes]), expected)
+      }
+      yield* commitRow(files)
+      assert.deepStrictEqual([countRows(files), namesIn(directory)], [2, filesOf(0)])
+    })
+  )
+})
+
+describe("trap 10", () => {
+  it.effect("a copy that would fill the disk is not begun, and commits and later copies succeed", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(1)
+      const full = Object.assign(NodeFs.statfsSync(directory), { bavail: 100 })
+      const statfs = vi.spyOn(NodeFs.promises, "statfs").mockResolvedValueOnce(full)
+      const { message } = yield* Effect.flip(files.export)
+      statfs.mockRestore()
+      assert.include(message, "too full for a copy")
+      yield* commitRow(files)
+      assert.deepStrictEqual((yield* files.export).position, Uint8Array.of(2))
+    })
+  )
+
+  it.effect("an interrupted copy leaves no file", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(1)
+      const exporting = yield* Effect.forkChild(files.export)
+      yield* Effect.promise(() =>
+        vi.waitFor(() => assert.include(namesIn(directory), "state.export-1"), {
+          interval: 1,
+          timeout: 60_000
+        })
+      )
+      const wasRunning = exporting.pollUnsafe() === undefined
+      yield* Fiber.interrupt(exporting)
+      assert.deepStrictEqual(namesIn(directory), wasRunning ? filesOf(0) : [...filesOf(0), "state.export-1"])
+    })
+  )
+})
+
+describe("a rehearsal", () => {
+  it.effect("reports a migration that the committed rows violate, and changes nothing", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(1)
+      addRow(files)
+      assert.isUndefined(yield* files.rehearse(0, 2))
+      files.commit(Uint8Array.of(2))
+      assert.isUndefined(yield* files.rehearse(0, 1))
+      assert.include(yield* files.rehearse(0, 2), "UNIQUE constraint failed: rows.value")
+      assert.lengthOf(files.state.db.prepare("PRAGMA table_info(rows)").all(), 2)
+      assert.deepStrictEqual(namesIn(directory), filesOf(0))
+    })
+  )
+})

@@ -1,0 +1,42 @@
+import type { Copy, Files } from "@effect-raft/core/OnDisk"
+import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import * as NodeFs from "node:fs"
+import * as NodeOs from "node:os"
+import * as NodePath from "node:path"
+import type { Database } from "../../src/internal/sql/Database.ts"
+
+export const schema = "CREATE TABLE rows (id INTEGER PRIMARY KEY, value BLOB)"
+
+export const temporaryDirectory = Effect.acquireRelease(
+  Effect.sync(() => NodeFs.mkdtempSync(NodePath.join(NodeOs.tmpdir(), "effect-raft-sqlite-"))),
+  (directory) => Effect.sync(() => NodeFs.rmSync(directory, { recursive: true }))
+)
+
+export const namesIn = (directory: string) => NodeFs.readdirSync(directory).toSorted()
+
+export const filesOf = (generation: number) =>
+  ["", "-shm", "-wal"].map((end) => `state.${generation}.db${end}`)
+
+export const addRow = ({ state }: Files<Database>, valueBytes = 1) => {
+  state.begin()
+  state.db.prepare("INSERT INTO rows (value) VALUES (zeroblob(?))").run(valueBytes)
+}
+
+export const countRows = ({ state }: Files<Database>) =>
+  Number(state.db.prepare("SELECT count(*) AS count FROM rows").get()?.["count"])
+
+/** Adds a row, and commits with the number of rows as the position. */
+export const commitRow = (files: Files<Database>, valueBytes = 1) =>
+  Effect.suspend(() => {
+    addRow(files, valueBytes)
+    files.commit(Uint8Array.of(countRows(files)))
+    return files.afterCommit
+  })
+
+export const bytesOf = (copy: Copy) =>
+  Stream.unfold(0, (offset) =>
+    offset === copy.sizeBytes
+      ? Effect.undefined
+      : Effect.map(copy.read(offset, 5000), (piece) => [piece, offset + piece.byteLength] as const)
+  )
