@@ -1,20 +1,19 @@
 /** A database as the state of a `StateMachine`. */
 import type * as StateMachine from "@effect-raft/core/StateMachine"
-import * as Bytes from "effect/Bytes"
+import * as CopyFormat from "../files/CopyFormat.ts"
+import * as Files from "../files/Files.ts"
 import { type Database, inMemory } from "./Database.ts"
 import * as Digest from "./Digest.ts"
 
 /** `scripts` has the first schema, and then the migration to each later version. */
-export const make = (_scripts: ReadonlyArray<string>): StateMachine.Structure<Database> => ({
-  snapshot: (database) => {
-    database.commit()
-    return [database.db.serialize()]
-  },
+export const make = (scripts: ReadonlyArray<string>): StateMachine.Structure<Database> => ({
+  onDisk: Files.onDisk(scripts),
+  snapshot: (database) => CopyFormat.wrap(imageOf(database)),
   restore: () => {
     const pieces: Array<Uint8Array> = []
     return {
       add: (piece) => void pieces.push(piece.slice()),
-      finish: () => inMemory([], Bytes.concat(pieces))
+      finish: () => inMemory([], CopyFormat.unwrap(pieces))
     }
   },
   digest: (database, index) => {
@@ -22,3 +21,10 @@ export const make = (_scripts: ReadonlyArray<string>): StateMachine.Structure<Da
     return () => digest
   }
 })
+
+/** Bytes 18 and 19 of a SQLite file are 2 if it has a WAL, which a database in memory cannot have. */
+const imageOf = (database: Database): Uint8Array => {
+  // A file is committed only with a position. But of a restored database in memory, `serialize` sees only commits.
+  if (database.db.prepare("PRAGMA journal_mode").get()?.["journal_mode"] !== "wal") database.commit()
+  return database.db.serialize().fill(1, 18, 20)
+}

@@ -1,0 +1,85 @@
+/** A state in SQLite with real files: backup, restore, a plain SQLite file, and a full disk. */
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import type { Database } from "@effect-raft/sqlite/internal/sql/Database"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import { DatabaseSync } from "node:sqlite"
+import { scenario, temporaryDirectory } from "./Command.ts"
+import { run } from "./InProcess.ts"
+import * as Serving from "./Serving.ts"
+
+class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
+  schema: "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)",
+  commands: {
+    Add: {
+      payload: { text: Schema.String },
+      apply: (sql, { text }) => void sql.run`INSERT INTO notes (text) VALUES (${text})`
+    }
+  },
+  queries: {
+    All: {
+      success: Schema.Array(Schema.String),
+      read: (sql) => sql.all<{ text: string }>`SELECT text FROM notes ORDER BY id`.map(({ text }) => text)
+    }
+  }
+}) {}
+
+const addressOf = ({ peerPort }: Serving.Place) => `127.0.0.1:${peerPort}`
+
+const nodeAt = (place: Serving.Place) =>
+  NodeRaft.layer(Notes, {
+    nodeId: "n1",
+    members: { n1: addressOf(place) },
+    directory: place.directory,
+    http: `127.0.0.1:${place.httpPort}`
+  })
+
+const expectDone = (...args: Array<string>) =>
+  Effect.map(run(args), ({ code, errorLines }) => expect(code, errorLines.join()).toBe(0))
+
+scenario("the backup of a state in SQLite becomes a plain SQLite file, and is restored", () =>
+  Effect.gen(function* () {
+    const [[first], [second]] = [yield* Serving.places(1), yield* Serving.places(1)]
+    const backup = NodePath.join(yield* temporaryDirectory, "notes.backup")
+    yield* Effect.gen(function* () {
+      yield* (yield* Notes).Add({ text: "before" })
+      yield* expectDone("backup", backup, "-e", first!.url)
+    }).pipe(Effect.provide(nodeAt(first!)))
+
+    yield* expectDone("inspect", backup, "--sqlite", `${backup}.db`)
+    const db = new DatabaseSync(`${backup}.db`)
+    expect(db.prepare("SELECT name FROM sqlite_schema").all()).toEqual([{ name: "notes" }])
+    expect(db.prepare("SELECT text FROM notes").all()).toEqual([{ text: "before" }])
+    db.close()
+    const again = yield* run(["inspect", backup, "--sqlite", `${backup}.db`])
+    expect([again.code, again.errorLines]).toEqual([1, [expect.stringContaining("exists already")]])
+
+    const place = ["--directory", second!.directory, "--node-id", "n1", "--member", `n1=${addressOf(second!)}`]
+    yield* expectDone("restore", backup, ...place)
+    const restored = Effect.provide(nodeAt(second!))
+    yield* restored(Notes.use(({ Add }) => Add({ text: "after" })))
+    expect(yield* restored(Notes.use(({ All }) => All()))).toEqual(["before", "after"])
+    expect(NodeFs.readdirSync(second!.directory).filter((name) => name.startsWith("state"))).toEqual(["state.1.db"])
+    yield* expectDone("inspect", second!.directory)
+  })
+)
+
+scenario("a node whose database cannot grow stops, and has every command after a restart", () =>
+  Effect.gen(function* () {
+    const running = Effect.provide(nodeAt((yield* Serving.places(1))[0]!))
+    const large = "x".repeat(50_000)
+    yield* Effect.gen(function* () {
+      const [{ Add }, node] = [yield* Notes, yield* Notes.Node]
+      yield* Add({ text: "acknowledged" })
+      // SQLite reports this limit as a full disk.
+      yield* node.read((state) => (state as Database).db.exec("PRAGMA max_page_count = 1"))
+      expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({ outcome: "Unknown" })
+      expect((yield* Effect.flip(node.failure)).message).toContain("disk is full")
+    }).pipe(running)
+    expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["acknowledged", large])
+  })
+)

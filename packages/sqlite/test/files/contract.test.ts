@@ -1,0 +1,39 @@
+import * as OnDiskContract from "@effect-raft/testing/OnDiskContract"
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
+import { inMemory } from "../../src/internal/sql/Database.ts"
+import * as Structure from "../../src/internal/sql/Structure.ts"
+import { addRow, commitRow, countRows, schema, temporaryDirectory } from "./support.ts"
+
+const structure = Structure.make([schema, "ALTER TABLE rows ADD COLUMN note TEXT"])
+
+describe("the files of a database meet OnDiskContract", () => {
+  const cases = OnDiskContract.cases({
+    structure,
+    initial: () => inMemory([schema]),
+    add: (database, item) =>
+      void database.command({ index: item, timestampMillis: 0 }, (sql) => ({
+        success: sql.run`INSERT INTO rows (id) VALUES (${item})`
+      })),
+    items: (database) => database.all<{ id: number }>`SELECT id FROM rows ORDER BY id`.map(({ id }) => id),
+    directory: temporaryDirectory,
+    version: 1
+  })
+  for (const { name, run } of cases) it.live(name, () => run)
+})
+
+it.effect("a snapshot of a database on disk has the uncommitted changes, and does not commit them", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const open = structure.onDisk!.open(directory)
+    const pieces = yield* Effect.gen(function* () {
+      const files = yield* open
+      yield* commitRow(files)
+      addRow(files, 50_000)
+      return [...structure.snapshot(files.state)]
+    }).pipe(Effect.scoped)
+    assert.lengthOf(inMemory([], CopyFormat.unwrap(pieces)).all`SELECT id FROM rows`, 2)
+    assert.strictEqual(countRows(yield* open), 1)
+  })
+)
