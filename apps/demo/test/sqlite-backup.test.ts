@@ -58,12 +58,21 @@ scenario("the backup of a state in SQLite becomes a plain SQLite file, and is re
     const again = yield* run(["inspect", backup, "--sqlite", `${backup}.db`])
     expect([again.code, again.errorLines]).toEqual([1, [expect.stringContaining("exists already")]])
 
-    const place = ["--directory", second!.directory, "--node-id", "n1", "--member", `n1=${addressOf(second!)}`]
+    const place = [
+      "--directory",
+      second!.directory,
+      "--node-id",
+      "n1",
+      "--member",
+      `n1=${addressOf(second!)}`
+    ]
     yield* expectDone("restore", backup, ...place)
     const restored = Effect.provide(nodeAt(second!))
     yield* restored(Notes.use(({ Add }) => Add({ text: "after" })))
     expect(yield* restored(Notes.use(({ All }) => All()))).toEqual(["before", "after"])
-    expect(NodeFs.readdirSync(second!.directory).filter((name) => name.startsWith("state"))).toEqual(["state.1.db"])
+    expect(NodeFs.readdirSync(second!.directory).filter((name) => name.startsWith("state"))).toEqual([
+      "state.1.db"
+    ])
     yield* expectDone("inspect", second!.directory)
   })
 )
@@ -77,7 +86,7 @@ scenario("a node whose database cannot grow stops, and has every command after a
       yield* Add({ text: "acknowledged" })
       // SQLite reports this limit as a full disk.
       yield* node.read((state) => (state as Database).db.exec("PRAGMA max_page_count = 1"))
-      expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({ outcome: "Unknown" })
+      expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({ outcome: "unknown" })
       expect((yield* Effect.flip(node.failure)).message).toContain("disk is full")
     }).pipe(running)
     expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["acknowledged", large])

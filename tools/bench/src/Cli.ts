@@ -26,6 +26,8 @@ import { memory } from "./scenarios/Memory.ts"
 import { restart } from "./scenarios/Restart.ts"
 import { runners } from "./scenarios/Runners.ts"
 import { scale } from "./scenarios/Scale.ts"
+import { sqliteLarge, sqlitePut } from "./scenarios/SqliteCosts.ts"
+import { sqliteFaults } from "./scenarios/SqliteFaults.ts"
 import { subscriptions } from "./scenarios/Subscriptions.ts"
 import { etcdApi } from "./scenarios/EtcdApi.ts"
 import { versus } from "./scenarios/Versus.ts"
@@ -49,8 +51,8 @@ const benchmarks: ReadonlyArray<Scenario> = [
   simulation
 ]
 
-/** The fault runs need strace or root, and `large-state` takes minutes, so they run only when they are named. */
-const scenarios = [...benchmarks, diskErrors, fullDisk, largeState]
+/** The fault runs need strace or root, and the others take minutes, so they run only when they are named. */
+const scenarios = [...benchmarks, diskErrors, fullDisk, largeState, sqliteFaults, sqliteLarge, sqlitePut]
 
 const flags = {
   names: Argument.Literals(

@@ -1,0 +1,66 @@
+/**
+ * The process of a node of any machine: `node PROGRAM OPTIONS ADDRESS`. It answers the probe of its parent, and exits with the parent.
+ * On SIGUSR2 it adds n3 at ADDRESS to the cluster.
+ */
+import type { RaftTransport } from "@effect-raft/core/RaftTransport"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type { Class } from "@effect-raft/core/StateMachine"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+import * as Effect from "effect/Effect"
+import * as Metric from "effect/Metric"
+import * as Blocks from "./Blocks.ts"
+
+const options = JSON.parse(process.argv[2] ?? "") as NodeRaft.Options<never>
+const newcomer = { nodeId: "n3", address: process.argv[3] ?? "" }
+const blocks = Blocks.watch()
+
+/** The indexes at which this node has computed a digest. */
+const digests = new Set<number>()
+
+const mapTransport = (transport: RaftTransport["Service"]): RaftTransport["Service"] => ({
+  open: (endpointOptions) =>
+    Effect.map(transport.open(endpointOptions), (endpoint) => ({
+      ...endpoint,
+      send: (to, message) => {
+        if (message._tag === "StateDigest") digests.add(message.index)
+        return endpoint.send(to, message)
+      }
+    }))
+})
+
+const figures = Effect.fnUntraced(function* (node: RaftNode.Any) {
+  const { appliedIndex, role, term } = yield* node.status
+  const metrics = yield* Metric.snapshot
+  const count = (name: string) =>
+    metrics.reduce(
+      (sum, { id, state }) => sum + (id === name && "count" in state ? Number(state.count) : 0),
+      0
+    )
+  return {
+    ...blocks(),
+    term,
+    applied: appliedIndex,
+    isLeader: Number(role === "Leader"),
+    digests: digests.size,
+    snapshots: count("raft_snapshot_duration_seconds"),
+    installed: count("raft_snapshots_installed_total"),
+    differences: count("raft_state_differences_total")
+  }
+})
+
+export const run = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>
+) =>
+  Effect.gen(function* () {
+    const node = yield* machine.Node
+    const runSync = Effect.runSyncWith(yield* Effect.context())
+    process.on("message", () => process.send?.(runSync(figures(node))))
+    const admit = node.changeMembership({ _tag: "AddLearner", ...newcomer, autoPromote: true })
+    process.on("SIGUSR2", () => void Effect.runPromise(admit))
+    process.on("disconnect", () => process.exit(0))
+    // Loading the modules was a block before the node ran.
+    yield* Effect.sleep(5)
+    blocks()
+    return yield* node.failure
+  }).pipe(Effect.provide(NodeRaft.layer(machine, { ...options, mapTransport })), NodeRuntime.runMain)

@@ -1,0 +1,41 @@
+/** Machines for the runs on SQLite. */
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as HashMap from "effect/HashMap"
+import * as Schema from "effect/Schema"
+
+const put = { key: Schema.String, value: Schema.String }
+
+/** `entries` has no unique constraint, so a command that is applied twice leaves two rows. */
+export class Ledger extends SqlMachine.Service<Ledger>()("bench/Ledger", {
+  schema: `CREATE TABLE entries (id INTEGER PRIMARY KEY, name TEXT NOT NULL, account INTEGER NOT NULL, note TEXT NOT NULL);
+     CREATE INDEX by_account ON entries (account);
+     CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL, token INTEGER NOT NULL);
+     CREATE TABLE pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID`,
+  commands: {
+    Record: {
+      payload: { name: Schema.String, account: Schema.Int, notes: Schema.Array(Schema.String) },
+      apply: (sql, { account, name, notes }) => {
+        for (const note of notes)
+          sql.run`INSERT INTO entries (name, account, note) VALUES (${name}, ${account}, ${note})`
+        sql.run`INSERT INTO accounts VALUES (${account}, 1, random())
+          ON CONFLICT DO UPDATE SET balance = balance + 1, token = random()`
+      }
+    },
+    Put: {
+      payload: put,
+      apply: (sql, { key, value }) => {
+        sql.run`REPLACE INTO pairs VALUES (${key}, ${value})`
+      }
+    }
+  }
+}) {}
+
+/** The same `Put` in memory. */
+export class Pairs extends StateMachine.Service<Pairs>()("bench/Pairs", {
+  state: Schema.HashMap(Schema.String, Schema.String),
+  initial: HashMap.empty(),
+  commands: {
+    Put: { payload: put, apply: (pairs, { key, value }) => ({ state: HashMap.set(pairs, key, value) }) }
+  }
+}) {}
