@@ -26,6 +26,11 @@ export interface OnDisk<State> {
    * of version 0. The node has locked `directory`; the names in it that begin with `state` belong to the state machine.
    */
   readonly open: (directory: string) => Effect.Effect<Files<State>, StorageError, Scope.Scope>
+  /**
+   * The name and version of a library on which the results of commands depend, such as "SQLite 3.51.3". Members exchange
+   * it when they connect, and log a warning if it differs.
+   */
+  readonly engine?: string | undefined
 }
 
 /**

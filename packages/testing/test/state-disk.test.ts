@@ -13,7 +13,12 @@ const encode = (list: List) => new TextEncoder().encode(JSON.stringify(list))
 const decode = (bytes: Uint8Array) => JSON.parse(new TextDecoder().decode(bytes)) as List
 
 const casesOf = (change: (files: Files<List>) => Files<List> = identity) => {
-  const disk = new StateDisk({ seed: "1", onEvent: constVoid, onMisuse: (what) => assert.fail(what) })
+  const disk = new StateDisk({
+    seed: "1",
+    flakiness: 0,
+    onEvent: constVoid,
+    onMisuse: (what) => assert.fail(what)
+  })
   const { open } = disk.onDisk<List>({
     initial: () => [],
     encode,

@@ -65,6 +65,13 @@ const flags = {
     ),
     Flag.withDefault("mixed" as const)
   ),
+  state: Flag.Literals("state", SimSettings.stateKinds).pipe(
+    Flag.withDescription(
+      "Where the nodes keep their state: in memory, in simulated files (disk), or on disk in a quarter of the runs with " +
+        "faults (mixed); mixed by default"
+    ),
+    Flag.withDefault("mixed" as const)
+  ),
   jobs: Flags.intAtLeast("jobs", 1).pipe(
     Flag.withDescription("The number of concurrent runs; one for each processor by default"),
     Flag.optional
@@ -136,13 +143,15 @@ const settingsOf = (input: {
   readonly heartbeat: Option.Option<number>
   readonly faults: SimSettings.SimSettings["faults"]
   readonly storage: SimSettings.SimSettings["storage"]
+  readonly state: SimSettings.SimSettings["state"]
 }): SimSettings.SimSettings => ({
   nodes: Option.getOrUndefined(input.nodes),
   durationMillis: Option.getOrUndefined(input.duration),
   operationsPerSecond: Option.getOrUndefined(input.rate),
   heartbeatIntervalMillis: Option.getOrUndefined(input.heartbeat),
   faults: input.faults,
-  storage: input.storage
+  storage: input.storage,
+  state: input.state
 })
 
 /** Repeats the failed run in this thread, to find the shortest schedule that still fails and to write the trace. */

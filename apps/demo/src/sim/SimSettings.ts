@@ -17,6 +17,8 @@ const disksOf =
       ? SimulatedFiles.make(options)
       : Faults.makeMemoryDisk()
 
+export const stateKinds = ["memory", "disk", "mixed"] as const
+
 export const faultKinds = ["swarm", "none"] as const
 
 /** The settings as plain data, to be sent to another thread. If one is `undefined`, it depends on the seed. */
@@ -26,7 +28,8 @@ export const SimSettings = Schema.Struct({
   operationsPerSecond: Schema.UndefinedOr(Schema.Int),
   heartbeatIntervalMillis: Schema.UndefinedOr(Schema.Int),
   faults: Schema.Literals(faultKinds),
-  storage: Schema.Literals(kinds)
+  storage: Schema.Literals(kinds),
+  state: Schema.Literals(stateKinds)
 })
 export type SimSettings = typeof SimSettings.Type
 
@@ -36,7 +39,8 @@ export const toOptions = (settings: SimSettings): RunOptions => ({
   operationsPerSecond: settings.operationsPerSecond,
   heartbeatInterval: settings.heartbeatIntervalMillis,
   faults: settings.faults,
-  disks: disksOf(settings.storage)
+  disks: disksOf(settings.storage),
+  stateOnDisk: settings.state === "mixed" ? undefined : settings.state === "disk"
 })
 
 /** The flags of `effect-raft sim` for these settings. */
@@ -47,5 +51,6 @@ export const toFlags = (settings: SimSettings): string =>
     settings.operationsPerSecond === undefined ? "" : ` --rate ${settings.operationsPerSecond}`,
     settings.heartbeatIntervalMillis === undefined ? "" : ` --heartbeat ${settings.heartbeatIntervalMillis}`,
     settings.faults === "swarm" ? "" : ` --faults ${settings.faults}`,
-    settings.storage === "mixed" ? "" : ` --storage ${settings.storage}`
+    settings.storage === "mixed" ? "" : ` --storage ${settings.storage}`,
+    settings.state === "mixed" ? "" : ` --state ${settings.state}`
   ].join("")

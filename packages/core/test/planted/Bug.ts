@@ -17,6 +17,8 @@ export interface Bug {
   readonly replace: string
   /** The state machine that is simulated, if it is not `Shelf`. `Leases` has its own plans. */
   readonly machine?: "Leases"
+  /** Whether the nodes keep their state in simulated files. */
+  readonly stateOnDisk?: true
   /**
    * Where the bug is rare: turns a drawn plan into one that gives it more chances. Only the quick hunt in CI
    * uses it; the table counts plans as they are drawn.

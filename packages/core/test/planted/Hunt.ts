@@ -35,8 +35,9 @@ export interface Catch {
 const quickMillis = 5_000
 
 const planOf = (bug: Bug | undefined, seed: number, { plans }: Options): Plan.Plan => {
-  if (plans === "Drawn") return DrawPlan.draw(String(seed))
-  const drawn = DrawPlan.draw(String(seed), { durationMillis: quickMillis })
+  const stateOnDisk = bug?.stateOnDisk ?? false
+  if (plans === "Drawn") return DrawPlan.draw(String(seed), { stateOnDisk })
+  const drawn = DrawPlan.draw(String(seed), { durationMillis: quickMillis, stateOnDisk })
   return bug?.aim?.(drawn) ?? drawn
 }
 

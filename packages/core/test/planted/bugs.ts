@@ -6,6 +6,7 @@ import { leaseBugs } from "./LeaseBugs.ts"
 import { membershipBugs } from "./MembershipBugs.ts"
 import { messageBugs } from "./MessageBugs.ts"
 import { nodeBugs } from "./NodeBugs.ts"
+import { onDiskBugs } from "./OnDiskBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
 import { sessionBugs } from "./SessionBugs.ts"
 import { snapshotBugs } from "./SnapshotBugs.ts"
@@ -17,6 +18,7 @@ export const chapters: ReadonlyArray<Chapter> = [
   { title: "Which messages a node takes", bugs: messageBugs },
   { title: "The node around the rules", bugs: nodeBugs },
   { title: "Snapshots", bugs: snapshotBugs },
+  { title: "A state on disk", bugs: onDiskBugs },
   { title: "Sessions", bugs: sessionBugs },
   { title: "Leases of state machines", bugs: leaseBugs },
   { title: "Membership, transfers and leases", bugs: membershipBugs },

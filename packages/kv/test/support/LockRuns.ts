@@ -208,7 +208,11 @@ const crash = (seen: Seen) =>
 export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
   const seen: Seen = { held: 0, crashed: 0, suspended: 0, written: 0, refused: 0 }
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
-    const drawn = DrawPlan.draw(String(seed), { durationMillis: 10_000, operationsPerSecond: 5 })
+    const drawn = DrawPlan.draw(String(seed), {
+      durationMillis: 10_000,
+      operationsPerSecond: 5,
+      stateOnDisk: false
+    })
     // Leases rely on clocks that run at most 1 % fast.
     const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }
     const { failure } = Simulation.run(KvMachine.internals, workload, plan, {}, alongside(seen, plan.seed))

@@ -19,6 +19,7 @@ import {
 import * as Signature from "../model/Signature.ts"
 import * as CatchUpLog from "./CatchUpLog.ts"
 import * as DroppedMessages from "./DroppedMessages.ts"
+import * as EngineCheck from "./EngineCheck.ts"
 import * as Handshakes from "./Handshakes.ts"
 import * as MachineUpgrade from "./MachineUpgrade.ts"
 import type { Node, Options } from "./Node.ts"
@@ -45,6 +46,7 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
 ) {
   const { address, attributes, machine, nodeId } = options
   const { mailbox, supervisor, tracer } = node
+  const engine = machine.onDisk?.engine
   const inbox = yield* Queue.dropping<Received | PeerLost>(node.config.maxQueuedMessages)
   const dropped = yield* DroppedMessages.make(node.nowMillis)
   const catchUpLog = CatchUpLog.make(node.nowMillis)
@@ -103,7 +105,11 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
   }
   const endpoint = yield* (yield* RaftTransport).open({
     ...node.owner,
-    attributes: { ...attributes, ...MachineUpgrade.attributesOf(machine, node.config) },
+    attributes: {
+      ...attributes,
+      ...MachineUpgrade.attributesOf(machine, node.config),
+      ...EngineCheck.attributesOf(engine)
+    },
     peers: directory.peers(),
     handler
   })
@@ -118,6 +124,7 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
     yield* supervisor.fork("firstElection", Effect.andThen(until(node.applied, isRestored), report))
   }
 
+  const checkEngines = EngineCheck.make(engine, endpoint)
   const peers: Peers = {
     endpoint,
     handshakes,
@@ -129,7 +136,9 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
     },
     onTurn: (turn) => {
       directory.onTurn(turn.before, turn.after)
-      return report(turn, dropped, catchUpLog)
+      const logs = report(turn, dropped, catchUpLog)
+      const warnings = checkEngines(turn)
+      return warnings === undefined ? logs : Effect.andThen(logs, warnings)
     }
   }
   return peers

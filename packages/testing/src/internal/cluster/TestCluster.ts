@@ -38,6 +38,8 @@ import * as Membership from "@effect-raft/core/Membership"
 import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
+import type { StateDisk } from "../disk/StateDisk.ts"
+import * as StatesOnDisk from "../disk/StatesOnDisk.ts"
 import * as Divergence from "../invariants/Divergence.ts"
 import { Violation } from "../invariants/Invariant.ts"
 import * as Invariants from "../invariants/Invariants.ts"
@@ -103,6 +105,8 @@ export interface Options {
   readonly isCreated?: boolean
   /** The disks of the nodes. Default: `MemoryDisk`. */
   readonly disk?: FaultyDisk
+  /** The files in which the nodes keep their states. Default: they keep them in memory. */
+  readonly states?: StateDisk | undefined
   /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
   readonly trace?: boolean
   /** Makes a node's clock from the cluster's clock, for example one that drifts, jumps or stops. */
@@ -218,7 +222,8 @@ export const make = <Command, Reply, View>(
       notifyLost: options.notifyLost ?? true,
       ...(options.observeNetwork === undefined ? undefined : { observe: options.observeNetwork })
     })
-    const disk = options.disk ?? MemoryDisk.make()
+    const { disk: logs = MemoryDisk.make(), states } = options
+    const disk = states === undefined ? logs : StatesOnDisk.disks(logs, states)
     const trace = new TraceLog(nowMillis)
     const observe = options.observe ?? (() => RaftTrace.silent)
     const record =
@@ -250,9 +255,9 @@ export const make = <Command, Reply, View>(
     const { close, handleOf, isRunning, isStarting, start } = NodeLives.make({
       machineOf: (nodeId) => {
         const running = programOf(nodeId).machine
-        return checks === undefined
-          ? running
-          : { ...running, make: () => checks.around(running.make(), nodeId) }
+        const checked =
+          checks === undefined ? running : { ...running, make: () => checks.around(running.make(), nodeId) }
+        return states === undefined ? checked : StatesOnDisk.machine(checked, states)
       },
       nodeIds,
       optionsOf: (nodeId) => ({

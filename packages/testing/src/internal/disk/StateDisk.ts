@@ -34,10 +34,11 @@ export type StateEvent =
   | "installsCutOff"
   /** A commit, flush, copy or installation reported an error. */
   | "stateFailures"
-  | "migrationsRehearsed"
 
 export interface Options {
   readonly seed: string
+  /** The share of operations that take much longer, and of copies that fail, until `repair`. */
+  readonly flakiness: number
   readonly onEvent: (event: StateEvent) => void
   /** Called with a description of a call that the port does not allow. */
   readonly onMisuse: (what: string) => void
@@ -99,8 +100,7 @@ export class Directory {
   /** False from a crash to the next start, so that a start that began before the crash cannot open the files. */
   hasPower = true
   latencyMillis = 0
-  /** The share of operations that take much longer, and of copies that fail. */
-  flakiness = 0
+  flakiness: number
   failsNext = false
   private isHanging = false
   private gate = Latch.makeUnsafe(true)
@@ -108,6 +108,7 @@ export class Directory {
   constructor(name: string, options: Options) {
     this.name = name
     this.options = options
+    this.flakiness = options.flakiness
     this.dice = makeDice(`${options.seed}/${name}`)
   }
 
@@ -115,6 +116,13 @@ export class Directory {
     this.isHanging = isHanging
     if (isHanging) this.gate.closeUnsafe()
     else this.gate.openUnsafe()
+  }
+
+  repair(): void {
+    this.hang(false)
+    this.latencyMillis = 0
+    this.flakiness = 0
+    this.failsNext = false
   }
 
   crash(fate: Fate): void {
@@ -299,7 +307,6 @@ const filesOf = <State>(
       const { bytes } = yield* lastCommit("rehearse")
       // Long, so that the switch of versions meets other faults.
       if (directory.flakiness > 0) yield* Effect.sleep(dice.within([0, 3_000]))
-      onEvent("migrationsRehearsed")
       try {
         format.rehearse(bytes, from, to)
         return undefined

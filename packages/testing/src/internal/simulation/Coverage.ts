@@ -2,9 +2,10 @@
 import { type Action, type NodeState, RaftLog, type RaftTracer } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { DiskEvent } from "../disk/FaultyDisk.ts"
+import type { StateEvent } from "../disk/StateDisk.ts"
 
 /** Number of occurrences of each situation. */
-export interface Counters extends Record<DiskEvent, number> {
+export interface Counters extends Record<DiskEvent | StateEvent, number> {
   elections: number
   /** Terms with an elected leader. */
   leaders: number
@@ -82,7 +83,14 @@ export const zero = (): Counters => ({
   segmentsRolled: 0,
   segmentsRemoved: 0,
   segmentsReused: 0,
-  tailsCut: 0
+  tailsCut: 0,
+  statesRecovered: 0,
+  statesRolledBack: 0,
+  statesFlushed: 0,
+  statesCopied: 0,
+  statesInstalled: 0,
+  installsCutOff: 0,
+  stateFailures: 0
 })
 
 /** Adds one run's counters to a sum. */

@@ -15,6 +15,8 @@ export interface Bounds {
   readonly heartbeatIntervalMillis?: number | undefined
   /** "swarm", the default, selects random faults; "none" selects a cluster without faults. */
   readonly faults?: "swarm" | "none" | undefined
+  /** Whether the nodes keep their states in simulated files. Default: in a quarter of the runs with faults. */
+  readonly stateOnDisk?: boolean | undefined
 }
 
 /** The plan for a seed. The same seed and bounds give the same plan. */
@@ -66,6 +68,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     config: drawConfig(dice),
     driftPerMille: nodes.map(() => dice.oneOf([0, 0, 0, -20, 20, 100])),
     diskMillis: drawDisks(dice, nodes),
+    stateOnDisk: drawStateOnDisk(seed, bounds),
     notifyLost: dice.happens(0.5),
     faults: drawFaults(dice, nodes, durationMillis)
   }
@@ -99,6 +102,12 @@ const drawSessions = (seed: string): Plan["sessions"] => {
     maxSessionReplies: dice.oneOf([1, 2, 100]),
     maxSessionReplyBytes: dice.oneOf([1, 100, 10_000])
   }
+}
+
+const drawStateOnDisk = (seed: string, { stateOnDisk }: Bounds): Plan["stateOnDisk"] => {
+  const dice = makeDice(`${seed}/state`)
+  const isDrawn = dice.happens(0.25)
+  return (stateOnDisk ?? isDrawn) ? { flakiness: dice.oneOf([0, 0.05, 0.3]) } : undefined
 }
 
 /** In half of the runs the disks are slow, so that a crash can lose writes in progress. */
@@ -250,6 +259,7 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
   },
   driftPerMille: [],
   diskMillis: [],
+  stateOnDisk: bounds.stateOnDisk === true ? { flakiness: 0 } : undefined,
   notifyLost: true,
   faults: []
 })

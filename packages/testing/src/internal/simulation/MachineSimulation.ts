@@ -119,6 +119,11 @@ export interface RunOptions {
   readonly faults?: "swarm" | "none" | undefined
   /** Makes the disks of a run, such as `SimulatedFiles.make`. Default: `Faults.makeMemoryDisk`. */
   readonly disks?: FaultyDisk.Make | undefined
+  /**
+   * Whether the nodes keep the state in simulated files, as they do for a machine with `onDisk`. The files contain the
+   * machine's snapshots. Default: in a quarter of the runs with faults.
+   */
+  readonly stateOnDisk?: boolean | undefined
   /** Whether the report has the trace. Default: false. */
   readonly trace?: boolean | undefined
 }
@@ -241,6 +246,7 @@ const toNumbers = (options: RunOptions) => ({
   heartbeatIntervalMillis: toMillis(options.heartbeatInterval),
   faults: options.faults,
   disks: options.disks,
+  stateOnDisk: options.stateOnDisk,
   trace: options.trace
 })
 

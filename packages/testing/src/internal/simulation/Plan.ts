@@ -120,6 +120,8 @@ export const Plan = Schema.Struct({
   driftPerMille: Schema.Array(Schema.Int),
   /** Duration of a write on each node's disk. */
   diskMillis: Schema.Array(Schema.Int),
+  /** If present, the nodes keep their states in simulated files (see `StateDisk`). */
+  stateOnDisk: Schema.optional(Schema.Struct({ flakiness: Schema.Finite })),
   /** Whether peers are notified of a broken connection. */
   notifyLost: Schema.Boolean,
   faults: Schema.Array(ScheduledFault)

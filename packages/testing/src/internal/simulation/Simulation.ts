@@ -21,6 +21,7 @@ import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import * as TestCluster from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
+import { StateDisk } from "../disk/StateDisk.ts"
 import { Violation } from "../invariants/Invariant.ts"
 import * as History from "../linearizability/History.ts"
 import { type LinkSettings, reliable } from "../network/LinkFaults.ts"
@@ -176,6 +177,9 @@ const simulate = <Command, Reply, View>(
     ]
     const members = new Map<NodeId, Readonly<Record<string, string>>>()
     let isStorm = false
+    const onEvent = (event: keyof Coverage.Counters): void => {
+      notes.counters[event] += 1
+    }
 
     const cluster: TestCluster.Cluster<Command, Reply, View> = yield* TestCluster.make(machine, {
       size: plan.size,
@@ -187,12 +191,15 @@ const simulate = <Command, Reply, View>(
       startDown: true,
       isCreated: false,
       config: { ...plan.config, ...plan.sessions },
-      disk: notes.disks({
-        seed: plan.seed,
-        onEvent: (event) => {
-          notes.counters[event] += 1
-        }
-      }),
+      disk: notes.disks({ seed: plan.seed, onEvent }),
+      states:
+        plan.stateOnDisk &&
+        new StateDisk({
+          ...plan.stateOnDisk,
+          seed: plan.seed,
+          onEvent,
+          onMisuse: (what) => fail("OnDisk", what)
+        }),
       trace: notes.keepsTrace,
       ...(notes.rules === undefined ? undefined : { rules: notes.rules }),
       clockOf: (nodeId, world) => {

@@ -1,0 +1,49 @@
+/** Bugs around a state on disk: when the log may rely on it, and which position belongs to which bytes. */
+import * as Aims from "./Aims.ts"
+import type { Bug } from "./Bug.ts"
+
+const common = { file: "snapshots/DiskState.ts", stateOnDisk: true } as const
+
+export const onDiskBugs: ReadonlyArray<Bug> = [
+  {
+    ...common,
+    name: "a mark is written without a flush of the state",
+    claim: "the log is compacted only as far as the state is durable (docs/decisions/0067)",
+    find: "Effect.tapError(this.files.flush, this.stop)",
+    replace: "Effect.void",
+    aim: Aims.all(Aims.powerCuts, Aims.compacting)
+  },
+  {
+    ...common,
+    name: "a failed flush of the state is tried again",
+    claim: "a node whose disk failed stops (docs/ARCHITECTURE.md)",
+    find: "Effect.tapError(this.files.flush, this.stop)",
+    replace: "Effect.retry(this.files.flush, { times: 1 })",
+    aim: Aims.reusing
+  },
+  {
+    ...common,
+    name: "a copy is sent with the position of a later commit",
+    claim: "a snapshot contains the state as of its last index (paper, 7)",
+    find: "Position.codec.decode(copy.position)",
+    replace: "this.position",
+    aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
+  },
+  {
+    ...common,
+    name: "a start does not install a snapshot that was received before a crash",
+    claim: "a log begins after its snapshot or before it (paper, 7)",
+    find: "disk.install(reader!, Effect.sync)",
+    replace: "Effect.void",
+    aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
+  },
+  {
+    ...common,
+    name: "commands do not wait for a commit or its backpressure",
+    claim: "no entry is applied until afterCommit has completed (the module OnDisk)",
+    file: "node/Applier.ts",
+    find: "node.disk?.change(effect) ?? effect",
+    replace: "effect",
+    aim: Aims.all(Aims.slowDisks, Aims.busy)
+  }
+]
