@@ -31,7 +31,8 @@ export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>
       Command.start(args, "", {
         program: NodePath.join(directory, file),
         shell: 'cd "$DIRECTORY" && exec "$@"',
-        env: { DIRECTORY: directory }
+        // Compiling Effect takes a third of each start.
+        env: { DIRECTORY: directory, NODE_COMPILE_CACHE: NodePath.join(demo, "node_modules/.cache/compiled") }
       }),
     untilReady: (n: number) =>
       Command.until(
