@@ -436,6 +436,9 @@ importers:
         specifier: workspace:*
         version: link:../core
     devDependencies:
+      '@effect-raft/storage-file':
+        specifier: workspace:*
+        version: link:../storage-file
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../testing

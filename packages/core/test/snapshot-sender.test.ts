@@ -4,7 +4,8 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import type { SnapshotReader } from "../src/RaftStorage.ts"
+import * as TestClock from "effect/testing/TestClock"
+import { IoFailed, type SnapshotReader, StorageError } from "../src/RaftStorage.ts"
 import type { RaftMessage } from "../src/internal/model/RaftMessage.ts"
 import * as SnapshotSender from "../src/internal/snapshots/SnapshotSender.ts"
 import * as Build from "./rules/Build.ts"
@@ -121,5 +122,63 @@ it.effect("a peer that reports more bytes than the snapshot has receives the sna
     senders.onTurn()
     yield* settle
     assert.deepStrictEqual(sent, [0, 0])
+  })
+)
+
+/** Sends copies of a state on disk to n2, and counts those that were made and that exist. The first `failing` ones fail. */
+const sendCopies = Effect.fnUntraced(function* (node: ReturnType<typeof makeLeader>, failing = 0) {
+  const copies = { made: 0, existing: 0 }
+  const full = new StorageError({
+    reason: new IoFailed({ operation: "copy", location: "n1", detail: "ENOSPC" })
+  })
+  const senders = yield* SnapshotSender.makeAll({
+    state: () => node.state,
+    nowMillis: () => node.nowMillis,
+    send: () => {},
+    openSnapshot: Effect.die("the store has only a mark"),
+    makeCopy: Effect.acquireRelease(
+      Effect.suspend(() => {
+        if (++copies.made <= failing) return Effect.fail(full)
+        copies.existing++
+        return Effect.succeed(readerOf(at(5, 1)))
+      }),
+      () => Effect.sync(() => copies.existing--)
+    ),
+    fork
+  })
+  yield* senders.reconcile([n2])
+  const afterTurn = Effect.sync(senders.onTurn).pipe(
+    Effect.andThen(settle),
+    Effect.map(() => ({ ...copies }))
+  )
+  return afterTurn
+})
+
+const answer = (node: ReturnType<typeof makeLeader>) =>
+  node.receives("n2", Build.rejected({ term: 3, prev: 5, conflict: at(2, 0) }))
+
+it.effect(
+  "a copy of a state on disk is made only for a peer that responds, and given up after a long silence",
+  () =>
+    Effect.gen(function* () {
+      const node = makeLeader().waits(1000)
+      const afterTurn = yield* sendCopies(node)
+      assert.deepStrictEqual(yield* afterTurn, { made: 0, existing: 0 })
+      answer(node).waits(1)
+      assert.deepStrictEqual(yield* afterTurn, { made: 1, existing: 1 })
+      node.waits(1000)
+      assert.deepStrictEqual(yield* afterTurn, { made: 1, existing: 1 })
+      node.waits(60_000)
+      assert.deepStrictEqual(yield* afterTurn, { made: 1, existing: 0 })
+    })
+)
+
+it.effect("a copy that fails is made again after a pause", () =>
+  Effect.gen(function* () {
+    const afterTurn = yield* sendCopies(makeLeader(), 1)
+    yield* afterTurn
+    assert.deepStrictEqual(yield* afterTurn, { made: 1, existing: 0 })
+    yield* TestClock.adjust("10 seconds")
+    assert.deepStrictEqual(yield* afterTurn, { made: 2, existing: 1 })
   })
 )

@@ -1,5 +1,5 @@
 /** A database as the state of a `StateMachine`. */
-import type * as StateMachine from "@effect-raft/core/StateMachine"
+import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as CopyFormat from "../files/CopyFormat.ts"
 import * as Files from "../files/Files.ts"
 import { type Database, inMemory } from "./Database.ts"
@@ -8,6 +8,7 @@ import * as Digest from "./Digest.ts"
 /** `scripts` has the first schema, and then the migration to each later version. */
 export const make = (scripts: ReadonlyArray<string>): StateMachine.Structure<Database> => ({
   onDisk: Files.onDisk(scripts),
+  signature: `a SQL script with the hash ${StateMachine.digestOf(new TextEncoder().encode(scripts.at(-1)))}`,
   snapshot: (database) => CopyFormat.wrap(imageOf(database)),
   restore: () => {
     const pieces: Array<Uint8Array> = []
