@@ -131,7 +131,10 @@ export const expectEqual = (actual: unknown, expected: unknown, what: string) =>
     ? Effect.void
     : violated(`${what} is ${Difference.show(actual)}: expected ${Difference.show(expected)}`)
 
-export const readAll = Effect.fnUntraced(function* (copy: Copy, from = { offset: 0, maxBytes: 65_536 }) {
+export const readAll = Effect.fnUntraced(function* (
+  copy: Copy,
+  from: { readonly offset: number; readonly maxBytes: number } = { offset: 0, maxBytes: 65_536 }
+) {
   const pieces: Array<Uint8Array> = []
   for (let { offset } = from; offset < copy.sizeBytes;) {
     const piece = yield* copy.read(offset, from.maxBytes)
