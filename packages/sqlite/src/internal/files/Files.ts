@@ -23,7 +23,10 @@ import * as Position from "./Position.ts"
 export const onDisk = (
   migrations: ReadonlyArray<string>,
   limits: Generation.WalLimits = Generation.defaultLimits
-): OnDisk<Database> => ({ open: (directory) => open(directory, migrations, limits) })
+): OnDisk<Database> => ({
+  open: (directory) => open(directory, migrations, limits),
+  engine: `SQLite ${process.versions["sqlite"]}`
+})
 
 const nameOf = (generation: number) => `state.${generation}.db`
 
