@@ -34,10 +34,10 @@ export const sqliteFaults: Scenario = {
 }
 
 const clients = 16
-const snapshotEveryEntries = 500
+const snapshotEveryEntries = 200
 const config = {
   snapshotEveryEntries,
-  snapshotTrailingEntries: 1000,
+  snapshotTrailingEntries: 400,
   consistencyCheckInterval: "1 second"
 } as const
 

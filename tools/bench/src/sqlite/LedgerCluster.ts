@@ -40,7 +40,7 @@ export const make = Effect.fnUntraced(function* (options: {
         id: nodeId,
         command: process.execPath,
         args: [NodePath.join(import.meta.dirname, "LedgerProcess.ts"), json, addresses[2]!],
-        env: options.env ?? {},
+        env: { NODE_COMPILE_CACHE: NodePath.join(options.directory, "compile-cache"), ...options.env },
         logFile: `${directory}.log`,
         clientAddress: clients,
         hasProbe: true
