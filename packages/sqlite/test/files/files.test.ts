@@ -10,6 +10,7 @@ import { DatabaseSync } from "node:sqlite"
 import { vi } from "vitest"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { onDisk } from "../../src/internal/files/Files.ts"
+import { inMemory } from "../../src/internal/sql/Database.ts"
 import {
   addRow,
   bytesOf,
@@ -225,6 +226,12 @@ describe("trap 10", () => {
 })
 
 describe("a rehearsal", () => {
+  it("does not know time zones, so a migration that uses one is refused even without rows", () => {
+    const update = "UPDATE rows SET value = datetime(abs(id), 'unixepoch', 'localtime')"
+    assert.throws(() => inMemory([schema, update]), /time zone of a node/)
+    inMemory([schema, "INSERT INTO rows VALUES (unixepoch('2020-01-01'), 'UTC')"])
+  })
+
   it.effect("reports a migration that the committed rows violate, and changes nothing", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(1)

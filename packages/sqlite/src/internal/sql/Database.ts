@@ -198,6 +198,7 @@ export class Database implements ReadSql {
       text = statement.sourceSQL
       // The authorizer cannot tell these reads from SQLite's own.
       if (/\bsqlite_(temp_)?(master|schema)\b/i.test(text)) refuse(Rules.internalTables)
+      refuse(Rules.ofTimeZones(text))
       this.environment.stored = new Set([...this.environment.stored, ...Rules.storedFunctionsIn(text)])
       run({ statement, writes: true, placeholders: 0 }, [])
       return text.length

@@ -49,6 +49,15 @@ export const ofClauses = (masked: string): string | undefined => {
   return undefined
 }
 
+/**
+ * For a migration. The time functions refuse this only when they get a row, which the check on an empty database does not
+ * have, and a rehearsal runs with SQLite's own functions.
+ */
+export const ofTimeZones = (text: string): string | undefined =>
+  /\b(date|time|datetime|julianday|unixepoch|strftime)\s*\(([^()]|\([^()]*\))*,\s*'(localtime|utc)'/i.test(text)
+    ? "a time function must not depend on the time zone of a node; use an offset such as '+2 hours'"
+    : undefined
+
 /** The number of values that a statement takes, or `undefined` if a placeholder has a name. */
 export const placeholdersIn = (masked: string): number | undefined =>
   /[:@]|(?<![\w$\u0080-\uffff])\$/.test(masked)
