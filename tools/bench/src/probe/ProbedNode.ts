@@ -39,6 +39,8 @@ const figures = Effect.fnUntraced(function* (node: RaftNode.Any) {
     )
   return {
     ...blocks(),
+    heapMegabytes: process.memoryUsage().heapTotal / 1e6,
+    bufferMegabytes: process.memoryUsage().arrayBuffers / 1e6,
     term,
     applied: appliedIndex,
     isLeader: Number(role === "Leader"),

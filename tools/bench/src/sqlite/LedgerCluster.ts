@@ -39,7 +39,13 @@ export const make = Effect.fnUntraced(function* (options: {
       const member = yield* Member.make({
         id: nodeId,
         command: process.execPath,
-        args: [NodePath.join(import.meta.dirname, "LedgerProcess.ts"), json, addresses[2]!],
+        // The flag is the one with which `effect-raft up` starts its nodes.
+        args: [
+          "--max-semi-space-size=8",
+          NodePath.join(import.meta.dirname, "LedgerProcess.ts"),
+          json,
+          addresses[2]!
+        ],
         env: { NODE_COMPILE_CACHE: NodePath.join(options.directory, "compile-cache"), ...options.env },
         logFile: `${directory}.log`,
         clientAddress: clients,

@@ -54,7 +54,9 @@ export const ofClauses = (masked: string): string | undefined => {
  * have, and a rehearsal runs with SQLite's own functions.
  */
 export const ofTimeZones = (text: string): string | undefined =>
-  /\b(date|time|datetime|julianday|unixepoch|strftime)\s*\(([^()]|\([^()]*\))*,\s*'(localtime|utc)'/i.test(text)
+  /\b(date|time|datetime|julianday|unixepoch|strftime)\s*\(([^()]|\([^()]*\))*,\s*'(localtime|utc)'/i.test(
+    text
+  )
     ? "a time function must not depend on the time zone of a node; use an offset such as '+2 hours'"
     : undefined
 
