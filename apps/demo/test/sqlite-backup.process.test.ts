@@ -1,8 +1,8 @@
 /** A state in SQLite with real files: backup, restore, a plain SQLite file, and a full disk. */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import type { Database } from "@effect-raft/sqlite/internal/sql/Database"
+import { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
-import { expect } from "@effect/vitest"
+import { assert, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as NodeFs from "node:fs"
@@ -17,7 +17,8 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   commands: {
     Add: {
       payload: { text: Schema.String },
-      apply: (sql, { text }) => void sql.run`INSERT INTO notes (text) VALUES (${text})`
+      success: Schema.Int,
+      apply: (sql, { text }) => ({ success: sql.run`INSERT INTO notes (text) VALUES (${text})` })
     }
   },
   queries: {
@@ -85,7 +86,10 @@ scenario("a node whose database cannot grow stops, and has every command after a
       const [{ Add }, node] = [yield* Notes, yield* Notes.Node]
       yield* Add({ text: "acknowledged" })
       // SQLite reports this limit as a full disk.
-      yield* node.read((state) => (state as Database).db.exec("PRAGMA max_page_count = 1"))
+      yield* node.read((state) => {
+        assert(state instanceof Database)
+        state.db.exec("PRAGMA max_page_count = 1")
+      })
       expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({ outcome: "unknown" })
       expect((yield* Effect.flip(node.failure)).message).toContain("disk is full")
     }).pipe(running)

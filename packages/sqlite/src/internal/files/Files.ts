@@ -25,7 +25,8 @@ export const onDisk = (
   limits: Generation.WalLimits = Generation.defaultLimits
 ): OnDisk<Database> => ({
   open: (directory) => open(directory, migrations, limits),
-  engine: `SQLite ${process.versions["sqlite"]}`
+  // A remote client also defines the machine, and may have no `process`.
+  engine: typeof process === "undefined" ? undefined : `SQLite ${process.versions["sqlite"]}`
 })
 
 const nameOf = (generation: number) => `state.${generation}.db`
