@@ -31,11 +31,11 @@ export const sqliteLarge: Scenario = {
   run: (bench) => toFailure(large(bench))
 }
 
-const rowBytes = 300
-const rowsPerCommand = 200
+const rowBytes = 980
+const rowsPerCommand = 50
 
 const large = Effect.fnUntraced(function* (bench: Bench) {
-  const rows = bench.isQuick ? 100_000 : 3_200_000
+  const rows = bench.isQuick ? 30_000 : 1_000_000
   const nodes = yield* LedgerCluster.make({ directory: bench.directory, founders: 2 })
   const [founders, newcomer] = [nodes.slice(0, 2), nodes[2]!]
   yield* startAll(founders)
@@ -53,9 +53,8 @@ const large = Effect.fnUntraced(function* (bench: Bench) {
     probe: Effect.tap(node.probe, (figures) => Effect.sync(() => note(figures)))
   }))
   const probeAll = Effect.forEach(probed, ({ probe }) => probe)
-  const roles = yield* probeAll
+  yield* probeAll
   let term = worst["term"]!
-  const [leader, follower] = roles[0]!["isLeader"] === 1 ? [probed[0]!, probed[1]!] : [probed[1]!, probed[0]!]
   const elections: Array<string> = []
 
   let written = 0
@@ -87,6 +86,8 @@ const large = Effect.fnUntraced(function* (bench: Bench) {
     Effect.forEach(commands, () => write(rowsPerCommand), { concurrency: 2, discard: true })
   )
   yield* newcomer.start
+  const roles = yield* probeAll
+  const [leader, follower] = roles[0]!["isLeader"] === 1 ? [probed[0]!, probed[1]!] : [probed[1]!, probed[0]!]
   const admit = Effect.sync(() => process.kill(leader.pid(), "SIGUSR2"))
   // The second wait is for the writes during the first.
   const caughtUp = LedgerCluster.caughtUp(probed[2]!, probed)

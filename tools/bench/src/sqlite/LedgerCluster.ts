@@ -84,7 +84,7 @@ export const until = <E>(what: string, nodes: ReadonlyArray<Node>, isDone: Effec
     })
   )
 
-export const logsOf = (nodes: ReadonlyArray<Node>) =>
+const logsOf = (nodes: ReadonlyArray<Node>) =>
   nodes.map(({ id, logFile }) => `--- ${id}\n${NodeFs.readFileSync(logFile, "utf8").slice(-3000)}`).join("\n")
 
 /** Waits until `node` has applied what any node has applied now. Fails if it exits. */
