@@ -54,6 +54,9 @@ catalogs:
     knip:
       specifier: 6.56.0
       version: 6.56.0
+    kysely:
+      specifier: 0.29.10
+      version: 0.29.10
     node-forge:
       specifier: 1.4.5
       version: 1.4.5
@@ -189,6 +192,9 @@ importers:
       effect:
         specifier: 'catalog:'
         version: 4.2.1
+      kysely:
+        specifier: 'catalog:'
+        version: 0.29.10
       vitest:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
@@ -1871,6 +1877,10 @@ packages:
     engines: {node: ^20.19.0 || >=22.12.0}
     hasBin: true
 
+  kysely@0.29.10:
+    resolution: {integrity: sha512-iA90P/U8gpUd2LNn3rm4Y+aZnOdBkN+AWzHHgBPe8tVNC3BtOvmMY1uYngwFSK/bZ71a9b6EXY8hoEwAt2rgNA==}
+    engines: {node: '>=22.0.0'}
+
   launch-editor@2.14.2:
     resolution: {integrity: sha512-NHJEb30MGBCkmZXLZwz25t37QR4aY03ZzPYUJXOJaOa92uWwExI9SBQUuIznBYc1xkD7cJNGX7oc3Nl3sq2kQQ==}
 
@@ -3159,6 +3169,8 @@ snapshots:
       yaml: 2.9.1
     transitivePeerDependencies:
       - '@clack/prompts'
+
+  kysely@0.29.10: {}
 
   launch-editor@2.14.2:
     dependencies:

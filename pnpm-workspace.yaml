@@ -32,6 +32,7 @@ catalog:
   axe-core: 4.14.1
   effect: 4.2.1
   knip: 6.56.0
+  kysely: 0.29.10
   node-forge: 1.4.5
   oxfmt: 0.83.0
   oxlint: 1.98.0

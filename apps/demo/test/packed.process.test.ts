@@ -132,6 +132,7 @@ scenario(
 
       expect(yield* there("node readme-counter.ts")).toBe("2\n2\n")
       expect(yield* there("node readme-kv-memory.ts")).toBe("hello\n")
+      expect(yield* there("node readme-sqlite.ts")).toBe("users.email\n")
       expect(yield* there("node readme-transport.ts")).toMatch(/^ann$/m)
       expect(yield* there("node readme-storage.ts && node readme-storage.ts")).toBe("1\n2\n")
       expect(yield* there("node readme-cluster.ts")).toMatch(/^greeting\n(.*\n)*hello ann\n/m)

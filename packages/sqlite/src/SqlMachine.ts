@@ -77,7 +77,9 @@ export type Errors<Out, E> = {
  *   commands: {
  *     Register: {
  *       payload: { email: Schema.String },
- *       apply: (sql, { email }) => void sql.run`INSERT INTO users VALUES (${email})`
+ *       apply: (sql, { email }) => {
+ *         sql.run`INSERT INTO users VALUES (${email})`
+ *       }
  *     }
  *   }
  * }) {}

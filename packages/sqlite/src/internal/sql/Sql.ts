@@ -29,6 +29,7 @@ export interface ReadSql {
   /** The rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the SQL text. */
   readonly all: <A = Row>(text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => Array<A>
   /** The first row. */
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type of the row
   readonly get: <A = Row>(text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => A | undefined
   /** Like `all`, for a text with a `?` for each {@link Value}, as a query builder makes it. */
   readonly execute: <A = Row>(text: string, values?: ReadonlyArray<unknown>) => Array<A>

@@ -120,7 +120,9 @@ export const cases: ReadonlyArray<Case> = [
         repliesOf(machine, original, commands.slice(half), half),
         "replies after the snapshot"
       )
-      expectSame(stateOf(restored), stateOf(original), "the state after further commands")
+      // The files of equal states may differ, for example in their count of commits.
+      const compared = machine.onDisk === undefined ? stateOf : digestOf
+      expectSame(compared(restored), compared(original), "the state after further commands")
     }
   },
   {
@@ -209,6 +211,13 @@ const applyAt = <Command, Reply, View>(
 
 const stateOf = <Command, Reply, View>(instance: Instance<Command, Reply, View>): Uint8Array =>
   concat(instance.snapshot())
+
+const digestOf = <Command, Reply, View>(instance: Instance<Command, Reply, View>): Uint8Array => {
+  const step = instance.digest!()
+  let digest = step()
+  while (digest === undefined) digest = step()
+  return new Uint8Array(Float64Array.of(digest).buffer)
+}
 
 const concat = (pieces: Iterable<Uint8Array>): Uint8Array => {
   const bytes: Array<number> = []

@@ -1,0 +1,34 @@
+import { Schema } from "effect"
+import { SqlMachine } from "@effect-raft/sqlite"
+
+export class SoldOut extends Schema.TaggedError<SoldOut>()("SoldOut", { item: Schema.String }) {}
+
+export class Inventory extends SqlMachine.Service<Inventory>()("app/Inventory", {
+  schema: `CREATE TABLE stock (item TEXT PRIMARY KEY, count INT CONSTRAINT shelf CHECK (count <= 100)) STRICT;
+    CREATE TABLE orders (id INTEGER PRIMARY KEY, customer TEXT, item TEXT, placed TEXT) STRICT`,
+  commands: {
+    Restock: {
+      payload: { item: Schema.String, count: Schema.Int },
+      apply: (sql, { count, item }) => {
+        sql.run`INSERT INTO stock VALUES (${item}, ${count}) ON CONFLICT DO UPDATE SET count = count + ${count}`
+      }
+    },
+    Buy: {
+      payload: { customer: Schema.String, item: Schema.String },
+      error: SoldOut,
+      apply: (sql, { customer, item }) => {
+        sql.run`INSERT INTO orders (customer, item, placed) VALUES (${customer}, ${item}, datetime('now'))`
+        const taken = sql.run`UPDATE stock SET count = count - 1 WHERE item = ${item} AND count > 0`
+        return taken === 0 ? { error: new SoldOut({ item }) } : undefined // an error undoes the INSERT
+      }
+    }
+  },
+  queries: {
+    OrdersOf: {
+      payload: { customer: Schema.String },
+      success: Schema.Array(Schema.Struct({ id: Schema.Int })),
+      read: (sql, { customer }) =>
+        sql.all<{ id: number }>`SELECT id FROM orders WHERE customer = ${customer} ORDER BY id DESC LIMIT 20`
+    }
+  }
+}) {}

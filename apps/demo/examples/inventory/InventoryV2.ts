@@ -1,0 +1,35 @@
+import { Schema } from "effect"
+import { SqlMachine } from "@effect-raft/sqlite"
+import * as K from "kysely"
+import { InventoryV1 } from "./InventoryV1.ts"
+
+/** Without a driver, Kysely only builds statements. */
+const db = new K.Kysely<{ orders: { id: number; customer: string; item: string } }>({
+  dialect: {
+    createAdapter: () => new K.SqliteAdapter(),
+    createDriver: () => new K.DummyDriver(),
+    createIntrospector: (kysely) => new K.SqliteIntrospector(kysely),
+    createQueryCompiler: () => new K.SqliteQueryCompiler()
+  }
+})
+
+const execute = <Row>(sql: SqlMachine.ReadSql, statement: K.Compilable<Row>) => {
+  const { parameters, sql: text } = statement.compile()
+  return sql.execute<Row>(text, parameters)
+}
+
+export class InventoryV2 extends SqlMachine.Service<InventoryV2>()("app/Inventory", {
+  previous: InventoryV1,
+  migration: "",
+  commands: {
+    Forget: {
+      payload: { customer: Schema.String, item: Schema.optional(Schema.String) },
+      success: Schema.Array(Schema.Int),
+      apply: (sql, { customer, item }) => {
+        const all = db.deleteFrom("orders").where("customer", "=", customer).returning("id")
+        const deleted = execute(sql, item === undefined ? all : all.where("item", "=", item))
+        return { success: deleted.map(({ id }) => id) }
+      }
+    }
+  }
+}) {}

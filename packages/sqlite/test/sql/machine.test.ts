@@ -1,0 +1,245 @@
+import { AccessDenied } from "@effect-raft/core/RaftError"
+import * as Caller from "@effect-raft/core/Caller"
+import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import * as RaftTransport from "@effect-raft/core/RaftTransport"
+import { RaftTest, StateMachineContract } from "@effect-raft/testing"
+import { describe, expect, expectTypeOf, it } from "@effect/vitest"
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
+import * as Queue from "effect/Queue"
+import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
+import * as SqlMachine from "../../src/SqlMachine.ts"
+
+class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
+const User = Schema.Struct({ id: Schema.Int, name: Schema.String })
+
+class Users extends SqlMachine.Service<Users>()("Users", {
+  schema: "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT UNIQUE, city TEXT) STRICT",
+  commands: {
+    Add: {
+      payload: { name: Schema.String },
+      success: Schema.Int,
+      error: Banned,
+      apply: (sql, { name }) => {
+        const { id } = sql.get<{ id: number }>`INSERT INTO users (name) VALUES (${name}) RETURNING id`!
+        if (name === "crash") throw new Error("a bug")
+        return name === "mallory" ? { error: new Banned() } : { success: id }
+      }
+    },
+    Remove: {
+      payload: { name: Schema.String },
+      apply: (sql, { name }) => {
+        sql.run`DELETE FROM users WHERE name = ${name}`
+      }
+    }
+  },
+  queries: {
+    All: {
+      success: Schema.Array(User),
+      read: (sql) => sql.all<typeof User.Type>`SELECT id, name FROM users ORDER BY id`
+    },
+    In: {
+      payload: { city: Schema.String },
+      success: Schema.Int,
+      read: (sql, { city }) => sql.all`SELECT id FROM users WHERE city = ${city}`.length
+    }
+  }
+}) {}
+
+class Indexed extends SqlMachine.Service<Indexed>()("Users", {
+  previous: Users,
+  migration: "CREATE INDEX by_city ON users (city)"
+}) {}
+
+class Dated extends SqlMachine.Service<Dated>()("Users", {
+  previous: Indexed,
+  migration: "ALTER TABLE users ADD since REAL; UPDATE users SET since = unixepoch('subsec')",
+  commands: {
+    Remove: {
+      payload: { id: Schema.Int },
+      success: Schema.Int,
+      apply: (sql, { id }) => ({ success: sql.run`DELETE FROM users WHERE id = ${id}` })
+    }
+  },
+  queries: {
+    Dated: { success: Schema.Int, read: (sql) => sql.all`SELECT id FROM users WHERE since > 0`.length }
+  }
+}) {}
+
+it.effect("an error, a violated constraint and an exception reach the caller, and change nothing", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Users)
+    const { channel } = cluster.node(yield* cluster.awaitLeader())
+    // As in a remote client, everything passes as bytes.
+    const users = Users.fromChannel(channel)
+    const add = (name: string) => cluster.drive(Effect.flip(users.Add({ name })))
+    expect(yield* cluster.client.Add({ name: "ann" })).toBe(1)
+    expect(yield* add("ann")).toEqual(
+      new SqlMachine.ConstraintViolated({ kind: "Unique", constraint: "users.name" })
+    )
+    expect(yield* add("mallory")).toEqual(new Banned())
+    expect(yield* add("crash")).toMatchObject({ reason: { _tag: "CommandFailed", detail: "a bug" } })
+    expect(yield* cluster.client.All()).toEqual([{ id: 1, name: "ann" }])
+    type Errors = Effect.Error<ReturnType<typeof users.Add>>
+    expectTypeOf<Errors["_tag"]>().toEqualTypeOf<"Banned" | "ConstraintViolated" | "RaftError">()
+  })
+)
+
+it.effect("changes of a query emits each new answer", () =>
+  Effect.gen(function* () {
+    const users = yield* Users
+    const answers = yield* Stream.toQueue(users.All.changes(), { capacity: 4 })
+    expect(yield* Queue.take(answers)).toEqual([])
+    yield* users.Add({ name: "ann" })
+    expect(yield* Queue.take(answers)).toEqual([{ id: 1, name: "ann" }])
+  }).pipe(Effect.provide(Users.layerMemory))
+)
+
+it.effect("a rolling upgrade migrates each node at the same entry, and keeps the other methods", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Dated, { startWith: Users })
+    for (const nodeId of cluster.nodeIds) {
+      yield* cluster.client.Add({ name: nodeId })
+      expect((yield* Effect.flip(cluster.client.Dated())).message).toContain("the group runs version 0")
+      yield* cluster.deploy(nodeId, Dated)
+    }
+    yield* cluster.advance("5 seconds")
+    expect(yield* cluster.client.Remove({ id: 1 })).toBe(1)
+    expect(yield* cluster.client.Dated()).toBe(2)
+    yield* cluster.restart("n1")
+    yield* cluster.advance("1 second")
+    const rows = cluster.nodeIds.map((id) => cluster.stateOf(id).all`SELECT * FROM users`)
+    expect(rows).toEqual([rows[0], rows[0], rows[0]])
+  })
+)
+
+it.effect("replicas agree under random faults, with snapshots", () =>
+  RaftTest.simulate(
+    Indexed,
+    {
+      next: ({ dice }) => ({
+        _tag: dice.oneOf(["Add", "Remove"] as const),
+        name: dice.oneOf(["ann", "bob", "mallory"])
+      }),
+      invariant: (sql) => sql.get`SELECT 1 FROM users WHERE name = 'mallory'` === undefined
+    },
+    { runs: 2 }
+  )
+)
+
+describe("the contract of a state machine", () => {
+  for (const { check, name } of StateMachineContract.cases(Dated))
+    it(`${name}`, () =>
+      check([
+        { _tag: "Add", name: "ann" },
+        { _tag: "Add", name: "ann" },
+        { _tag: "Add", name: "bob" },
+        { _tag: "Remove", id: 1 }
+      ]))
+})
+
+it.effect("trap 3: a test sees the statements that scan a table, until a version adds an index", () =>
+  Effect.gen(function* () {
+    const scansOf = (machine: SqlMachine.Version) =>
+      SqlMachine.fullScans(machine).filter(({ handler }) => handler !== "All")
+    const use = (users: Users["Service"]) =>
+      Effect.all([users.Add({ name: "ann" }), users.Remove({ name: "ann" }), users.In({ city: "Oslo" })])
+    yield* Effect.provide(Users.use(use), Users.layerMemory)
+    yield* Effect.provide(Indexed.use(use), Indexed.layerMemory)
+    expect(scansOf(Users)).toEqual([
+      { handler: "In", statement: "SELECT id FROM users WHERE city = ?", plan: "SCAN users" }
+    ])
+    expect(scansOf(Indexed)).toEqual([])
+  })
+)
+
+it.effect("authorize reads the database, and denies access if it fails", () =>
+  Effect.gen(function* () {
+    const denied = new AccessDenied({ kind: "PermissionDenied", detail: "not an admin" })
+    class Guarded extends SqlMachine.Service<Guarded>()("Guarded", {
+      schema: "CREATE TABLE admins (name TEXT PRIMARY KEY); INSERT INTO admins VALUES ('root')",
+      authorize: (sql, { name }) =>
+        sql.get`SELECT 1 FROM admins WHERE name = ${name ?? Number.NaN}` ? undefined : denied,
+      commands: {
+        Clear: {
+          apply: (sql) => {
+            sql.run`DELETE FROM admins`
+          }
+        }
+      }
+    }) {}
+    const cluster = yield* RaftTest.make(Guarded)
+    const leader = cluster.at(yield* cluster.awaitLeader())
+    const clear = (name: string | null) =>
+      Effect.provideService(leader.Clear(), Caller.Current, { name, epoch: 0 })
+    expect((yield* Effect.flip(clear("ann"))).message).toContain("not an admin")
+    expect((yield* Effect.flip(clear(null))).message).toContain("authorize has failed")
+    yield* clear("root")
+    expect((yield* Effect.flip(clear("root"))).message).toContain("not an admin")
+  })
+)
+
+it.effect("an asynchronous handler fails its command, which changes nothing", () =>
+  Effect.gen(function* () {
+    const late = async (sql: SqlMachine.Sql) => {
+      await Promise.resolve(sql.run`INSERT INTO users (name) VALUES ('early')`)
+      return sql.run`INSERT INTO users (name) VALUES ('late')`
+    }
+    class Late extends SqlMachine.Service<Late>()("Users", {
+      previous: Users,
+      migration: "",
+      commands: { Late: { apply: late as never } }
+    }) {}
+    const result = Late.use((users) => Effect.all([Effect.flip(users.Late()), users.All()]))
+    const [error, rows] = yield* Effect.provide(result, Late.layerMemory)
+    expect(error.message).toContain("Late returned a Promise or an Effect, but must be synchronous")
+    expect(rows).toEqual([])
+  })
+)
+
+it.effect("a node with an invalid migration does not start", () =>
+  Effect.gen(function* () {
+    class Broken extends SqlMachine.Service<Broken>()("Users", {
+      previous: Users,
+      migration: "CREATE INDEX i ON user (city)"
+    }) {}
+    // It fails before it asks for a transport or a storage.
+    const node = Broken.layer({ nodeId: "n1", members: { n1: "memory:n1" } }) as unknown as Layer.Layer<
+      Broken,
+      Error
+    >
+    expect((yield* Effect.flip(Layer.build(node))).message).toBe(
+      "Users: the migration to version 1 is invalid: no such table: main.user (in: CREATE INDEX i ON user (city))"
+    )
+  })
+)
+
+it.live("trap 3: a slow query is named in a warning", () => {
+  let spentNanos = 0n
+  class Slow extends SqlMachine.Service<Slow>()("Users", {
+    previous: Users,
+    migration: "",
+    queries: { Report: { read: () => void (spentNanos += 100_000_000n) } }
+  }) {}
+  const warnings: Array<string> = []
+  const logger = Logger.make(({ message }) => warnings.push(String(message)))
+  const node = Slow.layer({ nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
+    Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([logger])])
+  )
+  return Effect.gen(function* () {
+    const slow = yield* Slow
+    yield* Effect.retry(Effect.delay(slow.Report(), 10), { times: 500 })
+    yield* Effect.yieldNow
+    expect(warnings.join()).toContain("Users: Report blocked the event loop")
+  }).pipe(
+    Effect.provide(node),
+    Effect.updateService(Clock.Clock, (clock) =>
+      Object.assign(Object.create(clock) as Clock.Clock, {
+        monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + spentNanos
+      })
+    )
+  )
+})
