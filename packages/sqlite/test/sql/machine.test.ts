@@ -132,7 +132,7 @@ it.effect("replicas agree under random faults, with snapshots", () =>
 
 describe("the contract of a state machine", () => {
   for (const { check, name } of StateMachineContract.cases(Dated))
-    it(`${name}`, () =>
+    it(`holds: ${name}`, () =>
       check([
         { _tag: "Add", name: "ann" },
         { _tag: "Add", name: "ann" },
