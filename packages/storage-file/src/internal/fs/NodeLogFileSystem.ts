@@ -169,6 +169,9 @@ interface LogFileOptions {
   readonly expectLock: () => void
 }
 
+/** Closing a removed file frees its blocks. From this size on that would block the event loop. */
+const largeFileBytes = 64 * 1024 * 1024
+
 const toLogFile = (path: string, descriptor: number, options: LogFileOptions): LogFile => {
   const { expectLock, allocated } = options
   const { sizeBytes } = allocated
@@ -200,7 +203,9 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
       return Effect.andThen(flush(path, descriptor, bytes), expectLockAndName)
     }),
     close: Effect.catch(
-      attempt("close", path, () => Fs.closeSync(descriptor)),
+      sizeBytes < largeFileBytes
+        ? attempt("close", path, () => Fs.closeSync(descriptor))
+        : inPool<void>("close", path, (done) => Fs.close(descriptor, (cause) => done(cause))),
       (error) => Effect.logWarning("A file of the log could not be closed", error)
     )
   }
