@@ -14,6 +14,12 @@ it("a small state has one digest, whatever its pages, its position and the index
   expect(Digest.at(database.db, 99)).toBe(digestOf(`${table} INSERT INTO t VALUES (1, 2)`))
 })
 
+it("a generated column that fails for a row does not fail the digest", () => {
+  const withRow = (text: string) =>
+    digestOf(`${table} INSERT INTO t VALUES ('${text}', 0); ALTER TABLE t ADD c AS (a ->> 'x')`)
+  expect(withRow("{")).not.toBe(withRow("["))
+})
+
 it("another value, type, rowid or schema changes the digest", () => {
   const rows = ["1, 2", "2, 1", "1.0, 2", "'1', 2", "x'31', 2", "x'32', 2", "NULL, 2", "'ab', ''", "'a', 'b'"]
   const scripts = [

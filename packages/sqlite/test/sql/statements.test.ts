@@ -68,6 +68,9 @@ describe("refused with the alternative", () => {
     ["CREATE TEMP TABLE x (a)", "WITH clause"],
     ["CREATE TABLE temp.x (a)", "WITH clause"],
     ["CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; END", "WITH clause"],
+    ["CREATE VIRTUAL TABLE x USING fts5(a, content = t)", "store its text"],
+    ["CREATE VIRTUAL TABLE x USING fts5(a, CONT='')", "store its text"],
+    ["CREATE TABLE x (a REFERENCES T ON DELETE CASCADE); DROP TABLE t", "rebuild x too"],
     ["CREATE VIRTUAL TABLE x USING dbstat", "use fts5"],
     ["CREATE TABLE x AS SELECT rootpage FROM sqlite_master", "table of your own"],
     ["DROP TABLE raft_position", "another name"],
@@ -107,6 +110,26 @@ it("a migration alters, renames and drops tables, and full-text search works", (
   database.commit()
   for (const copy of [database, inMemory([], database.db.serialize())])
     expect(copy.all`SELECT a FROM f(${"fox"}) ORDER BY rank`).toEqual([{ a: "red fox" }])
+})
+
+it("a migration rebuilds a table with those that refer to it, and keeps their rows", () => {
+  const database = inMemory([
+    `CREATE TABLE p (id INTEGER PRIMARY KEY, up REFERENCES p ON DELETE CASCADE); INSERT INTO p VALUES (1, 1);
+     CREATE TABLE c (p REFERENCES p ON DELETE CASCADE); INSERT INTO c VALUES (1)`,
+    `CREATE TABLE p2 (id INTEGER PRIMARY KEY); INSERT INTO p2 SELECT id FROM p;
+     CREATE TABLE c2 (p REFERENCES p2 ON DELETE CASCADE); INSERT INTO c2 SELECT p FROM c;
+     DROP TABLE c; DROP TABLE p; ALTER TABLE p2 RENAME TO p; ALTER TABLE c2 RENAME TO c`
+  ])
+  expect(database.all`SELECT p FROM c`).toEqual([{ p: 1 }])
+})
+
+it("an integer that cannot be read leaves no statement active", () => {
+  const database = inMemory([`${table} CREATE TABLE other (a); INSERT INTO t (a) VALUES (1 << 60)`])
+  expect(() => execute(database, "INSERT INTO t (a) VALUES (1 << 61) RETURNING a")).toThrow(CommandDefect)
+  expect(() => rowsOf(database)).toThrow("CAST")
+  database.migrate("DROP TABLE other")
+  database.commit()
+  expect(database.get`SELECT count(*) AS n FROM t`).toEqual({ n: 1 })
 })
 
 describe("trap 7: the connection and the machine do not show", () => {

@@ -287,6 +287,7 @@ export class Database implements ReadSql {
     const findings: Rules.Findings = {
       changesSchema,
       hiddenTables: this.hiddenTables,
+      cascades: keyword === "DROP" ? Catalog.cascadesOf(this.db) : undefined,
       writes: false,
       refusal: undefined
     }

@@ -65,9 +65,10 @@ export const at = (db: DatabaseSync, index: number): number => {
   for (const table of tables) {
     const key = keyOf(db, table)
     const from = `FROM ${Catalog.quote(table.name)}`
+    const columns = Catalog.storedColumnsOf(db, table.name).join()
     const order = key.map(({ isDescending, term }) => `${term} ${isDescending ? "DESC" : "ASC"}`)
     const rowsWhere = (conditions: ReadonlyArray<string>, values: ReadonlyArray<Value>): Query => [
-      `SELECT ${table.withoutRowid === 1 ? "" : "_rowid_,"} * ${from} ${where(conditions)}
+      `SELECT ${table.withoutRowid === 1 ? "" : "_rowid_,"} ${columns} ${from} ${where(conditions)}
        ORDER BY ${order.slice(Math.max(0, conditions.length - 1)).join()}`,
       values
     ]

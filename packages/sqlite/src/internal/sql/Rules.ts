@@ -46,6 +46,9 @@ export const ofClauses = (masked: string): string | undefined => {
     return "ROLLBACK would also undo earlier commands; use ABORT, which is the default"
   if (/(?<!\bNOT\s+)\bDEFERRABLE\s+INITIALLY\s+DEFERRED\b/i.test(masked))
     return "a deferred foreign key would fail after the command is answered; use an immediate one, and insert the parent first"
+  // FTS5 accepts any prefix of an option's name.
+  if (/^[\s;]*CREATE\s+VIRTUAL\b[^]*[(,]\s*(c|co|con|cont|conte|conten|content)\s*=/i.test(masked))
+    return "with the option content, one wrong write makes FTS5 report a damaged file, which stops every node; let the table store its text"
   return undefined
 }
 
@@ -125,6 +128,8 @@ export interface Findings {
   readonly changesSchema: boolean
   /** The tables in which FTS5 keeps its index. Their layout is not part of the state. */
   readonly hiddenTables: ReadonlySet<string>
+  /** For a DROP: the tables whose deletion would change others, each with one of those. */
+  readonly cascades: ReadonlyMap<string, string> | undefined
   writes: boolean
   refusal: string | undefined
 }
@@ -157,6 +162,9 @@ export const ofAction = (
   )
   if (names.some((name) => name.startsWith(reservedPrefix))) return reservedNames
   const table = names[0]!
+  const child = action === c.SQLITE_DROP_TABLE ? findings.cascades?.get(table) : undefined
+  if (child !== undefined)
+    return `dropping ${first} would run the ON DELETE action of ${child} on all its rows; rebuild ${child} too and drop it first, or use ALTER TABLE`
   // ALTER TABLE checks the existing rows with it.
   if (findings.changesSchema && table === "pragma_quick_check") return undefined
   if (/^(dbstat$|pragma_)/.test(table)) return internalTables

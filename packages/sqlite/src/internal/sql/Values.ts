@@ -31,10 +31,16 @@ export const sizeOf = (value: unknown): number =>
 export const rowsOf = (statement: StatementSync, values: ReadonlyArray<SQLInputValue>): Array<Row> => {
   const rows: Array<Row> = []
   let bytes = 0
-  for (const row of statement.iterate(...values)) {
-    for (const column in row) bytes += sizeOf(row[column])
-    if (rows.push(row as Row) > maxRows || bytes > maxResultBytes)
-      throw new Error(`the result has more than ${maxRows} rows or ${maxResultBytes} bytes; add a LIMIT`)
+  const iterator = statement.iterate(...values)
+  try {
+    for (const row of iterator) {
+      for (const column in row) bytes += sizeOf(row[column])
+      if (rows.push(row as Row) > maxRows || bytes > maxResultBytes)
+        throw new Error(`the result has more than ${maxRows} rows or ${maxResultBytes} bytes; add a LIMIT`)
+    }
+  } finally {
+    // If a value cannot be converted, the statement stays active, and would block RELEASE, COMMIT and DROP.
+    iterator.return?.()
   }
   return rows
 }
