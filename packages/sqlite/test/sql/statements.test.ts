@@ -175,10 +175,11 @@ describe("trap 7: the connection and the machine do not show", () => {
   it.each([
     "INSERT INTO t (id) VALUES (9223372036854775807), (NULL)",
     "UPDATE t SET id = 9223372036854775807",
-    "INSERT INTO counted VALUES (9223372036854775806), (NULL), (NULL)"
+    "INSERT INTO counted (id) VALUES (9223372036854775806), (NULL), (NULL)",
+    "INSERT OR IGNORE INTO counted (id, a) VALUES (1, 1), (9223372036854775807, 1), (NULL, 2)"
   ])("the largest rowid is refused: %s", (text) => {
     const database = inMemory([
-      `${table} INSERT INTO t DEFAULT VALUES; CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT)`
+      `${table} INSERT INTO t DEFAULT VALUES; CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE)`
     ])
     expect(execute(database, text)).toMatchObject({ kind: "Trigger" })
   })

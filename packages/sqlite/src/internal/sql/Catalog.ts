@@ -82,11 +82,17 @@ export const guardRowids = (db: DatabaseSync): void => {
       .prepare("SELECT name FROM pragma_table_info(?) WHERE pk > 0 AND type = 'INTEGER' COLLATE NOCASE")
       .all(name)
     const columns = ["rowid", "oid", "_rowid_", ...keys.map((key) => quote(String(key["name"])))]
-    for (const [kind, event] of ["INSERT", `UPDATE OF ${columns.join()}`].entries())
-      db.exec(
-        `CREATE TEMP TRIGGER ${Rules.reservedPrefix}${at}_${kind} AFTER ${event} ON ${table} WHEN new._rowid_ = ${largestRowid}
-         BEGIN SELECT RAISE(ABORT, '${rowidReason}'); END`
-      )
+    const guards = [["AFTER", `= ${largestRowid}`, rowidReason]]
+    // AUTOINCREMENT also counts a row that is then ignored, so its ids must stay far from the largest.
+    const definition = db.prepare("SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = ?").get(name)
+    if (/\bAUTOINCREMENT\b/i.test(Rules.mask(String(definition?.["sql"]))))
+      guards.push(["BEFORE", "> 9e18", "AUTOINCREMENT could run out after an id above 9e18; use smaller ids"])
+    for (const [time, condition, reason] of guards)
+      for (const [kind, event] of ["INSERT", `UPDATE OF ${columns.join()}`].entries())
+        db.exec(
+          `CREATE TEMP TRIGGER ${Rules.reservedPrefix}${at}_${time}_${kind} ${time} ${event} ON ${table} WHEN new._rowid_ ${condition}
+           BEGIN SELECT RAISE(ABORT, '${reason}'); END`
+        )
   }
 }
 
