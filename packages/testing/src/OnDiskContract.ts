@@ -98,7 +98,7 @@ const copyCases = <State, R>(kit: Kit<State, R>) => {
         add(files, 4, 5)
         yield* expectCopy(yield* files.export, [3, 3])
         yield* expectItems(files, 5, "after an export")
-        if (!(files.sizeBytes() > 0)) yield* violated(`sizeBytes is ${files.sizeBytes()}`)
+        if (!(files.sizeBytes() > 0)) return yield* violated(`sizeBytes is ${files.sizeBytes()}`)
       })),
     test("a recovered state can be copied before any commit", (directory) =>
       Effect.gen(function* () {
@@ -166,7 +166,8 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
             const replace = yield* files.install(pieces, positionOf(100))
             yield* expectItems(files, 3, "before the switch")
             replace()
-            if (files.state !== state) yield* violated("the state is another object after an installation")
+            if (files.state !== state)
+              return yield* violated("the state is another object after an installation")
             yield* expectItems(files, 100, "after the switch")
             yield* expectCopy(yield* files.export, [100, 100])
             add(files, 101, 101)
@@ -219,7 +220,8 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
             yield* commit(files, 1, 2)
             add(files, 3, 3)
             const exit = yield* Effect.exit(files.install(pieces, positionOf(100)))
-            if (!Exit.hasFails(exit)) yield* violated(`expected a StorageError, but got ${String(exit)}`)
+            if (!Exit.hasFails(exit))
+              return yield* violated(`expected a StorageError, but got ${String(exit)}`)
             yield* expectItems(files, 3, "after a failed installation")
             yield* commit(files, 4, 4)
           }).pipe(Effect.scoped)

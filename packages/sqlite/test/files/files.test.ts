@@ -152,7 +152,7 @@ describe("the files", () => {
   )
 })
 
-describe("trap 9", () => {
+describe("the live file and its copies", () => {
   it.effect(
     "the database is still locked against other processes after a flush, a copy and a rehearsal",
     () =>
@@ -194,7 +194,7 @@ describe("trap 9", () => {
   )
 })
 
-describe("trap 10", () => {
+describe("a full disk", () => {
   it.effect("a copy that would fill the disk is not begun, and commits and later copies succeed", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(1)

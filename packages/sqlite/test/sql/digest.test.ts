@@ -1,4 +1,4 @@
-/** Trap 4: a digest of everything would take too long. */
+/** A digest of everything would take too long. */
 import { expect, it } from "@effect/vitest"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Digest from "../../src/internal/sql/Digest.ts"

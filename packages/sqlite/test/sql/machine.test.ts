@@ -141,7 +141,7 @@ describe("the contract of a state machine", () => {
       ]))
 })
 
-it.effect("trap 3: a test sees the statements that scan a table, until a version adds an index", () =>
+it.effect("a test sees the statements that scan a table, until a version adds an index", () =>
   Effect.gen(function* () {
     const scansOf = (machine: SqlMachine.Version) =>
       SqlMachine.fullScans(machine).filter(({ handler }) => handler !== "All")
@@ -217,7 +217,7 @@ it.effect("a node with an invalid migration does not start", () =>
   })
 )
 
-it.live("trap 3: a slow query is named in a warning", () => {
+it.live("a slow query is named in a warning", () => {
   let spentNanos = 0n
   class Slow extends SqlMachine.Service<Slow>()("Users", {
     previous: Users,

@@ -1,4 +1,4 @@
-/** What a handler's SQL may do, and what it returns. The numbers of the traps are those of the decision on SQLite. */
+/** What a handler's SQL may do, and what it returns. */
 import { CommandDefect } from "@effect-raft/core/StateMachine"
 import { describe, expect, it } from "@effect/vitest"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
@@ -25,12 +25,12 @@ describe("refused with the alternative", () => {
   ])
   database.db.exec("CREATE TABLE raft_position (a)")
   it.each([
-    ["INSERT OR /* trap 5 */ ROLLBACK INTO t (a) VALUES (1)", "use ABORT"],
+    ["INSERT OR /* a comment */ ROLLBACK INTO t (a) VALUES (1)", "use ABORT"],
     ["update or rollback t set a = 1", "use ABORT"],
     ["ROLLBACK", "return an error"],
     ["; /**/ COMMIT", "return an error"],
     ["SAVEPOINT a", "return an error"],
-    ["SELECT LAST_INSERT_ROWID() -- trap 7", "RETURNING"],
+    ["SELECT LAST_INSERT_ROWID() -- a comment", "RETURNING"],
     ["SELECT total_changes()", "sql.run"],
     ["INSERT INTO d DEFAULT VALUES", "sql.run"],
     ["SELECT sqlite_version()", "process.versions"],
@@ -132,7 +132,7 @@ it("an integer that cannot be read leaves no statement active", () => {
   expect(database.get`SELECT count(*) AS n FROM t`).toEqual({ n: 1 })
 })
 
-describe("trap 7: the connection and the machine do not show", () => {
+describe("the connection and the machine do not show", () => {
   it.each([
     ["datetime('now')", "2001-02-03 04:05:06"],
     ["datetime('NoW', '+1 day')", "2001-02-04 04:05:06"],
@@ -199,7 +199,7 @@ describe("trap 7: the connection and the machine do not show", () => {
   })
 })
 
-describe("trap 8: values", () => {
+describe("values", () => {
   const database = inMemory([])
   it("whole numbers and booleans are integers", () =>
     expect(database.get`SELECT ${5} / 2 AS a, ${5.5} * 2 AS b, ${true} || '' AS c, ${5} || '' AS d`).toEqual({
@@ -224,7 +224,7 @@ describe("trap 8: values", () => {
   })
 })
 
-describe("trap 6: errors", () => {
+describe("errors", () => {
   const schema = `${table} INSERT INTO t VALUES (1, 'first', 0);
     CREATE TABLE c (p INTEGER NOT NULL REFERENCES t ON DELETE RESTRICT, n INTEGER CONSTRAINT positive CHECK (n > 0)) STRICT;
     CREATE TRIGGER small BEFORE INSERT ON c WHEN new.n = 99 BEGIN SELECT RAISE(ABORT, 'too many'); END;
@@ -267,7 +267,7 @@ describe("trap 6: errors", () => {
   })
 })
 
-describe("trap 2: an unsuitable runtime is refused", () => {
+describe("an unsuitable runtime is refused", () => {
   const sqlite = Sqlite.load()
   it.each([
     [undefined, "a runtime without node:sqlite"],

@@ -14,8 +14,6 @@ import { ConstraintViolated, type ReadSql, type Sql } from "./Sql.ts"
 import * as Sqlite from "./Sqlite.ts"
 import * as Values from "./Values.ts"
 
-export { reservedPrefix } from "./Rules.ts"
-
 interface Prepared {
   readonly statement: StatementSync
   readonly writes: boolean

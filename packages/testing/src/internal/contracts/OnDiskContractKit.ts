@@ -88,7 +88,9 @@ export const kitOf = <State, R>(options: ContractOptions<State, R>) => {
       const files = yield* open(directory)
       const last = files.recovered && lastOf(files.recovered)
       if (!allowed.includes(last))
-        yield* violated(`opened again, the position is ${last}: expected ${allowed.map(String).join(" or ")}`)
+        return yield* violated(
+          `opened again, the position is ${last}: expected ${allowed.map(String).join(" or ")}`
+        )
       yield* expectItems(files, last ?? 0, "opened again")
     }, Effect.scoped),
 
@@ -96,7 +98,7 @@ export const kitOf = <State, R>(options: ContractOptions<State, R>) => {
     expectCopy: Effect.fnUntraced(function* (copy: Copy, [least, most]: readonly [number, number]) {
       const last = lastOf(copy.position)
       if (!(last >= least && last <= most))
-        yield* violated(`the position of a copy is ${last}: expected ${least} to ${most}`)
+        return yield* violated(`the position of a copy is ${last}: expected ${least} to ${most}`)
       const restoration = structure.restore({ index: last, version: 0 })
       restoration.add(yield* readAll(copy))
       yield* expectItems({ state: restoration.finish(initial()) }, last, "restored from a copy")
@@ -140,7 +142,9 @@ export const readAll = Effect.fnUntraced(function* (
     const piece = yield* copy.read(offset, from.maxBytes)
     const most = Math.min(from.maxBytes, copy.sizeBytes - offset)
     if (piece.byteLength < 1 || piece.byteLength > most)
-      yield* violated(`a read at byte ${offset} returned ${piece.byteLength} bytes: expected 1 to ${most}`)
+      return yield* violated(
+        `a read at byte ${offset} returned ${piece.byteLength} bytes: expected 1 to ${most}`
+      )
     pieces.push(piece)
     offset += piece.byteLength
   }
