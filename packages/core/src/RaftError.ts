@@ -407,7 +407,7 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
   detail: Schema.String
 }) {
   override get message() {
-    return `The Schemas of version ${this.version} of the state machine differ from those of the stored data: ${this.detail}. The data is intact. Undo the change, and make it in a new version, with previous and migrate`
+    return `The Schemas of version ${this.version} of the state machine differ from those of the stored data: ${this.detail}. The data is intact. Undo the change, and make it in a new version that names this one as previous`
   }
 }
 

@@ -153,7 +153,7 @@ export interface RaftNode<State, Command> {
 
   /**
    * Reads the state; linearizable by default. `f` runs synchronously on this node. It must not modify the state, nor keep
-   * a mutable one.
+   * a mutable one. During a rolling upgrade, a state on disk still has the form of the version that the group runs.
    */
   readonly read: <A>(f: (state: State) => A, options?: QueryOptions) => Effect.Effect<A, RaftError>
 

@@ -61,7 +61,7 @@ describe.concurrent("a node with a directory", () => {
       const directory = yield* temporaryDirectory
       yield* notesWith(schema).addDurably(directory)
       const error = yield* Effect.flip(notesWith(`${schema} STRICT`).addDurably(directory))
-      assert.match(error.message, /version 0 .* state was a SQL script .* make it in a new version/)
+      assert.match(error.message, /version 0 .* was the schema with .* make it in a new version/)
       assert.strictEqual(yield* notesWith(schema).addDurably(directory), 2)
     })
   )

@@ -14,7 +14,7 @@ import * as Backup from "../Backup.ts"
 import * as BinaryCodec from "../BinaryCodec.ts"
 import type { Caller } from "../Caller.ts"
 import type { ClientOptions } from "../RaftConfig.ts"
-import { fromReason, type RaftError, VersionNotActive } from "../RaftError.ts"
+import { fromReason, type RaftError } from "../RaftError.ts"
 import type * as RaftNode from "../RaftNode.ts"
 import * as Raft from "./Raft.ts"
 import * as RaftClient from "./RaftClient.ts"
@@ -236,7 +236,7 @@ const nodeOf = (
   raft: UntypedRaft,
   propose: Methods.Access["propose"]
 ): RaftNode.RaftNode<unknown, Tagged> => {
-  const { machine, stateOf, version } = implementation
+  const { machine, stateOf } = implementation
   return {
     nodeId: raft.nodeId,
     groupId: raft.groupId,
@@ -251,16 +251,7 @@ const nodeOf = (
     log: raft.log,
     attributesOf: raft.attributesOf,
     clientAddressOf: (nodeId) => raft.attributesOf(nodeId)[clientAttribute],
-    read: (f, options?: QueryOptions) =>
-      Effect.flatten(
-        raft.read(
-          ({ current }) =>
-            machine.onDisk !== undefined && current.version < version
-              ? Effect.fail(fromReason(new VersionNotActive({ needed: version, current: current.version })))
-              : Effect.succeed(f(stateOf(current))),
-          options
-        )
-      ),
+    read: (f, options?: QueryOptions) => raft.read((history) => f(stateOf(history.current)), options),
     authorize: (caller, options) =>
       implementation.definition.authorize === undefined || !CallerHeader.isChecked(caller)
         ? Effect.void

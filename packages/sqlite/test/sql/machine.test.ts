@@ -105,6 +105,10 @@ it.effect("a rolling upgrade migrates each node at the same entry, and keeps the
       yield* cluster.client.Add({ name: nodeId })
       expect((yield* Effect.flip(cluster.client.Dated())).message).toContain("the group runs version 0")
       yield* cluster.deploy(nodeId, Dated)
+      yield* cluster.advance("2 seconds")
+      // The readiness probe reads, so a rollout would stall if this needed the new version.
+      const names = yield* cluster.node(nodeId).read((sql) => sql.all`SELECT name FROM users`)
+      expect(names).toContainEqual({ name: nodeId })
     }
     yield* cluster.advance("5 seconds")
     expect(yield* cluster.client.Remove({ id: 1 })).toBe(1)

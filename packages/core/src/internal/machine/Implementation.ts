@@ -90,10 +90,7 @@ export interface Implementation {
   readonly variants: Readonly<Record<"command" | "query" | "stream", Variants.Variants>>
   /** The implementation of this version or an earlier one. Throws for a later one. */
   readonly at: (version: number) => Implementation
-  /**
-   * A state of this version or an earlier one, migrated to this version. Throws `VersionNotActive` for an earlier state on
-   * disk, which only the switch may migrate.
-   */
+  /** A state of this version or an earlier one, migrated to this version. Only the switch migrates a state on disk. */
   readonly stateOf: (at: StateAt<unknown>) => unknown
   /** Applies a command as every node does. Command and state are those of the version `meta.machineVersion`. */
   readonly apply: (
@@ -156,8 +153,7 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
   /** Many reads see the same state. */
   const migrated = new WeakMap<StateAt<unknown>, unknown>()
   const stateOf: Implementation["stateOf"] = (given) => {
-    if (at(given.version) === implementation) return given.state
-    if (onDiskOf(definition)) throw new VersionNotActive({ needed: version, current: given.version })
+    if (at(given.version) === implementation || onDiskOf(definition)) return given.state
     if (!migrated.has(given)) migrated.set(given, migrate!(previous!.stateOf(given)))
     return migrated.get(given)
   }
@@ -217,6 +213,8 @@ export const make = (name: string, definition: AnyDefinition): Implementation =>
     // Only a query that the active version lacks needs the migration, which may be expensive.
     if (active !== implementation && since <= active.version)
       return active.answer(given, active.machine.queries!.query.decode(codecs.query.encode(asked)))
+    if (active !== implementation && onDiskOf(definition))
+      throw new VersionNotActive({ needed: version, current: active.version })
     const { _tag: handler, ...payload } = current("query", asked)
     const state = stateOf(given)
     lastHandler.name = handler

@@ -8,7 +8,7 @@ import * as Digest from "./Digest.ts"
 /** `scripts` has the first schema, and then the migration to each later version. */
 export const make = (scripts: ReadonlyArray<string>): StateMachine.Structure<Database> => ({
   onDisk: Files.onDisk(scripts),
-  signature: `a SQL script with the hash ${StateMachine.digestOf(new TextEncoder().encode(scripts.at(-1)))}`,
+  signature: `${scripts.length === 1 ? "the schema" : "the migration"} with the hash ${StateMachine.digestOf(new TextEncoder().encode(scripts.at(-1)))}`,
   snapshot: (database) => CopyFormat.wrap(imageOf(database)),
   restore: () => {
     const pieces: Array<Uint8Array> = []
