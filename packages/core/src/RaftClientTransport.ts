@@ -22,6 +22,7 @@ export {
   RaftClientService,
   RaftClientTransport,
   refusalOf,
+  refusalOfGroup,
   type Room,
   type ServerHandshake
 } from "./internal/ports/RaftClientTransport.ts"

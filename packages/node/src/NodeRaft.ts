@@ -4,6 +4,7 @@
  *
  * @since 0.1.0
  */
+import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import {
   type ClientOptions as MachineClientOptions,
   InvalidOptions,
@@ -215,17 +216,18 @@ export const layerServices = ({
 export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {}
 
 /**
- * Connects to a cluster from a process that is not a node. `endpoints` are the nodes' addresses for `clients`.
+ * Connects to a cluster from a process that is not a node. Takes the class of a state machine with {@link ClientOptions},
+ * or that of a `Groups.Service` with its options. `endpoints` are the nodes' addresses for `clients`.
  *
  * @category layers
  * @since 0.1.0
  */
-export const layerClient = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>,
-  { insecure = false, tls, ...options }: ClientOptions
+export const layerClient = <Self, Own>(
+  machine: { readonly layerClient: (options: Own) => Layer.Layer<Self, InvalidOptions, RaftClientTransport> },
+  { insecure = false, tls, ...options }: NoInfer<Own> & NodeHttp.Security
 ): Layer.Layer<Self, InvalidOptions | CredentialsInvalid> =>
   Layer.provide(
-    machine.layerClient(options),
+    machine.layerClient(options as Own),
     tls === undefined ? TcpClientTransport.layer({ insecure }) : TcpClientTransport.layerTls({ tls })
   )
 

@@ -411,9 +411,26 @@ export const refusalOf = (
     return `node ${nodeId} belongs to cluster ${clusterName}, but the client expects cluster ${wanted.clusterName}`
   if (wanted.clusterId !== null && clusterId !== null && wanted.clusterId !== clusterId)
     return `node ${nodeId} belongs to cluster ${clusterId}, but the client expects cluster ${wanted.clusterId}. Check the endpoints. If the cluster was restored, recovered or replaced, restart the client`
-  if (wanted.groupId !== groupId)
-    return `node ${nodeId} belongs to group ${groupId}, but the client expects group ${wanted.groupId}`
+  if (wanted.groupId !== groupId) return refusalOfGroup(wanted.groupId, nodeId, [groupId])
   return wanted.machineName === machineName
     ? undefined
     : `group ${groupId} of node ${nodeId} runs the state machine ${machineName}, but the client expects ${wanted.machineName}. Set the client's groupId to a group that runs ${wanted.machineName}, or check the endpoints`
+}
+
+/** The count in an id of `Groups.idOf`. */
+const countIn = (groupId: string): string | undefined => /^\d+-of-(\d+)$/.exec(groupId)?.[1]
+
+/**
+ * Why a node that serves these groups refuses a client of another one.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const refusalOfGroup = (wanted: string, nodeId: string, served: ReadonlyArray<string>): string => {
+  const expected = countIn(wanted)
+  const counts = served.map(countIn).filter((count) => count !== undefined)
+  const [found] = counts
+  return expected === undefined || found === undefined || counts.includes(expected)
+    ? `the client expects group ${wanted}, but node ${nodeId} serves only ${served.join(", ")}`
+    : `the client expects ${expected} groups, but the cluster of node ${nodeId} has ${found}. Set the client's count to ${found}, or check the endpoints`
 }

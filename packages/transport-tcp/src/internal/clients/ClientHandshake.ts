@@ -4,7 +4,7 @@
  * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine that it
  * expects. The node answers `Welcome`, or `Refuse` with the reason as text.
  */
-import { type RaftClientService, refusalOf } from "@effect-raft/core/RaftClientTransport"
+import { type RaftClientService, refusalOf, refusalOfGroup } from "@effect-raft/core/RaftClientTransport"
 import { ClusterId, ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -81,10 +81,8 @@ export const answerHello = Effect.fnUntraced(function* (
   if (served[0] === undefined) return yield* new NotOpenYet({ detail: "no group is open here yet" })
   const wanted = served.find(({ handshake }) => handshake.groupId === hello.groupId)
   if (wanted === undefined) {
-    const names = served.map(({ handshake }) => handshake.groupId).join(", ")
-    return yield* refuse(
-      `the client expects group ${hello.groupId}, but node ${served[0].handshake.nodeId} serves only ${names}`
-    )
+    const ids = served.map(({ handshake }) => handshake.groupId)
+    return yield* refuse(refusalOfGroup(hello.groupId, served[0].handshake.nodeId, ids))
   }
   const refusal = refusalOf(hello, wanted.handshake)
   if (refusal !== undefined) return yield* refuse(refusal)

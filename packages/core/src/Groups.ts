@@ -1,0 +1,200 @@
+/**
+ * Spreads the keys of a state machine over a fixed number of Raft groups (sharding). Start with {@link Service}.
+ *
+ * Each group has its own log and leader, so that groups can use several cores. A command is atomic within its group;
+ * there are no transactions across groups. The number of groups is part of each group's id, which every handshake checks,
+ * so a client with another number cannot send a command to the wrong group.
+ *
+ * @since 0.1.0
+ */
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import type { RaftClientTransport } from "./RaftClientTransport.ts"
+import type * as RaftConfig from "./RaftConfig.ts"
+import type * as RaftNode from "./RaftNode.ts"
+import type { RaftStorage } from "./RaftStorage.ts"
+import type { RaftTransport } from "./RaftTransport.ts"
+import type * as StateMachine from "./StateMachine.ts"
+
+const crcTable = Uint32Array.from({ length: 256 }, (_, byte) => {
+  let crc = byte
+  for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? 0xed_b8_83_20 ^ (crc >>> 1) : crc >>> 1
+  return crc
+})
+
+const utf8 = new TextEncoder()
+
+/**
+ * The index of a key's group, from 0 to `count - 1`: the unsigned CRC-32 (IEEE, as in zlib) of its bytes, modulo `count`. A
+ * string is encoded as UTF-8. This never changes, and in Python it is `zlib.crc32(key.encode()) % count`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const indexOf = (key: string | Uint8Array, count: number): number => {
+  let crc = -1
+  for (const byte of typeof key === "string" ? utf8.encode(key) : key)
+    crc = crcTable[(crc ^ byte) & 0xff]! ^ (crc >>> 8)
+  return (~crc >>> 0) % count
+}
+
+/**
+ * The `groupId` of the group with this index, from "0-of-8" to "7-of-8".
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const idOf = (index: number, count: number): string => `${index}-of-${count}`
+
+/**
+ * The `preferredLeader` of the group with this index: round-robin over the sorted ids, so that all nodes agree.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const preferredLeaderOf = (index: number, nodeIds: ReadonlyArray<string>): string | undefined =>
+  nodeIds.toSorted()[index % nodeIds.length]
+
+/**
+ * The methods of a state machine in each of its groups.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Groups<Methods> {
+  /** The group that owns a key; see {@link indexOf}. */
+  readonly forKey: (key: string | Uint8Array) => Methods
+  /** All groups by index, for scatter-gather. Their answers are not from one point in time. */
+  readonly all: ReadonlyArray<Methods>
+}
+
+/**
+ * The options of a client of all groups. Its limits apply to each group. It has no `clusterId`, because each group has
+ * its own.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ClientOptions extends Omit<RaftConfig.ClientOptions, "endpoints" | "groupId" | "clusterId"> {
+  /** The client addresses of nodes that run all groups, or a function that returns those of each group. */
+  readonly endpoints: ReadonlyArray<string> | ((index: number) => ReadonlyArray<string>)
+}
+
+/**
+ * The class of a set of groups: the key of its service, and the layers that provide it.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Class<Self, Name extends string, Methods> extends Context.ServiceClass<
+  Self,
+  Name,
+  Groups<Methods>
+> {
+  /** The number of groups. */
+  readonly count: number
+  /**
+   * Runs a node of every group in this process, with the preferred leaders spread over `members`. `NodeRaft.layerServices`
+   * provides TCP and files.
+   */
+  readonly layer: (
+    options: Omit<RaftNode.Options, "groupId" | "preferredLeader">
+  ) => Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError, RaftTransport | RaftStorage>
+  /**
+   * Connects to each group with its first call. `NodeRaft.layerClient` provides TCP. If the nodes have another number of
+   * groups, calls fail at once with the reason `Unreachable`, which names both numbers, and have no effect.
+   */
+  readonly layerClient: (
+    options: ClientOptions
+  ) => Layer.Layer<Self, RaftConfig.InvalidOptions, RaftClientTransport>
+  /** A separate state in memory for each group, for tests. */
+  readonly layerMemory: Layer.Layer<Self>
+  /** The nodes of this process, by index. Only `layer` provides them. */
+  readonly Nodes: Context.Service<RaftNode.Of<Self>, ReadonlyArray<RaftNode.Any>>
+}
+
+const maxCount = 1024
+
+/**
+ * Defines `count` groups of a `StateMachine` or `SqlMachine`. The count cannot change once they have data. Throws unless
+ * it is an integer from 1 to 1024.
+ *
+ * @example
+ * ```ts
+ * import { Effect, Schema } from "effect"
+ * import { Groups, StateMachine } from "@effect-raft/core"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+ * }) {}
+ *
+ * class Counters extends Groups.Service<Counters>()("app/Counters", { machine: Counter, count: 4 }) {}
+ *
+ * const program = Effect.gen(function* () {
+ *   const counters = yield* Counters
+ *   yield* counters.forKey("alice").Increment()
+ *   return yield* Effect.forEach(counters.all, (counter) => counter.state())
+ * }).pipe(Effect.provide(Counters.layerMemory))
+ * ```
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const Service =
+  <Self>() =>
+  <const Name extends string, Machine, MachineName extends string, State, Command, Methods>(
+    name: Name,
+    definition: {
+      readonly machine: StateMachine.Class<Machine, MachineName, State, Command, Methods>
+      readonly count: number
+    }
+  ): Class<Self, Name, Methods> => {
+    const { count, machine } = definition
+    if (!Number.isInteger(count) || count < 1 || count > maxCount)
+      throw new RangeError(`${name}: invalid count ${count}: expected an integer from 1 to ${maxCount}`)
+    const Key = Context.Service<Self, Groups<Methods>>()(name)
+    const Nodes = Context.Service<RaftNode.Of<Self>, ReadonlyArray<RaftNode.Any>>(`${name}/Nodes`)
+
+    // Merged layers start and stop concurrently. Otherwise each leader would wait for the previous one's handover.
+    const build = <A, E, R>(layerOf: (index: number) => Layer.Layer<A, E, R>) =>
+      Effect.suspend(() => {
+        const contexts: Array<Context.Context<A>> = []
+        const layers = Array.from({ length: count }, (_, index) =>
+          Layer.tap(Layer.fresh(layerOf(index)), (context) => Effect.sync(() => (contexts[index] = context)))
+        )
+        return Effect.as(Layer.build(Layer.mergeAll(Layer.empty, ...layers)), contexts)
+      })
+    const groupsOf = (contexts: ReadonlyArray<Context.Context<Machine>>): Groups<Methods> => {
+      const all = contexts.map((context) => Context.get(context, machine))
+      return { all, forKey: (key) => all[indexOf(key, count)]! }
+    }
+
+    const statics: Pick<Class<Self, Name, Methods>, "layer" | "layerClient" | "layerMemory"> = {
+      layer: (options) =>
+        build((index) =>
+          machine.layer({
+            ...options,
+            groupId: idOf(index, count)
+          })
+        ).pipe(
+          Effect.map((contexts) => {
+            const nodes = contexts.map((context) => Context.get(context, machine.Node))
+            return Context.add(Context.make(Key, groupsOf(contexts)), Nodes, nodes)
+          }),
+          Layer.effectContext
+        ),
+      layerClient: ({ endpoints, ...options }) =>
+        build((index) =>
+          machine.layerClient({
+            ...options,
+            groupId: idOf(index, count),
+            endpoints: typeof endpoints === "function" ? endpoints(index) : endpoints
+          })
+        ).pipe(Effect.map(groupsOf), Layer.effect(Key)),
+      layerMemory: build(() => machine.layerMemory).pipe(Effect.map(groupsOf), Layer.effect(Key))
+    }
+    return Object.assign(Key, statics, { count, Nodes })
+  }

@@ -1,0 +1,57 @@
+/** A process that runs several groups of one state machine. */
+import { Groups, StateMachine } from "@effect-raft/core"
+import { NodeRaft } from "@effect-raft/node"
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import { addresses, temporaryDirectory } from "./support/Places.ts"
+
+class Counter extends StateMachine.Service<Counter>()("test/Counter", {
+  state: Schema.Int,
+  initial: 0,
+  commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
+}) {}
+
+class Two extends Groups.Service<Two>()("test/Two", { machine: Counter, count: 2 }) {}
+class Four extends Groups.Service<Four>()("test/Four", { machine: Counter, count: 4 }) {}
+
+const totals = Two.use(({ all }) => Effect.forEach(all, ({ state }) => state()))
+
+const start = Effect.gen(function* () {
+  const { n1: listen, n2: clients } = yield* addresses
+  const services = NodeRaft.layerServices({ listen, clients, directory: yield* temporaryDirectory })
+  const config = { electionTimeout: "50 millis", heartbeatInterval: "10 millis" } as const
+  const node = yield* Layer.build(
+    Layer.provide(Two.layer({ nodeId: "n1", members: { n1: listen }, config }), services)
+  )
+  return { node, endpoints: [clients] }
+})
+
+it.live("a client sends each command to the group of its key", () =>
+  Effect.gen(function* () {
+    const { endpoints, node } = yield* start
+    yield* Two.use(({ forKey }) =>
+      Effect.forEach(["a", "a", "123456789"], (key) => forKey(key).Increment())
+    ).pipe(Effect.provide(NodeRaft.layerClient(Two, { endpoints })))
+    assert.deepStrictEqual(yield* Effect.provideContext(totals, node), [1, 2])
+  })
+)
+
+it.live("a client with another number of groups is refused without retries, and changes nothing", () =>
+  Effect.gen(function* () {
+    const { endpoints, node } = yield* start
+    const errors = yield* Four.use(({ all }) =>
+      Effect.forEach(all, (counter) => Effect.flip(counter.Increment()))
+    ).pipe(Effect.provide(NodeRaft.layerClient(Four, { endpoints: () => endpoints })))
+    for (const { message, outcome, reason } of errors) {
+      assert.deepInclude(reason, { _tag: "Unreachable", waitedMillis: 0 })
+      assert.strictEqual(outcome, "none")
+      assert.include(
+        message,
+        "expects 4 groups, but the cluster of node n1 has 2. Set the client's count to 2"
+      )
+    }
+    assert.deepStrictEqual(yield* Effect.provideContext(totals, node), [0, 0])
+  })
+)
