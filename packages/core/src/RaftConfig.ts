@@ -57,12 +57,6 @@ export interface RaftConfig {
    * difference is larger, a lease read may miss a write that another leader has acknowledged. Default: 10.
    */
   readonly maxClockDriftPercent?: number | undefined
-  /**
-   * Makes a node more likely to become the leader. With a priority p above 0 the node times out first, within the
-   * first 1/(1+p) of the time that others use. It affects neither safety nor the longest time without a leader.
-   * Default: 0.
-   */
-  readonly electionPriority?: number | undefined
   /** The size of one append message. It contains at least one entry, even if that is larger. Default: 512 KiB. */
   readonly maxAppendBytes?: ByteSize.Input | undefined
   /** Entries that were sent to one follower and not acknowledged. At the limit the leader waits. Default: 16,384. */

@@ -54,6 +54,13 @@ export interface Options {
   readonly clusterName?: string | undefined
   /** The name of the Raft group, if a process runs several. Must be the same on every node. Default: "default". */
   readonly groupId?: string | undefined
+  /**
+   * The id of the voter that should lead this group. Give every member the same value. Another leader transfers its
+   * leadership to it (thesis, section 3.10) when it has kept up with the log for five election timeouts; repeated
+   * attempts wait longer. After an explicit transfer the new leader stays, until the preferred one has been disconnected
+   * or has fallen behind. Default: none, and a leader stays until it fails.
+   */
+  readonly preferredLeader?: string | undefined
   /** Timeouts and limits. */
   readonly config?: RaftConfig | undefined
   /** Information for the peers of this node, such as the URL of its HTTP API. See {@link RaftNode.attributesOf}. */

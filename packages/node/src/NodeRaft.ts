@@ -76,6 +76,7 @@ const optionNames: Record<keyof Options, true> = {
   join: true,
   clusterName: true,
   groupId: true,
+  preferredLeader: true,
   config: true,
   attributes: true,
   exactlyOnce: true,

@@ -103,6 +103,12 @@ const flags = {
     ),
     Flag.withDefault(false)
   ),
+  preferredLeader: Flags.name("preferred-leader").pipe(
+    Flag.withDescription(
+      "The voter that should lead, and that takes leadership back when it has caught up; give all nodes the same. None by default"
+    ),
+    Flag.optional
+  ),
   clusterName: Flags.clusterName,
   tls: TlsFlags.flags("This node's"),
   insecure: Flag.Boolean("insecure").pipe(

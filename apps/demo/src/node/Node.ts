@@ -52,6 +52,8 @@ export interface NodeOptions {
   readonly join: boolean
   /** The first members of the cluster, with their addresses for each other. */
   readonly members: Readonly<Record<string, string>>
+  /** The member that should lead. */
+  readonly preferredLeader: Option.Option<string>
   readonly electionTimeoutMillis: number
   readonly heartbeatIntervalMillis: number
   /** This node's certificate; without it, connections are in plain text. */
@@ -115,6 +117,7 @@ const nodeOf = (options: NodeOptions) =>
     clusterName: options.clusterName,
     nodeId: options.nodeId,
     ...(options.join ? joining(options) : { members: options.members }),
+    preferredLeader: Option.getOrUndefined(options.preferredLeader),
     directory: options.directory,
     listen: Host.formatHostPort(options.listen),
     clients: Option.getOrUndefined(clientsOf(options)),

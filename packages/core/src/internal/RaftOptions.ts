@@ -39,6 +39,10 @@ export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked
       nodeId,
       clusterName: yield* decode("clusterName", ClusterName, options.clusterName ?? "effect-raft"),
       groupId: yield* decode("groupId", GroupId, options.groupId ?? "default"),
+      preferredLeader:
+        options.preferredLeader === undefined
+          ? undefined
+          : yield* decode("preferredLeader", NodeId, options.preferredLeader),
       membership: yield* foundersOf(options, nodeId),
       addresses,
       address: options.address ?? addresses.get(nodeId) ?? null,

@@ -15,6 +15,7 @@ import * as Replication from "../../src/internal/consensus/Replication.ts"
 import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import * as Membership from "../../src/internal/model/Membership.ts"
 import type { MembershipChange, MembershipRejection } from "../../src/internal/model/Membership.ts"
+import { GroupId } from "../../src/internal/model/NodeId.ts"
 import type { RaftMessage } from "../../src/internal/model/RaftMessage.ts"
 import type { Term } from "../../src/internal/model/Term.ts"
 import { SimulatedNode } from "@effect-raft/testing/internal/scripts/SimulatedNode"
@@ -35,6 +36,8 @@ export interface Given {
   readonly learners?: number
   readonly membership?: Membership.Membership
   readonly config?: Partial<ResolvedConfig>
+  readonly groupId?: string
+  readonly preferredLeader?: string
 }
 
 /** The node under test. Its messages and actions are those of the last event. */
@@ -56,6 +59,10 @@ export class Subject {
     this.node = new SimulatedNode({
       id: Build.id("n1"),
       config: Build.config(given.config),
+      succession: {
+        groupId: GroupId.make(given.groupId ?? "default"),
+        preferredLeader: given.preferredLeader === undefined ? undefined : Build.id(given.preferredLeader)
+      },
       membership,
       stored: {
         hardState: {

@@ -130,23 +130,3 @@ describe("invalid lease settings are refused", () => {
     expect(() => new ResolvedConfig({ maxClockDriftPercent: 100 })).toThrow("Schema validation failed")
   })
 })
-
-describe("election priority", () => {
-  it.each([
-    // A turn has 20 ms. n2 is the leader, so n1 has the second turn, after n0.
-    { electionPriority: 0, least: 120, latest: 129 },
-    { electionPriority: 1, least: 100, latest: 104 },
-    { electionPriority: 3, least: 100, latest: 102 }
-  ])(
-    "with priority $electionPriority a follower waits $least to $latest ms before it starts an election",
-    (given) => {
-      const membership = Build.joint({ voters: ["n0", "n1", "n2"], outgoing: [] })
-      const { electionPriority } = given
-      const node = followerOf("n2", { term: 4, membership, config: { electionPriority } })
-      const heartbeat = Build.appendEntries({ term: 4, prev: Build.start })
-      expect(node.receives("n2", heartbeat).electionDeadlineMillis).toBe(given.least)
-      node.jitter = 0.999
-      expect(node.receives("n2", heartbeat).electionDeadlineMillis).toBe(given.latest)
-    }
-  )
-})

@@ -28,6 +28,7 @@ import * as RaftLog from "./RaftLog.ts"
 import * as ReadIndex from "./ReadIndex.ts"
 import * as Replication from "./Replication.ts"
 import * as StableStorage from "./StableStorage.ts"
+import * as Succession from "./Succession.ts"
 
 /**
  * The election timer fired. If the deadline has moved meanwhile, nothing happens. A node that may not become a candidate
@@ -241,15 +242,19 @@ export const onPreVote = (
 /**
  * Whether this node is a pre-candidate itself and has priority over a rival with an equally complete log. Without this
  * rule, two nodes that lost their leader at the same moment would grant each other's pre-votes and then split the vote. The
- * lower id has priority, as in ElectionTimeout, but only in its first attempt. If that fails, its messages may not reach
+ * earlier one in `Succession` has priority, but only in its first attempt. If that fails, its messages may not reach
  * the others, and it must not stop a rival whose messages do.
  */
-const hasPriorityOver = ({ log, role, self }: NodeState, rival: NodeId, theirs: PreVote): boolean =>
+const hasPriorityOver = (
+  { log, role, self, succession }: NodeState,
+  rival: NodeId,
+  theirs: PreVote
+): boolean =>
   role._tag === "PreCandidate" &&
   role.attempt === 1 &&
   theirs.lastLogTerm === log.lastTerm &&
   theirs.lastLogIndex === log.lastIndex &&
-  self < rival
+  Succession.precedes(succession, self, rival)
 
 /**
  * A vote request. `Transition` has already advanced this node to the term of the request. Whether this node is a voter

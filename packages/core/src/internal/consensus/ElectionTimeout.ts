@@ -3,7 +3,7 @@
  *
  * The paper draws every timeout from [t, 2t), t being the election timeout (section 5.2, thesis 9.3). With random
  * draws the first election starts on average a third of t late. Followers of one leader know each other, so they
- * start elections in the order of their ids instead, one heartbeat interval apart. No follower waits less than t or
+ * start elections in the order of `Succession` instead, one heartbeat interval apart. No follower waits less than t or
  * more than 2t. If nodes disagree about the order, or the first ones are down, the later ones still time out; a
  * node's second attempt uses a random timeout.
  */
@@ -11,28 +11,28 @@ import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { NodeState, Readings } from "./NodeState.ts"
+import * as Succession from "./Succession.ts"
 
 /** The number of voters before this node in the order, without `leader`; all voters if it is not a voter itself. */
-const slotAfter = ({ membership, self }: NodeState, leader: NodeId | null): number =>
-  slotAmong(Membership.sortedVoterIds(membership), self, leader)
+const slotAfter = (state: NodeState, leader: NodeId | null): number =>
+  slotAmong(Membership.sortedVoterIds(state.membership), state, leader)
 
-const slotAmong = (voters: ReadonlyArray<NodeId>, self: NodeId, leader: NodeId | null): number => {
-  const position = voters.indexOf(self)
-  if (position === -1) return voters.length
-  const leaderPosition = leader === null ? -1 : voters.indexOf(leader)
-  return leaderPosition !== -1 && leaderPosition < position ? position - 1 : position
-}
+const slotAmong = (
+  voters: ReadonlyArray<NodeId>,
+  { self, succession }: NodeState,
+  leader: NodeId | null
+): number =>
+  voters.includes(self)
+    ? voters.filter((voter) => voter !== leader && Succession.precedes(succession, voter, self)).length
+    : voters.length
 
 /**
  * How long this node waits, in milliseconds, when all `candidates` may start an election at the same moment: a fifth of
- * a heartbeat interval for each candidate with a lower id.
+ * a heartbeat interval for each candidate before it.
  */
-export const delayAmong = (
-  { config, membership, self }: NodeState,
-  candidates: ReadonlySet<NodeId>
-): number => {
-  const voters = Membership.sortedVoterIds(membership).filter((voter) => candidates.has(voter))
-  return delayOf(slotAmong(voters, self, null), config)
+export const delayAmong = (state: NodeState, candidates: ReadonlySet<NodeId>): number => {
+  const voters = Membership.sortedVoterIds(state.membership).filter((voter) => candidates.has(voter))
+  return delayOf(slotAmong(voters, state, null), state.config)
 }
 
 /** The same delay for followers that have just lost `leader`. */
@@ -51,16 +51,16 @@ const slotMillis = (voters: number, config: ResolvedConfig): number =>
 
 /**
  * The election deadline of a follower that has just received a message of `leader`. It is drawn from the first half of
- * the follower's slot; the second half is time for its pre-votes before the next slot begins. A node with an
- * `electionPriority` of p uses the first slot, and only the first 1/(1+p) of that half.
+ * the follower's slot; the second half is time for its pre-votes before the next slot begins.
  */
 export const deadlineAfter = (state: NodeState, leader: NodeId, { jitter, nowMillis }: Readings): number => {
-  const { electionPriority, electionTimeoutMillis } = state.config
+  const { electionTimeoutMillis } = state.config
   const voters = Membership.sortedVoterIds(state.membership)
-  const slot = electionPriority > 0 ? 0 : slotAmong(voters, state.self, leader)
-  const part = jitter / 2 / (1 + electionPriority)
+  const slot = slotAmong(voters, state, leader)
   return (
-    nowMillis + electionTimeoutMillis + Math.floor((slot + part) * slotMillis(voters.length, state.config))
+    nowMillis +
+    electionTimeoutMillis +
+    Math.floor((slot + jitter / 2) * slotMillis(voters.length, state.config))
   )
 }
 
@@ -77,7 +77,7 @@ export const deadlineAfterPreVote = (
   const { electionTimeoutMillis } = state.config
   const latest = Math.max(state.lastLeaderContactMillis, state.startMillis) + 2 * electionTimeoutMillis
   const voters = Membership.sortedVoterIds(state.membership)
-  const slots = slotAmong(voters, state.self, null) + 1 + jitter / 2
+  const slots = slotAmong(voters, state, null) + 1 + jitter / 2
   const next = nowMillis + Math.floor(slots * slotMillis(voters.length, state.config))
   return Math.max(deadlineMillis, Math.min(next, latest))
 }

@@ -19,6 +19,7 @@ import {
   type StepContext,
   type Transfer
 } from "./NodeState.ts"
+import * as Succession from "./Succession.ts"
 
 /** A call requests a transfer to `to`, or to the best successor if that is `null`. */
 export const onRequested = (
@@ -49,7 +50,7 @@ const refusal = (state: NodeState, to: NodeId | undefined): TransferRefusal | un
   return Membership.isVoter(state.membership, to) ? undefined : "NotAVoter"
 }
 
-/** The responding voter with the longest matching log, or `undefined` if no voter responds. */
+/** The responding voter with the longest matching log, by `Succession` among equals; `undefined` if none responds. */
 export const bestSuccessor = (state: NodeState, context: Readings): NodeId | undefined => {
   const { role } = state
   if (role._tag !== "Leader") return undefined
@@ -58,7 +59,11 @@ export const bestSuccessor = (state: NodeState, context: Readings): NodeId | und
     const progress = role.progress.get(voter)
     if (progress === undefined || progress.isLost || progress.matchIndex === 0) continue
     if (context.nowMillis - progress.contactMillis >= state.config.electionTimeoutMillis) continue
-    if (best === undefined || progress.matchIndex > best.matchIndex)
+    if (
+      best === undefined ||
+      progress.matchIndex > best.matchIndex ||
+      (progress.matchIndex === best.matchIndex && Succession.precedes(state.succession, voter, best.voter))
+    )
       best = { voter, matchIndex: progress.matchIndex }
   }
   return best?.voter

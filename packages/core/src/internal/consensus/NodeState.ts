@@ -17,6 +17,7 @@ import type { Emit } from "./Action.ts"
 import * as Configurations from "./Configurations.ts"
 import type { ProgressMap } from "./Progress.ts"
 import * as RaftLog from "./RaftLog.ts"
+import * as Succession from "./Succession.ts"
 
 /** Follows a leader. Starts an election if it receives nothing from the leader before the deadline. */
 export interface Follower {
@@ -85,6 +86,8 @@ export interface Leader {
   readonly disk: { readonly durableTicket: number; readonly sinceMillis: number }
   /** The leadership transfer in progress. The leader accepts no commands during it. */
   readonly transfer: Transfer | undefined
+  /** How the preferred leader keeps up with this leader. */
+  readonly catchUp: CatchUp
   /** Another node was asked to start an election. The request may arrive at any time in this term. */
   readonly timeoutNowSent: boolean
   /** With leases: when the heartbeats' rounds of the last election timeout began. */
@@ -112,6 +115,17 @@ export interface Transfer {
   readonly deadlineMillis: number
   /** The heartbeat with which `TimeoutNow` was last sent to the target; -1 before that. */
   readonly timeoutNowHeartbeat: number
+}
+
+/** See `PreferredLeader`. */
+export interface CatchUp {
+  /** The leader's last index when the current round of catching up began. */
+  readonly roundIndex: LogIndex.LogIndex
+  readonly roundMillis: number
+  /** Since when every round was complete in time. */
+  readonly sinceMillis: number
+  /** This leader was elected by a transfer, and the preferred leader has kept up ever since. */
+  readonly keepsLeadership: boolean
 }
 
 /** When a round began. See `Lease`. */
@@ -155,6 +169,9 @@ export interface Durability {
 export interface NodeState {
   readonly self: NodeId
   readonly config: ResolvedConfig
+  readonly succession: Succession.Succession
+  /** This node's recent transfers to the preferred leader. Kept across terms, because a failed one may end the term. */
+  readonly handBacks: { readonly attempts: number; readonly lastMillis: number }
   /**
    * Whether the cluster has been created. Until then the node starts no elections, and `Handshakes` drops all messages of
    * peers, so it does not vote either.
@@ -209,6 +226,8 @@ export interface StepContext extends Readings {
 export const initial = (options: {
   readonly self: NodeId
   readonly config: ResolvedConfig
+  /** Default: by id. */
+  readonly succession?: Succession.Succession | undefined
   /** The membership to use if neither the log nor a snapshot contains one. */
   readonly membership: Membership.Membership
   /** Default: true. */
@@ -231,6 +250,8 @@ export const initial = (options: {
   return {
     self: options.self,
     config: options.config,
+    succession: options.succession ?? Succession.byId,
+    handBacks: { attempts: 0, lastMillis: Number.NEGATIVE_INFINITY },
     hasCluster: options.hasCluster ?? true,
     joinedIndex: LogIndex.zero,
     membership: Configurations.latest(configurations).membership,
@@ -264,13 +285,11 @@ export const initial = (options: {
 }
 
 /**
- * A delay of whole milliseconds, drawn from [t, 2t) for an election timeout of t (section 5.2). With an
- * `electionPriority` of p it is drawn only from the first 1/(1+p) of that range. Followers of a leader use
- * `ElectionTimeout` instead.
+ * A delay of whole milliseconds, drawn from [t, 2t) for an election timeout of t (section 5.2). Followers of a leader
+ * use `ElectionTimeout` instead.
  */
 export const electionDelayMillis = (config: ResolvedConfig, jitter: number): number =>
-  config.electionTimeoutMillis +
-  Math.floor((config.electionTimeoutMillis * jitter) / (1 + config.electionPriority))
+  config.electionTimeoutMillis + Math.floor(config.electionTimeoutMillis * jitter)
 
 /** The state of a node that is the leader. */
 export type LeaderState = NodeState & { readonly role: Leader }

@@ -42,6 +42,12 @@ export const becomeLeader = (state: NodeState, context: StepContext): NodeState 
       progress: ProgressMap.of(peersOf(state), progress),
       committedConfigurationIndex: LogIndex.zero,
       transfer: undefined,
+      catchUp: {
+        roundIndex: noOpIndex,
+        roundMillis: context.nowMillis,
+        sinceMillis: context.nowMillis,
+        keepsLeadership: state.role._tag === "Candidate" && state.role.leadershipTransfer
+      },
       timeoutNowSent: false,
       roundStarts: [],
       heartbeatCount: 0,

@@ -16,6 +16,7 @@ import * as Lease from "./Lease.ts"
 import * as LogMatching from "./LogMatching.ts"
 import * as MessageCheck from "./MessageCheck.ts"
 import type { NodeState, StepContext } from "./NodeState.ts"
+import * as PreferredLeader from "./PreferredLeader.ts"
 import * as Quorum from "./Quorum.ts"
 import * as ReadIndex from "./ReadIndex.ts"
 import * as Reconfiguration from "./Reconfiguration.ts"
@@ -49,7 +50,11 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
     case "MembershipRequested":
       return Reconfiguration.onRequested(state, event, context)
     case "TransferRequested":
-      return LeadershipTransfer.onRequested(state, event, context)
+      return LeadershipTransfer.onRequested(
+        state,
+        { ...event, to: event.to ?? PreferredLeader.ifCaughtUp(state, context) },
+        context
+      )
     case "ReadRetryDue":
       return ReadIndex.onRetryDue(state, context)
     case "Persisted":
@@ -57,7 +62,11 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
     case "ClusterCreated":
       return ClusterCreation.onClusterCreated(state, event.cluster, context.emit)
     case "PeerLost":
-      return Replication.onPeerLost(Election.onPeerLost(state, event.peer, context), event.peer)
+      return PreferredLeader.onPeerLost(
+        Replication.onPeerLost(Election.onPeerLost(state, event.peer, context), event.peer),
+        event.peer,
+        context
+      )
     case "PeersFound":
       return Replication.onPeersFound(FirstElection.onPeersFound(state, event.peers, context))
     case "SnapshotTaken":
@@ -70,7 +79,8 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
 const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const checked = StepDown.checkDisk(StepDown.onHeartbeatDue(state, context), context)
   const transferring = LeadershipTransfer.onHeartbeatDue(Lease.onRoundBegun(checked, context), context)
-  return ReadIndex.dropOverdue(Reconfiguration.onHeartbeatDue(transferring, context), context)
+  const next = ReadIndex.dropOverdue(Reconfiguration.onHeartbeatDue(transferring, context), context)
+  return PreferredLeader.onHeartbeatDue(next, context)
 }
 
 const onPersisted = (state: NodeState, event: Persisted, context: StepContext): NodeState => {

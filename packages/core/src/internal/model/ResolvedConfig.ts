@@ -26,7 +26,6 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     checkQuorum: enabled,
     leaseReads: Schema.Boolean.pipe(Schema.withConstructorDefault(Effect.succeed(false))),
     maxClockDriftPercent: natural(10),
-    electionPriority: natural(0),
     maxAppendBytes: sentBytes(512 * 1024),
     maxInflightEntries: positive(16_384),
     maxInflightBytes: positive(8 * 1024 * 1024),

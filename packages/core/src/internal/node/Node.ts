@@ -36,6 +36,7 @@ export interface Options<Command, Reply, View> {
   readonly clusterName: ClusterName
   readonly groupId: GroupId
   readonly nodeId: NodeId
+  readonly preferredLeader?: NodeId | undefined
   /** The initial membership of a new cluster; `none` for a node that joins an existing one. */
   readonly membership: Membership
   /** The current addresses of members, by node id. */
@@ -86,6 +87,7 @@ export const make = Effect.fnUntraced(function* <Command, Reply, View>(
     machine: options.machine,
     owner,
     config,
+    preferredLeader: options.preferredLeader,
     membership,
     newRequestId: randomNumber,
     takeReadings

@@ -30,6 +30,7 @@ export interface Options<Command, Reply, View> {
   readonly machine: Machine<Command, Reply, View>
   readonly owner: StoreOwner
   readonly config: ResolvedConfig
+  readonly preferredLeader?: NodeId | undefined
   /** The initial membership, for a cluster that is not created yet. */
   readonly membership: Membership
   readonly newRequestId: () => number
@@ -114,6 +115,7 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
   const initial = NodeState.initial({
     self: owner.nodeId,
     config,
+    succession: { groupId: owner.groupId, preferredLeader: options.preferredLeader },
     membership: store.recovered.identity?.cluster?.membership ?? membership,
     hardState,
     base,

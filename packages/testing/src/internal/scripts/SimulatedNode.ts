@@ -43,6 +43,7 @@ export interface Turn {
 export interface Options {
   readonly id: NodeId
   readonly config: ResolvedConfig
+  readonly succession?: NodeState.NodeState["succession"]
   readonly membership: Membership
   readonly stored: RaftStorage.StoredState
   /** The snapshot before the stored log. */
@@ -232,6 +233,7 @@ export class SimulatedNode {
     const recovered = NodeState.initial({
       self: this.options.id,
       config: this.options.config,
+      succession: this.options.succession,
       membership: this.options.membership,
       hardState: this.stored.hardState,
       base: this.stored.base,

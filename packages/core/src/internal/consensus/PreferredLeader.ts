@@ -1,0 +1,89 @@
+/**
+ * A leader hands leadership back to the preferred leader (thesis, section 3.10: "one or more servers may be more
+ * suitable to lead the cluster than others").
+ *
+ * A transfer makes commands wait, so the preferred leader must first have kept up for a while. That is measured in
+ * rounds, as for a new server (thesis, section 4.2.1): within an election timeout it must acknowledge all entries that
+ * the leader had when the round began. Each attempt doubles the wait for the next, whether the transfer failed or the
+ * preferred leader failed soon after it.
+ *
+ * A leader that was itself elected by a transfer keeps its leadership until the preferred leader has been disconnected
+ * or has fallen behind. So an operator's transfer stands, a node that is shutting down does not get its leadership
+ * back, and members that prefer different nodes do not pass it around.
+ */
+import * as Membership from "../model/Membership.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import * as Configurations from "./Configurations.ts"
+import * as LeadershipTransfer from "./LeadershipTransfer.ts"
+import {
+  type CatchUp,
+  isLeader,
+  type LeaderState,
+  type NodeState,
+  type Readings,
+  type StepContext
+} from "./NodeState.ts"
+
+/** How long the preferred leader must have kept up before the first attempt, in election timeouts. */
+const firstWait = 5
+const maxDoublings = 6
+/** After so many election timeouts without an attempt, the wait is the first one again. */
+const forgetAfter = 1200
+/** No call waits for these transfers. The ids of calls begin at 0. */
+const noRequest = -1
+
+/** Ends the preferred leader's round if it is complete, and begins a transfer if the wait is over. */
+export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
+  const to = state.succession.preferredLeader
+  if (!isLeader(state) || to === undefined || to === state.self) return state
+  const { nowMillis } = context
+  const checked = isRoundOverdue(state, context) ? interrupted(state, context) : state
+  if (!isRoundComplete(checked, to)) return checked
+  const next = withCatchUp(checked, { roundIndex: state.log.lastIndex, roundMillis: nowMillis })
+
+  const { electionTimeoutMillis } = state.config
+  const { attempts, lastMillis } = state.handBacks
+  const recent = nowMillis - lastMillis < forgetAfter * electionTimeoutMillis ? attempts : 0
+  const waitMillis = firstWait * 2 ** Math.min(recent, maxDoublings) * electionTimeoutMillis
+  if (nowMillis - Math.max(next.role.catchUp.sinceMillis, lastMillis) < waitMillis) return next
+  if (next.role.catchUp.keepsLeadership || isBusy(next)) return next
+  const counted = { ...next, handBacks: { attempts: recent + 1, lastMillis: nowMillis } }
+  return LeadershipTransfer.onRequested(counted, { requestId: noRequest, to }, context)
+}
+
+/** The connection to a peer broke. A restart may be too fast for a round to become overdue. */
+export const onPeerLost = (state: NodeState, peer: NodeId, context: Readings): NodeState =>
+  isLeader(state) && peer === state.succession.preferredLeader ? interrupted(state, context) : state
+
+/** The preferred leader if it keeps up with this leader now. It is the target of a transfer that names none. */
+export const ifCaughtUp = (state: NodeState, context: Readings): NodeId | null => {
+  const to = state.succession.preferredLeader
+  if (!isLeader(state) || to === undefined || !isReplicatingVoter(state, to)) return null
+  return isRoundOverdue(state, context) ? null : to
+}
+
+const isRoundOverdue = ({ config, role }: LeaderState, { nowMillis }: Readings): boolean =>
+  nowMillis - role.catchUp.roundMillis >= config.electionTimeoutMillis
+
+const isReplicatingVoter = ({ membership, role }: LeaderState, peer: NodeId): boolean =>
+  Membership.isVoter(membership, peer) && role.progress.get(peer)?.mode === "Replicate"
+
+/** Without new entries, only a reply shows that the peer is still there. */
+const isRoundComplete = (state: LeaderState, peer: NodeId): boolean => {
+  const { roundIndex, roundMillis } = state.role.catchUp
+  const progress = state.role.progress.get(peer)
+  if (progress === undefined || !isReplicatingVoter(state, peer)) return false
+  return progress.matchIndex >= roundIndex && progress.contactMillis >= roundMillis
+}
+
+/** A transfer would leave the caller of a membership change without a result. */
+const isBusy = ({ commitIndex, configurations, role }: LeaderState): boolean =>
+  role.transfer !== undefined || Configurations.latest(configurations).index > commitIndex
+
+const interrupted = (state: LeaderState, { nowMillis }: Readings): LeaderState =>
+  withCatchUp(state, { sinceMillis: nowMillis, keepsLeadership: false })
+
+const withCatchUp = (state: LeaderState, change: Partial<CatchUp>): LeaderState => ({
+  ...state,
+  role: { ...state.role, catchUp: { ...state.role.catchUp, ...change } }
+})

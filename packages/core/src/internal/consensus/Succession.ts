@@ -1,0 +1,33 @@
+/**
+ * The order in which voters succeed a leader: the preferred leader first, then the others in an order that differs from
+ * group to group, so that the groups of a failed node spread over the remaining nodes.
+ *
+ * The order is that of a hash of group and node (rendezvous hashing, Thaler and Ravishankar 1998), which every member
+ * computes for itself. The group "default" uses the order of the ids. Safety does not depend on the order.
+ */
+import { defaultGroup, type GroupId, type NodeId } from "../model/NodeId.ts"
+
+/** What determines the order. The same on every member. */
+export interface Succession {
+  readonly groupId: GroupId
+  readonly preferredLeader: NodeId | undefined
+}
+
+export const byId: Succession = { groupId: defaultGroup, preferredLeader: undefined }
+
+/** Whether `one` comes before `other`. */
+export const precedes = ({ groupId, preferredLeader }: Succession, one: NodeId, other: NodeId): boolean => {
+  if (other === preferredLeader) return false
+  if (one === preferredLeader) return true
+  const difference = groupId === defaultGroup ? 0 : hash(`${groupId}/${one}`) - hash(`${groupId}/${other}`)
+  return difference === 0 ? one < other : difference < 0
+}
+
+/** FNV-1a, and the finalizer of MurmurHash3, because ids often differ only in their last character. */
+const hash = (text: string): number => {
+  let bits = 0x811c9dc5
+  for (let at = 0; at < text.length; at++) bits = Math.imul(bits ^ text.charCodeAt(at), 0x01000193)
+  bits = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b)
+  bits = Math.imul(bits ^ (bits >>> 13), 0xc2b2ae35)
+  return (bits ^ (bits >>> 16)) >>> 0
+}
