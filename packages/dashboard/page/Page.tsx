@@ -41,6 +41,7 @@ export const Page = () => {
               </a>
             </>
           )}
+          {hello?.hasGroups === true && <a href="./overview">Groups</a>}
           <a href="./docs">API</a>
         </nav>
       </header>

@@ -180,7 +180,7 @@ const withListen = <A extends { readonly listen: string }>(option: string | A) =
  * ).pipe(Layer.provide(NodeRaft.layerServices({ listen: "127.0.0.1:7001", directory: "data/n1" })))
  * ```
  *
- * `NodeHttp.layer` serves the admin API of one group.
+ * `NodeHttp.layerGroups` serves their admin APIs.
  *
  * @category layers
  * @since 0.1.0

@@ -11,6 +11,7 @@ import * as Colours from "../client/Colours.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { CommandFailed, unavailable } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import * as GroupsStatus from "../client/GroupsStatus.ts"
 import * as Operator from "../client/Operator.ts"
 import * as Table from "../client/Table.ts"
 
@@ -35,12 +36,20 @@ export const status = Command.make(
       Flag.withDefault(Operator.statusMillis)
     ),
     tls: EndpointFlags.httpNodes.tls,
+    groups: Flag.Boolean("groups").pipe(
+      Flag.withDescription(
+        "Show all Raft groups of the first node that answers, and how many each member leads. Pass the URL of a group as --endpoint of any command to address that group"
+      ),
+      Flag.withDefault(false)
+    ),
     json: Flags.json(
       "Print JSON: an array with endpoint and status of each node. If a node does not answer, status is null and problem " +
-        "has the reason. Nodes that were found through another node also have member"
+        "has the reason. Nodes that were found through another node also have member. With --groups: an object with groups and leaders"
     )
   },
-  Effect.fnUntraced(function* ({ clusterId, endpoints, json, timeoutMillis, tls }) {
+  Effect.fnUntraced(function* ({ clusterId, endpoints, groups, json, timeoutMillis, tls }) {
+    if (groups)
+      return yield* Effect.provide(GroupsStatus.print(endpoints, timeoutMillis, json), ClientEndpoint.layerHttp(tls))
     const answers = yield* Effect.gen(function* () {
       const named = yield* Effect.forEach(endpoints, ask(timeoutMillis), { concurrency: 16 })
       const others = yield* Effect.forEach(otherMembers(named), askMember(timeoutMillis), { concurrency: 16 })

@@ -18,6 +18,7 @@ import { leaderPath, type Refusal } from "./Contract.ts"
 import * as Events from "./Events.ts"
 import * as Hub from "./Hub.ts"
 import type { Notes } from "./Notes.ts"
+import * as Overview from "./Overview.ts"
 import * as Remote from "./Remote.ts"
 import * as Report from "./Report.ts"
 import { SentMessages } from "./SentMessages.ts"
@@ -39,6 +40,7 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
         about: {
           servedBy: raft.nodeId,
           hasFaults: false,
+          hasGroups: server.groups.length > 1,
           hasWorkflows: server.hasRoute("GET", "/workflows"),
           isReadOnly: false
         },
@@ -50,6 +52,7 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
   const lines = Stream.encodeText(Stream.map(own, (report) => `${JSON.stringify(report)}\n`))
   return {
     ...(yield* Site.make()),
+    overview: Overview.page(raft.nodeId, server),
     events: Events.make(server, hub),
     // A limit of its own: many open pages here must not make other nodes take this one for down.
     reports: Events.limited(Effect.sync(() => server.stream(lines, "application/x-ndjson"))),

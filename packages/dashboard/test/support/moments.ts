@@ -16,7 +16,7 @@ export const hello: Hello = {
   clusterId: "5e",
   servedBy: null,
   hasFaults: true,
-  hasWorkflows: false,
+  hasGroups: false, hasWorkflows: false,
   isReadOnly: false,
   role: null,
   members: ids.map((id, at) => ({ id, url: `http://127.0.0.1:${7101 + at}/`, membership: "voter" })),

@@ -24,7 +24,7 @@ describe("the node", () => {
           commitIndex: 1,
           appliedIndex: 1,
           lastIndex: 1,
-          machineVersion: 0,
+          machineVersion: 0, groupId: "default",
           members
         })
       })

@@ -46,6 +46,7 @@ export const Status = Schema.Struct({
   clusterName: Schema.String,
   /** The cluster's random id; `null` while the node belongs to no cluster. */
   clusterId: Schema.NullOr(Schema.String),
+  groupId: Schema.String,
   nodeId: Schema.String,
   role: RaftNode.Role,
   term: Schema.Natural,
@@ -83,6 +84,12 @@ export const backupContentType = "application/vnd.effect-raft.backup"
 
 const status = HttpApiEndpoint.get("status", "/status", { success: Status })
   .annotate(OpenApi.Summary, "The status of this node")
+  .annotate(Access, "open")
+
+const groups = HttpApiEndpoint.get("groups", "/groups", {
+  success: Schema.Struct({ groups: Schema.Array(Schema.String) })
+})
+  .annotate(OpenApi.Summary, "The URLs of all Raft groups of this node")
   .annotate(Access, "open")
 
 const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, error: Unhealthy })
@@ -147,14 +154,14 @@ const transferLeadership = HttpApiEndpoint.post("transferLeadership", "/leadersh
 }).annotate(OpenApi.Summary, "Transfer the leadership. Returns the new leader")
 
 /**
- * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`; `POST /membership` and `/leadership`. The last
+ * `GET /status`, `/groups`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`; `POST /membership` and `/leadership`. The last
  * two need the role `operator`, and only the leader accepts them.
  *
  * @category api
  * @since 0.1.0
  */
 export const api = HttpApi.make("effect-raft-admin").add(
-  HttpApiGroup.make("node").add(status, health, livez, readyz, metrics, backup),
+  HttpApiGroup.make("node").add(status, groups, health, livez, readyz, metrics, backup),
   HttpApiGroup.make("operator")
     .add(changeMembership, transferLeadership)
     .middleware(ApiError.RefuseBadRequests)

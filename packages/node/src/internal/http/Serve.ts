@@ -3,6 +3,7 @@
  * HTTP load it.
  */
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Context from "effect/Context"
@@ -22,6 +23,7 @@ import * as Handlers from "../admin/Handlers.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Callers from "./Callers.ts"
 import * as ClusterHeader from "./ClusterHeader.ts"
+import * as GroupPaths from "./GroupPaths.ts"
 import * as Guard from "./Guard.ts"
 import * as HttpServer from "./HttpServer.ts"
 import * as Permissions from "./Permissions.ts"
@@ -34,27 +36,71 @@ import type { Settings } from "./Settings.ts"
 export const layer = (settings: Settings, node: RaftNode.Any) =>
   Layer.effectContext(
     Effect.gen(function* () {
-      const { listen, scrape, table } = yield* prepare(settings)
-      const badRequests = yield* Layer.build(ApiError.layerBadRequests)
-      let url = ""
-      // Before the server listens, so that the first request finds these routes.
-      const handlers = yield* Layer.build(
-        Layer.provide(Handlers.layer({ node, url: () => url, scrape }), Layer.succeedContext(badRequests))
-      )
-      yield* Effect.provideContext(addApi(table)(AdminApi.api), handlers)
-      yield* Docs.add(table, node.machineName)
-      const server = yield* listen(node)
-      url = server.url
-      return badRequests.pipe(Context.add(Server, server), Context.add(Node, node))
+      const site = yield* adminSite(settings, node)
+      const listener = yield* listen(settings, site, node.nodeId)
+      const url = settings.urlAt(listener.port)
+      return site.open({ ...listener, url, groups: settings.groups ?? [url] })
     })
   )
+
+/** A server with the admin API and the `routes` of each node, below the path of its group. */
+export const serveGroups = Effect.fnUntraced(function* <E, R>(
+  settings: Settings,
+  nodes: ReadonlyArray<RaftNode.Any>,
+  routes: Layer.Layer<never, E, R>
+) {
+  const sites = new Map<string, Effect.Success<ReturnType<typeof adminSite>>>()
+  for (const node of nodes) sites.set(node.groupId, yield* adminSite(settings, node))
+  const [first] = sites.values()
+  if (first === undefined) return yield* new InvalidOptions({ option: "nodes", detail: "expected at least one" })
+  const all = GroupPaths.make(sites, () => first.table.find("GET", "/overview") !== undefined)
+  const listener = yield* listen(settings, all, nodes[0]?.nodeId)
+  const urlOf = (groupId: string) => GroupPaths.urlOf(settings.urlAt(listener.port), groupId)
+  const groups = settings.groups ?? Array.from(sites.keys(), urlOf)
+  const contexts = Array.from(sites, ([id, site]) => site.open({ ...listener, url: urlOf(id), groups }))
+  for (const context of contexts) yield* Layer.build(Layer.provide(Layer.fresh(routes), Layer.succeedContext(context)))
+})
 
 /** A server without routes. */
 export const layerServer = (settings: Settings) =>
   Layer.effect(
     Server,
-    Effect.flatMap(prepare(settings), ({ listen }) => listen())
+    Effect.gen(function* () {
+      const site = yield* makeSite(settings)
+      const listener = yield* listen(settings, site)
+      return site.serverAt({ ...listener, url: settings.urlAt(listener.port), groups: [] })
+    })
   )
+
+/** What is known once the server listens. */
+type Listening = Pick<Server["Service"], "url" | "groups" | "port" | "stopping">
+
+/** Made before the server listens, so that the first request finds these routes. */
+const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNode.Any) {
+  const site = yield* makeSite(settings, node)
+  const { scrape, table } = site
+  const badRequests = yield* Layer.build(ApiError.layerBadRequests)
+  let place: Pick<Listening, "url" | "groups"> = { url: "", groups: [] }
+  const options = { node, url: () => place.url, groups: () => place.groups, scrape }
+  const handlers = yield* Layer.build(Layer.provide(Handlers.layer(options), Layer.succeedContext(badRequests)))
+  yield* Effect.provideContext(addApi(table)(AdminApi.api), handlers)
+  yield* Docs.add(table, node.machineName)
+  const open = (listening: Listening) => {
+    place = listening
+    return badRequests.pipe(Context.add(Server, site.serverAt(listening)), Context.add(Node, node))
+  }
+  return { ...site, open }
+})
+
+const listen = Effect.fnUntraced(function* (settings: Settings, { handle, roleFor }: GroupPaths.Site, nodeId?: string) {
+  const platform = yield* Layer.build(NodeHttpServer.layerHttpServices)
+  const stopping = yield* Latch.make()
+  const listener = yield* HttpServer.make({ ...settings, nodeId, roleFor })
+  yield* Effect.provideContext(listener.serve(handle), platform)
+  // Added last, so it runs before the listener waits for open responses.
+  yield* Effect.addFinalizer(() => stopping.open)
+  return { port: listener.port, stopping: stopping.await }
+})
 
 const addApi =
   (table: RouteTable.RouteTable): Server["Service"]["addApi"] =>
@@ -65,13 +111,12 @@ const addApi =
       return Effect.provide(Effect.void, adding)
     })
 
-const prepare = Effect.fnUntraced(function* (settings: Settings) {
+/** The routes of one node, with the checks of their requests. */
+const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNode.Any) {
   const table = yield* RouteTable.make
   const samples = new Set<Effect.Effect<void>>()
   const scrape = Effect.suspend(() => Effect.all(samples, { discard: true }))
 
-  const listen = Effect.fnUntraced(function* (node?: RaftNode.Any) {
-    const platform = yield* Layer.build(NodeHttpServer.layerHttpServices)
     const roleIn = yield* CertificateRole.RoleOf
     const roleOf = Permissions.roles(roleIn)
     const isStarting = yield* IsStarting
@@ -82,31 +127,20 @@ const prepare = Effect.fnUntraced(function* (settings: Settings) {
         : Callers.make({ node, roleOf: roleIn, authenticator: () => authenticator, isStarting })
     const ownNames = [new URL(settings.urlAt(0)).host, ...settings.allowedHosts].map(Guard.nameOf)
     const guarded = Guard.make({ table, ownNames, roleOf, isStarting, admit })
-    const stopping = yield* Latch.make()
-    const listener = yield* HttpServer.make({
-      ...settings,
-      nodeId: node?.nodeId,
-      roleFor: ({ method, url }) => {
-        const path = table.canonical(RouteTable.pathOf(url))
-        return ((path === undefined ? undefined : table.find(method, path)) ?? Rules.defaultsOf(method)).role
-      }
-    })
-    yield* Effect.provideContext(
-      listener.serve(node === undefined ? guarded : ClusterHeader.check(node, guarded)),
-      platform
-    )
-    // Added last, so it runs before the listener waits for open responses.
-    yield* Effect.addFinalizer(() => stopping.open)
-    return Server.of({
-      url: settings.urlAt(listener.port),
-      port: listener.port,
+  const handle = node === undefined ? guarded : ClusterHeader.check(node, guarded)
+  const roleFor: GroupPaths.Site["roleFor"] = ({ method, url }) => {
+    const path = table.canonical(RouteTable.pathOf(url))
+    return ((path === undefined ? undefined : table.find(method, path)) ?? Rules.defaultsOf(method)).role
+  }
+  const serverAt = (listening: Listening) =>
+    Server.of({
+      ...listening,
       addApi: addApi(table),
       addRoute: table.add,
       hasRoute: (method, path) => table.find(method, path) !== undefined,
       authenticateWith: (given) => Effect.sync(() => void (authenticator = given)),
-      stopping: stopping.await,
       stream: (body, contentType) =>
-        HttpServerResponse.stream(Stream.interruptWhen(body, stopping.await), {
+        HttpServerResponse.stream(Stream.interruptWhen(body, listening.stopping), {
           contentType,
           // The second one is for nginx, which would otherwise buffer events.
           headers: { "cache-control": "no-store", "x-accel-buffering": "no" }
@@ -122,7 +156,6 @@ const prepare = Effect.fnUntraced(function* (settings: Settings) {
         Effect.promise(async () => Layer.orDie((await import("./HttpClient.ts")).layerInNode(settings.tls)))
       )
     })
-  })
 
-  return { table, listen, scrape }
+  return { table, scrape, handle, roleFor, serverAt }
 })

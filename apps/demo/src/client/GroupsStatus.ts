@@ -1,0 +1,48 @@
+/** `effect-raft status --groups`: shows all groups of a node. */
+import * as Admin from "@effect-raft/node/Admin"
+import * as Endpoint from "@effect-raft/node/Endpoint"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as Colours from "./Colours.ts"
+import { CommandFailed, unavailable } from "./ExitCode.ts"
+import * as Table from "./Table.ts"
+
+/** Shows the groups of the first node that answers. */
+export const print = Effect.fnUntraced(function* (
+  endpoints: ReadonlyArray<string>,
+  timeoutMillis: number,
+  json: boolean
+) {
+  const groupsAt = (url: string) =>
+    Effect.flatMap(Endpoint.make(Admin.api, url), ({ request }) =>
+      request<{ readonly groups: ReadonlyArray<string> }, never>(({ node }) => node.groups({}), timeoutMillis, {
+        preflight: false
+      })
+    )
+  const { groups } = yield* Effect.mapError(
+    Effect.firstSuccessOf(endpoints.map(groupsAt)),
+    ({ message }) =>
+      new CommandFailed({ message: `no node answers at these endpoints: ${message}`, exitCode: unavailable })
+  )
+  const overview = yield* Admin.overviewOf(groups, timeoutMillis)
+  yield* Console.log(json ? JSON.stringify(overview, undefined, 2) : textOf(overview, yield* Colours.forOutput))
+  for (const { problem, url } of overview.groups)
+    if (problem !== undefined) yield* Console.error(`effect-raft: ${url} does not answer: ${problem}`)
+})
+
+const textOf = ({ groups, leaders }: Admin.Overview, colours: Colours.Colours): string => {
+  const rows = groups.map(({ status, url }) => {
+    if (status === null) return [url, colours.down("no answer")]
+    const { groupId, health, leader, term } = status
+    return [
+      url,
+      groupId,
+      leader ?? colours.down("none"),
+      colours.ofTerm(term, String(term)),
+      health.state === "Healthy" ? health.state : colours.down(health.state),
+      health.lagMillis === null ? "unknown" : `${health.lagMillis}ms`
+    ]
+  })
+  const table = Table.format([["ENDPOINT", "GROUP", "LEADER", "TERM", "HEALTH", "LAG"], ...rows])
+  return `${table}\n\nLeaders: ${leaders.map((node) => `${node.nodeId} leads ${node.groups}`).join(", ")}`
+}
