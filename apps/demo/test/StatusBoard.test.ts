@@ -53,7 +53,8 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
     appliedIndex: commit,
     lastIndex: commit,
     health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
-    machineVersion: 0, groupId: "default",
+    machineVersion: 0,
+    groupId: "default",
     members
   }
 })

@@ -19,7 +19,11 @@ const textOf = (file: string) => readFileSync(resolve(root, file), "utf8")
 const withoutIndent = (text: string) => text.replaceAll(/^ +/gm, "")
 
 const readmes = globSync(
-  ["README.md", "packages/*/README.md", "docs/guides/{cluster,recipes,sqlite,state-machine,transport}.md"],
+  [
+    "README.md",
+    "packages/*/README.md",
+    "docs/guides/{cluster,groups,recipes,sqlite,state-machine,transport}.md"
+  ],
   {
     cwd: root
   }

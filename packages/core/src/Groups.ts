@@ -95,11 +95,14 @@ export interface Class<Self, Name extends string, Methods> extends Context.Servi
   /** The number of groups. */
   readonly count: number
   /**
-   * Runs a node of every group in this process, with the preferred leaders spread over `members`. `NodeRaft.layerServices`
+   * Runs a node of every group in this process, with leadership spread over `preferredLeaders`. `NodeRaft.layerServices`
    * provides TCP and files.
    */
   readonly layer: (
-    options: Omit<RaftNode.Options, "groupId" | "preferredLeader">
+    options: Omit<RaftNode.Options, "groupId" | "preferredLeader"> & {
+      /** The ids of the nodes that should lead. Must be the same on every node, also with `join`. Default: `members`. */
+      readonly preferredLeaders?: ReadonlyArray<string> | undefined
+    }
   ) => Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError, RaftTransport | RaftStorage>
   /**
    * Connects to each group with its first call. `NodeRaft.layerClient` provides TCP. If the nodes have another number of
@@ -173,11 +176,12 @@ export const Service =
     }
 
     const statics: Pick<Class<Self, Name, Methods>, "layer" | "layerClient" | "layerMemory"> = {
-      layer: (options) =>
+      layer: ({ preferredLeaders, ...options }) =>
         build((index) =>
           machine.layer({
             ...options,
-            groupId: idOf(index, count)
+            groupId: idOf(index, count),
+            preferredLeader: preferredLeaderOf(index, preferredLeaders ?? Object.keys(options.members ?? {}))
           })
         ).pipe(
           Effect.map((contexts) => {

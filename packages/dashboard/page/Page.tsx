@@ -27,7 +27,7 @@ export const Page = () => {
         </a>
         {hello !== undefined && (
           <span class="soft">
-            {`${hello.machine}, cluster ${hello.clusterName}${hello.servedBy === null ? "" : `, seen from ${hello.servedBy}`}`}
+            {`${hello.machine}, ${hello.group === null ? `cluster ${hello.clusterName}` : `group ${hello.group}`}${hello.servedBy === null ? "" : `, seen from ${hello.servedBy}`}`}
           </span>
         )}
         <nav aria-label="Pages">
@@ -41,7 +41,7 @@ export const Page = () => {
               </a>
             </>
           )}
-          {hello?.hasGroups === true && <a href="./overview">Groups</a>}
+          {hello !== undefined && hello.group !== null && <a href="./overview">Groups</a>}
           <a href="./docs">API</a>
         </nav>
       </header>

@@ -50,7 +50,7 @@ const start = Effect.fnUntraced(function* (
     )
   const notes = yield* Notes.make
   const starting = yield* Hub.make({
-    about: { servedBy: "n1", hasFaults: false, hasGroups: false, hasWorkflows: false, isReadOnly: false },
+    about: { servedBy: "n1", hasFaults: false, group: null, hasWorkflows: false, isReadOnly: false },
     notes,
     ...(processes === undefined ? {} : { processes }),
     sources: Effect.sync(() =>
@@ -72,7 +72,8 @@ describe("a hub", () => {
       assert.deepStrictEqual(hello, {
         servedBy: "n1",
         hasFaults: false,
-        hasGroups: false, hasWorkflows: false,
+        group: null,
+        hasWorkflows: false,
         isReadOnly: false,
         clusterName: "shop",
         machine: "test/Shop",

@@ -15,9 +15,13 @@ export const print = Effect.fnUntraced(function* (
 ) {
   const groupsAt = (url: string) =>
     Effect.flatMap(Endpoint.make(Admin.api, url), ({ request }) =>
-      request<{ readonly groups: ReadonlyArray<string> }, never>(({ node }) => node.groups({}), timeoutMillis, {
-        preflight: false
-      })
+      request<{ readonly groups: ReadonlyArray<string> }, never>(
+        ({ node }) => node.groups({}),
+        timeoutMillis,
+        {
+          preflight: false
+        }
+      )
     )
   const { groups } = yield* Effect.mapError(
     Effect.firstSuccessOf(endpoints.map(groupsAt)),
@@ -25,7 +29,9 @@ export const print = Effect.fnUntraced(function* (
       new CommandFailed({ message: `no node answers at these endpoints: ${message}`, exitCode: unavailable })
   )
   const overview = yield* Admin.overviewOf(groups, timeoutMillis)
-  yield* Console.log(json ? JSON.stringify(overview, undefined, 2) : textOf(overview, yield* Colours.forOutput))
+  yield* Console.log(
+    json ? JSON.stringify(overview, undefined, 2) : textOf(overview, yield* Colours.forOutput)
+  )
   for (const { problem, url } of overview.groups)
     if (problem !== undefined) yield* Console.error(`effect-raft: ${url} does not answer: ${problem}`)
 })

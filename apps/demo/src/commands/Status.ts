@@ -49,7 +49,10 @@ export const status = Command.make(
   },
   Effect.fnUntraced(function* ({ clusterId, endpoints, groups, json, timeoutMillis, tls }) {
     if (groups)
-      return yield* Effect.provide(GroupsStatus.print(endpoints, timeoutMillis, json), ClientEndpoint.layerHttp(tls))
+      return yield* Effect.provide(
+        GroupsStatus.print(endpoints, timeoutMillis, json),
+        ClientEndpoint.layerHttp(tls)
+      )
     const answers = yield* Effect.gen(function* () {
       const named = yield* Effect.forEach(endpoints, ask(timeoutMillis), { concurrency: 16 })
       const others = yield* Effect.forEach(otherMembers(named), askMember(timeoutMillis), { concurrency: 16 })

@@ -46,8 +46,8 @@ export const Hello = Schema.Struct({
   hasFaults: Schema.Boolean,
   /** Whether this server has the routes of `RaftWorkflowsHttp`. */
   hasWorkflows: Schema.Boolean,
-  /** Whether the node has several groups, which `/overview` shows. */
-  hasGroups: Schema.Boolean,
+  /** The id of this group if the node has several, which `/overview` shows; otherwise `null`. */
+  group: Schema.NullOr(Schema.String),
   /** Whether this server refuses all changes of keys, members and the leader, as that of `effect-raft chaos` does. */
   isReadOnly: Schema.Boolean,
   /** The role of the certificate with which the page was opened; `null` without certificates, when every client may do everything. */

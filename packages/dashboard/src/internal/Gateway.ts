@@ -60,7 +60,7 @@ export const start = Effect.fnUntraced(function* ({ cause, cut, nodes, stateOf }
   const hub = yield* RcRef.make({
     idleTimeToLive,
     acquire: Hub.make({
-      about: { servedBy: null, hasFaults: !isReadOnly, hasGroups: false, hasWorkflows: false, isReadOnly },
+      about: { servedBy: null, hasFaults: !isReadOnly, group: null, hasWorkflows: false, isReadOnly },
       notes,
       processes: { stateOf, cut },
       sources: Effect.sync(() =>

@@ -40,7 +40,7 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
         about: {
           servedBy: raft.nodeId,
           hasFaults: false,
-          hasGroups: server.groups.length > 1,
+          group: server.groups.length > 1 ? raft.groupId : null,
           hasWorkflows: server.hasRoute("GET", "/workflows"),
           isReadOnly: false
         },

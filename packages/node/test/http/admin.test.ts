@@ -24,7 +24,8 @@ describe("the node", () => {
           commitIndex: 1,
           appliedIndex: 1,
           lastIndex: 1,
-          machineVersion: 0, groupId: "default",
+          machineVersion: 0,
+          groupId: "default",
           members
         })
       })

@@ -11,11 +11,16 @@ import type { Rules } from "./Rules.ts"
 
 /** What a listener serves. */
 export interface Site {
-  readonly handle: Effect.Effect<HttpServerResponse.HttpServerResponse, unknown, HttpServerRequest | Scope.Scope>
+  readonly handle: Effect.Effect<
+    HttpServerResponse.HttpServerResponse,
+    unknown,
+    HttpServerRequest | Scope.Scope
+  >
   readonly roleFor: (request: { readonly method: string; readonly url: string }) => Rules["role"]
 }
 
-export const urlOf = (server: string, groupId: string): string => `${server.replace(/\/+$/, "")}/groups/${groupId}`
+export const urlOf = (server: string, groupId: string): string =>
+  `${server.replace(/\/+$/, "")}/groups/${groupId}`
 
 /** Their answers are the same in every group. Other paths need a group, so that nobody backs up one group by mistake. */
 const ofProcess = new Set(["/groups", "/metrics", "/overview"])
@@ -31,10 +36,7 @@ const noSuchPath = HttpServerResponse.jsonUnsafe(
 )
 
 /** `hasOverview` says whether the groups have a dashboard. */
-export const make = (
-  groups: ReadonlyMap<string, Site>,
-  hasOverview: () => boolean
-): Site => {
+export const make = (groups: ReadonlyMap<string, Site>, hasOverview: () => boolean): Site => {
   const all = Array.from(groups.values())
   const targetOf = (url: string) => {
     const [, id = "", rest = ""] = /^\/groups\/([^/?#]+)(\/.*)$/s.exec(url) ?? []
@@ -55,7 +57,9 @@ export const make = (
       if (id !== undefined && groups.has(id)) return Effect.succeed(HttpServerResponse.redirect(`./${id}/`))
       const { sites, url } = targetOf(request.url)
       return Effect.forEach(sites, ({ handle }) => handle, { concurrency: "unbounded" }).pipe(
-        Effect.map((responses) => responses.find(({ status }) => status !== 200) ?? responses[0] ?? noSuchPath),
+        Effect.map(
+          (responses) => responses.find(({ status }) => status !== 200) ?? responses[0] ?? noSuchPath
+        ),
         Effect.provideService(HttpServerRequest, request.modify({ url }))
       )
     })

@@ -52,13 +52,15 @@ export const serveGroups = Effect.fnUntraced(function* <E, R>(
   const sites = new Map<string, Effect.Success<ReturnType<typeof adminSite>>>()
   for (const node of nodes) sites.set(node.groupId, yield* adminSite(settings, node))
   const [first] = sites.values()
-  if (first === undefined) return yield* new InvalidOptions({ option: "nodes", detail: "expected at least one" })
+  if (first === undefined)
+    return yield* new InvalidOptions({ option: "nodes", detail: "expected at least one" })
   const all = GroupPaths.make(sites, () => first.table.find("GET", "/overview") !== undefined)
   const listener = yield* listen(settings, all, nodes[0]?.nodeId)
   const urlOf = (groupId: string) => GroupPaths.urlOf(settings.urlAt(listener.port), groupId)
   const groups = settings.groups ?? Array.from(sites.keys(), urlOf)
   const contexts = Array.from(sites, ([id, site]) => site.open({ ...listener, url: urlOf(id), groups }))
-  for (const context of contexts) yield* Layer.build(Layer.provide(Layer.fresh(routes), Layer.succeedContext(context)))
+  for (const context of contexts)
+    yield* Layer.build(Layer.provide(Layer.fresh(routes), Layer.succeedContext(context)))
 })
 
 /** A server without routes. */
@@ -82,7 +84,9 @@ const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNod
   const badRequests = yield* Layer.build(ApiError.layerBadRequests)
   let place: Pick<Listening, "url" | "groups"> = { url: "", groups: [] }
   const options = { node, url: () => place.url, groups: () => place.groups, scrape }
-  const handlers = yield* Layer.build(Layer.provide(Handlers.layer(options), Layer.succeedContext(badRequests)))
+  const handlers = yield* Layer.build(
+    Layer.provide(Handlers.layer(options), Layer.succeedContext(badRequests))
+  )
   yield* Effect.provideContext(addApi(table)(AdminApi.api), handlers)
   yield* Docs.add(table, node.machineName)
   const open = (listening: Listening) => {
@@ -92,7 +96,11 @@ const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNod
   return { ...site, open }
 })
 
-const listen = Effect.fnUntraced(function* (settings: Settings, { handle, roleFor }: GroupPaths.Site, nodeId?: string) {
+const listen = Effect.fnUntraced(function* (
+  settings: Settings,
+  { handle, roleFor }: GroupPaths.Site,
+  nodeId?: string
+) {
   const platform = yield* Layer.build(NodeHttpServer.layerHttpServices)
   const stopping = yield* Latch.make()
   const listener = yield* HttpServer.make({ ...settings, nodeId, roleFor })
@@ -117,16 +125,16 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
   const samples = new Set<Effect.Effect<void>>()
   const scrape = Effect.suspend(() => Effect.all(samples, { discard: true }))
 
-    const roleIn = yield* CertificateRole.RoleOf
-    const roleOf = Permissions.roles(roleIn)
-    const isStarting = yield* IsStarting
-    let authenticator: Authenticator | undefined
-    const admit: Callers.Admit =
-      node === undefined
-        ? (_request, _rules, handle) => handle
-        : Callers.make({ node, roleOf: roleIn, authenticator: () => authenticator, isStarting })
-    const ownNames = [new URL(settings.urlAt(0)).host, ...settings.allowedHosts].map(Guard.nameOf)
-    const guarded = Guard.make({ table, ownNames, roleOf, isStarting, admit })
+  const roleIn = yield* CertificateRole.RoleOf
+  const roleOf = Permissions.roles(roleIn)
+  const isStarting = yield* IsStarting
+  let authenticator: Authenticator | undefined
+  const admit: Callers.Admit =
+    node === undefined
+      ? (_request, _rules, handle) => handle
+      : Callers.make({ node, roleOf: roleIn, authenticator: () => authenticator, isStarting })
+  const ownNames = [new URL(settings.urlAt(0)).host, ...settings.allowedHosts].map(Guard.nameOf)
+  const guarded = Guard.make({ table, ownNames, roleOf, isStarting, admit })
   const handle = node === undefined ? guarded : ClusterHeader.check(node, guarded)
   const roleFor: GroupPaths.Site["roleFor"] = ({ method, url }) => {
     const path = table.canonical(RouteTable.pathOf(url))

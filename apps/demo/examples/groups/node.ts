@@ -1,0 +1,26 @@
+/** `node node.ts n1 0 [--join]`: one group of one node. */
+import { Layer } from "effect"
+import { Groups } from "@effect-raft/core"
+import { Dashboard } from "@effect-raft/dashboard"
+import { NodeRaft } from "@effect-raft/node"
+import { NodeRuntime } from "@effect/platform-node"
+import { addressOf, membersOf, nodeIds, tls, urlsOf } from "./places.ts"
+import { Tally, Votes } from "./Votes.ts"
+
+const nodeId = process.argv[2] ?? "n1"
+const index = Number(process.argv[3] ?? 0)
+const start = process.argv.includes("--join")
+  ? { join: true, address: addressOf("peers", nodeId, index) }
+  : { members: membersOf(index) }
+
+const node = NodeRaft.layer(Tally, {
+  groupId: Groups.idOf(index, Votes.count),
+  preferredLeader: Groups.preferredLeaderOf(index, nodeIds),
+  http: { listen: addressOf("http", nodeId, index), groups: urlsOf(nodeId) },
+  clients: addressOf("clients", nodeId, index),
+  directory: `data/votes/${nodeId}-${index}`,
+  nodeId,
+  tls,
+  ...start
+})
+NodeRuntime.runMain(NodeRaft.launch(Tally, Layer.provideMerge(Dashboard.layer, node)))

@@ -1,0 +1,63 @@
+/** The examples of the guide "Several groups". */
+import * as NodeFs from "node:fs"
+import * as NodePath from "node:path"
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Command from "./Command.ts"
+import * as Examples from "./Examples.ts"
+import * as Http from "./Http.ts"
+import * as InProcess from "./InProcess.ts"
+
+const install = Examples.install(
+  ["Votes", "places", "node", "main", "client", "shared"].map((name) => `groups/${name}.ts`)
+)
+
+const outputOf = (endpoint: string, ...args: ReadonlyArray<string>) =>
+  Effect.map(InProcess.run([...args, "--endpoint", endpoint]), ({ outputLines }) => outputLines.join("\n"))
+
+Command.scenario("one command starts a process for each group and node, and each node leads one group", () =>
+  Effect.gen(function* () {
+    const { start, untilReady, url } = yield* install
+    const main = yield* start("main.ts")
+    // The kill at the end of the scope would leave its nine processes running.
+    yield* Effect.addFinalizer(() =>
+      Effect.andThen(
+        Effect.sync(() => main.kill("SIGTERM")),
+        main.ended
+      )
+    )
+    for (const n of [1, 2, 3]) yield* untilReady(n)
+    const client = yield* start("client.ts")
+    yield* client.waitForOutput(/\[\{"Help":2\},\{"Respect":1\},\{"Jolene":1\}\]/)
+
+    const status = outputOf(url(1), "status", "--groups")
+    yield* Command.until(Effect.map(status, (text) => /0-of-3 +n1[^]*1-of-3 +n2[^]*2-of-3 +n3/.test(text)))
+    expect(yield* status).toContain("Leaders: n1 leads 1, n2 leads 1, n3 leads 1")
+    expect((yield* Http.request("GET", `${url(1)}/overview`)).text).toContain(
+      `<a href="${url(3)}/">2-of-3</a>`
+    )
+  })
+)
+
+Command.scenario("in a process with all groups, commands name a group by its URL", () =>
+  Effect.gen(function* () {
+    const { directory, start, untilReady, url } = yield* install
+    yield* start("shared.ts")
+    yield* untilReady(1)
+    const group = `${url(1)}/groups/1-of-3`
+
+    expect(yield* outputOf(url(1), "status", "--groups")).toMatch(
+      new RegExp(`${group} +1-of-3 +n1 +1 +Healthy`)
+    )
+    expect((yield* Http.request("GET", `${url(1)}/`)).text).toContain("3 groups, all healthy")
+    expect(yield* outputOf(group, "member", "list")).toContain("n1")
+    const backup = NodePath.join(directory, "votes.backup")
+    yield* outputOf(group, "backup", backup)
+    expect(NodeFs.readFileSync(backup, "latin1")).toContain("1-of-3")
+
+    for (const path of ["/backup", "/groups/3-of-3/status"]) {
+      const { status, text } = yield* Http.request("GET", url(1) + path)
+      expect([status, text]).toEqual([404, expect.stringContaining("runs several groups")])
+    }
+  })
+)
