@@ -62,6 +62,7 @@ const openRoutes = [
   "/health",
   "/livez",
   "/readyz",
+  "/groups",
   "/metrics",
   "/reports",
   "/docs",
