@@ -12,7 +12,7 @@ const demo = NodePath.resolve(import.meta.dirname, "..")
 export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>) {
   const directory = yield* Command.temporaryDirectory
   const base = yield* Ports.freeBase((from) =>
-    [0, 100, 200].flatMap((kind) => [1, 2, 3, 4, 5, 6, 7, 8, 9].map((n) => from + kind + n))
+    [0, 100, 200].flatMap((kind) => [1, 2, 3, 4, 5, 6].map((n) => from + kind + n))
   )
   NodeFs.symlinkSync(NodePath.join(demo, "node_modules"), NodePath.join(directory, "node_modules"))
   NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{"type":"module"}')

@@ -15,26 +15,29 @@ const install = Examples.install(
 const outputOf = (endpoint: string, ...args: ReadonlyArray<string>) =>
   Effect.map(InProcess.run([...args, "--endpoint", endpoint]), ({ outputLines }) => outputLines.join("\n"))
 
-Command.scenario("one command starts a process for each group and node, and each node leads one group", () =>
+Command.scenario("one command starts a process for each group and node, and the preferred nodes lead", () =>
   Effect.gen(function* () {
-    const { start, untilReady, url } = yield* install
+    const { directory, start, untilReady, url } = yield* install
+    // Six processes instead of nine, because each start takes seconds of CPU time.
+    const votes = NodePath.join(directory, "Votes.ts")
+    NodeFs.writeFileSync(votes, NodeFs.readFileSync(votes, "utf8").replace("count: 3", "count: 2"))
     const main = yield* start("main.ts")
-    // The kill at the end of the scope would leave its nine processes running.
+    // The kill at the end of the scope would leave its processes running.
     yield* Effect.addFinalizer(() =>
       Effect.andThen(
         Effect.sync(() => main.kill("SIGTERM")),
         main.ended
       )
     )
-    for (const n of [1, 2, 3]) yield* untilReady(n)
+    for (const n of [1, 2]) yield* untilReady(n)
     const client = yield* start("client.ts")
-    yield* client.waitForOutput(/\[\{"Help":2\},\{"Respect":1\},\{"Jolene":1\}\]/)
+    yield* client.waitForOutput(/\[\{"Help":2,"Respect":1\},\{"Jolene":1\}\]/)
 
     const status = outputOf(url(1), "status", "--groups")
-    yield* Command.until(Effect.map(status, (text) => /0-of-3 +n1[^]*1-of-3 +n2[^]*2-of-3 +n3/.test(text)))
-    expect(yield* status).toContain("Leaders: n1 leads 1, n2 leads 1, n3 leads 1")
+    yield* Command.until(Effect.map(status, (text) => /0-of-2 +n1[^]*1-of-2 +n2/.test(text)))
+    expect(yield* status).toContain("Leaders: n1 leads 1, n2 leads 1, n3 leads 0")
     expect((yield* Http.request("GET", `${url(1)}/overview`)).text).toContain(
-      `<a href="${url(3)}/">2-of-3</a>`
+      `<a href="${url(2)}/">1-of-2</a>`
     )
   })
 )

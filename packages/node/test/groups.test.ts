@@ -1,10 +1,11 @@
 /** A process that runs several groups of one state machine. */
 import { Groups, StateMachine } from "@effect-raft/core"
-import { NodeRaft } from "@effect-raft/node"
+import { Admin, NodeHttp, NodeRaft } from "@effect-raft/node"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
@@ -18,10 +19,11 @@ class Four extends Groups.Service<Four>()("test/Four", { machine: Counter, count
 
 const totals = Two.use(({ all }) => Effect.forEach(all, ({ state }) => state()))
 
+const config = { electionTimeout: "100 millis", heartbeatInterval: "20 millis" } as const
+
 const start = Effect.gen(function* () {
   const { n1: listen, n2: clients } = yield* addresses
   const services = NodeRaft.layerServices({ listen, clients, directory: yield* temporaryDirectory })
-  const config = { electionTimeout: "50 millis", heartbeatInterval: "10 millis" } as const
   const node = yield* Layer.build(
     Layer.provide(Two.layer({ nodeId: "n1", members: { n1: listen }, config }), services)
   )
@@ -54,4 +56,30 @@ it.live("a client with another number of groups is refused without retries, and 
     }
     assert.deepStrictEqual(yield* Effect.provideContext(totals, node), [0, 0])
   })
+)
+
+it.live("an operator who names a group at any node reaches the leader of that group", () =>
+  Effect.gen(function* () {
+    const [{ n1, n2 }, http] = [yield* addresses, yield* addresses]
+    const members = { n1, n2 }
+    for (const nodeId of ["n1", "n2"] as const) {
+      const attributes = { groupsHttp: `http://${http[nodeId]}` }
+      yield* NodeHttp.layerGroups(Two.Nodes, { listen: http[nodeId] }).pipe(
+        Layer.provide(Two.layer({ nodeId, members, attributes, config })),
+        Layer.provide(
+          NodeRaft.layerServices({ listen: members[nodeId], directory: yield* temporaryDirectory })
+        ),
+        Layer.build
+      )
+    }
+    const urlAt = (address: string) => `http://${address}/groups/1-of-2`
+    for (const address of [http.n1, http.n2]) {
+      const status = yield* (yield* Admin.make({ endpoints: [urlAt(address)] })).status
+      assert.deepInclude(status, { groupId: "1-of-2", role: "Leader" })
+      assert.deepStrictEqual(
+        status.members.map((member) => member.http),
+        [urlAt(http.n1), urlAt(http.n2)]
+      )
+    }
+  }).pipe(Effect.provide(FetchHttpClient.layer))
 )

@@ -1,0 +1,10 @@
+/** The page with all groups of a node. */
+import * as Overview from "@effect-raft/dashboard/internal/Overview"
+import { assert, it } from "@effect/vitest"
+
+it("a group that does not answer counts as unhealthy, and its problem cannot become markup", () => {
+  const groups = [{ url: "http://127.0.0.1:7102", status: null, problem: "<script>" }]
+  const page = Overview.render("n1", { groups, leaders: [] })
+  assert.include(page, "1 of 1 group unhealthy")
+  assert.include(page, "http://127.0.0.1:7102 does not answer: &#60;script&#62;")
+})
