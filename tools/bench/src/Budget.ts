@@ -19,7 +19,7 @@ export const cases = {
 /** Bounds the ratio of our median to etcd's. */
 type Limit = { readonly atLeast: number } | { readonly atMost: number }
 
-interface Row {
+export interface Row {
   readonly title: string
   readonly case: Measurement.Case
   readonly figure: string
@@ -36,7 +36,7 @@ const throughput = (title: string, measured: Measurement.Case, atLeast: number):
   limit: { atLeast }
 })
 
-const rows: ReadonlyArray<Row> = [
+export const rows: ReadonlyArray<Row> = [
   throughput("puts/s, 1 client", cases.put1, 1),
   throughput("puts/s, 64 callers on one connection", cases.put64, 3.5),
   throughput("puts/s, 256 callers on one connection", cases.put256, 4),
@@ -73,13 +73,22 @@ const rows: ReadonlyArray<Row> = [
   }
 ]
 
-/** The table, and below it the failed operations, which would make a throughput look better or worse than it is. */
-export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string => {
-  const lines = [
+export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string =>
+  markdown(
     ["", "effect-raft", "etcd", "ratio", "budget", ""],
-    Array.from({ length: 6 }, () => "---"),
-    ...rows.map((row) => cellsOf(row, measurements))
-  ].map((cells) => `| ${cells.join(" | ")} |`.replaceAll("  ", " "))
+    rows.map((row) => cellsOf(row, measurements)),
+    measurements
+  )
+
+/** A table, and below it the failed operations, which would make a throughput look better or worse than it is. */
+export const markdown = (
+  heading: ReadonlyArray<string>,
+  body: ReadonlyArray<ReadonlyArray<string>>,
+  measurements: ReadonlyArray<Measurement.Measurement>
+): string => {
+  const lines = [heading, heading.map(() => "---"), ...body].map((cells) =>
+    `| ${cells.join(" | ")} |`.replaceAll("  ", " ")
+  )
   const failures = measurements
     .filter((one) => (one.figures["failed"] ?? 0) > 0 && !isOf(cases.failover, one))
     .map(
@@ -92,25 +101,33 @@ export const table = (measurements: ReadonlyArray<Measurement.Measurement>): str
 const isOf = (measured: Measurement.Case, one: Measurement.Measurement): boolean =>
   Measurement.describe(one.case) === Measurement.describe(measured)
 
+export const medianOf = (
+  measurements: ReadonlyArray<Measurement.Measurement>,
+  row: Row,
+  subject: string
+): number =>
+  Summary.medianOf(
+    measurements.filter((one) => one.subject === subject && isOf(row.case, one)),
+    row.figure
+  )
+
 const cellsOf = (row: Row, measurements: ReadonlyArray<Measurement.Measurement>): ReadonlyArray<string> => {
-  const medianOf = (subject: string) =>
-    Summary.medianOf(
-      measurements.filter((one) => one.subject === subject && isOf(row.case, one)),
-      row.figure
-    )
-  const ours = medianOf(row.subject ?? "effect-raft")
-  const etcd = medianOf("etcd")
+  const ours = medianOf(measurements, row, row.subject ?? "effect-raft")
+  const etcd = medianOf(measurements, row, "etcd")
   const ratio = ours / etcd
   return [
     row.title,
     format(ours, row.decimals ?? 0),
     format(etcd, row.decimals ?? 0),
     format(ratio, 2),
-    ...(row.limit === undefined ? ["", ""] : [describe(row.limit), verdict(ratio, row.limit)])
+    ...limitCells(row, ratio)
   ]
 }
 
-const format = (value: number, decimals: number): string =>
+export const limitCells = ({ limit }: Row, ratio: number): ReadonlyArray<string> =>
+  limit === undefined ? ["", ""] : [describe(limit), verdict(ratio, limit)]
+
+export const format = (value: number, decimals: number): string =>
   Number.isFinite(value) ? Summary.grouped(value, decimals) : ""
 
 const describe = (limit: Limit): string =>

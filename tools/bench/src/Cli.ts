@@ -15,6 +15,7 @@ import type { Bench, Finding, Scenario } from "./Scenario.ts"
 import * as Summary from "./Summary.ts"
 import { budget } from "./scenarios/BudgetRun.ts"
 import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
+import { compare } from "./scenarios/Compare.ts"
 import { core } from "./scenarios/Core.ts"
 import { disk } from "./scenarios/Disk.ts"
 import { simulation } from "./scenarios/Simulation.ts"
@@ -52,7 +53,16 @@ const benchmarks: ReadonlyArray<Scenario> = [
 ]
 
 /** The fault runs need strace or root, and the others take minutes, so they run only when they are named. */
-const scenarios = [...benchmarks, diskErrors, fullDisk, largeState, sqliteFaults, sqliteLarge, sqlitePut]
+const scenarios = [
+  ...benchmarks,
+  compare,
+  diskErrors,
+  fullDisk,
+  largeState,
+  sqliteFaults,
+  sqliteLarge,
+  sqlitePut
+]
 
 const flags = {
   names: Argument.Literals(
@@ -105,6 +115,11 @@ const flags = {
     Flag.withDescription("Only the cases whose description contains this, such as `clients 64`"),
     Flag.withDefault("")
   ),
+  before: Flag.Directory("before", { mustExist: true }).pipe(
+    Flag.withMetavar("DIR"),
+    Flag.withDescription("For `compare`: an earlier checkout, with its packages installed"),
+    Flag.optional
+  ),
   json: Flag.File("json").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription("Append the lines of JSON to FILE too"),
@@ -137,6 +152,7 @@ const bench = Command.make(
             directory,
             isQuick: input.quick,
             only: input.only,
+            before: Option.getOrUndefined(input.before),
             generators: input.generators,
             rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : rounds)),
             seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : seconds)),

@@ -40,6 +40,8 @@ export interface Bench {
   readonly isQuick: boolean
   /** Only the cases whose description contains this are measured. */
   readonly only: string
+  /** An earlier checkout to compare with. */
+  readonly before?: string | undefined
   /** An empty directory of this scenario's own. */
   readonly directory: string
   readonly report: (finding: Finding) => Effect.Effect<void>

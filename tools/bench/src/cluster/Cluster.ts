@@ -3,11 +3,12 @@
  */
 import * as Effect from "effect/Effect"
 import * as NodeNet from "node:net"
+import type { LoadSpec } from "../load/LoadSpec.ts"
 import { BenchFailed } from "../Scenario.ts"
 import type { Member } from "./Member.ts"
 
 /** How the load generator talks to the servers. */
-export type Protocol = "etcd" | "http" | "native"
+export type Protocol = LoadSpec["protocol"]
 
 export interface Cluster {
   /** How it is called in the tables. */

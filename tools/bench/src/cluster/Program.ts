@@ -21,23 +21,24 @@ export const sources: Program = {
   args: [NodePath.join(root, "apps/demo/src/main.ts")]
 }
 
-/** The command as one would install it. */
-const installed: Program = {
-  command: process.execPath,
-  args: [NodePath.join(root, "apps/demo/bundle/effect-raft")]
-}
-
-const make: Effect.Effect<Program, BenchFailed> = Effect.callback((resume) => {
-  const child = NodeChildProcess.spawn(process.execPath, [NodePath.join(root, "tools/build/bundle.ts")], {
-    stdio: ["ignore", "ignore", "inherit"]
+/** Bundles the command of a checkout, as one would install it. */
+export const bundle = (checkout: string): Effect.Effect<Program, BenchFailed> =>
+  Effect.callback((resume) => {
+    const installed = {
+      command: process.execPath,
+      args: [NodePath.resolve(checkout, "apps/demo/bundle/effect-raft")]
+    }
+    const child = NodeChildProcess.spawn(process.execPath, ["tools/build/bundle.ts"], {
+      cwd: checkout,
+      stdio: ["ignore", "ignore", "inherit"]
+    })
+    const failed = (detail: string) =>
+      resume(Effect.fail(new BenchFailed({ message: `The program could not be bundled: ${detail}` })))
+    child.once("error", (error) => failed(error.message))
+    child.once("exit", (code) =>
+      code === 0 ? resume(Effect.succeed(installed)) : failed(`tools/build/bundle.ts ended with ${code}`)
+    )
   })
-  const failed = (detail: string) =>
-    resume(Effect.fail(new BenchFailed({ message: `The program could not be bundled: ${detail}` })))
-  child.once("error", (error) => failed(error.message))
-  child.once("exit", (code) =>
-    code === 0 ? resume(Effect.succeed(installed)) : failed(`tools/build/bundle.ts ended with ${code}`)
-  )
-})
 
 /** Bundles the command once in a process. */
-export const bundled: Effect.Effect<Program, BenchFailed> = Effect.runSync(Effect.cached(make))
+export const bundled: Effect.Effect<Program, BenchFailed> = Effect.runSync(Effect.cached(bundle(root)))

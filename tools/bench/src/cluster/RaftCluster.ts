@@ -22,6 +22,8 @@ export const make = Effect.fnUntraced(function* (options: {
   readonly directory: string
   readonly size: number
   readonly timing?: Timing
+  /** That of this checkout by default. */
+  readonly program?: Program.Program
   /** Whether they serve the etcd API, which takes memory. */
   readonly hasEtcd?: boolean
   /** Whether the probe is in each member. It looks at the clock 200 times a second. True unless told. */
@@ -31,7 +33,8 @@ export const make = Effect.fnUntraced(function* (options: {
 }) {
   const fs = yield* FileSystem.FileSystem
   const { hasProbe = true } = options
-  const { command, args } = options.nodeFlags === undefined ? yield* Program.bundled : Program.sources
+  const { command, args } =
+    options.program ?? (options.nodeFlags === undefined ? yield* Program.bundled : Program.sources)
   yield* Effect.orDie(fs.makeDirectory(options.directory, { recursive: true }))
   const ports = yield* Cluster.freePorts(4 * options.size)
   const places = Array.from({ length: options.size }, (_, at) => ({

@@ -13,6 +13,7 @@ import type * as Scope from "effect/Scope"
 import * as EtcdClient from "../etcd/EtcdClient.ts"
 import { BenchFailed } from "../Scenario.ts"
 import type { LoadSpec } from "./LoadSpec.ts"
+import * as PlainHttp from "./PlainHttp.ts"
 
 export interface Driver {
   readonly put: (key: string, value: Uint8Array) => Effect.Effect<unknown, { readonly message: string }>
@@ -31,6 +32,10 @@ export const make = (spec: LoadSpec): Effect.Effect<Driver, BenchFailed, Scope.S
   switch (spec.protocol) {
     case "etcd":
       return etcd(spec)
+    case "gateway":
+      return PlainHttp.gateway(spec.endpoints[0]!)
+    case "plain http":
+      return PlainHttp.ours(spec.endpoints[0]!)
     case "http":
       return http(spec)
     case "native":

@@ -17,7 +17,8 @@ export const Operation = Schema.Literals(operations)
 export type Operation = typeof Operation.Type
 
 export const LoadSpec = Schema.Struct({
-  protocol: Schema.Literals(["etcd", "http", "native"]),
+  /** "http" uses our client library; "plain http" and "gateway" are in `PlainHttp.ts`. */
+  protocol: Schema.Literals(["etcd", "gateway", "http", "native", "plain http"]),
   /** Where the clients connect, the first before the others. */
   endpoints: Schema.Array(Schema.String),
   /** The node that answers the queries of a native client. */

@@ -51,7 +51,7 @@ export const etcdApi: Scenario = {
   })
 }
 
-const measureEvents = (bench: Bench, cluster: Cluster) =>
+export const measureEvents = (bench: Bench, cluster: Cluster) =>
   Effect.gen(function* () {
     const client = yield* EtcdClient.make({ endpoint: cluster.addressOf(yield* cluster.leader) })
     const all = Uint8Array.of(0)

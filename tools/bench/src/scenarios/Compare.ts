@@ -1,0 +1,118 @@
+/**
+ * etcd, an earlier checkout (`--before`) and this one in one run of about six minutes. The clients are always those of this
+ * checkout.
+ */
+import * as Effect from "effect/Effect"
+import * as Os from "node:os"
+import * as NodePath from "node:path"
+import * as Budget from "../Budget.ts"
+import { type Cluster, startAll } from "../cluster/Cluster.ts"
+import * as EtcdCluster from "../cluster/EtcdCluster.ts"
+import * as Program from "../cluster/Program.ts"
+import * as RaftCluster from "../cluster/RaftCluster.ts"
+import * as Comparison from "../Comparison.ts"
+import * as EtcdVersion from "../etcd/EtcdVersion.ts"
+import * as Measurement from "../Measurement.ts"
+import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
+import * as EtcdApi from "./EtcdApi.ts"
+import * as Failover from "./Failover.ts"
+import * as Idle from "./Idle.ts"
+import * as Versus from "./Versus.ts"
+
+type Programs = Readonly<Record<"before" | "now", Program.Program>>
+
+export const compare: Scenario = {
+  name: "compare",
+  summary: "etcd 3.5, the checkout of `--before` and this one, as a Markdown table",
+  defaults: { rounds: 2, seconds: 1.5 },
+  layout: Comparison.table,
+  run: Effect.fnUntraced(function* (bench) {
+    if (bench.before === undefined) return yield* new BenchFailed({ message: "`compare` needs --before DIR" })
+    const etcdVersion = yield* EtcdVersion.requireReference
+    const programs = { before: yield* Program.bundle(bench.before), now: yield* Program.bundled }
+    yield* measureOwnApis(bench, programs)
+    yield* measureEtcdApi(bench, programs)
+    return (
+      `etcd ${etcdVersion}, Node ${process.versions.node}, ${Os.availableParallelism()} cores; ` +
+      `medians of ${bench.rounds} × ${bench.seconds} s.`
+    )
+  })
+}
+
+const isChosen = (bench: Bench, measured: Measurement.Case) =>
+  Measurement.describe(measured).includes(bench.only)
+
+/** The three running systems, each with a face for each protocol. */
+const start = Effect.fnUntraced(function* (bench: Bench, programs: Programs, hasEtcd: boolean) {
+  const place = (subject: string) => ({
+    directory: NodePath.join(bench.directory, hasEtcd ? "etcd-api" : "own", subject),
+    size: 3
+  })
+  const etcd = yield* Effect.tap(EtcdCluster.make(place("etcd")), startAll)
+  const systems: Array<Record<"native" | "http" | "etcd", Cluster>> = [
+    { native: etcd, http: { ...etcd, protocol: "gateway" }, etcd }
+  ]
+  for (const [subject, program] of Object.entries(programs)) {
+    const ours = yield* RaftCluster.make({ ...place(subject), program, hasEtcd, hasProbe: false })
+    yield* startAll(ours.native)
+    systems.push({
+      native: { ...ours.native, subject },
+      http: { ...ours.http, subject, protocol: "plain http" },
+      etcd: { ...ours.etcd, subject }
+    })
+  }
+  return systems
+})
+
+/** etcd has no compiler to warm up. */
+const measureLoads = Effect.fnUntraced(function* (
+  bench: Bench,
+  clusters: ReadonlyArray<Cluster>,
+  loads: ReadonlyArray<Versus.Load & Measurement.Case>
+) {
+  const chosen = loads.filter((load) => isChosen(bench, load))
+  if (chosen.length === 0) return
+  for (const cluster of clusters) if (cluster.subject !== "etcd") yield* Versus.settle(bench, cluster)
+  yield* inTurns(
+    bench,
+    chosen.flatMap((load) =>
+      clusters.map((cluster) => ({
+        subject: cluster.subject,
+        case: load,
+        measure: Versus.measure(bench, cluster, load)
+      }))
+    )
+  )
+})
+
+const measureOwnApis = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
+  const { failover, get64, idle, put1, put256, put64, put64Connections } = Budget.cases
+  const systems = yield* start(bench, programs, false)
+  const native = systems.map((system) => system.native)
+  const http = systems.map((system) => system.http)
+  const once = { ...bench, rounds: 1 }
+  if (isChosen(bench, idle)) yield* Idle.measure(once, native)
+  yield* measureLoads(bench, native, [put64, put256, put64Connections, get64, put1])
+  yield* measureLoads(bench, http, [Comparison.cases.httpPut, Comparison.cases.httpGet])
+  if (!isChosen(bench, failover)) return
+  yield* inTurns(
+    once,
+    native.map((cluster) => Failover.variantOf(cluster, failover))
+  )
+}, Effect.scoped)
+
+/** On servers of their own, because this API takes memory. */
+const measureEtcdApi = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
+  const { etcdGet, etcdPut, etcdTxn, etcdWatch } = Comparison.cases
+  const clusters = (yield* start(bench, programs, true)).map((system) => system.etcd)
+  yield* measureLoads(bench, clusters, [etcdPut, etcdGet, etcdTxn])
+  if (!isChosen(bench, etcdWatch)) return
+  yield* inTurns(
+    bench,
+    clusters.map((cluster) => ({
+      subject: cluster.subject,
+      case: etcdWatch,
+      measure: EtcdApi.measureEvents(bench, cluster)
+    }))
+  )
+}, Effect.scoped)
