@@ -167,12 +167,16 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
     const requests = Stream.fromArray(yield* parseAll(method.request(), body))
     // A stream may be silent for any time.
     NodeHttpServerRequest.toIncomingMessage(request).setTimeout(0)
-    const lines = route.stream(requests, call).pipe(
-      Stream.map((message) => lineOf({ result: toJson(message) })),
-      Stream.catch(({ code, message }) =>
-        Stream.succeed(lineOf({ error: { grpc_code: code, http_code: httpStatusOf[code] ?? 500, message } }))
+    const toLines = Stream.map((message: object) => lineOf({ result: toJson(message) }))
+    const lines = route
+      .stream(requests, call, toLines)
+      .pipe(
+        Stream.catch(({ code, message }) =>
+          Stream.succeed(
+            lineOf({ error: { grpc_code: code, http_code: httpStatusOf[code] ?? 500, message } })
+          )
+        )
       )
-    )
     return HttpServerResponse.stream(counted(lines, account), { contentType: "application/json" })
   })
 

@@ -110,14 +110,14 @@ export const make = Effect.fnUntraced(function* (routes: Routes, peerAt: (addres
             : decode(request(), bytes)
         })
       )
-      const fiber = run(
-        Stream.runForEachArray(route.stream(requests, callOf(call)), (messages) => {
+      const send = (responses: Stream.Stream<object, EtcdError.EtcdError>) =>
+        Stream.runForEachArray(responses, (messages) => {
           const chunks = Arr.map(messages, (message) => encode(message, account))
           return Effect.map(write(call, chunks), () =>
             chunks.forEach(({ byteLength }) => account.add(-byteLength))
           )
-        })
-      )
+        }).pipe(Stream.fromEffectDrain)
+      const fiber = run(Stream.runDrain(route.stream(requests, callOf(call), send)))
       call.once("cancelled", () => fiber.interruptUnsafe())
       fiber.addObserver((exit) =>
         Exit.isSuccess(exit) ? call.end() : call.emit("error", toStatus(statusOf(exit.cause)))

@@ -45,10 +45,12 @@ export type Handlers<Names extends Name = Name> = { readonly [N in Names]: Handl
 export type Route =
   | { readonly unary: (request: object, call: Call) => Effect.Effect<object, EtcdError> }
   | {
-      readonly stream: (
+      /** `send` runs in the fiber of the handler. Whatever it emits passes a queue, which costs more than a small response. */
+      readonly stream: <A>(
         requests: Stream.Stream<object, EtcdError>,
-        call: Call
-      ) => Stream.Stream<object, EtcdError>
+        call: Call,
+        send: (responses: Stream.Stream<object, EtcdError>) => Stream.Stream<A, EtcdError>
+      ) => Stream.Stream<A, EtcdError>
     }
 
 export type Routes = Readonly<Record<Name, Route>>

@@ -120,7 +120,7 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
     }
     const handle = handlers[name] as (input: object, call: Call) => Stream.Stream<object, EtcdError.EtcdError>
     return {
-      stream: (requests, call) =>
+      stream: (requests, call, send) =>
         Stream.suspend(() => {
           open[group] += 1
           idle.closeUnsafe()
@@ -131,7 +131,7 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
               : kind === "Duplex"
                 ? Stream.suspend(() => handle(requests, call))
                 : Stream.flatMap(Stream.take(requests, 1), (request) => handle(request, call))
-          return responses.pipe(
+          return send(responses).pipe(
             Stream.interruptWhen(endOf(call)),
             Stream.onExit((exit) => ended(exit) ?? Effect.void)
           )

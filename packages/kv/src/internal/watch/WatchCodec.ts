@@ -11,6 +11,7 @@
  * | 3 compacted | the first one after which the node has all changes | none |
  * | 4 part of the changes | as 0 | as 0. More items with changes of this revision follow |
  */
+import { ByteSlab } from "@effect-raft/core/BinaryCodec"
 import * as Schema from "effect/Schema"
 import { Range } from "../machine/RangeRequest.ts"
 import type { Entry } from "../store/Entry.ts"
@@ -55,8 +56,11 @@ const kinds = { changes: 0, entries: 1, lastEntries: 2, compacted: 3, part: 4 }
 const hasPrevious = new Uint8Array([1])
 const hasNoPrevious = new Uint8Array([0])
 
+/** Small, because a value that a watcher in this process keeps is a view of it. */
+const slab = new ByteSlab(8 * 1024)
+
 const itemOf = (kind: number, revision: number, parts: ReadonlyArray<Uint8Array>): Uint8Array => {
-  const bytes = new Uint8Array(parts.reduce((total, part) => total + part.byteLength, headerBytes))
+  const bytes = slab.take(parts.reduce((total, part) => total + part.byteLength, headerBytes))
   bytes[0] = kind
   RecordFormat.write(bytes, 1, revision)
   let filled = headerBytes
