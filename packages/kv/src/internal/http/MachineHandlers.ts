@@ -19,21 +19,19 @@ export const layer = HttpApiBuilder.group(
   Effect.fnUntraced(function* (handlers) {
     const server = yield* NodeHttp.Server
     const { channel, config, nodeId } = yield* KvMachine.Node
-    const trackCommand = Metrics.track(nodeId, "command")
-    const trackQuery = Metrics.track(nodeId, "query")
     return handlers
       .handleRaw("propose", ({ request }) =>
         RequestBody.read(request, config.maxCommandBytes).pipe(
           Effect.flatMap((bytes) =>
             Effect.mapError(channel.propose(bytes), (error) => Failures.ofWrite(Errors.ofWrite(error)))
           ),
-          trackCommand
+          Metrics.track(nodeId, "command")
         )
       )
       .handle("ask", ({ payload, query }) =>
         channel.query(payload, query).pipe(
           Effect.mapError((error) => Failures.ofRead(Errors.ofRead(error))),
-          trackQuery
+          Metrics.track(nodeId, "query")
         )
       )
       .handle("subscribe", ({ payload }) => {

@@ -27,17 +27,16 @@ const operationSeconds = Metric.histogram("kv_operation_duration_seconds", {
   boundaries: boundsSeconds
 })
 
-/** Counts and times the operations of one kind on one node. Call it once, because each call looks up its series. */
+/** Counts and times the operations of one kind on one node. */
 export const track = (node: string, operation: Operation) => {
   const attributes = { node, operation }
   const seconds = Metric.withAttributes(operationSeconds, attributes)
   const count = (result: string) =>
     Metric.update(Metric.withAttributes(operationsTotal, { ...attributes, result }), 1)
-  const countSuccess = count("ok")
   return <A, E extends { readonly error: string }, R>(effect: Effect.Effect<A, E, R>) =>
     effect.pipe(
       Effect.tapError(({ error }) => count(error)),
-      Effect.tap(countSuccess),
+      Effect.tap(count("ok")),
       Effect.trackDuration(seconds, Duration.toSeconds)
     )
 }

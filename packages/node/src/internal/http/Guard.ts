@@ -101,7 +101,9 @@ export interface Options {
 export const make = ({ admit, isStarting, ownNames, roleOf, table }: Options) =>
   Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
     const { headers, method, url } = request
-    const { found, path, raw } = table.resolve(request)
+    const raw = RouteTable.pathOf(url)
+    const path = table.canonical(raw)
+    const found = path === undefined ? undefined : table.find(method, path)
     const rules = found ?? Rules.defaultsOf(method)
     const refusal = refusalOf(headers, rules, ownNames)
     if (refusal !== undefined)

@@ -13,7 +13,6 @@ import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
-import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Function from "effect/Function"
 import type * as Scope from "effect/Scope"
@@ -121,23 +120,17 @@ export const make = Effect.fnUntraced(function* (options: Options) {
       HttpServerRequest.HttpServerRequest | Scope.Scope
     >
   ): Effect.Effect<void, never, Scope.Scope> =>
-    server
-      .serve(
-        Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
-          const { socket } = NodeHttpServerRequest.toIncomingMessage(request)
-          const role = options.roleFor(request)
-          // A node that refused its probes would be restarted.
-          const refusal = role === "anyone" ? undefined : (refuseDistrusted(socket) ?? refuseExcess(socket))
-          return refusal ?? withinMemory(request, role !== "reader", app)
-        })
-      )
-      .pipe(Effect.updateContext(withRoomForRequest))
+    server.serve(
+      Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
+        const { socket } = NodeHttpServerRequest.toIncomingMessage(request)
+        const role = options.roleFor(request)
+        // A node that refused its probes would be restarted.
+        const refusal = role === "anyone" ? undefined : (refuseDistrusted(socket) ?? refuseExcess(socket))
+        return refusal ?? withinMemory(request, role !== "reader", app)
+      })
+    )
   return { port: (node.address() as AddressInfo).port, serve }
 })
-
-/** A request adds about ten services to the context. Beyond the default depth of eight, each would copy all services of the node. */
-const withRoomForRequest = <R>(context: Context.Context<R>): Context.Context<R> =>
-  Context.makeUnsafe(context.mapUnsafe, { maxDepth: 16 })
 
 /**
  * Serves at most `max` connections. An eighth more are accepted and get a 503; all others are closed.

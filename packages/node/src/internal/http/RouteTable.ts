@@ -4,7 +4,6 @@
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
-import * as Function from "effect/Function"
 import type * as Scope from "effect/Scope"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as FindMyWay from "effect/http/FindMyWay"
@@ -90,17 +89,10 @@ export const make = Effect.gen(function* () {
     return found && { ...Rules.defaultsOf(method), ...found.handler }
   }
 
-  /** The path of a request as it was sent, its canonical form, and its route. Both the listener and the guard ask for them. */
-  const resolve = Function.memoize(({ method, url }: { readonly method: string; readonly url: string }) => {
-    const raw = pathOf(url)
-    const path = canonical(raw)
-    return { raw, path, found: path === undefined ? undefined : find(method, path) }
-  })
-
   return {
     add,
     routerFor,
-    resolve,
+    canonical,
     find,
     apis,
     methodsAt: (path: string): ReadonlyArray<string> =>

@@ -136,8 +136,10 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
   const ownNames = [new URL(settings.urlAt(0)).host, ...settings.allowedHosts].map(Guard.nameOf)
   const guarded = Guard.make({ table, ownNames, roleOf, isStarting, admit })
   const handle = node === undefined ? guarded : ClusterHeader.check(node, guarded)
-  const roleFor: GroupPaths.Site["roleFor"] = (request) =>
-    (table.resolve(request).found ?? Rules.defaultsOf(request.method)).role
+  const roleFor: GroupPaths.Site["roleFor"] = ({ method, url }) => {
+    const path = table.canonical(RouteTable.pathOf(url))
+    return ((path === undefined ? undefined : table.find(method, path)) ?? Rules.defaultsOf(method)).role
+  }
   const serverAt = (listening: Listening) =>
     Server.of({
       ...listening,
