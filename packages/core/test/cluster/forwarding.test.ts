@@ -94,6 +94,17 @@ clusterTest(
     })
 )
 
+clusterTest("a forwarded command ends as soon as a silent leader is replaced", { size: 3 }, (cluster) =>
+  Effect.gen(function* () {
+    const { leader, follower, other } = yield* elect(cluster)
+    cluster.network.pause(leader)
+    const call = yield* proposing(cluster, follower, "x")
+    yield* cluster.awaitLeader({ among: [follower, other] })
+    const error = yield* cluster.drive(Effect.flip(Fiber.join(call)), { within: "5 millis" })
+    assert.strictEqual(error.reason._tag, "OutcomeUnknown")
+  })
+)
+
 clusterTest(
   "a leader that steps down reports an unknown outcome for the commands that it accepted",
   { size: 3 },

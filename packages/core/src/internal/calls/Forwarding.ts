@@ -33,6 +33,8 @@ export interface Forwarder {
   readonly oldestMillis: () => number | undefined
   /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
   readonly onPeerLost: (peer: NodeId) => void
+  /** `leader` has replaced a silent leader: the outcome of all commands that were forwarded to others is unknown. */
+  readonly onFailover: (leader: NodeId) => void
   /** The node stops: ends all calls, and forwards no more commands. */
   readonly failAll: () => void
   /** The number of commands that wait for a reply. */
@@ -129,6 +131,7 @@ export const make = (options: {
       else onRequest(from, message)
     },
     onPeerLost: (peer) => waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown),
+    onFailover: (next) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
     failAll: () => {
       hasStopped = true
       waiting.takeWhile(() => true).forEach(failUnknown)

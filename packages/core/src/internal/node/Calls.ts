@@ -100,7 +100,7 @@ export const make = Effect.fnUntraced(function* <Command, Reply, View>(
       ),
     admin,
     forwarder,
-    settle: (turn) => settle(node, admin, turn, applier.appliedIndex()),
+    settle: (turn) => settle(node, calls, turn, applier.appliedIndex()),
     failAll: (reason) => {
       const unhandled = mailbox.close()
       proposals.failAll()
@@ -129,7 +129,12 @@ const backpressureOf = (state: NodeState.NodeState, applied: LogIndex.LogIndex) 
 }
 
 /** Completing a Deferred runs its caller, which may stop the node. So everything is recorded before the first answer. */
-const settle = (node: Node, admin: AdminCalls.AdminCalls, turn: Turn, applied: LogIndex.LogIndex): void => {
+const settle = (
+  node: Node,
+  { admin, forwarder }: Pick<Calls, "admin" | "forwarder">,
+  turn: Turn,
+  applied: LogIndex.LogIndex
+): void => {
   const { proposals, reads } = node
   const { actions, after, before, proposed } = turn
   let block = 0
@@ -151,4 +156,8 @@ const settle = (node: Node, admin: AdminCalls.AdminCalls, turn: Turn, applied: L
   }
   admin.onTurn(before, after, actions)
   if (before.role._tag === "Leader" && after.role._tag !== "Leader") proposals.failAfter(after.commitIndex)
+  // After a transfer the previous leader's replies still arrive. Waiting for a silent one would only delay the retry.
+  const leader = NodeState.leaderOf(after)
+  const wasSilent = turn.nowMillis - before.lastLeaderContactMillis >= after.config.electionTimeoutMillis
+  if (leader !== null && leader !== NodeState.leaderOf(before) && wasSilent) forwarder.onFailover(leader)
 }
