@@ -43,5 +43,7 @@ catalog:
   rolldown: 1.5.1
   typescript: 7.0.2
   uplot: 1.6.32
+  vega: 6.4.0
+  vega-lite: 6.5.0
   vitest: 5.1.2
   ws: 8.23.4

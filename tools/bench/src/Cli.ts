@@ -16,14 +16,18 @@ import * as Summary from "./Summary.ts"
 import { budget } from "./scenarios/BudgetRun.ts"
 import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
 import { compare } from "./scenarios/Compare.ts"
+import { charts } from "./scenarios/Charts.ts"
 import { core } from "./scenarios/Core.ts"
 import { disk } from "./scenarios/Disk.ts"
 import { simulation } from "./scenarios/Simulation.ts"
 import { failover } from "./scenarios/Failover.ts"
+import { groupFailover } from "./scenarios/GroupFailover.ts"
+import { groupScaling } from "./scenarios/GroupScaling.ts"
 import { groups } from "./scenarios/Groups.ts"
 import { idle } from "./scenarios/Idle.ts"
 import { largeState } from "./scenarios/LargeState.ts"
 import { memory } from "./scenarios/Memory.ts"
+import { regions } from "./scenarios/Regions.ts"
 import { restart } from "./scenarios/Restart.ts"
 import { runners } from "./scenarios/Runners.ts"
 import { scale } from "./scenarios/Scale.ts"
@@ -55,6 +59,10 @@ const benchmarks: ReadonlyArray<Scenario> = [
 /** The fault runs need strace or root, and the others take minutes, so they run only when they are named. */
 const scenarios = [
   ...benchmarks,
+  charts,
+  groupFailover,
+  groupScaling,
+  regions,
   compare,
   diskErrors,
   fullDisk,

@@ -30,7 +30,7 @@ const strikeAfterMillis = 1000
 
 const equalTiming = { heartbeatMillis: 10, electionMillis: 100 }
 
-const blows = ["kill -9", "SIGSTOP"] as const
+export const blows = ["kill -9", "SIGSTOP"] as const
 type Blow = (typeof blows)[number]
 
 export const failover: Scenario = {
