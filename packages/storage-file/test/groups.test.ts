@@ -54,6 +54,23 @@ describe("several groups in one data directory", () => {
     }).pipe(Effect.provide(NodeLogFileSystem.layer))
   )
 
+  it.effect("refuse a start with another count, which changes nothing", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const open = yield* storageIn(directory)
+      yield* Effect.scoped(Effect.flatMap(open("0-of-2"), (store) => store.write(vote(7, "n1"))))
+      const list = () => readdirSync(directory, { encoding: "utf8", recursive: true }).toSorted()
+      const before = list()
+      for (const name of ["0-of-1", "0-of-3", "2-of-3"]) {
+        const { message } = yield* Effect.flip(Effect.scoped(open(name)))
+        assert.match(message, /data of group 0-of-2, but the node was started with \d groups.*count to 2/)
+      }
+      assert.deepStrictEqual(list(), before)
+      const stores = yield* Effect.forEach(["0-of-2", "1-of-2", "orders"], open)
+      assert.deepStrictEqual(stores.map(termOf), [7, 0, 0])
+    }).pipe(Effect.provide(NodeLogFileSystem.layer))
+  )
+
   it.effect("are inspected and recovered by name, and the others are not changed", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory

@@ -1,5 +1,6 @@
 /** Opens the stores of a node on a `LogFileSystem`: real files, or those of a test. */
 import {
+  ForeignStore,
   type LogStore,
   RaftStorage,
   type RecoveredState,
@@ -7,7 +8,7 @@ import {
   type StoreOwner,
   StoreLocked
 } from "@effect-raft/core/RaftStorage"
-import type { GroupId } from "@effect-raft/core/Identity"
+import { groupCountOf, type GroupId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as RcMap from "effect/RcMap"
@@ -47,7 +48,7 @@ export const make = Effect.fnUntraced(function* (
   return RaftStorage.of({
     open: (owner) => {
       const path = typeof options.directory === "string" ? options.directory : options.directory(owner)
-      return Effect.flatMap(RcMap.get(directories, path), (locked) => open(locked, options, owner))
+      return Effect.flatMap(RcMap.get(directories, path), (locked) => open(files, locked, options, owner))
     }
   })
 })
@@ -68,6 +69,7 @@ const lockDirectory = Effect.fnUntraced(function* (files: LogFileSystem["Service
 })
 
 const open = Effect.fnUntraced(function* (
+  files: LogFileSystem["Service"],
   { groups, root }: LockedDirectory,
   options: Options,
   owner: StoreOwner
@@ -81,6 +83,7 @@ const open = Effect.fnUntraced(function* (
     Effect.sync(() => groups.add(groupId)),
     () => Effect.sync(() => groups.delete(groupId))
   )
+  yield* refuseOtherCount(files, { groups, root }, owner)
   const directory = yield* GroupDirectory.open(root, groupId)
   yield* refuseUnusable(directory)
   const { segmentBytes = defaultSegmentBytes, snapshotChunkBytes = defaultSnapshotChunkBytes } = options
@@ -99,6 +102,21 @@ const open = Effect.fnUntraced(function* (
     saveIdentity: (changed) => StoreDirectory.write(directory, changed),
     snapshots
   } satisfies LogStore
+})
+
+/** With another number of groups, all ids are new, so the node would start empty beside its data. */
+const refuseOtherCount = Effect.fnUntraced(function* (
+  files: LogFileSystem["Service"],
+  { groups, root }: LockedDirectory,
+  owner: StoreOwner
+) {
+  const count = groupCountOf(owner.groupId)
+  if (count === undefined) return
+  // A group that is being opened may have no directory yet.
+  const others = [...(yield* GroupDirectory.othersIn(files, root)), ...groups]
+  const groupId = others.find((other) => (groupCountOf(other) ?? count) !== count)
+  if (groupId !== undefined)
+    yield* refuse(new ForeignStore({ location: root.path, expected: owner, found: { ...owner, groupId } }))
 })
 
 const refuseUnusable = Effect.fnUntraced(function* ({ list, path }: ReadableDirectory) {

@@ -44,3 +44,14 @@ export type GroupId = typeof GroupId.Type
  * @since 0.1.0
  */
 export const defaultGroup: GroupId = GroupId.make("default")
+
+/**
+ * The number of groups in an id of `Groups.idOf`: 8 for "0-of-8". `undefined` for other ids.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const groupCountOf = (groupId: string): number | undefined => {
+  const count = /^\d+-of-(\d+)$/.exec(groupId)?.[1]
+  return count === undefined ? undefined : Number(count)
+}

@@ -13,7 +13,7 @@ import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import { AnswerTooLarge, type Overloaded, type RaftErrorReason } from "../../RaftError.ts"
 import type { ClusterId } from "../model/ClusterIdentity.ts"
-import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
+import { type ClusterName, groupCountOf, type GroupId, type NodeId } from "../model/NodeId.ts"
 import type { TraceParent } from "../model/Spans.ts"
 
 /**
@@ -417,9 +417,6 @@ export const refusalOf = (
     : `group ${groupId} of node ${nodeId} runs the state machine ${machineName}, but the client expects ${wanted.machineName}. Set the client's groupId to a group that runs ${wanted.machineName}, or check the endpoints`
 }
 
-/** The count in an id of `Groups.idOf`. */
-const countIn = (groupId: string): string | undefined => /^\d+-of-(\d+)$/.exec(groupId)?.[1]
-
 /**
  * Why a node that serves these groups refuses a client of another one.
  *
@@ -427,8 +424,8 @@ const countIn = (groupId: string): string | undefined => /^\d+-of-(\d+)$/.exec(g
  * @since 0.1.0
  */
 export const refusalOfGroup = (wanted: string, nodeId: string, served: ReadonlyArray<string>): string => {
-  const expected = countIn(wanted)
-  const counts = served.map(countIn).filter((count) => count !== undefined)
+  const expected = groupCountOf(wanted)
+  const counts = served.map(groupCountOf).filter((count) => count !== undefined)
   const [found] = counts
   return expected === undefined || found === undefined || counts.includes(expected)
     ? `the client expects group ${wanted}, but node ${nodeId} serves only ${served.join(", ")}`

@@ -17,7 +17,7 @@ import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import type { EntryId, EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
+import { ClusterName, groupCountOf, GroupId, NodeId } from "../model/NodeId.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as Term from "../model/Term.ts"
 
@@ -211,6 +211,9 @@ export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignSto
   found: StoreOwner
 }) {
   override get message() {
+    const [wanted, stored] = [groupCountOf(this.expected.groupId), groupCountOf(this.found.groupId)]
+    if (wanted !== undefined && stored !== undefined && wanted !== stored)
+      return `${this.location} holds the data of group ${this.found.groupId}, but the node was started with ${wanted} groups; nothing was changed. The number of groups cannot change: set the count to ${stored}, or name another directory`
     const show = (owner: StoreOwner) =>
       `node ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`
     return `${this.location} holds the data of ${show(this.found)}, not of ${show(this.expected)}; nothing was changed. Name another directory, or start that node`
