@@ -53,7 +53,7 @@ describe("several groups on one listener", () => {
       })
   )
 
-  it.live("a client of an unknown group is refused with the names of the groups", () =>
+  it.live("a client of a group that may still open is not refused, and learns the names of the groups", () =>
     Effect.gen(function* () {
       const { layer } = yield* captureLog
       const { address, listener } = yield* Effect.provide(
@@ -63,8 +63,24 @@ describe("several groups on one listener", () => {
       yield* listener.serve(serviceOf(a))
       yield* listener.serve(serviceOf(b))
       const error = yield* refusal(address, GroupId.make("c"))
-      assert.isTrue(error.isRefusal)
+      assert.isFalse(error.isRefusal)
       assert.match(error.message, /the client expects group c, but node n1 serves only a, b/)
+    })
+  )
+
+  it.live("while a set of groups opens, only a client with another count is refused", () =>
+    Effect.gen(function* () {
+      const { layer } = yield* captureLog
+      const { address, listener } = yield* Effect.provide(
+        TcpClientServer.make({ listen: "127.0.0.1:0" }),
+        layer
+      )
+      const [first, second] = [GroupId.make("0-of-2"), GroupId.make("1-of-2")]
+      yield* listener.serve(serviceOf(first))
+      assert.isFalse((yield* refusal(address, second)).isRefusal)
+      assert.isTrue((yield* refusal(address, GroupId.make("1-of-3"))).isRefusal)
+      yield* listener.serve(serviceOf(second))
+      assert.strictEqual((yield* connect(address, second)).groupId, second)
     })
   )
 

@@ -27,7 +27,8 @@ export const frameTypes = {
   Ping: 99,
   Pong: 100,
   Requests: 101,
-  Answers: 102
+  Answers: 102,
+  NotOpen: 103
 } as const
 
 /** The kinds of requests. A number is never reused. */

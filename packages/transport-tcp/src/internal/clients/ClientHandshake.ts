@@ -2,13 +2,20 @@
  * The handshake between a client and a node, from either end. docs/client-protocol.md has the bytes.
  *
  * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine that it
- * expects. The node answers `Welcome`, or `Refuse` with the reason as text.
+ * expects. The node answers `Welcome`, `NotOpen` if the group may still open, or `Refuse` with the reason as text.
  */
 import { type RaftClientService, refusalOf, refusalOfGroup } from "@effect-raft/core/RaftClientTransport"
-import { ClusterId, ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
+import {
+  ClusterId,
+  ClusterName,
+  defaultGroup,
+  groupCountOf,
+  GroupId,
+  NodeId
+} from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { FrameReader } from "../frames/FrameReader.ts"
+import { FrameReader, printable } from "../frames/FrameReader.ts"
 import * as Preamble from "../frames/Preamble.ts"
 import * as SchemaFrame from "../frames/SchemaFrame.ts"
 import * as Connection from "../net/Connection.ts"
@@ -44,6 +51,9 @@ export const Welcome = SchemaFrame.make(
   })
 )
 
+/** Why the client's group is not served now. Unlike after a refusal, the client tries again. */
+const NotOpen = SchemaFrame.make(frameTypes, "NotOpen", Schema.String)
+
 /** The system does not reuse its chunks, so they may be kept, and only a frame in two pieces is copied. */
 const buffers = { slabBytes: 4 * 1024, useInPlaceFromBytes: 1 }
 
@@ -56,7 +66,10 @@ export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hel
   const connection = yield* open(socket)
   yield* connection.write(Buffer.concat([Preamble.encode(protocol), Hello.encode(hello)]))
   yield* Handshake.receiveVersion(connection, protocol)
-  const welcome = yield* Handshake.receive(connection, protocol, Welcome.decode)
+  const welcome = yield* Handshake.receive(connection, protocol, (frame) =>
+    frame.type === frameTypes.NotOpen ? NotOpen.decode(frame) : Welcome.decode(frame)
+  )
+  if (typeof welcome === "string") return yield* new NotOpenYet({ detail: printable(welcome) })
   const mismatch = mismatchWith(welcome.nodeId)
   if (mismatch !== undefined) return yield* new CertificateRejected({ detail: mismatch })
   return { connection, welcome }
@@ -70,6 +83,8 @@ export const answerHello = Effect.fnUntraced(function* (
 ) {
   const connection = yield* open(socket)
   const refuse = (reason: string) => Handshake.refuse(connection, protocol, reason)
+  const notOpen = (detail: string) =>
+    Effect.andThen(connection.writeLast(NotOpen.encode(detail)), Effect.fail(new NotOpenYet({ detail })))
   yield* connection.write(Preamble.encode(protocol))
   const otherVersion = Preamble.refusalOf(yield* Handshake.receiveVersion(connection, protocol), protocol)
   if (otherVersion !== undefined) return yield* refuse(otherVersion)
@@ -77,15 +92,25 @@ export const answerHello = Effect.fnUntraced(function* (
   if (socket.proof.distrust !== undefined) return yield* refuse(socket.proof.distrust)
 
   const served = Array.from(groups, (group) => ({ group, handshake: group.handshake() }))
-  // Not a refusal, because the client would not try again.
-  if (served[0] === undefined) return yield* new NotOpenYet({ detail: "no group is open here yet" })
+  if (served[0] === undefined) return yield* notOpen("no group is open here yet")
   const wanted = served.find(({ handshake }) => handshake.groupId === hello.groupId)
   if (wanted === undefined) {
     const ids = served.map(({ handshake }) => handshake.groupId)
-    return yield* refuse(refusalOfGroup(hello.groupId, served[0].handshake.nodeId, ids))
+    const detail = refusalOfGroup(hello.groupId, served[0].handshake.nodeId, ids)
+    return yield* mayOpen(hello.groupId, ids) ? notOpen(detail) : refuse(detail)
   }
   const refusal = refusalOf(hello, wanted.handshake)
   if (refusal !== undefined) return yield* refuse(refusal)
   yield* connection.write(Welcome.encode({ ...wanted.handshake, maxAnswerBytes }))
   return { connection, ...wanted }
 })
+
+/**
+ * Groups open and close one by one, so a missing one may still come. Not so beside groups of another count, or if only
+ * the default group is open, as in a program with a single group.
+ */
+const mayOpen = (wanted: GroupId, open: ReadonlyArray<GroupId>): boolean => {
+  const count = groupCountOf(wanted)
+  const hasOtherCount = count !== undefined && open.some((id) => (groupCountOf(id) ?? count) !== count)
+  return !hasOtherCount && open.some((id) => id !== defaultGroup)
+}
