@@ -74,7 +74,11 @@ it.live("an operator who names a group at any node reaches the leader of that gr
     }
     const urlAt = (address: string) => `http://${address}/groups/1-of-2`
     for (const address of [http.n1, http.n2]) {
-      const status = yield* (yield* Admin.make({ endpoints: [urlAt(address)] })).status
+      const admin = yield* Admin.make({ endpoints: [urlAt(address)] })
+      // The leader may step down between being found and being asked.
+      const status = yield* Effect.repeat(Effect.delay(admin.status, 10), {
+        until: ({ role }) => role === "Leader"
+      })
       assert.deepInclude(status, { groupId: "1-of-2", role: "Leader" })
       assert.deepStrictEqual(
         status.members.map((member) => member.http),

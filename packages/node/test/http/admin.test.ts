@@ -123,7 +123,7 @@ describe("documents", () => {
     serving(({ ask }) =>
       Effect.gen(function* () {
         const answer = yield* ask("GET", "/")
-        assert.deepStrictEqual([answer.status, answer.headers.location], [302, "/docs"])
+        assert.deepStrictEqual([answer.status, answer.headers.location], [302, "./docs"])
       })
     )
   )

@@ -179,8 +179,8 @@ const notRouted = (method: string, path: string, methods: ReadonlyArray<string>)
       { error: "MethodNotAllowed", message: `${path} accepts ${allow}, not ${method}` },
       { status: 405, headers: { allow } }
     )
-  // Unless a layer has added a page there.
-  if (path === "/" && method === "GET") return HttpServerResponse.redirect("/docs")
+  // Unless a layer has added a page there. Relative, because the routes of a group are below its path.
+  if (path === "/" && method === "GET") return HttpServerResponse.redirect("./docs")
   return HttpServerResponse.jsonUnsafe(
     { error: "NoSuchPath", message: `${path} does not exist; /docs lists all paths` },
     { status: 404 }
