@@ -48,3 +48,20 @@ clusterTest(
     assert.strictEqual<number>(cluster.state(n1).currentTerm, currentTerm + 1)
   })
 )
+
+clusterTest(
+  "a preferred leader that reaches no majority causes only a few elections",
+  { ...preferringN3, size: 5 },
+  Effect.fnUntraced(function* (cluster) {
+    yield* untilN3Leads(cluster)
+    const { currentTerm } = cluster.state(n3)
+    // It keeps up with n1, but cannot win an election.
+    for (const other of ["n2", "n4", "n5"].map((id) => NodeId.make(id))) {
+      cluster.network.cut({ from: n3, to: other })
+      cluster.network.cut({ from: other, to: n3 })
+    }
+    yield* cluster.advance("5 seconds")
+    assert.isAtMost(cluster.state(n1).currentTerm, currentTerm + 7)
+    yield* cluster.propose("still available", yield* cluster.awaitLeader())
+  })
+)
