@@ -10,6 +10,7 @@ import * as FileSystem from "effect/FileSystem"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientResponse from "effect/http/HttpClientResponse"
+import * as Schema from "effect/Schema"
 import { BenchFailed } from "../Scenario.ts"
 import * as ProbeModule from "../probe/ProbeModule.ts"
 import * as Cluster from "./Cluster.ts"
@@ -117,9 +118,12 @@ const lastElection = Effect.fnUntraced(function* (logFiles: ReadonlyArray<string
   return Math.max(...times)
 })
 
+/** The status of an earlier checkout may lack other fields. */
+const Role = Schema.Struct({ role: Status.fields.role })
+
 const isLeader = (member: Member.Member): Effect.Effect<boolean> =>
   HttpClient.get(`http://${member.clientAddress}/status`).pipe(
-    Effect.flatMap(HttpClientResponse.schemaBodyJson(Status)),
+    Effect.flatMap(HttpClientResponse.schemaBodyJson(Role)),
     Effect.map(({ role }) => role === "Leader"),
     Effect.timeout(500),
     Effect.provide(FetchHttpClient.layer),
