@@ -177,7 +177,7 @@ export const describe = ({ by, lastOutput }: Ending): string => {
 
 /**
  * The variables that a node's process gets in addition to `given`. With one heap for all threads a node starts faster, and with a
- * smaller young generation a busy one takes less memory (docs/decisions/0040-start-and-memory.md). Settings in `given` have priority.
+ * smaller young generation a busy one takes less memory (docs/decisions/start-and-memory.md). Settings in `given` have priority.
  */
 export const environmentWith = (given: Readonly<Record<string, string | undefined>>) => ({
   MALLOC_ARENA_MAX: given["MALLOC_ARENA_MAX"] ?? "1",

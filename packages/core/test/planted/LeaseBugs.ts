@@ -5,7 +5,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   {
     name: "the log's time runs twice as fast as the leader's clock",
     claim:
-      "while one leader is in office, the log's time runs at most 10/9 as fast as true time (docs/decisions/0047)",
+      "while one leader is in office, the log's time runs at most 10/9 as fast as true time (docs/decisions/entry-timestamps.md)",
     file: "consensus/Timestamps.ts",
     find: "const fastest = 11 / 10",
     replace: "const fastest = 2",
@@ -13,7 +13,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a new leader's clock expires leases",
-    claim: "the gap between two terms does not count for a lease (docs/decisions/0047)",
+    claim: "the gap between two terms does not count for a lease (docs/decisions/entry-timestamps.md)",
     file: "node/Replica.ts",
     find: "(term === last.term ? timestampMillis - last.timestampMillis : 0)",
     replace: "(timestampMillis - last.timestampMillis)",
@@ -21,7 +21,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the log's time stands still after the leader's clock was set back",
-    claim: "a lease that is not renewed expires while there is a leader (docs/decisions/0047)",
+    claim: "a lease that is not renewed expires while there is a leader (docs/decisions/entry-timestamps.md)",
     file: "consensus/Timestamps.ts",
     find: "const slowest = 1 / 2",
     replace: "const slowest = 0",
@@ -29,7 +29,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a restored node does not know the uptime",
-    claim: "a lease expires at the same entry on every node (docs/decisions/0047)",
+    claim: "a lease expires at the same entry on every node (docs/decisions/entry-timestamps.md)",
     file: "node/Replica.ts",
     find: "uptimeMillis: meta.uptimeMillis ?? 0,",
     replace: "uptimeMillis: 0,",

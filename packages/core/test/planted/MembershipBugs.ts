@@ -76,7 +76,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   {
     name: "a node takes its members from its options",
     claim:
-      "the members come from the log, their addresses from the options (docs/decisions/0058-cluster-identity.md)",
+      "the members come from the log, their addresses from the options (docs/decisions/cluster-identity.md)",
     file: "node/Recovery.ts",
     find: "membership: store.recovered.identity?.cluster?.membership ?? membership,",
     replace: "membership,",
@@ -84,7 +84,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a voter that has lost its data is heard",
-    claim: "it has forgotten its votes and its log (docs/decisions/0058-cluster-identity.md)",
+    claim: "it has forgotten its votes and its log (docs/decisions/cluster-identity.md)",
     file: "node/Handshakes.ts",
     find: 'Membership.isVoter(membership, peer)))\n    return "Voter"',
     replace: 'Membership.isVoter(membership, peer)))\n    return "Learner"',
@@ -101,7 +101,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   {
     name: "a node that lost its data votes before it has the log again",
     claim:
-      "it is a voter by the beginning of the log, and has forgotten what it acknowledged (docs/decisions/0058-cluster-identity.md)",
+      "it is a voter by the beginning of the log, and has forgotten what it acknowledged (docs/decisions/cluster-identity.md)",
     file: "consensus/Election.ts",
     find: "log.lastIndex >= joinedIndex",
     replace: "log.lastIndex >= joinedIndex - joinedIndex",

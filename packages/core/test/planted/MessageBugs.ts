@@ -7,7 +7,7 @@ const onlyMembers = "the simulator's outsiders are no members, and its members f
 export const messageBugs: ReadonlyArray<Bug> = [
   {
     name: "a process that is not a member is heard",
-    claim: "terms, votes and entries are taken from members only (docs/decisions/0057)",
+    claim: "terms, votes and entries are taken from members only (docs/decisions/message-checks.md)",
     file: "consensus/MessageCheck.ts",
     find: "if (id === state.self) return false",
     replace: "if (id !== state.self) return true",
@@ -23,7 +23,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "any term is taken over",
-    claim: "a term that no cluster reaches is refused (docs/decisions/0057)",
+    claim: "a term that no cluster reaches is refused (docs/decisions/message-checks.md)",
     file: "consensus/MessageCheck.ts",
     find: "currentTerm + maxTermsAhead",
     replace: "Number.MAX_SAFE_INTEGER",
@@ -47,7 +47,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a reply from a previous membership counts in the current one",
-    claim: "of a peer that comes again the leader knows nothing (docs/decisions/0030)",
+    claim: "of a peer that comes again the leader knows nothing (docs/decisions/membership.md)",
     file: "consensus/Replication.ts",
     find: " || round < known.firstRound",
     replace: "",

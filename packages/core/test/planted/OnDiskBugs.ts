@@ -8,7 +8,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "a mark is written without a flush of the state",
-    claim: "the log is compacted only as far as the state is durable (docs/decisions/0067)",
+    claim: "the log is compacted only as far as the state is durable (docs/decisions/state-on-disk.md)",
     find: "Effect.tapError(this.files.flush, this.stop)",
     replace: "Effect.void",
     aim: Aims.all(Aims.powerCuts, Aims.compacting)

@@ -248,7 +248,8 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a follower's read request confirms the reads of others",
-    claim: "a question was sent after its own reads had come, but maybe before others (docs/decisions/0035)",
+    claim:
+      "a question was sent after its own reads had come, but maybe before others (docs/decisions/linearizable-reads.md)",
     file: "consensus/ReadIndex.ts",
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace:

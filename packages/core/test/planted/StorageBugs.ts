@@ -11,7 +11,7 @@ const inFiles = (bugs: ReadonlyArray<Omit<Bug, "package">>): ReadonlyArray<Bug> 
 export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
     name: "a write is acknowledged without a flush",
-    claim: "a write is durable after the flush of its file (docs/decisions/0012)",
+    claim: "a write is durable after the flush of its file (docs/decisions/log-on-disk.md)",
     file: "log/OpenLog.ts",
     find: "Effect.map(log.file.sync, () => {",
     replace: "Effect.map(Effect.void, () => {"
@@ -19,21 +19,21 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
     name: "a failed flush is tried again",
     claim:
-      "after a flush that failed the kernel takes pages for clean that the disk does not have (docs/decisions/0012)",
+      "after a flush that failed the kernel takes pages for clean that the disk does not have (docs/decisions/log-on-disk.md)",
     file: "log/OpenLog.ts",
     find: "Effect.map(log.file.sync, () => {",
     replace: "Effect.map(Effect.retry(log.file.sync, { times: 1 }), () => {"
   },
   {
     name: "what was read back is relied on without being written once more",
-    claim: "what a start reads may be in the page cache only (docs/decisions/0012)",
+    claim: "what a start reads may be in the page cache only (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "  if (lastWrite !== undefined) yield* OpenLog.writeAt(log, [lastWrite], position - lastWrite.byteLength)\n  yield* log.file.sync\n",
     replace: ""
   },
   {
     name: "what a write that was cut short has left is not cleared away",
-    claim: "behind the last record a log is empty (docs/decisions/0012)",
+    claim: "behind the last record a log is empty (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "  if (tornBytes > 0) yield* log.file.write([new Uint8Array(tornBytes)], offset)\n",
     replace: "",
@@ -41,7 +41,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment gets its name and the directory is not flushed",
-    claim: "a name is durable after the flush of its directory (docs/decisions/0012)",
+    claim: "a name is durable after the flush of its directory (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
     find: "SegmentHeader.nameOf(number))\n  yield* directory.sync\n",
     replace: "SegmentHeader.nameOf(number))\n",
@@ -49,7 +49,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment gets its name before its beginning is flushed",
-    claim: "a segment that has its name is whole (docs/decisions/0012)",
+    claim: "a segment that has its name is whole (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
     find: "  yield* file.write(start, 0)\n  yield* file.sync\n",
     replace: "  yield* file.write(start, 0)\n"
@@ -57,7 +57,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
     name: "a segment is written over before its old name is gone for good",
     claim:
-      "under its old name a file is never read with what it holds in its next life (docs/decisions/0012)",
+      "under its old name a file is never read with what it holds in its next life (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
     find: "  if (segments.length > 0) yield* directory.sync\n  return retired\n",
     replace: "  return retired\n",
@@ -66,7 +66,8 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a recycled segment keeps its previous marks",
-    claim: "what a previous segment has left is not taken for what was written since (docs/decisions/0012)",
+    claim:
+      "what a previous segment has left is not taken for what was written since (docs/decisions/log-on-disk.md)",
     file: "log/Record.ts",
     find: "return previous !== undefined && isNearMark(salt, previous) ? ~salt >>> 0 : salt",
     replace: "return previous ?? salt",
@@ -74,7 +75,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "the stamp of a previous segment is taken for the current one's",
-    claim: "a write that was cut short is told from damage (docs/decisions/0012)",
+    claim: "a write that was cut short is told from damage (docs/decisions/log-on-disk.md)",
     file: "log/TornWrite.ts",
     find: "stamps[sector] === stamp",
     replace: "stamps[sector] !== 0",
@@ -82,7 +83,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a damaged record is cut off",
-    claim: "what was acknowledged is never thrown away (docs/decisions/0012)",
+    claim: "what was acknowledged is never thrown away (docs/decisions/log-on-disk.md)",
     file: "log/TornWrite.ts",
     find: "    if (sectorOf(endPosition - 1) > sectorOf(end - 1)) return false\n",
     replace: "    return true\n",
@@ -105,7 +106,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment is sealed before the next one is begun",
-    claim: "after a seal nothing may be missing (docs/decisions/0012)",
+    claim: "after a seal nothing may be missing (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "Effect.andThen(SegmentRotation.rotate(log, recordBytes), append)",
     replace:
@@ -115,7 +116,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a first record that was damaged is taken for a segment that was not begun",
-    claim: "what was acknowledged is never thrown away (docs/decisions/0012)",
+    claim: "what was acknowledged is never thrown away (docs/decisions/log-on-disk.md)",
     file: "log/Recovery.ts",
     find: '  if (tail._tag === "Damaged") return yield* firstNotWhole(segment)\n',
     replace: '  if (tail._tag === "Damaged") return { number: header.number, tornBytes: 0 }\n',
@@ -123,7 +124,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a torn tail is taken for a record",
-    claim: "a record counts when its checksum does (docs/decisions/0012)",
+    claim: "a record counts when its checksum does (docs/decisions/log-on-disk.md)",
     file: "log/SegmentReader.ts",
     find: "!Record.isBodyWhole(view, at, header, segmentMarks)",
     replace: "false"
@@ -151,14 +152,14 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a snapshot gets its name before it is flushed",
-    claim: "a snapshot that has its name is whole (docs/decisions/0012)",
+    claim: "a snapshot that has its name is whole (docs/decisions/log-on-disk.md)",
     file: "snapshots/SnapshotFile.ts",
     find: "  yield* part.file.sync\n  return size\n",
     replace: "  return size\n"
   },
   {
     name: "a snapshot gets its name and the directory is not flushed",
-    claim: "a name is durable after the flush of its directory (docs/decisions/0012)",
+    claim: "a name is durable after the flush of its directory (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
     find: "  yield* directory.sync\n  store.newest = newest\n",
     replace: "  store.newest = newest\n",
@@ -174,7 +175,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a snapshot is looked up while it gets its name",
-    claim: "a reader has the previous snapshot or the new one, whole (docs/decisions/0012)",
+    claim: "a reader has the previous snapshot or the new one, whole (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
     find: "    }).pipe((open) => store.names.withPermit(open))",
     replace: "    })",

@@ -1,5 +1,5 @@
 /**
- * The checksum of all files: the CRC-32 of zlib. docs/decisions/0012-log-on-disk.md says why it is not CRC-32C.
+ * The checksum of all files: the CRC-32 of zlib. docs/decisions/log-on-disk.md says why it is not CRC-32C.
  */
 import { crc32 } from "node:zlib"
 

@@ -6,7 +6,7 @@
  *
  * The lock can be lost: the system releases it when this process closes any descriptor of the file, and after the file is
  * removed another process can lock a new one. So each owner also sets the file's time, and compares it before each write. See
- * docs/decisions/0012-log-on-disk.md.
+ * docs/decisions/log-on-disk.md.
  */
 import {
   accessSync,

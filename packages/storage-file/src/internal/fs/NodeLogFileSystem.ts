@@ -300,7 +300,7 @@ export const layer: Layer.Layer<LogFileSystem> = Layer.succeed(
 
 // Preallocation. A segment has its full size, but its blocks are not allocated. A flush of newly allocated blocks takes 1.4 times as
 // long, so a small write that reaches unallocated space also writes zeros up to the next multiple of `pieceBytes`. Large writes do
-// not, because writing their bytes twice would take longer. See docs/decisions/0012-log-on-disk.md.
+// not, because writing their bytes twice would take longer. See docs/decisions/log-on-disk.md.
 
 export const pieceBytes = 256 * 1024
 

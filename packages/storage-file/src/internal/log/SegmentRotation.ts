@@ -8,7 +8,7 @@
  *    is written when the log is opened.
  *
  * If a snapshot covers the whole log, the log also continues in the next segment, so that a start does not have to read the current one
- * (docs/decisions/0012-log-on-disk.md).
+ * (docs/decisions/log-on-disk.md).
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"

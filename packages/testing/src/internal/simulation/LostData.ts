@@ -1,7 +1,7 @@
 /**
  * Tracks members whose disks were emptied. Such a node has lost its votes and its log. The others ignore it until its
  * removal or demotion is committed, and it must not create a second cluster with other such nodes
- * (docs/decisions/0058-cluster-identity.md).
+ * (docs/decisions/cluster-identity.md).
  */
 import {
   Configurations,

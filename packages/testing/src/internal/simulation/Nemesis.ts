@@ -211,7 +211,7 @@ const inject = (
 }
 
 /**
- * Whether the cluster must survive the loss of these disks (docs/decisions/0058-cluster-identity.md): all its first members
+ * Whether the cluster must survive the loss of these disks (docs/decisions/cluster-identity.md): all its first members
  * know that it was created, one of them keeps its data, and no node regards one of these voters as a learner.
  */
 const mayWipe = ({ cluster, founders, lostData }: Target, nodes: ReadonlyArray<NodeId>): boolean =>
