@@ -66,7 +66,7 @@ optionsTest(
       yield* cluster.advance("10 seconds")
       assert.deepStrictEqual(cluster.leaders(), [n1])
       assert.deepStrictEqual(yield* cluster.read((view) => view.slice(), n1), ["old"])
-      assert.include(yield* refusalAt(cluster, n1, n2), "Add the member n2")
+      assert.include(yield* refusalAt(cluster, n1, n2), "add the member n2")
       assert.deepStrictEqual((yield* statusOf(cluster, n2)).clusterId, null)
     })
 )

@@ -100,7 +100,7 @@ describe("a member of a created cluster", () => {
     for (const blank of [{}, { founders: [] }])
       assert.include(
         refusal({ ...created, peerIs: "Voter" }, blank)?.detail,
-        "remove the member n4, add it again"
+        "remove the member n4, start it with join on the empty directory, and add it again"
       )
   })
 
@@ -112,7 +112,7 @@ describe("a member of a created cluster", () => {
   })
 
   it("refuses a new node that lists this member in its options, and says how to add the node", () => {
-    assert.include(refusal(created, {})?.detail, "Add the member n4")
+    assert.include(refusal(created, {})?.detail, "add the member n4")
   })
 
   it("refuses a new learner temporarily, until the leader accepts the learner", () => {

@@ -120,7 +120,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
   if (peerIs === "Voter")
     return refuse(
       `node ${nodeId} is a voter of cluster ${id}, but its store is new: its data was lost, or this is the wrong directory. ` +
-        `If the data was lost, remove the member ${nodeId}, add it again, and start it with join on the empty directory`
+        `If the data was lost, remove the member ${nodeId}, start it with join on the empty directory, and add it again`
     )
   if (peerIs === "Learner")
     return isLeader
@@ -130,7 +130,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
     ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)
     : refuse(
         `node ${member.nodeId} belongs to cluster ${id}, and node ${nodeId} is not a member of it. ` +
-          `Add the member ${nodeId} to the cluster, and start it with join instead of a list of members`
+          `Start ${nodeId} with join instead of a list of members, and add the member ${nodeId} to the cluster`
       )
 }
 
