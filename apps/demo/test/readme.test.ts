@@ -22,7 +22,7 @@ const readmes = globSync(
   [
     "README.md",
     "packages/*/README.md",
-    "docs/guides/{cluster,groups,recipes,sqlite,state-machine,transport}.md"
+    "docs/guides/{cluster,groups,recipes,simulation,sqlite,state-machine,transport}.md"
   ],
   {
     cwd: root

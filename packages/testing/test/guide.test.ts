@@ -106,7 +106,6 @@ it.effect.each(seeds)("each transfer takes place once (%s)", (seed) =>
 )
 // guide: end
 
-// guide: clock
 import * as TestClock from "effect/testing/TestClock"
 
 it.effect("a leader stays if there are no faults", () =>
@@ -117,7 +116,6 @@ it.effect("a leader stays if there are no faults", () =>
     assert.strictEqual(yield* cluster.awaitLeader(), leader)
   }).pipe(Effect.scoped, Effect.provide(TestClock.layer({ warningDelay: "1 minute" }), { local: true }))
 )
-// guide: end
 
 import { readFileSync } from "node:fs"
 

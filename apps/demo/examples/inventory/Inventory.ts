@@ -15,11 +15,13 @@ export class Inventory extends SqlMachine.Service<Inventory>()("app/Inventory", 
     },
     Buy: {
       payload: { customer: Schema.String, item: Schema.String },
+      success: Schema.Int,
       error: SoldOut,
       apply: (sql, { customer, item }) => {
-        sql.run`INSERT INTO orders (customer, item, placed) VALUES (${customer}, ${item}, datetime('now'))`
+        const order = sql.get<{ id: number }>`
+          INSERT INTO orders (customer, item, placed) VALUES (${customer}, ${item}, datetime('now')) RETURNING id`
         const taken = sql.run`UPDATE stock SET count = count - 1 WHERE item = ${item} AND count > 0`
-        return taken === 0 ? { error: new SoldOut({ item }) } : undefined // an error undoes the INSERT
+        return taken === 0 ? { error: new SoldOut({ item }) } : { success: order!.id }
       }
     }
   },
