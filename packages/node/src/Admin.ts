@@ -284,7 +284,7 @@ const beginBackup = (endpoint: Node) => {
           ? new AdminError({ kind: "Invalid", message: error.message })
           : ofRead({
               kind: "error" in error ? "NotSent" : error.kind,
-              message: `No node can make a backup: ${"error" in error ? `${url}: ${error.message}` : `${error.message}. See that node's log`}`
+              message: `No node can make a backup: ${"error" in error ? `${url}: ${error.message}` : error.message}`
             }),
       onSuccess: (bytes) =>
         bytes.pipe(

@@ -3,8 +3,10 @@ import { Groups, StateMachine } from "@effect-raft/core"
 import { Admin, NodeHttp, NodeRaft } from "@effect-raft/node"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
+import * as Scope from "effect/Scope"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 
@@ -58,10 +60,11 @@ it.live("a client with another number of groups is refused without retries, and 
   })
 )
 
-it.live("an operator who names a group at any node reaches the leader of that group", () =>
+it.live("an operator who names a group at any node reaches its leader, and sees which members are down", () =>
   Effect.gen(function* () {
     const [{ n1, n2 }, http] = [yield* addresses, yield* addresses]
     const members = { n1, n2 }
+    const scopes = { n1: yield* Effect.scope, n2: yield* Effect.flatMap(Effect.scope, Scope.fork) }
     for (const nodeId of ["n1", "n2"] as const) {
       const attributes = { groupsHttp: `http://${http[nodeId]}` }
       yield* NodeHttp.layerGroups(Two.Nodes, { listen: http[nodeId] }).pipe(
@@ -69,7 +72,7 @@ it.live("an operator who names a group at any node reaches the leader of that gr
         Layer.provide(
           NodeRaft.layerServices({ listen: members[nodeId], directory: yield* temporaryDirectory })
         ),
-        Layer.build
+        Layer.buildWithScope(scopes[nodeId])
       )
     }
     const urlAt = (address: string) => `http://${address}/groups/1-of-2`
@@ -85,5 +88,9 @@ it.live("an operator who names a group at any node reaches the leader of that gr
         [urlAt(http.n1), urlAt(http.n2)]
       )
     }
+    const down = Effect.map(Admin.overviewOf([urlAt(http.n1)], "10 seconds"), ({ groups }) => groups[0]!.down)
+    assert.deepStrictEqual(yield* down, [])
+    yield* Scope.close(scopes.n2, Exit.void)
+    assert.deepStrictEqual(yield* down, ["n2"])
   }).pipe(Effect.provide(FetchHttpClient.layer))
 )

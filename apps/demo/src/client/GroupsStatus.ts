@@ -37,7 +37,7 @@ export const print = Effect.fnUntraced(function* (
 })
 
 const textOf = ({ groups, leaders }: Admin.Overview, colours: Colours.Colours): string => {
-  const rows = groups.map(({ status, url }) => {
+  const rows = groups.map(({ down, status, url }) => {
     if (status === null) return [url, colours.down("no answer")]
     const { groupId, health, leader, term } = status
     return [
@@ -46,9 +46,10 @@ const textOf = ({ groups, leaders }: Admin.Overview, colours: Colours.Colours): 
       leader ?? colours.down("none"),
       colours.ofTerm(term, String(term)),
       health.state === "Healthy" ? health.state : colours.down(health.state),
-      health.lagMillis === null ? "unknown" : `${health.lagMillis}ms`
+      health.lagMillis === null ? "unknown" : `${health.lagMillis}ms`,
+      down.length === 0 ? "none" : colours.down(down.join(","))
     ]
   })
-  const table = Table.format([["ENDPOINT", "GROUP", "LEADER", "TERM", "HEALTH", "LAG"], ...rows])
+  const table = Table.format([["ENDPOINT", "GROUP", "LEADER", "TERM", "HEALTH", "LAG", "DOWN"], ...rows])
   return `${table}\n\nLeaders: ${leaders.map((node) => `${node.nodeId} leads ${node.groups}`).join(", ")}`
 }

@@ -36,9 +36,9 @@ const escape = (text: string): string => text.replaceAll(/[&<>"']/g, (sign) => `
 
 const groupsText = (count: number): string => `${count} ${count === 1 ? "group" : "groups"}`
 
-const rowOf = ({ problem = "", status, url }: Admin.Overview["groups"][number]): string => {
+const rowOf = ({ down, problem = "", status, url }: Admin.Overview["groups"][number]): string => {
   if (status === null)
-    return `<tr><td colspan="5" class="bad">${escape(`${url} does not answer: ${problem}`)}</td></tr>`
+    return `<tr><td colspan="6" class="bad">${escape(`${url} does not answer: ${problem}`)}</td></tr>`
   const { groupId, health, leader, term } = status
   const cell = (text: string, isGood = true) => `<td${isGood ? "" : ' class="bad"'}>${escape(text)}</td>`
   return [
@@ -47,13 +47,14 @@ const rowOf = ({ problem = "", status, url }: Admin.Overview["groups"][number]):
     cell(String(term)),
     cell(health.state, health.state === "Healthy"),
     cell(health.lagMillis === null ? "unknown" : `${health.lagMillis} ms`),
+    cell(down.join(", ") || "none", down.length === 0),
     "</tr>"
   ].join("")
 }
 
 export const render = (nodeId: string, { groups, leaders }: Admin.Overview): string => {
   const troubled = groups.filter(
-    ({ status }) => status === null || status.leader === null || status.health.state !== "Healthy"
+    ({ down, status }) => status === null || status.leader === null || down.length > 0 || status.health.state !== "Healthy"
   ).length
   const verdict =
     troubled === 0
@@ -71,7 +72,7 @@ export const render = (nodeId: string, { groups, leaders }: Admin.Overview): str
 <h1${troubled === 0 ? "" : ' class="bad"'}>${verdict}</h1>
 <dl>${leaders.map((node) => `<div><dt>${escape(node.nodeId)} leads</dt><dd>${groupsText(node.groups)}</dd></div>`).join("")}</dl>
 <table>
-<tr><th>Group</th><th>Leader</th><th>Term</th><th>Health</th><th>Lag</th></tr>
+<tr><th>Group</th><th>Leader</th><th>Term</th><th>Health</th><th>Lag</th><th>Down</th></tr>
 ${groups.map(rowOf).join("\n")}
 </table>
 </main>

@@ -19,6 +19,8 @@ export interface Overview {
     readonly url: string
     readonly status: Status | null
     readonly problem?: string
+    /** The other members that do not answer over HTTP. Empty if the nodes do not announce their URLs. */
+    readonly down: ReadonlyArray<string>
   }>
   /** How many of these groups each member leads, sorted by id. */
   readonly leaders: ReadonlyArray<{ readonly nodeId: string; readonly groups: number }>
@@ -44,7 +46,20 @@ export const overviewOf = Effect.fnUntraced(function* (
         onFailure: ({ detail }) => ({ url, status: null, problem: detail })
       })
     )
-  const groups = yield* Effect.forEach(urls, ask, { concurrency: 16 })
+  const downIn = Effect.fnUntraced(function* ({ members, nodeId }: Status) {
+    if (members.every(({ http }) => http === null)) return []
+    const down = yield* Effect.filter(
+      members.filter(({ id }) => id !== nodeId),
+      ({ http }) => (http === null ? Effect.succeed(true) : Effect.map(ask(http), ({ status }) => status === null)),
+      { concurrency: 4 }
+    )
+    return down.map(({ id }) => id)
+  })
+  const groupAt = Effect.fnUntraced(function* (url: string) {
+    const answer = yield* ask(url)
+    return { ...answer, down: answer.status === null ? [] : yield* downIn(answer.status) }
+  })
+  const groups = yield* Effect.forEach(urls, groupAt, { concurrency: 16 })
   const members = new Set(groups.flatMap(({ status }) => status?.members.map(({ id }) => id) ?? []))
   const leaders = Array.from(members)
     .toSorted()
