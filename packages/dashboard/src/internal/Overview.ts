@@ -54,7 +54,8 @@ const rowOf = ({ down, problem = "", status, url }: Admin.Overview["groups"][num
 
 export const render = (nodeId: string, { groups, leaders }: Admin.Overview): string => {
   const troubled = groups.filter(
-    ({ down, status }) => status === null || status.leader === null || down.length > 0 || status.health.state !== "Healthy"
+    ({ down, status }) =>
+      status === null || status.leader === null || down.length > 0 || status.health.state !== "Healthy"
   ).length
   const verdict =
     troubled === 0

@@ -50,7 +50,8 @@ export const overviewOf = Effect.fnUntraced(function* (
     if (members.every(({ http }) => http === null)) return []
     const down = yield* Effect.filter(
       members.filter(({ id }) => id !== nodeId),
-      ({ http }) => (http === null ? Effect.succeed(true) : Effect.map(ask(http), ({ status }) => status === null)),
+      ({ http }) =>
+        http === null ? Effect.succeed(true) : Effect.map(ask(http), ({ status }) => status === null),
       { concurrency: 4 }
     )
     return down.map(({ id }) => id)

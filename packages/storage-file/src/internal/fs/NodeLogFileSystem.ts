@@ -213,7 +213,7 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
 
 /**
  * A removed file can still be written to, and is lost when the process ends. So the log checks that its file was not removed, but
- * only this often, because reading a file's status makes its next flush take 1.5 times as long (docs/PERFORMANCE.md).
+ * only this often, because reading a file's status makes its next flush take 1.5 times as long (ext4 on Linux 6.13).
  */
 const nameCheckMillis = 100
 
