@@ -1,5 +1,5 @@
 /**
- * The newest record of each key, in shared pages (docs/decisions/key-value-records.md). `HashIndex` finds a key's record.
+ * The newest record of each key, in shared pages (docs/decisions/key-value-store.md). `HashIndex` finds a key's record.
  *
  * It works like a copying garbage collector. New records go to the newest page of the nursery. Many values are overwritten soon, so a page
  * is checked only after a few later ones are full: if less than half of it is used, its records move to another page. The same happens
