@@ -1,10 +1,9 @@
-/** The metrics of running nodes, and the table that documents all metrics. */
+/** The metrics of running nodes. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
-import { globSync, readFileSync } from "node:fs"
 import * as StateMachine from "../src/StateMachine.ts"
 import * as DroppedMessages from "../src/internal/node/DroppedMessages.ts"
 import * as MachineCluster from "@effect-raft/testing/internal/cluster/MachineCluster"
@@ -168,22 +167,4 @@ describe("the metrics of a node", () => {
       assert.isAbove(Number(values["raft_snapshot_duration_seconds"]), 0)
     }).pipe(separately)
   )
-})
-
-describe("docs/guides/operating.md", () => {
-  it("has every metric of the packages in its table, and no other", () => {
-    const root = new URL("../../../", import.meta.url).pathname
-    const sources = globSync("packages/*/src/**/*.ts", { cwd: root })
-    const defined = sources.flatMap((file) =>
-      Array.from(
-        readFileSync(root + file, "utf8").matchAll(/Metric\.(?:counter|gauge|histogram|timer)\("(\w+)"/g),
-        ([, name]) => name!
-      )
-    )
-    const page = readFileSync(`${root}docs/guides/operating.md`, "utf8")
-    const [, section = ""] = page.split("\n## Metrics\n")
-    const [table = ""] = section.split("\n## ")
-    const documented = Array.from(table.matchAll(/^\| `(\w+)` \|/gm), ([, name]) => name!)
-    assert.deepStrictEqual(documented.toSorted(), defined.toSorted())
-  })
 })

@@ -1,0 +1,101 @@
+/** The reasons of `RaftError` and `KvError`. The advice is written here; the compiler demands one for each reason. */
+import { RaftError, type RaftErrorReason } from "../../../packages/core/src/RaftError.ts"
+import type { KvErrorReason } from "../../../packages/kv/src/KvError.ts"
+import { summaryOf } from "./Source.ts"
+import { code, table } from "./Table.ts"
+
+const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
+  NotLeader: "Retry at the leader.",
+  NoLeader: "Check the quorum; retry.",
+  Unreachable: "Check endpoints and certificates.",
+  Lagging: "Use another node.",
+  ShuttingDown: "Use another node.",
+  Overloaded: "Retry with backoff.",
+  OutcomeUnknown: "Read before you retry.",
+  SessionExpired: "Read before you retry.",
+  AlreadyAcknowledged: "Fix the client.",
+  CommandTooLarge: "Split it.",
+  AnswerTooLarge: "Ask for less.",
+  InvalidCommand: "Fix the caller.",
+  InvalidQuery: "Fix the caller.",
+  CommandFailed: "Fix the handler.",
+  Forbidden: "Use another certificate.",
+  AccessDenied: "Check credentials and roles.",
+  MembershipRejected: "See `rejection`.",
+  TransferFailed: "Check the status; retry.",
+  StaleToken: "Stop the task.",
+  VersionNotActive: "Finish the upgrade.",
+  Compacted: "Read the current state.",
+  StorageFailure: "Fix the disk; restart.",
+  MachineFailure: "Fix the state machine.",
+  BinaryTooOld: "Start a newer binary.",
+  StateDiverged: "Undo handler changes, or replace the node.",
+  DuplicateNode: "Stop the copy.",
+  InvariantBroken: "Report it."
+}
+
+const fix = "Fix the request"
+const split = "Split the request"
+const reread = "Read the current state, then decide"
+const room = "Delete keys or revoke leases"
+const regrant = "Stop the work that needs the lease, and get a new one"
+const credentials = "Check certificates, credentials and the cluster's name"
+const later = "Retry later"
+
+const kvAdvice: Record<KvErrorReason["_tag"], string> = {
+  Unavailable: later,
+  LockBusy: later,
+  OutcomeUnknown: reread,
+  ConditionFailed: reread,
+  Compacted: reread,
+  FutureRevision: reread,
+  KeyNotFound: reread,
+  LeaseExists: reread,
+  LeaseLost: regrant,
+  LeaseNotFound: regrant,
+  StoreFull: room,
+  LeaseFull: room,
+  TooManyLeases: room,
+  ValueTooLarge: split,
+  TooManyOperations: split,
+  RangeTooLarge: split,
+  ResultTooLarge: split,
+  KeyInvalid: fix,
+  RevisionInvalid: fix,
+  LimitInvalid: fix,
+  LeaseInvalid: fix,
+  LeaseIdInvalid: fix,
+  DuplicateKey: fix,
+  SchemaMismatch: fix,
+  Forbidden: credentials,
+  AccessDenied: credentials,
+  Refused: credentials
+}
+
+/** Asks the real getter, with both values of the fields on which an outcome can depend. */
+const outcomeOf = (_tag: string): string => {
+  const [first, second] = [false, true].map((flag) => {
+    const reason = { _tag, hasBegun: flag, isApplied: flag, outcome: flag ? "unknown" : "none" }
+    return Reflect.get(RaftError.prototype, "outcome", { reason })
+  })
+  return first === second ? first! : "either"
+}
+
+const fileOf = (tag: string): string =>
+  tag === "CommandFailed" ? "core/src/internal/model/Machine.ts" : "core/src/RaftError.ts"
+
+export const raftErrors = (): string =>
+  table(
+    ["reason", "outcome", "meaning and what to do"],
+    Object.entries(raftAdvice).map(([tag, advice]) => [
+      code(tag),
+      outcomeOf(tag),
+      `${summaryOf(fileOf(tag), tag)} **${advice}**`
+    ])
+  )
+
+export const kvErrors = (): string =>
+  Array.from(
+    Map.groupBy(Object.entries(kvAdvice), ([, advice]) => advice),
+    ([advice, reasons]) => `- **${advice}:**\n  ${reasons.map(([tag]) => code(tag)).join(", ")}.`
+  ).join("\n")

@@ -1,0 +1,49 @@
+/** The limits that no option changes, from their constants. */
+import { defaultMaxValueBytes } from "../../../packages/kv/src/Kv.ts"
+import { constantOf } from "./Source.ts"
+import { table } from "./Table.ts"
+
+const format = (value: number): string => value.toLocaleString("en-US")
+
+const formatBytes = (value: number): string => {
+  const power = [3, 2, 1].find((power) => value % 1024 ** power === 0) ?? 0
+  return `${format(value / 1024 ** power)} ${["bytes", "KiB", "MiB", "GiB"][power]}`
+}
+
+/** `module` is below a package's `src/internal`: "kv/store/KvKey". */
+const limit = (module: string, name: string): string => {
+  const value = constantOf(`${module.replace("/", "/src/internal/")}.ts`, name)
+  return name.endsWith("Bytes") ? formatBytes(value) : format(value)
+}
+
+export const limits = (): string =>
+  table(
+    ["limit", "value", "beyond it"],
+    [
+      ["key size", limit("kv/store/KvKey", "maxKeyBytes"), "`KeyInvalid`"],
+      ["value size, by default", formatBytes(defaultMaxValueBytes), "`ValueTooLarge`"],
+      ["highest and default quota", limit("kv/store/KvStore", "maxQuotaBytes"), "`StoreFull`"],
+      ["leases", limit("kv/store/Leases", "maxLeases"), "`TooManyLeases`"],
+      ["keys per lease", limit("kv/store/Leases", "maxLeaseKeys"), "`LeaseFull`"],
+      [
+        "operations per transaction branch",
+        limit("kv/machine/TxnCommand", "maxOperations"),
+        "`TooManyOperations`"
+      ],
+      ["keys deleted per command", limit("kv/machine/TxnCommand", "maxRemovedKeys"), "`RangeTooLarge`"],
+      ["keys sorted or filtered", limit("kv/machine/RangeRequest", "maxScannedKeys"), "`RangeTooLarge`"],
+      ["entries per page", limit("kv/machine/RangeRequest", "maxPageEntries"), "another page"],
+      ["result without pages", limit("kv/machine/RangeRequest", "maxResultBytes"), "`ResultTooLarge`"],
+      ["concurrent large listings", limit("kv/watch/Listing", "maxForks"), "`Overloaded`"],
+      ["pipelined HTTP requests", limit("node/http/HttpMemory", "maxUnanswered"), "connection closed"],
+      ["admin request body", limit("node/http/Guard", "maxBodyBytes"), "HTTP 413"],
+      ["etcd request size", limit("etcd/server/Handlers", "maxRequestBytes"), "refused"],
+      ["etcd response size", limit("etcd/services/KvService", "maxResponseBytes"), "refused"],
+      ["etcd watches per node", limit("etcd/services/Watchers", "maxWatches"), "refused"],
+      ["SQL result rows", limit("sqlite/sql/Values", "maxRows"), "statement fails"],
+      ["SQL result size", limit("sqlite/sql/Values", "maxResultBytes"), "statement fails"],
+      ["persisted caches", limit("cluster/persistence/PersistedEntries", "maxBytes"), "`EntriesFull`"],
+      ["persisted queues", limit("cluster/persistence/Queues", "maxBytes"), "`QueuesFull`"],
+      ["rate limiter keys", limit("cluster/persistence/RateLimits", "maxBytes"), "`RateLimitsFull`"]
+    ]
+  )

@@ -1,0 +1,51 @@
+/** `pnpm docs:reference`: writes docs/reference.md from the sources. A test fails while the file is out of date. */
+import { writeFileSync } from "node:fs"
+import * as path from "node:path"
+import { kvErrors, raftErrors } from "./Errors.ts"
+import { limits } from "./Limits.ts"
+import { metrics } from "./Metrics.ts"
+import { settings } from "./Settings.ts"
+
+export const file = path.resolve(import.meta.dirname, "../../../docs/reference.md")
+
+export const reference = (): string => `# Reference
+
+Settings, limits, metrics and errors, generated from the source by \`pnpm docs:reference\`.
+
+## Settings
+
+Write durations as \`"500 millis"\` and sizes as \`"4 MiB"\`. \`effect-raft serve --help\` lists the command's flags.
+
+${settings()}
+
+## Limits
+
+The [settings](#settings) bound commands, queues and connections. These limits are constants.
+
+${limits()}
+
+## Metrics
+
+A node serves these at \`/metrics\` for Prometheus; [monitoring](guides/monitoring.md) has alerts. Names that end in
+\`_total\` are counters, those in \`_duration_seconds\` histograms, the others gauges. The \`raft_\` metrics have the labels
+\`node\` and \`group\`, and [some have more](../packages/core/src/RaftMetrics.ts).
+
+${metrics()}
+
+## Errors
+
+### RaftError
+
+Calls fail with a [\`RaftError\`](../packages/core/src/RaftError.ts), which has a \`reason\` and an \`outcome\`. With
+\`none\`, the command had no effect. With \`unknown\`, it may have, so a retry can apply it twice.
+
+${raftErrors()}
+
+### KvError
+
+The store fails with a [\`KvError\`](../packages/kv/src/KvError.ts). Its outcome is \`unknown\` only for \`OutcomeUnknown\`.
+
+${kvErrors()}
+`
+
+if (import.meta.main) writeFileSync(file, reference())
