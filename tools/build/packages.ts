@@ -1,5 +1,5 @@
 /**
- * `pnpm packages`, after the packages are packed: adds the documentation to `effect-raft`, and lets the links of all READMEs lead there.
+ * `pnpm packages`: builds and packs the packages, adds the documentation to `effect-raft`, and lets the links of all READMEs lead there.
  *
  * If the git remote `origin` has a web page, each package gets its address, which npm needs for provenance. The links of the READMEs lead there
  * then, because npm's website shows the READMEs, and has no other package.
@@ -47,11 +47,26 @@ const copy = (file: string, to: string, above = "../../"): void => {
   fs.writeFileSync(to, text)
 }
 
+/** Shows the output of a command only if it fails. */
+const quietly = (command: string): void => {
+  const { status, stderr, stdout } = spawnSync(command, { cwd: root, encoding: "utf8", shell: true })
+  if (status === 0) return
+  console.error(`${command} failed:\n${stdout}${stderr}`)
+  process.exit(1)
+}
+
+console.log("Building and packing...")
+// The install line would also match the archives of an earlier version.
+fs.rmSync(packed, { recursive: true, force: true })
+quietly("pnpm build")
+quietly('pnpm -r --filter="./packages/*" --filter=./apps/demo pack --pack-destination packed')
+
 const remotes = spawnSync("git", ["config", "--get", "remote.origin.url"], { cwd: root, encoding: "utf8" })
 const repository = webAddress(remotes.stdout)
 
 const { version } = manifestIn(path.join(root, "apps/demo"))
-for (const archive of fs.globSync(`*-${version}.tgz`, { cwd: packed })) {
+const archives = fs.readdirSync(packed)
+for (const archive of archives) {
   const file = path.join(packed, archive)
   const unpacked = fs.mkdtempSync(path.join(os.tmpdir(), "effect-raft-packages-"))
   execFileSync("tar", ["-xzf", file, "-C", unpacked])
@@ -76,9 +91,10 @@ for (const archive of fs.globSync(`*-${version}.tgz`, { cwd: packed })) {
   execFileSync("tar", ["-czf", file, "-C", unpacked, "package"])
   fs.rmSync(unpacked, { recursive: true })
 }
-console.log(`The package effect-raft has ${documentation.length} files of the documentation`)
-console.log(
-  repository === undefined
-    ? "The packages have no address of a repository, because the git remote `origin` has no web page. npm refuses their provenance"
-    : `The repository of the packages is ${repository}`
+
+const libraries = ["effect", "@effect/platform-node", "@effect/vitest"].map(
+  (name) => `${name}@${manifestIn(path.join(root, "apps/demo/node_modules", name)).version}`
 )
+const folder = /^[\w./-]+$/.test(packed) ? packed : `"${packed}"`
+console.log(`Packed ${archives.length} packages of version ${version}. To install them, run this in your project:\n`)
+console.log(`npm install ${libraries.join(" ")} vitest ${folder}/*.tgz`)

@@ -58,7 +58,7 @@ scenario(
   "the packed packages: the command starts a cluster, and the programs of the READMEs run",
   () =>
     Effect.gen(function* () {
-      yield* shell(root, "npx -y pnpm@12 packages")
+      expect(yield* shell(root, "npx -y pnpm@12 packages")).toMatch(/^npm install effect@\d.*\/\*\.tgz\n$/m)
 
       const home = yield* temporaryDirectory
       const directory = NodePath.join(home, "project")
