@@ -68,7 +68,7 @@ describe("a node whose disk fails, or is full,", () => {
           .split("\n")
           .filter((line) => line.startsWith("effect-raft: "))
         expect(logged).toHaveLength(1)
-        expect(logged[0]).toMatch(/The node stopped because its storage failed: flush failed on .*\.wal: /)
+        expect(logged[0]).toMatch(/The node stopped because its storage failed: fsync failed on .*\.wal: /)
         expect(logged[0]).toMatch(words)
       }
       yield* Serving.serve(victim)
@@ -112,7 +112,7 @@ describe("a node", () => {
       expect(text).toMatch(/^raft_oldest_unflushed_write_seconds\{.*\} [1-9]/m)
       const { errorLines, outputLines } = yield* InProcess.run(["status", "--endpoint", victim.url])
       expect(outputLines.join("\n")).toMatch(/ n3 .* DiskStalled$/m)
-      expect(errorLines.join("\n")).toMatch(/n3 is unhealthy: its disk has not flushed a write for \d+ ms/)
+      expect(errorLines.join("\n")).toMatch(/n3 is unhealthy: a write has waited for fsync for \d+ ms/)
 
       node.kill("SIGTERM")
       expect(yield* node.ended).toBe("SIGKILL")

@@ -40,7 +40,7 @@ export const appliedIndex = Metric.gauge("raft_applied_index", {
  * @since 0.1.0
  */
 export const healthy = Metric.gauge("raft_healthy", {
-  description: "1 if the node is up to date and its disk flushes writes, otherwise 0"
+  description: "1 if the node is up to date and its disk completes fsyncs, otherwise 0"
 })
 
 /**

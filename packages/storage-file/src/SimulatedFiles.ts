@@ -1,6 +1,6 @@
 /**
  * The write-ahead log for the simulator: the real `FileStorage` of each node on files in memory, with power failures, torn writes, and
- * flushes that are slow, hang or fail.
+ * fsyncs that are slow, hang or fail.
  *
  * Segments and chunks are small, so that a short run uses many of them. A crash with the fate "Lost" is a power failure, after which a
  * random part of the unsynced bytes and names is left. With the fate "Kept" only the process ends, and a later power failure can still
@@ -29,9 +29,9 @@ interface Machine {
   disk: MemoryLogFileSystem.MemoryLogFileSystem
   gate: Latch.Latch
   isHanging: boolean
-  /** The usual duration of a flush. */
-  readonly flushMillis: number
-  /** The current duration of a flush, if it is longer. */
+  /** The usual duration of an fsync. */
+  readonly fsyncMillis: number
+  /** The current duration of an fsync, if it is longer. */
   latencyMillis: number
 }
 
@@ -114,8 +114,8 @@ const newMachine = (seed: string, onEvent: Machine["onEvent"]): Machine => {
     disk: MemoryLogFileSystem.make(),
     gate: Latch.makeUnsafe(true),
     isHanging: false,
-    // Only a flush that takes time can be interrupted by a power failure.
-    flushMillis: dice.oneOf([0, 1, 5]),
+    // Only an fsync that takes time can be interrupted by a power failure.
+    fsyncMillis: dice.oneOf([0, 1, 5]),
     latencyMillis: 0
   }
 }
@@ -132,7 +132,7 @@ const drawOptions = (seed: string): FileStore.Options => {
 const crash = (machine: Machine, fate: Faults.Fate): void => {
   if (fate === "Kept") machine.disk.kill()
   else losePower(machine)
-  // Pending flushes continue and then fail.
+  // Pending fsyncs continue and then fail.
   const waiting = machine.gate
   machine.gate = Latch.makeUnsafe(!machine.isHanging)
   waiting.openUnsafe()
@@ -182,7 +182,7 @@ const failSoon = ({ dice, disk, onEvent }: Machine, fate: Faults.Fate): void => 
   const operations = dice.within(operationsAhead)
   if (fate === "Lost") return disk.powerOffAfter(operations)
   disk.failAfter(operations, dice.oneOf(["EIO", "ENOSPC"]), (operation) =>
-    onEvent(operation === "flush" ? "failedFlushes" : "failedWrites")
+    onEvent(operation === "fsync" ? "failedFsynces" : "failedWrites")
   )
 }
 
@@ -218,16 +218,16 @@ const toSlowFile = (machine: Machine, file: LogFile): LogFile => ({
   sync: slowly(machine, file.sync)
 })
 
-/** Delays a flush. Until it has ended, a power failure can lose its data. */
-const slowly = (machine: Machine, flush: Effect.Effect<void, StorageError>) =>
+/** Delays an fsync. Until it has ended, a power failure can lose its data. */
+const slowly = (machine: Machine, fsync: Effect.Effect<void, StorageError>) =>
   Effect.suspend(() =>
-    machine.isHanging || flushMillisOf(machine) > 0
+    machine.isHanging || fsyncMillisOf(machine) > 0
       ? machine.gate.await.pipe(
-          Effect.andThen(Effect.suspend(() => Effect.sleep(flushMillisOf(machine)))),
-          Effect.andThen(flush)
+          Effect.andThen(Effect.suspend(() => Effect.sleep(fsyncMillisOf(machine)))),
+          Effect.andThen(fsync)
         )
-      : flush
+      : fsync
   )
 
-const flushMillisOf = ({ flushMillis, latencyMillis }: Machine): number =>
-  Math.max(flushMillis, latencyMillis)
+const fsyncMillisOf = ({ fsyncMillis, latencyMillis }: Machine): number =>
+  Math.max(fsyncMillis, latencyMillis)

@@ -160,12 +160,12 @@ describe("the directory", () => {
           Effect.gen(function* () {
             yield* store.write(vote(1, "n1"))
             rmSync(join(directory, SegmentHeader.nameOf(1)))
-            // The file is not checked at every flush.
+            // The file is not checked at every fsync.
             return yield* Effect.flip(Effect.forever(store.write(vote(2, "n1"))))
           }),
         { directory }
       )
-      assert.match(failure.message, /flush failed on .*\.wal: the file was removed while the node ran/)
+      assert.match(failure.message, /fsync failed on .*\.wal: the file was removed while the node ran/)
     })
   )
 
@@ -216,14 +216,14 @@ describe("the directory", () => {
     })
   )
 
-  it.effect("acknowledges no write if another process takes its lock during the flush", () =>
+  it.effect("acknowledges no write if another process takes its lock during the fsync", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       const failure = yield* withStore(
         NodeLogFileSystem.layer,
         (store) =>
           Effect.gen(function* () {
-            // So large that its flush does not run on the event loop.
+            // So large that its fsync does not run on the event loop.
             const large = append(block(1, 1, 1, 2 * FsyncPolicy.maxLoopBytes))
             const writing = yield* Effect.forkChild(Effect.flip(store.write(large)), {
               startImmediately: true
@@ -236,7 +236,7 @@ describe("the directory", () => {
           }),
         { directory }
       )
-      assert.match(failure.message, /flush failed on .*: another process has taken store\.lock/)
+      assert.match(failure.message, /fsync failed on .*: another process has taken store\.lock/)
     })
   )
 

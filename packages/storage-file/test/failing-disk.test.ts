@@ -44,18 +44,18 @@ describe("a store on a failing disk", () => {
     })
   )
 
-  it.effect("accepts no more writes after a failed flush, and does not repeat the flush", () =>
+  it.effect("accepts no more writes after a failed fsync, and does not repeat the fsync", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       const { message } = yield* failingWrite(files, 1, "EIO")
       assert.strictEqual(
         message,
-        "flush failed on /store/00000001.wal: the disk reports an error (EIO); check the disk"
+        "fsync failed on /store/00000001.wal: the disk reports an error (EIO); check the disk"
       )
     })
   )
 
-  it.effect("does not lose recovered data after a failed flush", () =>
+  it.effect("does not lose recovered data after a failed fsync", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       yield* failingWrite(files, 1, "EIO")
@@ -95,8 +95,8 @@ describe("a store on a failing disk", () => {
   )
 })
 
-/** The files of `files`, but a flush waits for `gate`. */
-const withSlowFlush = (files: MemoryLogFileSystem.MemoryLogFileSystem, gate: Latch.Latch) =>
+/** The files of `files`, but an fsync waits for `gate`. */
+const withSlowFsync = (files: MemoryLogFileSystem.MemoryLogFileSystem, gate: Latch.Latch) =>
   Layer.effect(
     LogFileSystem,
     Effect.map(LogFileSystem, ({ openReadOnly, openDirectory }) =>
@@ -120,7 +120,7 @@ describe("an interrupted write", () => {
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       const gate = Latch.makeUnsafe(true)
-      yield* withStore(withSlowFlush(files, gate), (store) =>
+      yield* withStore(withSlowFsync(files, gate), (store) =>
         Effect.gen(function* () {
           yield* store.write(batches[0]!)
           gate.closeUnsafe()

@@ -3,7 +3,7 @@ import { FsyncPolicy, maxLoopBytes, slowMillis } from "../src/internal/fs/FsyncP
 
 const quick = slowMillis / 10
 
-/** Flushes in the pool until flushes may run on the event loop again. Returns their number. */
+/** Fsyncs in the pool until fsyncs may run on the event loop again. Returns their number. */
 const flushesInPool = (policy: FsyncPolicy, millis: number, atMost: number): number => {
   let count = 0
   while (!policy.mayRunOnEventLoop(100) && count < atMost) {
@@ -14,7 +14,7 @@ const flushesInPool = (policy: FsyncPolicy, millis: number, atMost: number): num
 }
 
 describe("FsyncPolicy", () => {
-  it("runs flushes on the event loop while the disk is fast", () => {
+  it("runs fsyncs on the event loop while the disk is fast", () => {
     const policy = new FsyncPolicy()
     for (let i = 0; i < 1000; i++) {
       expect(policy.mayRunOnEventLoop(100)).toBe(true)
@@ -22,11 +22,11 @@ describe("FsyncPolicy", () => {
     }
   })
 
-  it("runs the flush of a large write in the pool, however fast the disk is", () => {
+  it("runs the fsync of a large write in the pool, however fast the disk is", () => {
     expect(new FsyncPolicy().mayRunOnEventLoop(maxLoopBytes + 1)).toBe(false)
   })
 
-  it("leaves the event loop after one slow flush, and returns after many fast ones", () => {
+  it("leaves the event loop after one slow fsync, and returns after many fast ones", () => {
     const policy = new FsyncPolicy()
     policy.ranOnLoop(slowMillis)
     const first = flushesInPool(policy, quick, 100_000)
@@ -35,7 +35,7 @@ describe("FsyncPolicy", () => {
     expect(flushesInPool(policy, quick, 100_000)).toBe(2 * first)
   })
 
-  it("forgets earlier slow flushes after many fast ones on the event loop", () => {
+  it("forgets earlier slow fsyncs after many fast ones on the event loop", () => {
     const policy = new FsyncPolicy()
     const slowOnLoop = () => {
       policy.ranOnLoop(slowMillis)
@@ -51,7 +51,7 @@ describe("FsyncPolicy", () => {
     expect(slowOnLoop()).toBe(first)
   })
 
-  it("does not return to the event loop while some flushes are slow", () => {
+  it("does not return to the event loop while some fsyncs are slow", () => {
     const policy = new FsyncPolicy()
     policy.ranOnLoop(slowMillis)
     for (let i = 0; i < 1000; i++) {
@@ -60,7 +60,7 @@ describe("FsyncPolicy", () => {
     }
   })
 
-  it("ignores large flushes when it measures the disk", () => {
+  it("ignores large fsyncs when it measures the disk", () => {
     const policy = new FsyncPolicy()
     policy.ranOnLoop(slowMillis)
     for (let i = 0; i < 1000; i++) {
@@ -70,7 +70,7 @@ describe("FsyncPolicy", () => {
     expect(policy.mayRunOnEventLoop(100)).toBe(false)
   })
 
-  it("leaves the event loop during a large flush, and for some time after", () => {
+  it("leaves the event loop during a large fsync, and for some time after", () => {
     const policy = new FsyncPolicy()
     policy.startInPool(maxLoopBytes + 1)
     expect(policy.mayRunOnEventLoop(100)).toBe(false)
@@ -81,7 +81,7 @@ describe("FsyncPolicy", () => {
     expect(policy.mayRunOnEventLoop(100)).toBe(true)
   })
 
-  it("returns to the event loop immediately after a large flush that was fast", () => {
+  it("returns to the event loop immediately after a large fsync that was fast", () => {
     const policy = new FsyncPolicy()
     policy.startInPool(Number.POSITIVE_INFINITY)
     expect(policy.mayRunOnEventLoop(100)).toBe(false)
@@ -89,7 +89,7 @@ describe("FsyncPolicy", () => {
     expect(policy.mayRunOnEventLoop(100)).toBe(true)
   })
 
-  it("stays on the event loop during a small flush in the pool", () => {
+  it("stays on the event loop during a small fsync in the pool", () => {
     const policy = new FsyncPolicy()
     policy.startInPool(100)
     expect(policy.mayRunOnEventLoop(100)).toBe(true)

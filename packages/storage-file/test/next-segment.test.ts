@@ -1,6 +1,6 @@
 /**
  * The change from one segment to the next. The next segment is created before it is needed and begun with one write and
- * one flush, and then the full one is sealed. A crash at any point in between loses nothing.
+ * one fsync, and then the full one is sealed. A crash at any point in between loses nothing.
  */
 import type { LogStore, StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
@@ -83,11 +83,11 @@ describe("the next segment", () => {
   it.effect("is not begun by such a batch if it could not be created before", () =>
     Effect.gen(function* () {
       const operations = yield* operationsOf(beginAfter(1, 1), (store, files) => {
-        // The first batch is written and flushed.
+        // The first batch is written and fsynced.
         files.failAfter(2, "ENOSPC")
         return Effect.ensuring(writeAll(store, thirty.slice(0, 1)), Effect.sync(files.repair))
       })
-      assert.deepStrictEqual(operations, ["write 00000001.wal", "flush 00000001.wal"])
+      assert.deepStrictEqual(operations, ["write 00000001.wal", "fsync 00000001.wal"])
     })
   )
 
@@ -135,7 +135,7 @@ describe("the next segment", () => {
         files.layer,
         (store) =>
           Effect.gen(function* () {
-            // The first batch is written and flushed.
+            // The first batch is written and fsynced.
             files.failAfter(2 + step, "ENOSPC")
             yield* writeAll(store, thirty.slice(0, 3))
             files.repair()
@@ -172,22 +172,22 @@ describe("the next segment", () => {
   )
 
   it.effect.each([
-    { step: 2, what: "flush" },
-    { step: 4, what: "flush of the directory" }
+    { step: 2, what: "fsync" },
+    { step: 4, what: "fsync of the directory" }
   ])("fails the write that needs it if its $what has failed, because that is not repeated", ({ step }) =>
     Effect.gen(function* () {
       assert.strictEqual(yield* refusing(step, fails), 3)
     })
   )
 
-  it.effect("is begun with one write and one flush, and only then the full one is sealed", () =>
+  it.effect("is begun with one write and one fsync, and only then the full one is sealed", () =>
     Effect.gen(function* () {
       const operations = yield* operationsOf(thirty[3]!, (store) => writeAll(store, thirty.slice(0, 3)))
       assert.deepStrictEqual(operations, [
         "write 00000002.wal",
-        "flush 00000002.wal",
+        "fsync 00000002.wal",
         "write 00000001.wal",
-        "flush 00000001.wal"
+        "fsync 00000001.wal"
       ])
     })
   )
@@ -322,7 +322,7 @@ describe("a log whose next segment was begun", () => {
     })
   )
 
-  it.effect("does not lose recovered data if the flush of the first write failed", () =>
+  it.effect("does not lose recovered data if the fsync of the first write failed", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       yield* withStore(

@@ -56,7 +56,7 @@ describe("a store", () => {
     })
   )
 
-  it.live("that cannot flush under Node's permission model names the option to remove", () =>
+  it.live("that cannot fsync under Node's permission model names the option to remove", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       const deny = () => {

@@ -72,7 +72,7 @@ describe("a node that needs a new segment while the process has too many open fi
           )
           while (writing.pollUnsafe() === undefined) {
             yield* TestClock.adjust(NodeLogFileSystem.maxRetries * NodeLogFileSystem.pauseMillis)
-            // A flush may be under way, which takes real time.
+            // An fsync may be under way, which takes real time.
             yield* Effect.promise(() => setImmediate())
           }
           assert.match(

@@ -92,7 +92,7 @@ describe("a disk that fails while a snapshot is committed", () => {
             const failure = yield* Effect.flip(writer.commit)
             assert.strictEqual(
               failure.message,
-              "flush failed on /store/take.part: the disk reports an error (EIO); check the disk"
+              "fsync failed on /store/take.part: the disk reports an error (EIO); check the disk"
             )
             const operations = files.operations()
             assert.strictEqual(yield* Effect.flip(writer.commit), failure)

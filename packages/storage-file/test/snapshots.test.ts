@@ -108,7 +108,7 @@ describe("two snapshots at the same index, such as the node's own and the leader
           Effect.andThen(takeSnapshot(store, first), takeSnapshot(store, second))
         )
       )
-      // The second has replaced the first, but the removal of the first was not flushed.
+      // The second has replaced the first, but the removal of the first was not fsynced.
       files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
       assert.lengthOf(
         files.namesOf(directory).filter((file) => file.endsWith(".snapshot")),

@@ -35,7 +35,7 @@ export const segmentBytes = 16 * 1024
 /** Where the tests on files in memory have their store. */
 export const directory = "/store"
 
-/** In memory if the system supports that, because these tests do not need durable flushes. */
+/** In memory if the system supports that, because these tests do not need durable fsyncs. */
 const temporaryRoot = (): string => {
   try {
     accessSync("/dev/shm", constants.W_OK)

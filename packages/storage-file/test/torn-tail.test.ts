@@ -139,7 +139,7 @@ it.effect(
 )
 
 it.effect(
-  "flushed sectors at the end that read as zeros take several records with them, and the store opens",
+  "fsynced sectors at the end that read as zeros take several records with them, and the store opens",
   () =>
     Effect.gen(function* () {
       const log = yield* segmentKinds[0]!.write("Killed")

@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 
 /**
- * Records creations, renames, writes and flushes in order. Names are `.wal`, `.wal.new`, `.wal.old`, without their
+ * Records creations, renames, writes and fsyncs in order. Names are `.wal`, `.wal.new`, `.wal.old`, without their
  * numbers.
  */
 export const watched = (files: MemoryLogFileSystem, operations: Array<string>) => {
@@ -14,7 +14,7 @@ export const watched = (files: MemoryLogFileSystem, operations: Array<string>) =
   const watch = (name: string, file: LogFile): LogFile => ({
     ...file,
     write: (parts, position) => Effect.andThen(note("write", name), file.write(parts, position)),
-    sync: Effect.andThen(note("flush", name), file.sync)
+    sync: Effect.andThen(note("fsync", name), file.sync)
   })
   return Layer.succeed(LogFileSystem, {
     ...files.files,

@@ -1,5 +1,5 @@
 /**
- * Writes and reads backup files. A backup is written to a `.part` file, checked and flushed, and then renamed.
+ * Writes and reads backup files. A backup is written to a `.part` file, checked and fsynced, and then renamed.
  */
 import * as NodeCrypto from "node:crypto"
 import * as Backup from "@effect-raft/core/Backup"

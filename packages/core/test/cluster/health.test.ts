@@ -143,7 +143,7 @@ it.effect("a hung disk in a quiet cluster is in the status, and is logged once, 
       const hung = yield* health
       assert.strictEqual(hung.state, "DiskStalled")
       assert.isAtLeast(hung.unflushedMillis, 9_900)
-      assert.isBelow(hung.lagMillis!, 500, "entries are applied before they are flushed")
+      assert.isBelow(hung.lagMillis!, 500, "entries are applied before their fsync")
 
       yield* cluster.disk.release(cluster.ownerOf(follower))
       yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 30)
@@ -151,7 +151,7 @@ it.effect("a hung disk in a quiet cluster is in the status, and is logged once, 
       yield* cluster.advance("1 second")
       assert.deepInclude(yield* health, { state: "Healthy", unflushedMillis: 0, fsyncMillis: 30 })
       const [unhealthy, healthy, ...others] = lines.filter((line) => line.includes("healthy"))
-      assert.match(unhealthy!, /unhealthy: its disk has not flushed a write for \d+ ms \(applied index \d+/)
+      assert.match(unhealthy!, /unhealthy: a write has waited for fsync for \d+ ms \(applied index \d+/)
       assert.match(healthy!, /is healthy again/)
       assert.isEmpty(others)
     })

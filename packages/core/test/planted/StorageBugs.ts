@@ -1,5 +1,5 @@
 /**
- * Bugs in the write-ahead log and its snapshots: what is flushed, when and in which order, and what is
+ * Bugs in the write-ahead log and its snapshots: what is fsynced, when and in which order, and what is
  * believed of it when it is read back. They are hunted on the log itself, in files that forget and tear.
  */
 import * as Aims from "./Aims.ts"
@@ -10,16 +10,16 @@ const inFiles = (bugs: ReadonlyArray<Omit<Bug, "package">>): ReadonlyArray<Bug> 
 
 export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
-    name: "a write is acknowledged without a flush",
-    claim: "a write is durable after the flush of its file (docs/decisions/log-on-disk.md)",
+    name: "a write is acknowledged without an fsync",
+    claim: "a write is durable after the fsync of its file (docs/decisions/log-on-disk.md)",
     file: "log/OpenLog.ts",
     find: "Effect.map(log.file.sync, () => {",
     replace: "Effect.map(Effect.void, () => {"
   },
   {
-    name: "a failed flush is tried again",
+    name: "a failed fsync is tried again",
     claim:
-      "after a flush that failed the kernel takes pages for clean that the disk does not have (docs/decisions/log-on-disk.md)",
+      "after an fsync that failed the kernel takes pages for clean that the disk does not have (docs/decisions/log-on-disk.md)",
     file: "log/OpenLog.ts",
     find: "Effect.map(log.file.sync, () => {",
     replace: "Effect.map(Effect.retry(log.file.sync, { times: 1 }), () => {"
@@ -40,15 +40,15 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     unseen: "a longer write has to be cut short, a shorter one to come, and the power to go before the next"
   },
   {
-    name: "a segment gets its name and the directory is not flushed",
-    claim: "a name is durable after the flush of its directory (docs/decisions/log-on-disk.md)",
+    name: "a segment gets its name and the directory is not fsynced",
+    claim: "a name is durable after the fsync of its directory (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
     find: "SegmentHeader.nameOf(number))\n  yield* directory.sync\n",
     replace: "SegmentHeader.nameOf(number))\n",
     aim: Aims.all(Aims.powerCuts, Aims.busy)
   },
   {
-    name: "a segment gets its name before its beginning is flushed",
+    name: "a segment gets its name before its beginning is fsynced",
     claim: "a segment that has its name is whole (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
     find: "  yield* file.write(start, 0)\n  yield* file.sync\n",
@@ -62,7 +62,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     find: "  if (segments.length > 0) yield* directory.sync\n  return retired\n",
     replace: "  return retired\n",
     unseen:
-      "between the first byte of a next life and its name there are two flushes; retired-segments.test.ts looks at the order"
+      "between the first byte of a next life and its name there are two fsyncs; retired-segments.test.ts looks at the order"
   },
   {
     name: "a recycled segment keeps its previous marks",
@@ -151,15 +151,15 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     replace: "(batch.hardState === undefined || batch.blocks.length > 0 ? 0 : flag.hardState) |"
   },
   {
-    name: "a snapshot gets its name before it is flushed",
+    name: "a snapshot gets its name before it is fsynced",
     claim: "a snapshot that has its name is whole (docs/decisions/log-on-disk.md)",
     file: "snapshots/SnapshotFile.ts",
     find: "  yield* part.file.sync\n  return size\n",
     replace: "  return size\n"
   },
   {
-    name: "a snapshot gets its name and the directory is not flushed",
-    claim: "a name is durable after the flush of its directory (docs/decisions/log-on-disk.md)",
+    name: "a snapshot gets its name and the directory is not fsynced",
+    claim: "a name is durable after the fsync of its directory (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
     find: "  yield* directory.sync\n  store.newest = newest\n",
     replace: "  store.newest = newest\n",

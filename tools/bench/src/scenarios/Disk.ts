@@ -1,9 +1,9 @@
 /**
  * The write-ahead log alone, beside what the disk can do: appends per second with 1, 16 and 256 callers
- * at once, which share flushes, and a whole node of a cluster of one on the same log.
+ * at once, which share fsyncs, and a whole node of a cluster of one on the same log.
  *
  * The limit is a bare loop of write and fdatasync, with records of the same size, round and round in a file that
- * was filled with zeros before: once with the flush in the thread pool, once on the event loop. The log is cut as
+ * was filled with zeros before: once with the fsync in the thread pool, once on the event loop. The log is cut as
  * that of a node is, by a snapshot now and then, so that it, too, comes to write over what it does not need. It is
  * measured when it has come to that, as the loop's file was filled before; and from its first append on, which is
  * while its segments still have no blocks.
@@ -44,7 +44,7 @@ export const disk: Scenario = {
   name: "disk",
   summary: "the write-ahead log beside the plain limit of the disk under it",
   layout: {
-    baseline: "bare loop, flush in the pool",
+    baseline: "bare loop, fsync in the pool",
     columns: [
       { figure: "perSecond", title: "appends/s", decimals: 0, ratio: true },
       { figure: "p50Millis", title: "p50 ms", decimals: 3 },
@@ -64,8 +64,8 @@ const variantsOf = (bench: Bench, waiting: number): ReadonlyArray<Variant<BenchF
   const fresh = () => NodePath.join(bench.directory, `${waiting}-${count++}`)
   const varied = { waiting, valueBytes }
   return [
-    { subject: "bare loop, flush in the pool", case: varied, measure: bare(bench, waiting, fresh, inPool) },
-    { subject: "bare loop, flush on the loop", case: varied, measure: bare(bench, waiting, fresh, onLoop) },
+    { subject: "bare loop, fsync in the pool", case: varied, measure: bare(bench, waiting, fresh, inPool) },
+    { subject: "bare loop, fsync on the loop", case: varied, measure: bare(bench, waiting, fresh, onLoop) },
     { subject: "FileStorage", case: varied, measure: fileStorage(bench, waiting, fresh, cutsBefore) },
     { subject: "FileStorage, new", case: varied, measure: fileStorage(bench, waiting, fresh, 0) },
     { subject: "a cluster of one", case: varied, measure: clusterOfOne(bench, waiting, fresh) }
@@ -116,19 +116,19 @@ const measured = <A>(measure: () => Promise<A>) =>
 
 // --- the limit of the disk -----------------------------------------------------------------------------
 
-type Flush = (descriptor: number) => Promise<void>
+type Fsync = (descriptor: number) => Promise<void>
 
-const inPool: Flush = (descriptor) =>
+const inPool: Fsync = (descriptor) =>
   new Promise((resolve, reject) =>
     NodeFs.fdatasync(descriptor, (cause) => (cause === null ? resolve() : reject(cause)))
   )
 
-const onLoop: Flush = (descriptor) => {
+const onLoop: Fsync = (descriptor) => {
   NodeFs.fdatasyncSync(descriptor)
   return Promise.resolve()
 }
 
-const bare = (bench: Bench, waiting: number, fresh: () => string, flush: Flush) =>
+const bare = (bench: Bench, waiting: number, fresh: () => string, fsync: Fsync) =>
   measured(async () => {
     const descriptor = NodeFs.openSync(fresh(), "w")
     try {
@@ -142,7 +142,7 @@ const bare = (bench: Bench, waiting: number, fresh: () => string, flush: Flush) 
         if (position + record.byteLength > fileBytes) position = 0
         NodeFs.writeSync(descriptor, record, 0, record.byteLength, position)
         position += record.byteLength
-        return flush(descriptor)
+        return fsync(descriptor)
       })
     } finally {
       NodeFs.closeSync(descriptor)

@@ -22,7 +22,7 @@ export type Role = typeof Role.Type
 export const Health = Schema.Struct({
   /**
    * `NoLeader`: the lag is above the limit, because there is no contact with a leader. `Lagging`: it is above the limit
-   * in spite of contact. `DiskStalled`: a write is unflushed for longer than the limit.
+   * in spite of contact. `DiskStalled`: a write waits for fsync for longer than the limit.
    */
   state: Schema.Literals(["Healthy", "NoLeader", "Lagging", "DiskStalled"]),
   /**
@@ -37,7 +37,7 @@ export const Health = Schema.Struct({
 })
 export type Health = typeof Health.Type
 
-/** The health of a node as a phrase for operators, such as "its disk has not flushed a write for 5000 ms". */
+/** The health of a node as a phrase for operators, such as "a write has waited for fsync for 5000 ms". */
 export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): string => {
   switch (state) {
     case "Healthy":
@@ -49,7 +49,7 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
         ? "it has not caught up with the leader since it started"
         : `it lags ${lagMillis} ms behind the leader`
     case "DiskStalled":
-      return `its disk has not flushed a write for ${unflushedMillis} ms`
+      return `a write has waited for fsync for ${unflushedMillis} ms`
   }
 }
 

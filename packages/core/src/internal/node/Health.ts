@@ -15,7 +15,7 @@ import { describeHealth, type Health } from "../model/RaftStatus.ts"
 import type { Turn } from "../trace/RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
 
-/** The limit for the lag and for the age of an unflushed write, in election timeouts. An election takes less. */
+/** The limit for the lag and for the age of a write that waits for fsync, in election timeouts. An election takes less. */
 const limitInElectionTimeouts = 4
 
 export interface Sources {

@@ -3,7 +3,7 @@ import { DamagedStore, IoFailed, StorageError } from "@effect-raft/core/RaftStor
 
 const explanations: Readonly<Record<string, string>> = {
   ERR_ACCESS_DENIED:
-    "Node's permission model forbids it, and flushes too, so that no node can run; start it without --permission",
+    "Node's permission model forbids it, and fsync too, so that no node can run; start it without --permission",
   EACCES: "permission denied; check owner and permissions",
   EPERM: "permission denied; check owner and permissions",
   EROFS: "the file system is mounted read-only",

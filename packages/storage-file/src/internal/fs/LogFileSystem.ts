@@ -56,7 +56,7 @@ export interface ReadableDirectory {
 export interface LogDirectory extends ReadableDirectory {
   /**
    * Fails with `StoreLocked` if another store has the lock. It is released when the Scope closes or the process ends. If another
-   * process gets it in spite of that, every later change and every flush of a file fails.
+   * process gets it in spite of that, every later change and every fsync of a file fails.
    */
   readonly lock: Effect.Effect<void, StorageError, Scope.Scope>
   /** Stores the name of the lock's owner, for the message of `StoreLocked`. */

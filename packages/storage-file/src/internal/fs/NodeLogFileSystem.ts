@@ -1,7 +1,7 @@
 /**
  * `LogFileSystem` with the files of Node.
  *
- * Writes go to the page cache, which takes microseconds, so they run on the event loop. Flushes run there or in Node's thread pool
+ * Writes go to the page cache, which takes microseconds, so they run on the event loop. Fsyncs run there or in Node's thread pool
  * (`FsyncPolicy`).
  */
 import * as Fs from "node:fs"
@@ -31,7 +31,7 @@ const attemptToOpen = <A>(operation: string, location: string, call: () => A) =>
   Effect.mapError(retry(location, call), ({ cause }) => ioFailed(operation, location)(cause))
 
 /**
- * A call that runs in the thread pool. After an interruption it continues there, which does no harm for a flush or a read. Without
+ * A call that runs in the thread pool. After an interruption it continues there, which does no harm for an fsync or a read. Without
  * an error, Node and Bun pass `null`, and some calls of Deno `undefined`.
  */
 const inPool = <A>(
@@ -82,7 +82,7 @@ interface Lock {
 
 const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
   const at = (name: string) => join(directory, name)
-  /** Checked before each change and after each flush of a file, see DirectoryLock. */
+  /** Checked before each change and after each fsync of a file, see DirectoryLock. */
   const expectLock = () => lock.held?.expectHeld()
   const changingNames = (operation: string, name: string, change: Effect.Effect<void, StorageError>) =>
     Effect.andThen(attempt(operation, at(name), expectLock), change)
@@ -99,7 +99,7 @@ const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
         (descriptor) =>
           toLogFile(at(name), descriptor, {
             allocated: { sizeBytes: bytes, allocatedBytes: 0 },
-            unflushedBytes: 0,
+            unsyncedBytes: 0,
             expectLock
           })
       ),
@@ -140,7 +140,7 @@ const makeFile = (path: string, bytes: number): number => {
   }
 }
 
-/** An earlier process may have left unflushed data. */
+/** An earlier process may have left unsynced data. */
 const unknownBytes = Number.POSITIVE_INFINITY
 
 const openFile = (path: string, flags: string, expectLock: () => void = () => undefined) =>
@@ -148,7 +148,7 @@ const openFile = (path: string, flags: string, expectLock: () => void = () => un
     const descriptor = Fs.openSync(path, flags)
     const file = toLogFile(path, descriptor, {
       allocated: allocatedRangeOf(Fs.fstatSync(descriptor)),
-      unflushedBytes: unknownBytes,
+      unsyncedBytes: unknownBytes,
       expectLock
     })
     return { descriptor, file }
@@ -164,7 +164,7 @@ const allocatedRangeOf = ({ blocks, size }: Fs.Stats): AllocatedRange => ({
 
 interface LogFileOptions {
   readonly allocated: AllocatedRange
-  readonly unflushedBytes: number
+  readonly unsyncedBytes: number
   /** Throws if another process may use the directory. */
   readonly expectLock: () => void
 }
@@ -176,7 +176,7 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
   const { expectLock, allocated } = options
   const { sizeBytes } = allocated
   let { allocatedBytes } = allocated
-  let { unflushedBytes } = options
+  let { unsyncedBytes } = options
   const writeAtOnce = (parts: ReadonlyArray<Uint8Array>, position: number): void => {
     expectLock()
     const bytes = lengthOf(parts)
@@ -184,7 +184,7 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
     const zeros = zerosAfter({ allocatedBytes, sizeBytes }, end, bytes)
     writeAll(descriptor, zeros.byteLength === 0 ? parts : [...parts, zeros], position)
     allocatedBytes = Math.max(allocatedBytes, end + zeros.byteLength)
-    unflushedBytes += bytes + zeros.byteLength
+    unsyncedBytes += bytes + zeros.byteLength
   }
   const expectLockAndName = makeExpectLockAndName(path, descriptor, expectLock)
   return {
@@ -198,9 +198,9 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
       }),
     write: (parts, position) => attempt("write", path, () => writeAtOnce(parts, position)),
     sync: Effect.suspend(() => {
-      const bytes = unflushedBytes
-      unflushedBytes = 0
-      return Effect.andThen(flush(path, descriptor, bytes), expectLockAndName)
+      const bytes = unsyncedBytes
+      unsyncedBytes = 0
+      return Effect.andThen(fsync(path, descriptor, bytes), expectLockAndName)
     }),
     close: Effect.catch(
       sizeBytes < largeFileBytes
@@ -217,10 +217,10 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
  */
 const nameCheckMillis = 100
 
-/** Run it after each flush of the file. It always checks the lock, and every `nameCheckMillis` that the file was not removed. */
+/** Run it after each fsync of the file. It always checks the lock, and every `nameCheckMillis` that the file was not removed. */
 const makeExpectLockAndName = (path: string, descriptor: number, expectLock: () => void) => {
   let lookedMillis = Number.NEGATIVE_INFINITY
-  return attempt("flush", path, () => {
+  return attempt("fsync", path, () => {
     expectLock()
     const nowMillis = performance.now()
     if (nowMillis - lookedMillis < nameCheckMillis) return
@@ -232,17 +232,17 @@ const makeExpectLockAndName = (path: string, descriptor: number, expectLock: () 
 /** All files of this process are expected to be on the same disk. */
 const fsyncPolicy = new FsyncPolicy()
 
-const flush = (path: string, descriptor: number, bytes: number): Effect.Effect<void, StorageError> => {
+const fsync = (path: string, descriptor: number, bytes: number): Effect.Effect<void, StorageError> => {
   const startMillis = performance.now()
   if (fsyncPolicy.mayRunOnEventLoop(bytes)) {
-    return attempt("flush", path, () => {
+    return attempt("fsync", path, () => {
       Fs.fdatasyncSync(descriptor)
       fsyncPolicy.ranOnLoop(performance.now() - startMillis)
     })
   }
   fsyncPolicy.startInPool(bytes)
   return Effect.ensuring(
-    inPool<void>("flush", path, (done) => Fs.fdatasync(descriptor, (cause) => done(cause))),
+    inPool<void>("fsync", path, (done) => Fs.fdatasync(descriptor, (cause) => done(cause))),
     Effect.sync(() => fsyncPolicy.endedInPool(performance.now() - startMillis, bytes))
   )
 }
@@ -298,7 +298,7 @@ export const layer: Layer.Layer<LogFileSystem> = Layer.succeed(
   })
 )
 
-// Preallocation. A segment has its full size, but its blocks are not allocated. A flush of newly allocated blocks takes 1.4 times as
+// Preallocation. A segment has its full size, but its blocks are not allocated. An fsync of newly allocated blocks takes 1.4 times as
 // long, so a small write that reaches unallocated space also writes zeros up to the next multiple of `pieceBytes`. Large writes do
 // not, because writing their bytes twice would take longer. See docs/decisions/log-on-disk.md.
 
@@ -326,7 +326,7 @@ export const zerosAfter = (
 }
 
 // Opening a file fails if the process or the machine has too many open files for a moment, for example because of many clients.
-// Nothing has happened to the file, so this is retried. A failed write or flush never is.
+// Nothing has happened to the file, so this is retried. A failed write or fsync never is.
 
 const codes: ReadonlyArray<string | undefined> = ["EMFILE", "ENFILE", "ENOMEM"]
 

@@ -97,7 +97,7 @@ export const hasRoom = ({ position, segment }: OpenLog, recordBytes: number): bo
   position + recordBytes + Record.emptyRecordBytes <= SectorFormat.roomBytes(segment.fileBytes)
 
 /**
- * Writes and flushes the record of a batch. The first write to a segment starts with the opening, except in the first segment, which
+ * Writes and fsyncs the record of a batch. The first write to a segment starts with the opening, except in the first segment, which
  * is created with it. The opening is shorter than a sector, so a torn write contains all of it or nothing.
  */
 export const append = (log: OpenLog, batch: WriteBatch): Effect.Effect<void, StorageError> =>

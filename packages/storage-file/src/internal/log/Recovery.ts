@@ -40,7 +40,7 @@ export interface RecoveredLog {
   /** The position of the next record. */
   readonly position: number
   readonly nextSequence: number
-  /** The last write to the last segment, which may not be flushed: one record, or the opening and the first batch. */
+  /** The last write to the last segment, which may not be fsynced: one record, or the opening and the first batch. */
   readonly lastWrite: Uint8Array | undefined
   /** The bytes of a torn write after this position. */
   readonly tornBytes: number

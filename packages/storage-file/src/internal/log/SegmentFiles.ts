@@ -2,7 +2,7 @@
  * Creates and removes the files of segments.
  *
  * A segment is created with its full size and its header under another name, and renamed when it is durable. Then the log can
- * continue in it with a single flush. A segment is removed when the log begins after all its entries, the oldest first. Some removed segments
+ * continue in it with a single fsync. A segment is removed when the log begins after all its entries, the oldest first. Some removed segments
  * are kept under another name and reused.
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"

@@ -2,8 +2,8 @@
  * Continues the log in the next segment.
  *
  * 1. The next segment is created in advance, in the background (`SegmentFiles.make`). It is empty.
- * 2. The first batch that does not fit into the current segment is written there, together with the opening, with one flush.
- * 3. Then a background fiber seals the previous segment, with a flush of its own. While the disk is fast, this ends before the
+ * 2. The first batch that does not fit into the current segment is written there, together with the opening, with one fsync.
+ * 3. Then a background fiber seals the previous segment, with an fsync of its own. While the disk is fast, this ends before the
  *    write of step 2 is reported. The seal shows that the next segment must exist. If the machine stops before the seal is durable, it
  *    is written when the log is opened.
  *
@@ -31,7 +31,7 @@ const nextFrom = 1 / 4
 
 /**
  * Creates the next segment in the background when the current one is full enough. An error is logged. The write that needs the
- * segment tries again, except after a failed flush (`joinNext`).
+ * segment tries again, except after a failed fsync (`joinNext`).
  */
 export const prepare = (log: OpenLog): Effect.Effect<void> =>
   log.next === undefined && log.position > log.segment.fileBytes * nextFrom
@@ -99,7 +99,7 @@ const nextSegment = Effect.fnUntraced(function* (log: OpenLog, neededEnd: number
 const makeNextNow = (log: OpenLog, neededEnd: number) => Effect.flatMap(makeNext(log, neededEnd), Fiber.join)
 
 /**
- * If the segment could not be created, for example because the disk was full, this tries again with a new file. A failed flush stays an
+ * If the segment could not be created, for example because the disk was full, this tries again with a new file. A failed fsync stays an
  * error, because its result is unknown. The result of a failed rename is unknown too, but this can be repeated: the new segment
  * replaces the one that may already have the name.
  */

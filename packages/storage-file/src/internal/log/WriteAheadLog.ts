@@ -1,7 +1,7 @@
 /**
  * The write-ahead log: batches in order, in segments of limited size.
  *
- * A batch is one record and one flush. After a full segment, the log continues in the next one (`SegmentRotation`). The
+ * A batch is one record and one fsync. After a full segment, the log continues in the next one (`SegmentRotation`). The
  * first record of a segment is its *opening*: the state of the log at that point, so that earlier segments can be removed after a
  * snapshot. The last one is its *seal*: it says that the log continues in the next segment.
  *
@@ -102,8 +102,8 @@ const expectCovered = (directory: ReadableDirectory, base: EntryId, snapshot: Sn
 }
 
 /**
- * Makes the recovered log durable. The last write may be only in the page cache, if the earlier process ended before its flush, or
- * if the flush failed. So it is written again, because the kernel may treat the page as written. A torn write is cleared.
+ * Makes the recovered log durable. The last write may be only in the page cache, if the earlier process ended before its fsync, or
+ * if the fsync failed. So it is written again, because the kernel may treat the page as written. A torn write is cleared.
  */
 const makeDurable = Effect.fnUntraced(function* (
   log: Log,
@@ -165,7 +165,7 @@ const advance = (log: Log, batch: WriteBatch): Effect.Effect<void> => {
   return batch.base !== undefined ? SegmentRotation.removeCovered(log) : SegmentRotation.prepare(log)
 }
 
-/** Writes an empty record. It proves that the last batch was flushed, so that later damage to it is not taken for a torn write. */
+/** Writes an empty record. It proves that the last batch was fsynced, so that later damage to it is not taken for a torn write. */
 const close = Effect.fnUntraced(function* (log: Log) {
   const isOrderly = log.endReason === undefined && !log.isWriting && log.hasWritten
   log.endReason ??= OpenLog.writeFailed(log, "the store is closed")

@@ -136,8 +136,8 @@ export const verify = Effect.fnUntraced(function* (file: ReadableFile, location:
   return snapshot
 })
 
-/** A snapshot is flushed each time this many bytes were written, so that the log does not wait for a flush of all of it. */
-const flushBytes = 4 * 1024 * 1024
+/** A snapshot is fsynced each time this many bytes were written, so that the log does not wait for an fsync of all of it. */
+const fsyncBytes = 4 * 1024 * 1024
 
 /** An unfinished snapshot, in a `.part` file. */
 export interface SnapshotPart {
@@ -148,9 +148,9 @@ export interface SnapshotPart {
   chunkFill: number
   /** The number of written chunks. */
   chunks: number
-  unflushedBytes: number
-  /** The current flush. There is at most one. */
-  flushing: Fiber.Fiber<void, StorageError> | undefined
+  unsyncedBytes: number
+  /** The current fsync. There is at most one. */
+  syncing: Fiber.Fiber<void, StorageError> | undefined
 }
 
 export interface PartOptions {
@@ -175,7 +175,7 @@ export const begin = Effect.fnUntraced(function* (
 
 /**
  * Continues an existing part; `undefined` if it is of another snapshot. Its chunks are checked and written again, because after a
- * failed or missing flush the kernel may show bytes that are not on disk.
+ * failed or missing fsync the kernel may show bytes that are not on disk.
  */
 export const resume = (directory: LogDirectory, name: string, options: PartOptions) =>
   keepOpen(
@@ -221,8 +221,8 @@ const toPart = (file: LogFile, header: SnapshotFormat.SnapshotHeader, chunks: nu
   chunk: new Uint8Array(header.chunkBytes),
   chunkFill: 0,
   chunks,
-  unflushedBytes: 0,
-  flushing: undefined
+  unsyncedBytes: 0,
+  syncing: undefined
 })
 
 export const sizeBytes = ({ chunkFill, chunks, header }: SnapshotPart): number =>
@@ -263,20 +263,20 @@ const writeChunks = Effect.fnUntraced(function* (part: SnapshotPart, contents: U
   yield* part.file.write(parts, SnapshotFormat.chunkAt(header, part.chunks))
   part.chunks = number
   part.chunkFill = 0
-  part.unflushedBytes += contents.byteLength
-  if (part.unflushedBytes >= flushBytes) yield* beginFlush(part)
+  part.unsyncedBytes += contents.byteLength
+  if (part.unsyncedBytes >= fsyncBytes) yield* beginFsync(part)
 })
 
-/** Starts a flush, which runs while the next bytes are written. */
-const beginFlush = Effect.fnUntraced(function* (part: SnapshotPart) {
-  yield* endFlush(part)
-  part.unflushedBytes = 0
-  part.flushing = yield* Effect.forkChild(part.file.sync, { startImmediately: true })
+/** Starts an fsync, which runs while the next bytes are written. */
+const beginFsync = Effect.fnUntraced(function* (part: SnapshotPart) {
+  yield* endFsync(part)
+  part.unsyncedBytes = 0
+  part.syncing = yield* Effect.forkChild(part.file.sync, { startImmediately: true })
 })
 
-/** Waits for the current flush, and fails if it fails. */
-const endFlush = (part: SnapshotPart) =>
-  Effect.suspend(() => (part.flushing === undefined ? Effect.void : Fiber.join(part.flushing)))
+/** Waits for the current fsync, and fails if it fails. */
+const endFsync = (part: SnapshotPart) =>
+  Effect.suspend(() => (part.syncing === undefined ? Effect.void : Fiber.join(part.syncing)))
 
 /**
  * Writes the last chunk and the footer, and returns the size of the contents. The file is then complete and durable.
@@ -289,7 +289,7 @@ export const finish = Effect.fnUntraced(function* (part: SnapshotPart) {
     [SnapshotFormat.encodeFooter(size, header.salt)],
     SnapshotFormat.footerAt(header, size)
   )
-  yield* endFlush(part)
+  yield* endFsync(part)
   yield* part.file.sync
   return size
 })

@@ -1,7 +1,7 @@
 /**
  * The snapshots of a store: the newest finished one, and at most one unfinished one for each purpose.
  *
- * A snapshot is written to a `.part` file, flushed and renamed, and the directory is flushed. Only then is the older one removed. So
+ * A snapshot is written to a `.part` file, fsynced and renamed, and the directory is fsynced. Only then is the older one removed. So
  * after a power failure the newest snapshot is complete. If a `.part` file cannot be written, it is removed, because the log needs the
  * space on a full disk.
  */
@@ -216,7 +216,7 @@ const publish = Effect.fnUntraced(function* (
 ) {
   const { directory } = store
   yield* directory.rename(partName, newest.name)
-  // From here on the name belongs to the new file, even if the flush fails.
+  // From here on the name belongs to the new file, even if the fsync fails.
   if (store.newest?.name === newest.name) store.newest = newest
   yield* directory.sync
   store.newest = newest
@@ -226,7 +226,7 @@ const publish = Effect.fnUntraced(function* (
 })
 
 /**
- * Without a flush: if an older snapshot is there again after a power failure, it is removed at the next start.
+ * Without an fsync: if an older snapshot is there again after a power failure, it is removed at the next start.
  */
 const removeOlder = (store: SnapshotDirectory) =>
   Effect.gen(function* () {

@@ -48,7 +48,7 @@ export const cut = (inode: Inode, bytes: number): void => {
 }
 
 /**
- * Makes all bytes durable. After a failed flush, as in the kernel, readers see the unsynced bytes, but no later flush writes them.
+ * Makes all bytes durable. After a failed fsync, as in the kernel, readers see the unsynced bytes, but no later fsync writes them.
  */
 export const sync = (inode: Inode, hasFailed: boolean): void => {
   if (!hasFailed) keepFirst(inode, Infinity)

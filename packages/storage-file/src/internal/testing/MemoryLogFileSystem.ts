@@ -311,7 +311,7 @@ const toLogFile = (machine: Machine, inode: Inode, path: string): LogFile => {
       changing(machine, life, "write", path, (failure) => {
         if (failure === undefined) MemoryInode.write(inode, parts, position)
       }),
-    sync: changing(machine, life, "flush", path, (failure) => {
+    sync: changing(machine, life, "fsync", path, (failure) => {
       if (machine.operations > machine.powerOffAt) return
       MemoryInode.sync(inode, failure !== undefined)
     }),

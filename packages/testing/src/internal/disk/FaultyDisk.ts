@@ -64,8 +64,8 @@ export interface FaultyDisk {
 export type DiskEvent =
   /** A power failure left a part of the unsynced data. */
   | "tornWrites"
-  /** A flush reported an error. */
-  | "failedFlushes"
+  /** An fsync reported an error. */
+  | "failedFsynces"
   /** Another operation reported an error. */
   | "failedWrites"
   /** A segment was full, and the log continued in the next one. */

@@ -78,7 +78,7 @@ export const zero = (): Counters => ({
   wipedDisks: 0,
   wipedNodesAdded: 0,
   tornWrites: 0,
-  failedFlushes: 0,
+  failedFsyncs: 0,
   failedWrites: 0,
   segmentsRolled: 0,
   segmentsRemoved: 0,
