@@ -71,7 +71,7 @@ groups:
         for: 15s
         labels: { severity: critical }
         annotations:
-          summary: The disk of {{ $labels.node }} of {{ $labels.job }} has not flushed a write for {{ $value | humanizeDuration }}
+          summary: A write of {{ $labels.node }} of {{ $labels.job }} has waited for fsync for {{ $value | humanizeDuration }}
 
       - alert: FsyncSlow
         expr: histogram_quantile(0.99, rate(raft_fsync_duration_seconds_bucket[5m])) > 0.2

@@ -96,5 +96,7 @@ const libraries = ["effect", "@effect/platform-node", "@effect/vitest"].map(
   (name) => `${name}@${manifestIn(path.join(root, "apps/demo/node_modules", name)).version}`
 )
 const folder = /^[\w./-]+$/.test(packed) ? packed : `"${packed}"`
-console.log(`Packed ${archives.length} packages of version ${version}. To install them, run this in your project:\n`)
+console.log(
+  `Packed ${archives.length} packages of version ${version}. To install them, run this in your project:\n`
+)
 console.log(`npm install ${libraries.join(" ")} vitest ${folder}/*.tgz`)

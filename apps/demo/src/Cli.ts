@@ -47,7 +47,7 @@ const settings = Layer.mergeAll(
   Logger.layer([Log.make()])
 )
 
-/** Runs the command that these arguments begin with, those after the program's name. */
+/** Runs the command that these arguments begin with, those after the command's name. */
 export const run = (args: ReadonlyArray<string>) =>
   Effect.andThen(
     refuseChanged(args),

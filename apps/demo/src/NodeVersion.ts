@@ -1,13 +1,13 @@
 /**
- * The runtime that the program needs. This file imports nothing, so that an older Node can run it.
+ * The runtime that the binary needs. This file imports nothing, so that an older Node can run it.
  */
 
 /** The first version with `node:sqlite`, for the log's lock, and with types in sources. */
 const oldest = { major: 22, minor: 19 }
 
 /**
- * Why the program cannot run on these versions (`process.versions`); `undefined` if it can. Bun and Deno also have a version of
- * Node, but the program is tested on Node only: docs/guides/operating.md, "Runtimes".
+ * Why the binary cannot run on these versions (`process.versions`); `undefined` if it can. Bun and Deno also have a version of
+ * Node, but the binary is tested on Node only: docs/guides/operating.md, "Runtimes".
  */
 export const complaintAbout = (
   versions: Readonly<Partial<Record<"node" | "bun" | "deno", string>>>

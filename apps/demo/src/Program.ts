@@ -1,5 +1,5 @@
 /**
- * The program around the command line: Node's services, signals, standard output, and the exit code.
+ * The process around the command line: Node's services, signals, standard output, and the exit code.
  */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"

@@ -45,7 +45,7 @@ const onError = (error: NodeJS.ErrnoException): void => {
   if (isNeeded) process.emit("SIGTERM")
 }
 
-/** For a program that does more than print: if standard output fails, it logs this once and continues. */
+/** For a process that does more than print: if standard output fails, it logs this once and continues. */
 export const optional = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.suspend(() => {
     isNeeded = false

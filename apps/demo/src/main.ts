@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 /**
- * The `effect-raft` program. It checks the runtime before it loads anything that needs a newer one. The compile cache saves a
+ * The entry point of `effect-raft`. It checks the runtime before it loads anything that needs a newer one. The compile cache saves a
  * third of the CPU time of a start.
  */
 import * as NodeModule from "node:module"
@@ -15,7 +15,7 @@ if (complaint === undefined) {
   // outside its directory.
   const root = import.meta.filename.endsWith(".ts") ? ".." : "."
   NodeModule.enableCompileCache(NodePath.join(import.meta.dirname, root, "node_modules/.cache/compiled"))
-  // Node writes the cache when the process ends, but the process of a cluster's node may always end by kill -9.
+  // Node writes the cache when the process exits, but the process of a cluster's node may always end by kill -9.
   setTimeout(() => NodeModule.flushCompileCache(), 5_000).unref()
   // Not `await`, because the bundle is CommonJS.
   void import("./Program.ts").then(({ run }) => run())

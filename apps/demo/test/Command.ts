@@ -26,7 +26,7 @@ export interface Running {
   readonly kill: (signal: NodeJS.Signals) => void
   /** Its exit code, or the signal that killed it. */
   readonly ended: Effect.Effect<number | string>
-  /** Waits for text on standard output; fails if the process ends before. */
+  /** Waits for text on standard output; fails if the process exits before. */
   readonly waitForOutput: (pattern: RegExp) => Effect.Effect<RegExpExecArray, Error>
 }
 

@@ -77,7 +77,7 @@ export const leaderOf = ({ nodes }: Contract.Frame): string | undefined => {
   return up.length > 1 && isKnown ? leader?.id : undefined
 }
 
-/** A POST as a program or, with these headers, a page would send it. */
+/** A POST as a client or, with these headers, a page would send it. */
 export const post = (url: string, headers: Record<string, string>, body: unknown) =>
   Effect.promise(async () => {
     const response = await fetch(url, { method: "POST", headers, body: JSON.stringify(body) })

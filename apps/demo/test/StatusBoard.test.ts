@@ -76,7 +76,7 @@ describe("a node's line", () => {
     expect(StatusBoard.newsOf(running("n1", 8))).toBe(StatusBoard.newsOf(running("n1", 7)))
   })
 
-  it("shows how the process ended", () => {
+  it("shows how the process exited", () => {
     expect(StatusBoard.newsOf(ended("n1", "SIGKILL"))).toContain("ended: killed by SIGKILL")
     expect(StatusBoard.newsOf(ended("n1", 1, "the disk is full"))).toContain(
       "ended: exited with code 1: the disk is full"

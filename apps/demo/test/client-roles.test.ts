@@ -1,4 +1,4 @@
-/** A program decides which clients may send commands and queries, by their certificates. */
+/** An application decides which clients may send commands and queries, by their certificates. */
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"

@@ -63,7 +63,7 @@ const start = Effect.fnUntraced(function* (place: Place) {
   }
 })
 
-it.live("two groups of one program serve their clients, also after one node was restarted", () =>
+it.live("two groups of one process serve their clients, also after one node was restarted", () =>
   Effect.gen(function* () {
     const all = yield* places
     const [first] = yield* Effect.forEach(all, start, { concurrency: "unbounded" })

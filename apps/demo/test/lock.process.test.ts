@@ -20,7 +20,7 @@ const start = Effect.gen(function* () {
  */
 const untilStopped = "trap 'exit 9' TERM; echo running; sleep 1000 & wait"
 
-/** Makes a program take its standard error for a terminal. */
+/** Makes a process take its standard error for a terminal. */
 const terminal = "data:text/javascript,process.stderr.isTTY = true"
 
 describe("a command with a lock", () => {

@@ -31,7 +31,7 @@ const verdictWith = (changed: (command: KvCommand, index: number) => KvCommand):
   return workload.check!(history)
 }
 
-it("a store that applies some transactions partly is found, and the right one passes", () => {
+it("a store that applies some transactions partially is found, and the right one passes", () => {
   assert.isUndefined(verdictWith((command) => command))
   const halfApplied = verdictWith((command, index) =>
     command._tag === "Txn" && index % 10 === 0 ? { ...command, then: command.then.slice(0, 1) } : command

@@ -77,7 +77,7 @@ describe("3 stop a periodic task", () => {
       const beat = Ref.update(beats, (count) => count + 1)
       const { millis } = yield* timed(Periodic.beatForFiveSeconds(beat))
       assert.strictEqual(millis, 5_000)
-      // At 0, 800, ... 4,800 ms; the clock has gone on to one minute since.
+      // At 0, 800, ... 4,800 ms; the clock has advanced to one minute since.
       assert.strictEqual(yield* Ref.get(beats), 7)
     })
   )

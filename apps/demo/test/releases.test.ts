@@ -100,7 +100,7 @@ describe("the recorded state machines", () => {
 })
 
 describe("docs/compatibility.md", () => {
-  it("has the messages of a program that meets a newer format", () => {
+  it("has the messages of a binary that meets a newer format", () => {
     const page = fs.readFileSync(path.join(releases, "../../../../docs/compatibility.md"), "utf8")
     const location = "data/n1/00000001.wal"
     for (const message of [

@@ -191,7 +191,7 @@ scenario("the shop: a singleton that was suspended does nothing more when anothe
   })
 )
 
-scenario("the shop: its processes end with the program that has started them", () =>
+scenario("the shop: its processes end with the process that has started them", () =>
   Effect.gen(function* () {
     const base = yield* freeBase
     const shop = yield* startExample(yield* temporaryDirectory, "shop/main.ts", [String(base)])

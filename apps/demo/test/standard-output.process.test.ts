@@ -35,9 +35,12 @@ describe("a command whose output cannot be written", () => {
 
         const file = NodePath.join(yield* Command.temporaryDirectory, "value")
         const shell = `trap "" XFSZ; ulimit -f 500; exec "$@" > ${file}`
-        const partly = yield* Command.run(["get", "big", ...endpoint], "", { shell })
+        const partial = yield* Command.run(["get", "big", ...endpoint], "", { shell })
         expect(NodeFs.statSync(file).size).toBeGreaterThan(0)
-        expect([partly.code, partly.stderr.match(complaint)]).toEqual([1, [expect.stringContaining("EFBIG")]])
+        expect([partial.code, partial.stderr.match(complaint)]).toEqual([
+          1,
+          [expect.stringContaining("EFBIG")]
+        ])
 
         const headOnly = yield* Command.run(["get", "big", ...endpoint], "", {
           shell: '{ "$@"; echo "exit code $?" >&2; } | head -c 1'
@@ -106,7 +109,7 @@ describe("a value from standard input", () => {
   )
 })
 
-describe("a program that runs until it is stopped", () => {
+describe("a process that runs until it is stopped", () => {
   const answers = (url: string) =>
     Command.until(
       Http.request("PUT", `${url}/kv/k`, "v").pipe(

@@ -30,7 +30,7 @@ const isAlive = (pid: number): boolean => {
 
 const nodes = ["n1", "n2", "n3"]
 
-/** Makes a program take its standard output for a terminal. */
+/** Makes a process take its standard output for a terminal. */
 const terminal = "data:text/javascript,Object.assign(process.stdout, { isTTY: true, columns: 80, rows: 24 })"
 
 describe("up", () => {
@@ -94,14 +94,14 @@ describe("up", () => {
     })
   )
 
-  scenario("ends when all nodes have ended", () =>
+  scenario("ends when all nodes have exited", () =>
     Effect.gen(function* () {
       const { directory, base } = yield* newCluster()
       const up = yield* start(["up", "--directory", directory, "--base-port", String(base), "--nodes", "1"])
       process.kill(yield* pidOf(up, "n1"), "SIGKILL")
       expect(yield* up.ended).toBe(1)
       expect(up.stdout()).toMatch(/^n1 .* ended: killed by SIGKILL$/m)
-      expect(up.stderr()).toContain("all nodes have ended")
+      expect(up.stderr()).toContain("all nodes have exited")
     })
   )
 })

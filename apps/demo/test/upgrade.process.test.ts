@@ -1,4 +1,4 @@
-/** A rolling upgrade from the last release to this program, as docs/compatibility.md describes it, and back. */
+/** A rolling upgrade from the last release to this binary, as docs/compatibility.md describes it, and back. */
 import { describe, expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
@@ -76,7 +76,7 @@ describe("a rolling upgrade", () => {
         concurrency: 2
       })
 
-      /** Replaces the program of a node, and continues when the clients have written with it. */
+      /** Replaces the binary of a node, and continues when the clients have written with it. */
       const replace = Effect.fnUntraced(function* (at: number, options?: Command.StartOptions) {
         nodes[at]!.kill("SIGTERM")
         expect(yield* nodes[at]!.ended).toBe(0)

@@ -142,7 +142,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
     SaveReplies: {
       payload: {
         replies: Schema.Array(NewReply),
-        /** The process of the runner that sends them; `null` in one that is no runner. */
+        /** The process of the runner that sends them; `null` in one that is not a runner. */
         runner: Schema.NullOr(Schema.String)
       },
       error: ReplyRefused,

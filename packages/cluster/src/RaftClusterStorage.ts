@@ -1,6 +1,6 @@
 /**
  * The storage of Effect's cluster in a {@link ClusterMachine}, for runners that are not connected by TCP: over HTTP, or
- * in a test. Other programs use `RaftCluster`, which includes it.
+ * in a test. Other applications use `RaftCluster`, which includes it.
  *
  * @since 0.1.0
  */

@@ -5,7 +5,7 @@
  * delivered again after 30 seconds, and the attempt counts. Waiting fibers are woken when there is an element for them.
  *
  * All queues together take at most 256 MiB of memory on each node. Above that, `offer` fails. Completed elements count too if the
- * program has chosen their ids, so run `PersistedQueue.layerCleanup`. `FailedElements` of `ClusterMachine` shows the failed ones.
+ * application has chosen their ids, so run `PersistedQueue.layerCleanup`. `FailedElements` of `ClusterMachine` shows the failed ones.
  * The jobs of a `DurableQueue` are accepted even then, while less than 32 MiB of them wait in that queue.
  *
  * @example

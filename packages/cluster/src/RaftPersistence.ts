@@ -7,7 +7,7 @@
  * next writes. Until then a reader compares the time with its own clock.
  *
  * All stores together take at most 128 MiB of memory on each node. Above that, writes fail with a `PersistenceError`, and nothing
- * is removed to make room, because a program may rely on a result. A value that does not fit into a command of the log fails in the same way.
+ * is removed to make room, because an application may rely on a result. A value that does not fit into a command of the log fails in the same way.
  *
  * @example
  * ```ts

@@ -61,7 +61,7 @@ const ofUnits: RoleOf = ({ subject }) => {
 }
 
 /**
- * How the nodes and HTTP servers of a program find the role in a certificate. Default: the organizational unit.
+ * How the nodes and HTTP servers of an application find the role in a certificate. Default: the organizational unit.
  *
  * @category functions
  * @since 0.1.0
@@ -71,7 +71,7 @@ export const RoleOf = Context.Reference<RoleOf>("@effect-raft/core/CertificateRo
 })
 
 /**
- * Lets the program decide which clients may send commands and queries, instead of the organizational unit. Provide it to everything that
+ * Lets the application decide which clients may send commands and queries, instead of the organizational unit. Provide it to everything that
  * listens. The nodes' own certificates need the role `node`:
  *
  * ```ts

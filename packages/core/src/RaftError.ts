@@ -360,7 +360,7 @@ export class StaleToken extends Schema.TaggedError<StaleToken>()("StaleToken", {
 
 /**
  * The group does not run the version of the state machine that introduced this command, because some members still run
- * an older program. The call had no effect.
+ * an older binary. The call had no effect.
  *
  * @category errors
  * @since 0.1.0
@@ -377,7 +377,7 @@ export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("Ve
 }
 
 /**
- * The node stopped because the group uses a version of the state machine that this program does not support. The data
+ * The node stopped because the group uses a version of the state machine that this binary does not support. The data
  * on disk is intact: start a newer binary.
  *
  * @category errors

@@ -1,5 +1,5 @@
 /**
- * The modules that most programs need. All others are imported by their path, such as `@effect-raft/core/Raft`.
+ * The modules that most applications need. All others are imported by their path, such as `@effect-raft/core/Raft`.
  */
 export * as Backup from "./Backup.ts"
 export * as BinaryCodec from "./BinaryCodec.ts"

@@ -6,7 +6,7 @@ import * as RaftOptions from "../src/internal/RaftOptions.ts"
 const members = { n1: "memory:1", n2: "memory:2" }
 
 it.effect.each<readonly [string, RaftOptions.Options, ReadonlyArray<string>]>([
-  ["a node that is no member", { nodeId: "n9", members }, ["members: n9 is not one of them (n1, n2)"]],
+  ["a node that is not a member", { nodeId: "n9", members }, ["members: n9 is not one of them (n1, n2)"]],
   ["an invalid node id", { nodeId: "a b", members }, ['nodeId: invalid value "a b": Expected']],
   ["no members", { nodeId: "n1" }, ["members: list the members of a new cluster"]],
   ["members and join", { nodeId: "n1", members, join: true }, ["members: a node that joins a cluster"]],

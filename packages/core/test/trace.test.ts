@@ -1,5 +1,5 @@
 /**
- * The trace of a cluster is complete, readable, in causal order and repeatable, and a program can check Raft's
+ * The trace of a cluster is complete, readable, in causal order and repeatable, and a checker can verify Raft's
  * properties with it alone.
  */
 import { assert, describe, it } from "@effect/vitest"

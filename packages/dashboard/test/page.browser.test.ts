@@ -325,7 +325,7 @@ describe("a value", () => {
     await page.getByRole("button", { name: "96", exact: true }).waitFor()
   })
 
-  it("that is no text is read-only, and an earlier one is restored as it was", async ({ open }) => {
+  it("that is not text is read-only, and an earlier one is restored as it was", async ({ open }) => {
     const key = "photo"
     const writes = [
       { key, value: undefined, base64: "/9j/", revision: 7 },

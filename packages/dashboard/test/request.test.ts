@@ -6,7 +6,7 @@ afterEach(() => vi.unstubAllGlobals())
 
 const answer = (respond: () => Promise<Response>) => vi.stubGlobal("fetch", respond)
 
-describe("an answer that is no JSON", () => {
+describe("an answer that is not JSON", () => {
   it("has the status in its sentence, and says only of a change that it may have been made", async () => {
     answer(async () => new Response("<html>", { status: 502 }))
     const problem = "The answer has the status 502 and is no JSON"

@@ -1,7 +1,7 @@
 /**
- * Elections: one of several programs does a task as long as it runs, and then another one.
+ * Elections: one of several processes does a task as long as it runs, and then another one.
  *
- * An election is a lock (`Lock`), with the same keys, for which a program tries again after it has lost it.
+ * An election is a lock (`Lock`), with the same keys, for which a process tries again after it has lost it.
  *
  * @example
  * ```ts
@@ -25,7 +25,7 @@ import type { Entry } from "./internal/store/Entry.ts"
 import type { Changes, Reset } from "./internal/Changes.ts"
 
 /**
- * Runs a task while this process is the leader. If it loses the leadership, the task is interrupted, and begins again when the program is the leader
+ * Runs a task while this process is the leader. If it loses the leadership, the task is interrupted, and begins again when the process is the leader
  * the next time. Ends with the task. As long as the store cannot be reached, it tries again.
  *
  * For a moment, a suspended leader and its successor can both run the task, so give the fencing token to everything that the task changes.
@@ -52,7 +52,7 @@ export const runWhileLeader =
     )
 
 /**
- * The elected program.
+ * The elected process.
  *
  * @category models
  * @since 0.1.0

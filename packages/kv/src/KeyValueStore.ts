@@ -13,7 +13,7 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 /**
- * The keys with a prefix, which is not part of the keys that the program sees. Texts are stored in UTF-8, and bytes after
+ * The keys with a prefix, which is not part of the keys that the application sees. Texts are stored in UTF-8, and bytes after
  * a byte 255, so that `get` can return them in base64, as Effect's stores do. `modify` is atomic; its function is called
  * again if another process has changed the value meanwhile.
  *

@@ -200,7 +200,7 @@ export class TooManyLeases extends Schema.TaggedError<TooManyLeases>()("TooManyL
 }
 
 /**
- * This program can no longer rely on its lease. The keys of the lease are deleted, or will be soon.
+ * This process can no longer rely on its lease. The keys of the lease are deleted, or will be soon.
  *
  * @category errors
  * @since 0.1.0
@@ -215,7 +215,7 @@ export class LeaseLost extends Schema.TaggedError<LeaseLost>()("LeaseLost", {
 }
 
 /**
- * Another program held the lock for as long as the caller wanted to wait.
+ * Another process held the lock for as long as the caller wanted to wait.
  *
  * @category errors
  * @since 0.1.0

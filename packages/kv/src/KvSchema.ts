@@ -1,5 +1,5 @@
 /**
- * Typed keys and values: the functions of `Kv` for the keys with a prefix. Values are stored as JSON, so other programs can read them.
+ * Typed keys and values: the functions of `Kv` for the keys with a prefix. Values are stored as JSON, so other clients can read them.
  *
  * @example
  * ```ts

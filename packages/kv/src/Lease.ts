@@ -1,5 +1,5 @@
 /**
- * A lease that a program holds: keys that are deleted when the program has crashed or has lost the connection.
+ * A lease that a process holds: keys that are deleted when the process has crashed or has lost the connection.
  *
  * @example
  * ```ts
@@ -68,13 +68,13 @@ export interface Lease {
 export interface LeaseStatus {
   readonly lease: Id
   readonly ttlMillis: number
-  /** The time until the lease ends if it is not renewed. */
+  /** The time until the lease expires if it is not renewed. */
   readonly remainingMillis: number
   readonly keys: ReadonlyArray<string>
 }
 
 /**
- * The operations of a store on leases, for programs that renew them by themselves.
+ * The operations of a store on leases, for processes that renew them by themselves.
  *
  * @category models
  * @since 0.1.0

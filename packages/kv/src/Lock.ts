@@ -1,7 +1,7 @@
 /**
- * Locks: of several programs, one at a time does something.
+ * Locks: of several processes, one at a time does something.
  *
- * Each program that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by the one whose key was created first;
+ * Each process that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by the one whose key was created first;
  * each of the others waits until the key before its own is deleted or written. This is etcd's recipe with etcd's keys, so `etcdctl lock` and etcd's clients share these locks.
  *
  * A process that was suspended believes for a moment that it still holds a lock which another one has got meanwhile. So write to this store in
@@ -51,7 +51,7 @@ export interface Options {
 }
 
 /**
- * A lock that this program has.
+ * A lock that this process has.
  *
  * @category models
  * @since 0.1.0
@@ -63,7 +63,7 @@ export interface Held {
    * A number that is higher than that of every holder before: the revision of the key. To compare it, use `condition`.
    */
   readonly fencingToken: Revision
-  /** Holds as long as this program has the lock. A transaction with it changes nothing when another one may have got the lock. */
+  /** Holds as long as this process has the lock. A transaction with it changes nothing when another one may have got the lock. */
   readonly condition: Txn.Comparison
 }
 
@@ -92,7 +92,7 @@ export const withLock =
             ? acquired
             : Effect.raceFirst(acquired, giveUp(kv, name, holderKey, waiting))
         )
-        // Without its key, the next program gets the lock, although the lease continues.
+        // Without its key, the next process gets the lock, although the lease continues.
         const lost = Effect.raceFirst(lease.lost, changeOf(kv, held, lease.id))
         return yield* Lease.whileHeld({ ...lease, lost }, use(held))
       })
@@ -197,7 +197,7 @@ export const heldBy = ({ createRevision, key, revision }: Entry): Held => ({
 export const keyOf = (name: string, lease: Lease.Id): string => `${name}/${Lease.formatId(lease)}`
 
 /**
- * The holder of a lock and the programs that wait for it, in order. Other keys with the same prefix, such as those of
+ * The holder of a lock and the processes that wait for it, in order. Other keys with the same prefix, such as those of
  * the lock `NAME/OTHER`, do not count.
  *
  * @category functions

@@ -1,4 +1,4 @@
-/** Leases that a program holds: `Kv.lease`. */
+/** Leases that a process holds: `Kv.lease`. */
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -49,7 +49,7 @@ describe("a lease", () => {
     })
   )
 
-  it.effect("is lost to a program without a connection before its keys are deleted", () =>
+  it.effect("is lost to a process without a connection before its keys are deleted", () =>
     Effect.gen(function* () {
       const cluster = yield* KvNodes.make("lease")
       const { advance, drive, kv, network, nodeIds } = cluster

@@ -21,7 +21,7 @@ const start = Effect.gen(function* () {
   const events: Array<string> = []
   const tokens: Array<number> = []
   const note = (event: string) => Effect.sync(() => void events.push(event))
-  /** Begins to run a program at a node. */
+  /** Begins to run a process at a node. */
   const run = <A, E>(effect: Effect.Effect<A, E, Kv>, at?: NodeId) =>
     Effect.forkChild(Effect.provideService(effect, Kv, cluster.kv(at)), { startImmediately: true })
   /** A task that notes when it begins and ends. */
@@ -63,7 +63,7 @@ describe("a lock", () => {
     })
   )
 
-  it.effect("is held by one program at a time, in the order in which they asked for it", () =>
+  it.effect("is held by one process at a time, in the order in which they asked for it", () =>
     Effect.gen(function* () {
       const { advance, events, kv, nodeIds, run, task, tokens } = yield* start
       for (const nodeId of nodeIds) {
@@ -195,7 +195,7 @@ describe("a lock", () => {
     })
   )
 
-  it.effect("is not given to a program whose key was written while it waited", () =>
+  it.effect("is not given to a process whose key was written while it waited", () =>
     Effect.gen(function* () {
       const cluster = yield* start
       const { advance, events, kv, run, task } = cluster
@@ -212,7 +212,7 @@ describe("a lock", () => {
     })
   )
 
-  it.effect("does not wait for a program that was interrupted while it waited", () =>
+  it.effect("does not wait for a process that was interrupted while it waited", () =>
     Effect.gen(function* () {
       const { advance, events, run, task } = yield* start
       yield* run(Lock.withLock("deploy")(task("a", 10)))

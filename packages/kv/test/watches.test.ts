@@ -129,7 +129,7 @@ class Client {
         assert.strictEqual(this.request.entries, "None")
         assert.isAbove(item.oldest, this.after)
         assert.strictEqual(item.oldest, node!.watches.journal.oldest)
-        // A program reads the range again, and continues after it.
+        // A client reads the range again, and continues after it.
         this.after = item.oldest
         this.counts.compacted += 1
         this.connect(node!)

@@ -1,4 +1,4 @@
-/** `NodeRaft.launch` ends the program when its node has failed, so that the process can be started again. */
+/** `NodeRaft.launch` ends the process when its node has failed, so that the process can be started again. */
 import { RaftError, StorageFailure } from "@effect-raft/core/RaftError"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
@@ -13,7 +13,7 @@ import { addresses, temporaryDirectory } from "./support/Places.ts"
 import { layerNode } from "./support/Serving.ts"
 import { Total } from "./support/Total.ts"
 
-it.live("a program ends with the reason when its node can no longer write", () =>
+it.live("a process ends with the reason when its node can no longer write", () =>
   Effect.gen(function* () {
     const directory = join(yield* temporaryDirectory, "n1")
     const { n1 } = yield* addresses

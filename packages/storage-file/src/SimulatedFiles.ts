@@ -3,7 +3,7 @@
  * fsyncs that are slow, hang or fail.
  *
  * Segments and chunks are small, so that a short run uses many of them. A crash with the fate "Lost" is a power failure, after which a
- * random part of the unsynced bytes and names is left. With the fate "Kept" only the process ends, and a later power failure can still
+ * random part of the unsynced bytes and names is left. With the fate "Kept" only the process exits, and a later power failure can still
  * lose unsynced data. At each start the contents are compared with what was acknowledged.
  *
  * This module needs `@effect-raft/testing`, which is an optional peer dependency.
@@ -182,7 +182,7 @@ const failSoon = ({ dice, disk, onEvent }: Machine, fate: Faults.Fate): void => 
   const operations = dice.within(operationsAhead)
   if (fate === "Lost") return disk.powerOffAfter(operations)
   disk.failAfter(operations, dice.oneOf(["EIO", "ENOSPC"]), (operation) =>
-    onEvent(operation === "fsync" ? "failedFsynces" : "failedWrites")
+    onEvent(operation === "fsync" ? "failedFsyncs" : "failedWrites")
   )
 }
 

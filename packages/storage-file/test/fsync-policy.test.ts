@@ -4,7 +4,7 @@ import { FsyncPolicy, maxLoopBytes, slowMillis } from "../src/internal/fs/FsyncP
 const quick = slowMillis / 10
 
 /** Fsyncs in the pool until fsyncs may run on the event loop again. Returns their number. */
-const flushesInPool = (policy: FsyncPolicy, millis: number, atMost: number): number => {
+const fsyncsInPool = (policy: FsyncPolicy, millis: number, atMost: number): number => {
   let count = 0
   while (!policy.mayRunOnEventLoop(100) && count < atMost) {
     policy.endedInPool(millis, 100)
@@ -29,17 +29,17 @@ describe("FsyncPolicy", () => {
   it("leaves the event loop after one slow fsync, and returns after many fast ones", () => {
     const policy = new FsyncPolicy()
     policy.ranOnLoop(slowMillis)
-    const first = flushesInPool(policy, quick, 100_000)
+    const first = fsyncsInPool(policy, quick, 100_000)
     expect(first).toBeGreaterThan(10)
     policy.ranOnLoop(slowMillis)
-    expect(flushesInPool(policy, quick, 100_000)).toBe(2 * first)
+    expect(fsyncsInPool(policy, quick, 100_000)).toBe(2 * first)
   })
 
   it("forgets earlier slow fsyncs after many fast ones on the event loop", () => {
     const policy = new FsyncPolicy()
     const slowOnLoop = () => {
       policy.ranOnLoop(slowMillis)
-      return flushesInPool(policy, quick, 100_000)
+      return fsyncsInPool(policy, quick, 100_000)
     }
     const first = slowOnLoop()
     for (let i = 0; i < 4; i++) slowOnLoop()
@@ -74,10 +74,10 @@ describe("FsyncPolicy", () => {
     const policy = new FsyncPolicy()
     policy.startInPool(maxLoopBytes + 1)
     expect(policy.mayRunOnEventLoop(100)).toBe(false)
-    expect(flushesInPool(policy, quick, 1000)).toBe(1000)
+    expect(fsyncsInPool(policy, quick, 1000)).toBe(1000)
     policy.endedInPool(slowMillis, maxLoopBytes + 1)
     expect(policy.mayRunOnEventLoop(100)).toBe(false)
-    expect(flushesInPool(policy, quick, 1000)).toBeGreaterThan(10)
+    expect(fsyncsInPool(policy, quick, 1000)).toBeGreaterThan(10)
     expect(policy.mayRunOnEventLoop(100)).toBe(true)
   })
 

@@ -17,7 +17,7 @@ import { owner, segmentBytes, temporaryDirectory } from "./support.ts"
 
 const groupOf = (name: string): StoreOwner => ({ ...owner, groupId: GroupId.make(name) })
 
-/** A storage on this directory, as one program has it. */
+/** A storage on this directory, as one process has it. */
 const storageIn = Effect.fnUntraced(function* (directory: string) {
   const files = yield* LogFileSystem
   const storage = yield* FileStore.make(files, { directory, segmentBytes })

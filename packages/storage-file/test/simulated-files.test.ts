@@ -39,7 +39,7 @@ describe("the simulator on the write-ahead log", () => {
       })
       for (const met of [
         "tornWrites",
-        "failedFsynces",
+        "failedFsyncs",
         "failedWrites",
         "segmentsRolled",
         "segmentsRemoved",

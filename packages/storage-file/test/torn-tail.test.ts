@@ -14,7 +14,7 @@ const wordBytes = 4
 
 /**
  * Whether this byte may remain after the removal of a write that was torn at `cut`. It may in the stamp of the sector
- * in which the previous record ends, and in a partly written sector. No real disk leaves such a sector, and it counts
+ * in which the previous record ends, and in a partially written sector. No real disk leaves such a sector, and it counts
  * as not written.
  */
 const mayRemain = ({ boundaries }: WrittenLog, at: number, cut: number): boolean => {

@@ -1,5 +1,5 @@
 /**
- * Listens for remote clients and checks each connection. One listener serves all groups of a program.
+ * Listens for remote clients and checks each connection. One listener serves all groups of a process.
  *
  * The connections of clients that do not complete the handshake, send nothing, or do not read are closed.
  *

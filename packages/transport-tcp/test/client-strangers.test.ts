@@ -1,5 +1,5 @@
 /**
- * Programs at a node's port for clients that are not clients, programs that answer a client but are not nodes, and the
+ * Processes at a node's port for clients that are not clients, processes that answer a client but are not nodes, and the
  * resources that remain afterwards. Where the other end must misbehave, it is a raw socket.
  */
 import * as Net from "node:net"
@@ -131,7 +131,7 @@ const strangers: ReadonlyArray<readonly [name: string, bytes: Uint8Array | strin
   ]
 ]
 
-describe("unknown programs at the port", () => {
+describe("unknown processes at the port", () => {
   for (const [name, bytes, line] of strangers) {
     it.live(`${name} is disconnected, with one line in the log`, () =>
       logging((lines) =>
@@ -226,7 +226,7 @@ describe("unknown programs at the port", () => {
   )
 })
 
-// --- other programs that answer ------------------------------------------------------------------------
+// --- other processes that answer ------------------------------------------------------------------------
 
 const listenRaw = (onSocket: (socket: Net.Socket) => void) =>
   Effect.acquireRelease(

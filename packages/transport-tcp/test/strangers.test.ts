@@ -1,4 +1,4 @@
-/** Programs at the port for peers that are not peers: they are disconnected, logged in one line, and do no harm. */
+/** Processes at the port for peers that are not peers: they are disconnected, logged in one line, and do no harm. */
 import { ClusterName, NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Preamble from "../src/internal/frames/Preamble.ts"
@@ -20,7 +20,7 @@ import {
   openNode
 } from "./support/Peers.ts"
 
-describe("unknown programs at the port", () => {
+describe("unknown processes at the port", () => {
   const cases = [
     {
       name: "random bytes",

@@ -209,5 +209,5 @@ const runOne = Effect.fnUntraced(function* (
   return found.length
 })
 
-/** Runs the benchmark with these arguments, those after the program's name. */
+/** Runs the benchmark with these arguments, those after the command's name. */
 export const run = (args: ReadonlyArray<string>) => Command.runWith(bench, { version: "0.0.0" })(args)

@@ -217,7 +217,7 @@ const finish = ({ text, isTooLong }: Unfinished): Line => (isTooLong ? undefined
 const maxWaiting = 32 * 1024 * 1024
 
 /** The time limit for the last messages when the Scope closes. */
-const lastWordsMillis = 1_000
+const drainMillis = 1_000
 
 export interface Outgoing {
   /** Queues a message; `false` if it was dropped. */
@@ -244,7 +244,7 @@ const make = Effect.gen(function* () {
 
   const writer = yield* Effect.acquireRelease(Effect.forkDetach(writing), (fiber) =>
     Queue.end(lines).pipe(
-      Effect.andThen(Effect.timeoutOption(Fiber.await(fiber), lastWordsMillis)),
+      Effect.andThen(Effect.timeoutOption(Fiber.await(fiber), drainMillis)),
       Effect.andThen(Fiber.interrupt(fiber))
     )
   )

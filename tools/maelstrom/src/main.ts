@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The program that Maelstrom starts for each node. See docs/guides/maelstrom.md. */
+/** The binary that Maelstrom starts for each node. See docs/guides/maelstrom.md. */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Effect from "effect/Effect"

@@ -29,7 +29,7 @@ const codeOf = (status: ExitStatus): number => {
  * Runs the command, and returns its exit code. If it is interrupted, it stops the command, and ends after it.
  *
  * Without a terminal, the command gets a process group of its own, so that signals also reach the processes that it has started. In a terminal it
- * stays in the group of this program, because no other one may read from the terminal, and signals reach only the command itself.
+ * stays in the group of this process, because no other one may read from the terminal, and signals reach only the command itself.
  */
 export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }: Options) {
   const [program = "", ...args] = command
@@ -63,7 +63,7 @@ export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }
 }, Effect.scoped)
 
 /**
- * Without a listener, SIGQUIT would end this program alone, and SIGTSTP would stop it: the lease would end while the command continues. So
+ * Without a listener, SIGQUIT would end this process alone, and SIGTSTP would stop it: the lease would expire while the command continues. So
  * the listeners are there before the command starts.
  */
 const alwaysForwarded = ["SIGTERM", "SIGQUIT", ...Signals.free] as const
@@ -78,7 +78,7 @@ const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Defe
   )
 
 /**
- * Runs an effect that runs a command for some of its time. A signal to this program interrupts the effect only when no command runs: the command has
+ * Runs an effect that runs a command for some of its time. A signal to this process interrupts the effect only when no command runs: the command has
  * got the signal too, and decides what to do. `ended` waits until none runs, and returns the exit code of one that has ended by itself.
  */
 export const leaveSignalsTo = <E, R>(

@@ -35,7 +35,7 @@ export const ofLock = {
 } as const
 /** Ended by Ctrl-C before it was done. */
 const interrupted = 130
-/** The reader of standard output has ended (`| head`). It is the code of a program that SIGPIPE has ended. */
+/** The reader of standard output has ended (`| head`). It is the code of a process that SIGPIPE has ended. */
 export const readerGone = 141
 
 /** An error for the user, printed without a stack trace. */
@@ -56,7 +56,7 @@ export const fail = (message: string): CommandFailed => new CommandFailed({ mess
 /** A failure because of wrong usage. */
 export const misuse = (message: string): CommandFailed => new CommandFailed({ message, exitCode: usage })
 
-/** The exit code of a program that has ended. */
+/** The exit code of a process that has ended. */
 export const codeOf = <A, E>(exit: Exit.Exit<A, E>): number => {
   if (Exit.isSuccess(exit)) return ok
   if (Cause.hasInterruptsOnly(exit.cause)) return Number(process.exitCode ?? interrupted)
@@ -80,7 +80,7 @@ export const misuseAsNotRun = <E>(error: E): E | Reported =>
     ? new Reported({ exitCode: ofLock.notRun })
     : error
 
-/** For a program that runs until it is interrupted: its exit code is then 0. */
+/** For a process that runs until it is interrupted: its exit code is then 0. */
 export const untilStopped = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.onInterrupt(program, () => Effect.sync(() => void (process.exitCode = ok)))
 

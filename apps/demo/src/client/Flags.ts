@@ -62,7 +62,7 @@ export const group = name("group").pipe(
   Flag.withDefault(defaultGroup)
 )
 
-/** `--directory DIR`: an existing directory, or one that can be created. Gives its absolute path. */
+/** `--directory DIR`: an existing directory, or one that can be created. Returns its absolute path. */
 export const directory = Flag.String("directory").pipe(
   Flag.withMetavar("DIR"),
   Flag.mapEffect((text) => parseDirectory(text))

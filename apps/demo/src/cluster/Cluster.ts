@@ -27,7 +27,7 @@ export interface Member {
   readonly start: Effect.Effect<void>
   /** Ends when the node is ready; fails with the last line of its log if it ends before, and after three minutes. */
   readonly ready: Effect.Effect<void, CommandFailed>
-  /** Ends when the process has ended. */
+  /** Ends when the process has exited. */
   readonly ended: Effect.Effect<NodeProcess.Ending>
   /** Sends a signal to the process, if it is running, and waits for its end. */
   readonly kill: (signal: "SIGTERM" | "SIGKILL") => Effect.Effect<void>

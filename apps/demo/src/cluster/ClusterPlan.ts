@@ -237,7 +237,7 @@ export const withAnother = Effect.fnUntraced(function* (plan: ClusterPlan) {
   return larger
 })
 
-/** A directory that is removed with the Scope, unless the program has failed: then its logs are needed. */
+/** A directory that is removed with the Scope, unless the process has failed: then its logs are needed. */
 export const temporaryDirectory = Effect.gen(function* () {
   const fs = yield* FileSystem.FileSystem
   return yield* Effect.acquireRelease(fs.makeTempDirectory({ prefix: "effect-raft-" }), (directory, exit) =>

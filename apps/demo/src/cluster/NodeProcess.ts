@@ -2,7 +2,7 @@
  * An `effect-raft serve` process.
  *
  * Its standard input is a pipe from this process, and the node stops when the pipe is closed. So no node continues when this
- * process has ended, even after a SIGKILL. A paused node could not notice that, so a guard continues it then.
+ * process has exited, even after a SIGKILL. A paused node could not notice that, so a guard continues it then.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -17,7 +17,7 @@ import * as ChildProcess from "effect/process/ChildProcess"
 import type { ChildProcessHandle, ChildProcessSpawner } from "effect/process/ChildProcessSpawner"
 import type { ClusterPlan, NodePlan } from "./ClusterPlan.ts"
 
-/** How a process ended. */
+/** How a process exited. */
 export interface Ending {
   /** The exit code, or the name of the signal that killed it. */
   readonly by: number | string
@@ -31,7 +31,7 @@ export interface NodeProcess {
   readonly ready: Effect.Effect<void>
   /** Ends when the process has. */
   readonly ended: Effect.Effect<Ending>
-  /** Sends a signal and waits until the process has ended. After {@link stopMillis} it sends SIGKILL. */
+  /** Sends a signal and waits until the process has exited. After {@link stopMillis} it sends SIGKILL. */
   readonly kill: (signal: "SIGTERM" | "SIGKILL") => Effect.Effect<void>
   /** Stops the process where it is, with SIGSTOP. */
   readonly pause: Effect.Effect<void>
@@ -113,7 +113,7 @@ const guard = (pid: number) =>
 const signal = (pid: number, name: "SIGSTOP" | "SIGCONT") =>
   Effect.ignore(Effect.try(() => process.kill(pid, name)))
 
-// The node runs the program and the version of Node that this process runs.
+// The node runs the binary and the version of Node that this process runs.
 const commandOf = ({ cluster, cut, flags, join = false, node }: StartOptions) =>
   ChildProcess.make(
     process.execPath,
@@ -162,7 +162,7 @@ const keepLog = Effect.fnUntraced(function* (handle: ChildProcessHandle, node: N
   return last
 })
 
-// If a signal has ended the process, the spawner gives an error with the signal's name in its text.
+// If a signal has ended the process, the spawner returns an error with the signal's name in its text.
 const exitOf = (handle: ChildProcessHandle): Effect.Effect<number | string> =>
   handle.exitCode.pipe(
     Effect.map((code): number | string => code),

@@ -23,7 +23,7 @@ export interface UpOptions {
   readonly flags: ReadonlyArray<string>
 }
 
-/** Runs until it is interrupted; fails when all nodes have ended. */
+/** Runs until it is interrupted; fails when all nodes have exited. */
 export const run = (options: UpOptions) => LiveLines.use((lines) => supervise(options, lines))
 
 const supervise = Effect.fnUntraced(function* (
@@ -75,10 +75,10 @@ const allEnded = Effect.fnUntraced(function* (cluster: Cluster.Cluster, hasKille
     // Until the end of the last node is shown.
     yield* Effect.sleep(StatusBoard.refreshMillis * 3)
   } while (hasKilled())
-  return yield* fail(`all nodes have ended; their logs are ${cluster.plan.directory}/*.log`)
+  return yield* fail(`all nodes have exited; their logs are ${cluster.plan.directory}/*.log`)
 })
 
-/** The pause before a restart grows if a node has ended sooner than this after its start. */
+/** The pause before a restart grows if a node has exited sooner than this after its start. */
 const soonMillis = 30_000
 
 /** Restarts the node whenever it ends, after 1 s, 2 s, 4 s … up to 30 s. */

@@ -47,7 +47,7 @@ export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Membe
   )
   yield* lookAtAll
   yield* Effect.forkScoped(Effect.repeat(lookAtAll, Schedule.spaced(refreshMillis)))
-  // That a process has ended is known at once, also while its last status request still waits for an answer.
+  // That a process has exited is known at once, also while its last status request still waits for an answer.
   const viewOf = (member: Member): NodeView | undefined => {
     const seen = views.get(member)
     const life = SubscriptionRef.getUnsafe(member.life)

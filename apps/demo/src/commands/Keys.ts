@@ -265,7 +265,7 @@ export const put = Command.make(
     lease: Flags.lease.pipe(
       Flag.withMetavar("ID"),
       Flag.withDescription(
-        "Delete the key when this lease ends (`effect-raft lease`). Without it, the key stays until it is deleted"
+        "Delete the key when this lease expires or is revoked (`effect-raft lease`). Without it, the key stays until it is deleted"
       ),
       Flag.optional
     ),

@@ -66,7 +66,7 @@ const openInBrowser = (url: string): void => {
   const programs: Partial<Record<NodeJS.Platform, string>> = { darwin: "open", win32: "explorer" }
   const program = programs[process.platform] ?? (isDesktop ? "xdg-open" : undefined)
   if (program === undefined) return
-  // In a process group of its own, so that Ctrl-C ends only this program.
+  // In a process group of its own, so that Ctrl-C ends only this process.
   const opening = NodeChildProcess.spawn(program, [url], { detached: true, stdio: "ignore" })
   opening.on("error", () => undefined).unref()
 }

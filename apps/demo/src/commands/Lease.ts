@@ -11,7 +11,7 @@ import * as Flags from "../client/Flags.ts"
 import * as Store from "../client/Store.ts"
 
 const codesHelp =
-  "Exit codes: 0 done; 1 the lease has ended; 2 wrong usage; 3 no node could do it; 4 it may or may not have taken effect."
+  "Exit codes: 0 done; 1 the lease has expired or was revoked; 2 wrong usage; 3 no node could do it; 4 it may or may not have taken effect."
 
 const json = Flags.json('Print {"lease":"ID"}')
 

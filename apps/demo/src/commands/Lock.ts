@@ -58,7 +58,7 @@ const runIn = (
     Effect.suspend(() => {
       idle.closeUnsafe()
       hasRun = true
-      // It has to stop before the lease ends, on which this program relies for 4/5 of its time.
+      // It has to stop before the lease expires, on which this process relies for 4/5 of its time.
       return Child.run({
         command,
         env: { EFFECT_RAFT_FENCING_TOKEN: String(fencingToken) },
@@ -100,7 +100,7 @@ const commandHelp =
   "In a terminal, signals of this process do not reach what the command has started: it has to stop that itself. "
 
 const codesHelp =
-  "Exit codes: that of the command, if it has ended by itself; 123 the lock was lost, and the command was stopped. " +
+  "Exit codes: that of the command, if it has exited by itself; 123 the lock was lost, and the command was stopped. " +
   "The command never ran: 124 the lock was not free within --wait; 126 it cannot be executed; 127 it was not found; " +
   "130 a signal has ended the wait; 125 any other reason."
 

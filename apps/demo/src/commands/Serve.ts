@@ -94,7 +94,7 @@ const flags = {
   members: Flags.membersIfAny.pipe(
     Flag.withDescription(
       "A founding member of the cluster and its address for the other nodes; once for each, including this node. " +
-        "After the cluster is created, its log decides which nodes are members, and this flag only gives addresses"
+        "After the cluster is created, its log decides which nodes are members, and this flag only sets addresses"
     )
   ),
   join: Flag.Boolean("join").pipe(
@@ -134,7 +134,7 @@ const flags = {
   ),
   stopWithStdin: Flag.Boolean("stop-with-stdin").pipe(
     Flag.withDescription(
-      "Stop when standard input ends, so that the node ends with the process that started it"
+      "Stop when standard input ends, so that the node exits with the process that started it"
     ),
     Flag.withDefault(false)
   ),

@@ -73,7 +73,7 @@ const flags = {
     Flag.withDefault("mixed" as const)
   ),
   jobs: Flags.intAtLeast("jobs", 1).pipe(
-    Flag.withDescription("The number of concurrent runs; one for each processor by default"),
+    Flag.withDescription("The number of concurrent runs; one for each CPU core by default"),
     Flag.optional
   ),
   trace: Flag.String("trace").pipe(

@@ -47,7 +47,7 @@ export const flags = {
     Flag.optional
   ),
   restart: Flag.Boolean("restart").pipe(
-    Flag.withDescription("Restart a node that has ended, after 1 s, then 2 s, 4 s … up to 30 s"),
+    Flag.withDescription("Restart a node that has exited, after 1 s, then 2 s, 4 s … up to 30 s"),
     Flag.withDefault(false)
   ),
   ...Flags.timing
@@ -107,7 +107,7 @@ export const up = Command.make("up", flags, upHandler).pipe(
     "Start a cluster of processes on this machine, and show the URL and the state of each node. Ctrl-C stops all of them. " +
       "A dashboard at port P+100, 7100 by default, shows the cluster in a browser, with buttons that break it. " +
       "All listen on 127.0.0.1 only, without TLS: every account on this machine can use them. Exit codes: 0 stopped by Ctrl-C or SIGTERM; " +
-      "1 a port is in use, the directory cannot be used, or all nodes have ended; 2 wrong usage."
+      "1 a port is in use, the directory cannot be used, or all nodes have exited; 2 wrong usage."
   ),
   Command.withShortDescription("Start a cluster on this machine")
 )

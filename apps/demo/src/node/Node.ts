@@ -163,7 +163,7 @@ const layerEtcd = (options: NodeOptions) =>
       Layer.unwrap(Effect.promise(async () => (await import("@effect-raft/etcd/EtcdServer")).layer(etcd)))
   })
 
-/** Without `members`, a node gives the address at which it listens, if that is a single one. */
+/** Without `members`, a node advertises the address at which it listens, if that is a single one. */
 const joining = ({ listen }: NodeOptions) =>
   Flags.isEveryAddress(listen) ? { join: true } : { join: true, address: Host.formatHostPort(listen) }
 

@@ -49,7 +49,7 @@ export const runHere = (seed: number, settings: SimSettings): Figures => {
 
 type Run = (seed: number) => Effect.Effect<Figures, RpcClientError>
 
-/** The program of a thread, in the sources or in the bundle. */
+/** The script of a thread, in the sources or in the bundle. */
 const simThread = new URL(`./SimThread${NodePath.extname(import.meta.url)}`, import.meta.url)
 
 /** Runs simulations on `jobs` threads, or on this one if `jobs` is 1. */

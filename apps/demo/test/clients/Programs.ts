@@ -1,4 +1,4 @@
-/** Real etcd, other programs that use its API, and nodes of the store for them. */
+/** Real etcd, other binaries that use its API, and nodes of the store for them. */
 import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
@@ -15,10 +15,10 @@ export const isRoot = process.getuid?.() === 0
 /** `CLIENTS=short` asks for fewer kills and changes. */
 export const isShort = process.env["CLIENTS"] === "short"
 
-/** Where .ci/install-clients puts the programs. */
+/** Where .ci/install-clients puts the binaries. */
 const installed = join(isRoot ? "/var/cache" : join(homedir(), ".cache"), "effect-raft-clients", "bin")
 
-/** Fails the test with what to install, if the program is missing. */
+/** Fails the test with what to install, if the binary is missing. */
 export const find = (name: string): string => {
   const found = [installed, ...(process.env["PATH"] ?? "").split(delimiter)]
     .map((directory) => join(directory, name))
@@ -34,7 +34,7 @@ export const find = (name: string): string => {
 export const start = (name: string, args: ReadonlyArray<string>, input = "") =>
   Command.startProgram(find(name), args, {}, input)
 
-/** Runs a program to its end. Succeeds with its standard output, or fails with all that it has printed. */
+/** Runs a binary to its end. Succeeds with its standard output, or fails with all that it has printed. */
 export const run = Effect.fnUntraced(function* (name: string, args: ReadonlyArray<string>, input?: string) {
   const { ended, stderr, stdout } = yield* start(name, args, input)
   const code = yield* ended

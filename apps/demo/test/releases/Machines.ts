@@ -1,7 +1,7 @@
 /**
  * The state machines: their commands, which are in logs, their snapshots, and what clients ask them.
  *
- * A recording is repeated with the current program. Old commands must give the same replies and the same state as then, or nodes that
+ * A recording is repeated with the current binary. Old commands must give the same replies and the same state as then, or nodes that
  * read an old log differ from those that have read it before.
  */
 import type { RemoteMachine } from "@effect-raft/core/internal/model/Machine"
@@ -110,7 +110,7 @@ const repeated = <Command, Reply, View, Query, Answer>(
   }
 }
 
-/** A state machine as programs define them, with the codecs that are made of its Schemas. */
+/** A state machine as binaries define them, with the codecs that are made of its Schemas. */
 class Account extends StateMachine.Service<Account>()("test/Account", {
   state: Schema.Struct({ total: Schema.Int, notes: Schema.Array(Schema.String) }),
   initial: { total: 0, notes: [] },

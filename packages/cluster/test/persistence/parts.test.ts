@@ -320,7 +320,7 @@ describe("queues", () => {
     assert.isUndefined(queues.offer(job("3"), at(0, 15)))
   })
 
-  it("forget a completed element whose id the program has not chosen", () => {
+  it("forget a completed element whose id the application has not chosen", () => {
     const queues = new Queues()
     queues.offer(offer("1", { isCustomId: false }), at(0, 1))
     queues.claim(claimOf(1), at(0, 2))

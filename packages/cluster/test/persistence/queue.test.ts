@@ -125,20 +125,22 @@ describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: 
     )
   )
 
-  it.effect("ignores an element only until the one with its id is executed, if the program wants that", () =>
-    run((queue) =>
-      Effect.gen(function* () {
-        const options = { id: "a", deduplicate: "untilExecuted" } as const
-        yield* queue.offer(1, options)
-        const first = yield* hold(queue)
-        yield* queue.offer(2, options)
-        yield* Deferred.succeed(first.end, undefined)
-        yield* Fiber.join(first.fiber)
-        yield* queue.offer(3, options)
-        yield* queue.offer(4, options)
-        assert.deepStrictEqual(yield* takeNow(queue), { value: 3, attempts: 1 })
-      })
-    )
+  it.effect(
+    "ignores an element only until the one with its id is executed, if the application wants that",
+    () =>
+      run((queue) =>
+        Effect.gen(function* () {
+          const options = { id: "a", deduplicate: "untilExecuted" } as const
+          yield* queue.offer(1, options)
+          const first = yield* hold(queue)
+          yield* queue.offer(2, options)
+          yield* Deferred.succeed(first.end, undefined)
+          yield* Fiber.join(first.fiber)
+          yield* queue.offer(3, options)
+          yield* queue.offer(4, options)
+          assert.deepStrictEqual(yield* takeNow(queue), { value: 3, attempts: 1 })
+        })
+      )
   )
 
   it.effect("leaves out an element that does not match the schema", () =>

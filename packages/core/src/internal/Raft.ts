@@ -52,7 +52,7 @@ export interface StaleRead<A> {
   readonly ageMillis: number
 }
 
-/** A program's access to the group through one node. */
+/** An application's access to the group through one node. */
 export interface Raft<Command, Reply, View> {
   readonly nodeId: NodeId
   readonly groupId: GroupId

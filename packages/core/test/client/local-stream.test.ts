@@ -1,4 +1,4 @@
-/** Subscriptions of the program that runs a node. */
+/** Subscriptions of the process that runs a node. */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

@@ -1,4 +1,4 @@
-/** Members whose programs run state machines with different names. */
+/** Members whose binaries run state machines with different names. */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"

@@ -1,5 +1,5 @@
 /**
- * A rolling upgrade of the state machine: nodes get the new program one after the other, the group continues with
+ * A rolling upgrade of the state machine: nodes get the new binary one after the other, the group continues with
  * the old version meanwhile, and all copies switch at one index of the log.
  */
 import { assert, it } from "@effect/vitest"
@@ -147,7 +147,7 @@ rolling(
       yield* cluster.awaitLeader()
       yield* cluster.advance("5 seconds")
       const highest = Math.max(...(yield* versions(cluster)))
-      // The leader proposes the highest version that all members support, whichever program the leader has.
+      // The leader proposes the highest version that all members support, whichever binary the leader has.
       assert.strictEqual(highest, 1)
       assert.strictEqual(yield* cluster.propose("x"), "x@1")
       yield* install(first!, Newest)

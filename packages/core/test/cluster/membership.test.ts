@@ -76,7 +76,7 @@ clusterTest(
 )
 
 clusterTest(
-  "all three voters are replaced at once, by way of a joint membership",
+  "all three voters are replaced at once, through a joint membership",
   { size: 3, spares: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -256,7 +256,7 @@ clusterTest(
 )
 
 clusterTest(
-  "a process that is no member cannot stop the cluster, even if all nodes restart",
+  "a process that is not a member cannot stop the cluster, even if all nodes restart",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -281,7 +281,7 @@ clusterTest(
 const stateDigests: Array<Extract<RaftMessage, { readonly _tag: "StateDigest" }>> = []
 
 clusterTest(
-  "the state digest of a process that is no member is not compared",
+  "the state digest of a process that is not a member is not compared",
   {
     size: 3,
     observeNetwork: ({ message }) => {

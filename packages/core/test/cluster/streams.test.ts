@@ -31,7 +31,7 @@ clusterTest(
       yield* cluster.advance("200 millis")
       for (const reader of readers) assert.isUndefined(reader.pollUnsafe())
       for (const command of ["d", "e"]) yield* cluster.propose(command, leader)
-      // Index 1 is the leader's no-op, which is no command.
+      // Index 1 is the leader's no-op, which is not a command.
       const expected = ["a@2", "b@3", "c@4", "d@5", "e@6"]
       assert.deepStrictEqual(yield* cluster.drive(Fiber.joinAll(readers)), [expected, expected, expected])
     })

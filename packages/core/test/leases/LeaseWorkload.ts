@@ -15,7 +15,7 @@ const leastMillis = ttlMillis * 0.9 - 1
 /** The log's time runs at least half as fast as the leader's clock, which is up to 1 % slow. */
 const mostMillis = (2 * ttlMillis) / 0.99
 
-/** For the way of a command to the leader's log. */
+/** The time that a command takes to reach the leader's log. */
 const deliveryMillis = 100
 
 const resources = ["a", "b"] as const

@@ -1,5 +1,5 @@
 /**
- * Simulates clusters in which the leader runs a task, and every node is followed by a program that reads `changes`.
+ * Simulates clusters in which the leader runs a task, and every node is followed by a client that reads `changes`.
  *
  * The task counts turns with a fencing token. A turn must be applied in the term of its token, and a follower must see
  * every turn once and in order, unless the stream says that some are missing.

@@ -1,5 +1,5 @@
 /**
- * Processes that look for planted bugs with the simulator, as many as there are processors. Each takes one
+ * Processes that look for planted bugs with the simulator, as many as there are CPU cores. Each takes one
  * order after the other; a bug that kills its process fails its own order only.
  */
 import { fork } from "node:child_process"

@@ -47,7 +47,7 @@ export const workload: Workload<Command, Texts> = {
   check: (history) => {
     const operations = history.map((done) => ({ ...done, input: inputOf(done), outcome: outcomeOf(done) }))
     const verdict = Linearizability.check(KvModel.KvModel, operations)
-    // A history that is too hard to judge is no failure; the other checks still hold for it.
+    // A history that is too hard to judge is not a failure; the other checks still hold for it.
     return verdict._tag === "NotLinearizable" ? Linearizability.render(KvModel.KvModel, verdict) : undefined
   }
 }

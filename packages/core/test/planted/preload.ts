@@ -1,5 +1,5 @@
 /**
- * Plants a bug into a program and the processes that it starts: with PLANTED_BUG="…", and the path of this file in
+ * Plants a bug into a process and the processes that it starts: with PLANTED_BUG="…", and the path of this file in
  * NODE_OPTIONS=--import=…
  */
 import { registerHooks } from "node:module"

@@ -67,7 +67,7 @@ const huntDrawn = (bug: Bug): Promise<Catch> =>
     plans: "Drawn"
   })
 
-/** One run of the tests at a time: each takes all processors that it finds. */
+/** One run of the tests at a time: each takes all CPU cores that it finds. */
 let lastTest: Promise<unknown> = Promise.resolve()
 const test = (bug: Bug): Promise<RuleTests.Failures> => {
   const result = lastTest.then(() => RuleTests.run(bug))

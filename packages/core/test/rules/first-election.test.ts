@@ -92,7 +92,7 @@ describe("a node that is a majority by itself", () => {
     ],
     ["on a store without committed entries, because that may be a new store", { committed: 0 }],
     ["if there are two voters", { voters: 2 }],
-    ["if it is no voter", { membership: threeOf(["n2"]) }],
+    ["if it is not a voter", { membership: threeOf(["n2"]) }],
     [
       "if it is a majority of only one set of a joint membership",
       { membership: Build.joint({ voters: ["n1"], outgoing: ["n1", "n2", "n3"] }) }
@@ -119,13 +119,13 @@ describe("a node that is a majority by itself", () => {
 describe("a node waits for its ordinary election timeout after its start", () => {
   it.each<[string, Partial<Given>, ReadonlyArray<string>]>([
     ["while it is connected to fewer than a majority", { voters: 5 }, ["n2"]],
-    ["while the connected peers are no voters", { voters: 3, learners: 1 }, ["n4"]],
+    ["while the connected peers are not voters", { voters: 3, learners: 1 }, ["n4"]],
     [
       "while it is not connected to a majority of both sets of a joint membership (paper, section 6)",
       { membership: Build.joint({ voters: ["n1", "n2", "n3"], outgoing: ["n1", "n4", "n5"] }) },
       ["n2", "n3"]
     ],
-    ["if it is no voter", { membership: threeOf(["n2", "n3"]) }, ["n2", "n3"]],
+    ["if it is not a voter", { membership: threeOf(["n2", "n3"]) }, ["n2", "n3"]],
     [
       "without pre-votes, because an election would disturb a leader",
       { config: { preVote: false } },

@@ -135,7 +135,7 @@ describe("a change must leave a quorum that answers", () => {
   })
 })
 
-describe("a change takes one step, or two by way of a joint membership (section 6; thesis, section 4.1)", () => {
+describe("a change takes one step, or two through a joint membership (section 6; thesis, section 4.1)", () => {
   it.each([
     { change: replace("n1", "n2", "n3", "n4"), members: "n1 n2 n3 n4 | n5" },
     { change: replace("n1", "n2"), members: "n1 n2 | n4 n5" },

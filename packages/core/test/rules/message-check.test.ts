@@ -34,7 +34,7 @@ const expectRefused = (node: Subject, from: string, message: RaftMessage, reason
   expect(node.state).toBe(before)
 }
 
-describe("a process that is no member", () => {
+describe("a process that is not a member", () => {
   const append = Build.appendEntries({ term: 9, prev: Build.start, entries: [9] })
 
   it.each([

@@ -72,7 +72,7 @@ describe("a pre-vote is granted (thesis, section 9.6)", () => {
     expect(node.sent).toEqual([["n2", refused({ by: 5, requestedTerm: 5 })]])
   })
 
-  it("to several candidates at once, because it is no vote", () => {
+  it("to several candidates at once, because it is not a vote", () => {
     const node = follower({ term: 3, votedFor: "n4" })
     for (const other of ["n2", "n3"]) {
       expect(node.receives(other, ask(4)).sent).toEqual([[other, granted({ by: 3, requestedTerm: 4 })]])

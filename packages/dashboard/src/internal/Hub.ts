@@ -24,7 +24,7 @@ export interface Options {
   readonly notes: Notes
   /** The nodes of the cluster. It is asked again every second, because the members can change. */
   readonly sources: Effect.Effect<ReadonlyArray<Source>>
-  /** What only the program knows that has started the nodes. */
+  /** What only the process that started the nodes knows. */
   readonly processes?: {
     /** `undefined` if the process runs, or its state is not known. */
     readonly stateOf: (id: string) => "starting" | "paused" | "down" | undefined
@@ -93,7 +93,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
     if (before?.state === "up") notes.add({ _tag: "Down", node: id })
     turn(id, { state: before?.report === undefined ? "unknown" : "down", report: before?.report })
     const isNews = before?.state === "up" || before?.state === "asked"
-    // The program that has started the nodes knows better, and its terminal shows it.
+    // The process that started the nodes knows better, and its terminal shows it.
     return isNews && processes === undefined
       ? Effect.logInfo(
           `The dashboard gets no report of ${id}: ${reason}. Nodes must reach each other's HTTP URLs`

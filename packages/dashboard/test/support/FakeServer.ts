@@ -21,7 +21,7 @@ const types: Readonly<Record<string, string>> = {
 interface Write {
   readonly key: string
   readonly value: string | undefined
-  /** The value, if it is no text. */
+  /** The value, if it is not text. */
   readonly base64?: string
   readonly lease?: string
   readonly revision: number

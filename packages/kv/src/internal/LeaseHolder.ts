@@ -16,7 +16,7 @@ import * as LeaseId from "./store/LeaseId.ts"
 import { maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
 
 /**
- * The part of its duration for which a program relies on its lease, from when it sent the last confirmed renewal. The store keeps the lease for
+ * The part of its duration for which a process relies on its lease, from when it sent the last confirmed renewal. The store keeps the lease for
  * at least 9/10 (`hasLeaseEnded`). The rest is for the end of what depended on it.
  */
 const reliedPart = 0.8
@@ -25,8 +25,8 @@ const reliedPart = 0.8
 const renewalPart = 0.25
 
 /**
- * How long the end of the Scope waits for the end of the lease: long enough for the election of a new leader, or a second if the lease is lost.
- * Without an answer, the lease ends by itself.
+ * How long the end of the Scope waits for the lease to be revoked: long enough for the election of a new leader, or a second if the lease is lost.
+ * Without an answer, the lease expires by itself.
  */
 const revokeTimeoutMillis = 5000
 

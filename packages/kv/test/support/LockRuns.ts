@@ -1,14 +1,14 @@
 /**
- * Simulates clusters with programs that want the same lock, under all faults.
+ * Simulates clusters with processes that want the same lock, under all faults.
  *
- * Their clocks run up to 1 % fast or slow. Some programs crash while they hold the lock, and some are suspended: their timers stop, and their
+ * Their clocks run up to 1 % fast or slow. Some processes crash while they hold the lock, and some are suspended: their timers stop, and their
  * task continues where it was when they are resumed, although another process may hold the lock by then.
  *
  * These properties are checked with the true time:
  *
- * - Of the programs that were not suspended, at most one believes at any time that it holds the lock.
+ * - Of the processes that were not suspended, at most one believes at any time that it holds the lock.
  * - After a holder has written with `held.condition`, no holder before it does, also if it was suspended.
- * - When the faults are over, all leases of programs that have crashed end, and the lock can be had.
+ * - When the faults are over, all leases of processes that have crashed end, and the lock can be had.
  */
 import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
 import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -51,14 +51,14 @@ const workload: Workload<Tagged, History<unknown>> = {
   })
 }
 
-/** The programs that believe that they hold the lock. */
+/** The processes that believe that they hold the lock. */
 class Holders {
   problem: string | undefined
   /** The writes that depended on the lock: their revisions, and the fencing tokens of their holders. */
   private readonly writes: Array<{ readonly revision: number; readonly holder: number }> = []
   private readonly awake = new Set<string>()
 
-  /** A program has got the lock, or continues with its task after it was suspended. */
+  /** A process has got the lock, or continues with its task after it was suspended. */
   begin(program: string): void {
     for (const other of this.awake) this.problem ??= `${program} holds the lock, and so does ${other}`
     this.awake.add(program)
@@ -75,7 +75,7 @@ class Holders {
     return late && `holder ${late.holder} wrote at ${late.revision}, after a later holder`
   }
 
-  /** A program has released or lost the lock, or is suspended. */
+  /** A process has released or lost the lock, or is suspended. */
   end(program: string): void {
     this.awake.delete(program)
   }
@@ -90,7 +90,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
     const raft = (at: number) => cluster.raft(cluster.nodeIds[at]!)
     let isOver = false
 
-    /** Holds the lock for a while. A suspended program loses the lock at the latest when it continues. */
+    /** Holds the lock for a while. A suspended process loses the lock at the latest when it continues. */
     const task = Effect.fnUntraced(function* (held: Lock.Held, name: string, clock: NodeClock, dice: Dice) {
       const kv = yield* Kv
       const write = kv.txn({ if: [held.condition], then: [Txn.put("data", new Uint8Array())] }).pipe(
@@ -111,7 +111,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
           Effect.provideService(Effect.delay(resumed, dice.within([500, 5000])), Clock.Clock, world),
           scope
         )
-        // The write was already under way when the program was suspended.
+        // The write was already under way when the process was suspended.
         yield* Effect.uninterruptible(Effect.delay(write, 1))
         yield* Effect.sleep(1)
         holders.begin(name)
@@ -126,7 +126,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
       const dice = new Dice()
       dice.reset(hashText(`${seed}/${name}`), 0)
       const clock = new NodeClock(world, dice.within([-10, 10]))
-      // If the run ends without a quorum, a suspended program would wait for ever for the end of its lease.
+      // If the run ends without a quorum, a suspended process would wait for ever for the end of its lease.
       yield* Scope.addFinalizer(
         scope,
         Effect.sync(() => {

@@ -420,7 +420,7 @@ const cases: ReadonlyArray<Case> = [
       )
   },
   {
-    name: "a range or a watch at a number that is no revision is refused, and 0 is the state before the first write",
+    name: "a range or a watch at a number that is not a revision is refused, and 0 is the state before the first write",
     program: (kv) =>
       Effect.gen(function* () {
         const first = yield* kv.put("a", bytes("1"))
@@ -501,7 +501,7 @@ const cases: ReadonlyArray<Case> = [
       })
   },
   {
-    name: "a ttl that is no duration is refused",
+    name: "a ttl that is not a duration is refused",
     program: (kv) =>
       Effect.forEach(
         ["1e3 seconds", NaN] as const,

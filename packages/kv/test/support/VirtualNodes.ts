@@ -54,7 +54,7 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
     /** A remote client. */
     kv: kvOf({}),
     kvOf,
-    /** The service of the program that runs a node. */
+    /** The service of the process that runs a node. */
     kvAt: (nodeId: NodeId) =>
       Layer.build(
         Kv.layer.pipe(Layer.provide(Fixture.layerOn(() => cluster.raft(nodeId))), Layer.fresh)

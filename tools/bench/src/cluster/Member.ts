@@ -30,7 +30,7 @@ export interface Member {
   readonly pid: () => number
   /** Starts the process and waits until it listens for clients. */
   readonly start: Effect.Effect<void, BenchFailed>
-  /** Sends the signal and waits for the end of the process. */
+  /** Sends the signal and waits for the process to exit. */
   readonly kill: (signal: "SIGINT" | "SIGKILL" | "SIGTERM") => Effect.Effect<void>
   /** Waits until the process has exited. Returns its exit code, or the signal that killed it. */
   readonly exited: Effect.Effect<number | string>

@@ -11,7 +11,7 @@ export interface Usage {
   /** User and system time of all its threads. */
   readonly cpuMicros: number
   readonly residentBytes: number
-  /** The same, but of a page that several processes share, such as the text of a program, only its part. */
+  /** The same, but of a page that several processes share, such as the text of a binary, only its part. */
   readonly proportionalBytes: number
 }
 

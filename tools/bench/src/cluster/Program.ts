@@ -1,5 +1,5 @@
 /**
- * The program that our servers run: the bundled command, as one would install it, made anew from the sources
+ * The binary that our servers run: the bundled command, as one would install it, made anew from the sources
  * for each run of the bench; or the sources themselves, where a profile is to name their files.
  */
 import * as Effect from "effect/Effect"
@@ -33,7 +33,7 @@ export const bundle = (checkout: string): Effect.Effect<Program, BenchFailed> =>
       stdio: ["ignore", "ignore", "inherit"]
     })
     const failed = (detail: string) =>
-      resume(Effect.fail(new BenchFailed({ message: `The program could not be bundled: ${detail}` })))
+      resume(Effect.fail(new BenchFailed({ message: `The command could not be bundled: ${detail}` })))
     child.once("error", (error) => failed(error.message))
     child.once("exit", (code) =>
       code === 0 ? resume(Effect.succeed(installed)) : failed(`tools/build/bundle.ts ended with ${code}`)

@@ -29,7 +29,7 @@ export const make = Effect.fnUntraced(function* (options: {
   readonly hasEtcd?: boolean
   /** Whether the probe is in each member. It looks at the clock 200 times a second. True unless told. */
   readonly hasProbe?: boolean
-  /** Handed to the Node of each member, such as `--cpu-prof`; the program then runs from its sources. */
+  /** Handed to the Node of each member, such as `--cpu-prof`; the binary then runs from its sources. */
   readonly nodeFlags?: (id: string) => ReadonlyArray<string>
 }) {
   const fs = yield* FileSystem.FileSystem

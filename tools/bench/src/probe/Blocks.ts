@@ -5,7 +5,7 @@ const cpuMillis = (): number => {
   return (system + user) / 1000
 }
 
-/** The returned function gives the figures since its previous call. */
+/** The returned function reports the figures since its previous call. */
 export const watch = () => {
   let last = { cpu: cpuMillis(), wall: performance.now() }
   let longest = { blockCpuMillis: 0, blockMillis: 0 }

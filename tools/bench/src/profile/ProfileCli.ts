@@ -102,5 +102,5 @@ const readProfile = Effect.fnUntraced(function* (directory: string) {
   return yield* Profile.decode(yield* fs.readFileString(NodePath.join(directory, name)))
 })
 
-/** Runs the command with these arguments, those after the program's name. */
+/** Runs the command with these arguments, those after the command's name. */
 export const run = (args: ReadonlyArray<string>) => Command.runWith(profile, { version: "0.0.0" })(args)

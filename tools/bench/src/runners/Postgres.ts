@@ -14,7 +14,7 @@ import { postgresUser } from "./RunnerSpec.ts"
 const packageUser = "postgres"
 const isRoot = process.getuid?.() === 0
 
-/** The command for a program of the package, run by an ordinary user. */
+/** The command for a binary of the package, run by an ordinary user. */
 const commandOf = (program: string, args: ReadonlyArray<string>): readonly [string, ...Array<string>] =>
   isRoot
     ? ["setpriv", `--reuid=${packageUser}`, `--regid=${packageUser}`, "--clear-groups", program, ...args]

@@ -17,7 +17,7 @@ export const Echo = Entity.make("Echo", [
     ClusterSchema.Persisted,
     true
   ),
-  /** The last committed entry of the log; 0 where the runner is no node. */
+  /** The last committed entry of the log; 0 where the runner is not a node. */
   Rpc.make("CommitIndex", { success: Schema.Finite })
 ])
 

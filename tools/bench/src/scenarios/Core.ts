@@ -14,7 +14,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { type Bench, BenchFailed, inTurns, type Scenario, type Variant } from "../Scenario.ts"
-import * as LoopHold from "../probe/LoopHold.ts"
+import * as LoopDelay from "../probe/LoopDelay.ts"
 
 export const core: Scenario = {
   name: "core",
@@ -23,8 +23,8 @@ export const core: Scenario = {
     columns: [
       { figure: "perSecond", title: "commits/s", decimals: 0 },
       { figure: "cpuMicrosPerOp", title: "CPU µs/commit", decimals: 2 },
-      { figure: "longestHoldMillis", title: "loop held at most, ms", decimals: 1 },
-      { figure: "longestOwnHoldMillis", title: "without collector, ms", decimals: 1 }
+      { figure: "longestDelayMillis", title: "loop blocked at most, ms", decimals: 1 },
+      { figure: "longestOwnDelayMillis", title: "without collector, ms", decimals: 1 }
     ]
   },
   run: (bench) =>
@@ -109,20 +109,20 @@ const measured = <E extends Error>(
       })
     )
     yield* Effect.sleep(warmUpSeconds * 1000)
-    const longestHold = LoopHold.watch()
+    const longestDelay = LoopDelay.watch()
     const cpu = process.cpuUsage()
     const [startMillis, before] = [performance.now(), committed]
     yield* Effect.sleep(bench.seconds * 1000)
     const seconds = (performance.now() - startMillis) / 1000
     const operations = committed - before
     const { system, user } = process.cpuUsage(cpu)
-    const holds = longestHold()
+    const delays = longestDelay()
     isOver = true
     yield* Effect.exit(Fiber.join(callers))
     return {
       perSecond: operations / seconds,
       cpuMicrosPerOp: (system + user) / operations,
-      ...holds
+      ...delays
     }
   }).pipe(
     Effect.scoped,

@@ -101,7 +101,7 @@ const measureAppends = async (bench: Bench, waiting: number, append: Append) => 
 }
 
 /**
- * So many that a block has left the processor's caches when its turn comes again, as it has when a node writes it.
+ * So many that a block has left the CPU's caches when its turn comes again, as it has when a node writes it.
  */
 const differentBlocks = 32
 

@@ -14,7 +14,7 @@ import * as Layer from "effect/Layer"
 import * as NodeChildProcess from "node:child_process"
 import * as NodeUrl from "node:url"
 import { Board, counts, everyone } from "../load/Board.ts"
-import * as LoopHold from "../probe/LoopHold.ts"
+import * as LoopDelay from "../probe/LoopDelay.ts"
 import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
 
 const clients = 10
@@ -30,7 +30,7 @@ export const subscriptions: Scenario = {
       { figure: "commandsPerSecond", title: "commands/s", decimals: 0 },
       { figure: "cpuMicrosPerItem", title: "CPU µs/item", decimals: 2 },
       { figure: "sentShare", title: "sent of the due items", decimals: 2 },
-      { figure: "longestHoldMillis", title: "loop held at most, ms", decimals: 1 }
+      { figure: "longestDelayMillis", title: "loop blocked at most, ms", decimals: 1 }
     ]
   },
   run: (bench) =>
@@ -103,7 +103,7 @@ const items = (bench: Bench, perSecond: number, receivers: number) =>
     yield* Effect.forkScoped(Effect.forever(load))
     yield* Effect.sleep(1000)
 
-    const longestHold = LoopHold.watch()
+    const longestDelay = LoopDelay.watch()
     const [cpu, fromMillis] = [process.cpuUsage(), performance.now()]
     const before = { ...counts, commands }
     yield* Effect.sleep(bench.seconds * 1000)
@@ -118,7 +118,7 @@ const items = (bench: Bench, perSecond: number, receivers: number) =>
       cpuMicrosPerItem: (system + user) / sent,
       sentShare: sent / (proposed * receivers),
       missed: counts.missed - before.missed,
-      ...longestHold()
+      ...longestDelay()
     }
   }).pipe(
     Effect.scoped,

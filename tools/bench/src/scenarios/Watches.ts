@@ -16,7 +16,7 @@ import * as NodeChildProcess from "node:child_process"
 import * as NodeUrl from "node:url"
 import * as NodeV8 from "node:v8"
 import * as NodeVm from "node:vm"
-import * as LoopHold from "../probe/LoopHold.ts"
+import * as LoopDelay from "../probe/LoopDelay.ts"
 import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
 
 const clients = 100
@@ -41,7 +41,7 @@ export const watches: Scenario = {
       { figure: "cpuMicrosPerWrite", title: "CPU µs/write", decimals: 1 },
       { figure: "p50Millis", title: "p50 ms", decimals: 2 },
       { figure: "p99Millis", title: "p99 ms", decimals: 1 },
-      { figure: "longestHoldMillis", title: "loop held at most, ms", decimals: 1 },
+      { figure: "longestDelayMillis", title: "loop blocked at most, ms", decimals: 1 },
       { figure: "kilobytesPerClient", title: "memory of a client, kB", decimals: 0 }
     ]
   },
@@ -132,7 +132,7 @@ const measure = (bench: Bench, watched: Watched) =>
 
     const beforeBytes = yield* memoryBytes
     if (watched === "stopped") watchers?.kill("SIGSTOP")
-    const longestHold = LoopHold.watch()
+    const longestDelay = LoopDelay.watch()
     const [cpu, fromMillis, before] = [process.cpuUsage(), performance.now(), writes]
     waits = []
     yield* Effect.sleep(bench.seconds * 1000)
@@ -145,7 +145,7 @@ const measure = (bench: Bench, watched: Watched) =>
       cpuMicrosPerWrite: (system + user) / written,
       p50Millis: at(0.5),
       p99Millis: at(0.99),
-      ...longestHold(),
+      ...longestDelay(),
       ...(watched === "stopped"
         ? { kilobytesPerClient: ((yield* memoryBytes) - beforeBytes) / clients / 1000 }
         : {})

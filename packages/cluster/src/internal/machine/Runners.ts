@@ -46,7 +46,7 @@ export class AddressTaken extends Schema.TaggedError<AddressTaken>()("AddressTak
   override get message() {
     return (
       `Another process is the runner ${this.address}, so this one gets no work. Give each process its own runner address. ` +
-      "If the other one has crashed, this one takes over when its locks end"
+      "If the other one has crashed, this one takes over when its locks expire"
     )
   }
 }

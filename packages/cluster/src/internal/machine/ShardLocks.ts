@@ -1,7 +1,7 @@
 /**
  * The locks of the shards. Only the runner that holds a shard's lock runs its entities and singletons.
  *
- * No timer ends a lock. One that has expired stays until `acquire` gives it to another runner, or its holder renews it.
+ * No timer releases a lock. One that has expired stays until `acquire` gives it to another runner, or its holder renews it.
  */
 import { type ApplyMeta, hasLeaseEnded } from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"

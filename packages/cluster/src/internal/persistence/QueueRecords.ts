@@ -15,7 +15,7 @@ export const QueueElement = Schema.TaggedStruct("QueueElement", {
   id: Schema.String,
   /** JSON; empty when the element is completed. */
   element: Schema.String,
-  /** Whether the program has chosen the id, which stays reserved when the element is completed. */
+  /** Whether the application has chosen the id, which stays reserved when the element is completed. */
   isCustomId: Schema.Boolean,
   attempts: Schema.Natural,
   /** The log's time from which it can be claimed. */
@@ -26,7 +26,7 @@ export const QueueElement = Schema.TaggedStruct("QueueElement", {
 })
 export type QueueElement = typeof QueueElement.Type
 
-/** A process that takes elements of a queue. Its claims last as long as it renews them, so those of a dead process end. */
+/** A process that takes elements of a queue. Its claims last as long as it renews them, so those of a dead process expire. */
 export const QueueConsumer = Schema.TaggedStruct("QueueConsumer", {
   consumer: Schema.String,
   queue: Schema.String,

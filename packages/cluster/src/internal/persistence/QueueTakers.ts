@@ -2,7 +2,7 @@
  * The fibers of this process that wait for an element of a queue.
  *
  * Another fiber claims as many elements as they need, with one command. If there are too few, it waits until an element becomes
- * pending or is due, or until the claims of another process end if that is dead.
+ * pending or is due, or until the claims of another process expire if that is dead.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -1,5 +1,5 @@
 /**
- * Releases the shards of a runner whose process has ended, without waiting for its locks to expire.
+ * Releases the shards of a runner whose process has exited, without waiting for its locks to expire.
  *
  * A runner listens from before it takes a lock until after it has stopped its work. So if a connection to it breaks and its
  * port then refuses the next one, it does nothing more. A runner that is slow, suspended or cut off refuses nothing.

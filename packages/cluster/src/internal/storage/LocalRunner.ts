@@ -62,7 +62,7 @@ export class LocalRunner extends Context.Service<LocalRunner, RunnerState>()(
 export class RunnerState {
   /** Names this process. */
   readonly id = SecureRandom.uuidV4Unsafe()
-  /** The name of this runner in the state machine; `null` if the process is no runner. */
+  /** The name of this runner in the state machine; `null` if the process is not a runner. */
   process: string | null = null
   /** Open when this process is a runner. */
   readonly registered = Latch.makeUnsafe(false)

@@ -4,7 +4,7 @@
  * A backup is written and read sequentially. Everything in it is covered by a chain of SHA-256 digests: each one
  * covers the previous digest and the bytes after it. So no part can be changed, removed, or replaced by a part of
  * another backup without detection, and the last digest identifies the whole backup. The magic bytes, version and
- * header length must keep their positions in all later versions, so that a program can distinguish a newer file from
+ * header length must keep their positions in all later versions, so that a reader can distinguish a newer file from
  * a damaged one. Numbers are little-endian:
  *
  * | bytes | contents |
@@ -274,7 +274,7 @@ export const BackupHeader = Schema.Struct({
   groupId: GroupId,
   /** The node that created it. */
   nodeId: NodeId,
-  /** The name of the state machine. Only a program with the same one can restore the backup. */
+  /** The name of the state machine. Only a binary with the same one can restore the backup. */
   machine: Schema.String,
   /** The node's clock when the backup was created, in milliseconds since the epoch. */
   takenAtMillis: Schema.Finite,
@@ -283,7 +283,7 @@ export const BackupHeader = Schema.Struct({
 })
 export type BackupHeader = typeof BackupHeader.Type
 
-/** The version that this program writes, and the newest one that it reads. */
+/** The version that this binary writes, and the newest one that it reads. */
 export const formatVersion = 1
 
 /** The length of the magic bytes, the version and the length of the header. */

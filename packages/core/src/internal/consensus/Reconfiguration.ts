@@ -65,7 +65,7 @@ const nextMembership = (
 const whyNoChangeNow = (state: LeaderState): MembershipRejection | undefined => {
   if (state.role.transfer !== undefined) return { _tag: "TransferInProgress", to: state.role.transfer.to }
   // A leader must first commit an entry of its own term. The first publication of single-server changes lacked this
-  // rule (thesis, section 4.1, and the correction of 2015).
+  // rule (thesis, section 4.1, and the fix of 2015).
   if (state.commitIndex < state.role.termStartIndex)
     return { _tag: "NothingCommittedYet", term: state.currentTerm }
   const index = latestIndex(state)

@@ -67,7 +67,7 @@ export interface StructureRestoration<State> extends Pick<Restoration, "add"> {
 
 /**
  * The position of one subscriber in a stream of a state machine. The node pulls from it while the subscriber has room,
- * which gives backpressure.
+ * which provides backpressure.
  *
  * @category models
  * @since 0.1.0

@@ -316,7 +316,7 @@ const formatIssue = (issue: SchemaIssue.Issue): string =>
 
 const methodKeys = ["payload", "success", "error", "codecs", "authorize", "role", "apply", "read", "open"]
 
-/** Node runs TypeScript without checking its types, so these mistakes can reach a running program. */
+/** Node runs TypeScript without checking its types, so these mistakes can reach a running application. */
 const checkMethod = (where: string, schemas: AnySchemas): void => {
   const unknown = Object.keys(schemas).find((key) => !methodKeys.includes(key))
   if (unknown !== undefined)

@@ -1,5 +1,5 @@
 /**
- * The spans of a state machine's methods, such as `Bank.Transfer`. A program without a tracer has none.
+ * The spans of a state machine's methods, such as `Bank.Transfer`. An application without a tracer has none.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

@@ -1,8 +1,8 @@
 /**
- * A `RaftStorage` in memory, for programs that may lose their data: demos, caches, tests.
+ * A `RaftStorage` in memory, for applications that may lose their data: demos, caches, tests.
  *
  * The data exists as long as the layer, so a node that is closed and opened again finds its log. It is lost when the
- * process ends. Operations never fail. `testing/disk/MemoryDisk` simulates crashes and failures.
+ * process exits. Operations never fail. `testing/disk/MemoryDisk` simulates crashes and failures.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"

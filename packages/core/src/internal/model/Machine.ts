@@ -40,7 +40,7 @@ export interface ApplyMeta {
   readonly machineVersion: number
 }
 
-/** How long after the start of a term no lease ends, so that clients can find the new leader and renew. */
+/** How long after the start of a term no lease expires, so that clients can find the new leader and renew. */
 const leaseGraceMillis = 2_000
 
 interface Lease {
@@ -49,10 +49,10 @@ interface Lease {
   readonly ttlMillis: number
 }
 
-/** The parts of {@link ApplyMeta} by which leases end. */
+/** The parts of {@link ApplyMeta} by which leases expire. */
 export type LeaseTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis" | "uptimeMillis">
 
-/** The time until a lease ends if it is not renewed, in milliseconds; 0 if it has ended. See {@link hasLeaseEnded}. */
+/** The time until a lease expires if it is not renewed, in milliseconds; 0 if it has expired. See {@link hasLeaseEnded}. */
 export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: LeaseTime): number => {
   const graceMillis = meta.termStartMillis + Math.min(leaseGraceMillis, ttlMillis / 2) - meta.timestampMillis
   return Math.max(0, graceMillis, renewedMillis + ttlMillis - meta.uptimeMillis)
@@ -76,7 +76,7 @@ export const hasLeaseEnded = (lease: Lease, meta: LeaseTime): boolean =>
 
 /**
  * The error that `apply` throws when a command has failed and the state is unchanged. The caller gets the message,
- * and the cluster continues. Any other error of `apply` stops every node, because the state may be partly changed.
+ * and the cluster continues. Any other error of `apply` stops every node, because the state may be partially updated.
  */
 export class CommandDefect extends Error {
   constructor(cause: unknown) {
@@ -210,7 +210,7 @@ export const verified = <A>({ decode, encode }: BinaryCodec<A>): BinaryCodec<A> 
 export interface Machine<Command, Reply, View> {
   /**
    * The name in errors, metrics and files. Clients and members compare it when they connect, and refuse another one, so
-   * it must not change while programs with the old name run. A cluster whose members were all stopped can be started
+   * it must not change while binaries with the old name run. A cluster whose members were all stopped can be started
    * with a new name, and keeps its data.
    */
   readonly name: string

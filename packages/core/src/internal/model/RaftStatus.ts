@@ -71,7 +71,7 @@ export const RaftStatus = Schema.Struct({
   appliedIndex: LogIndex,
   /**
    * The group's current version of the state machine, as of the entries that this node has applied. Commands that older
-   * programs cannot decode may be proposed only when it is high enough.
+   * binaries cannot decode may be proposed only when it is high enough.
    */
   machineVersion: Schema.Natural,
   lastIndex: LogIndex,

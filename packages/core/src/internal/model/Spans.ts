@@ -29,7 +29,7 @@ export type TraceParent = typeof TraceParent.Type
 export const traceParentBytes = 55
 
 /**
- * The span of the current fiber, if the program has a tracer. Without one Effect creates spans too, for example for HTTP
+ * The span of the current fiber, if the application has a tracer. Without one Effect creates spans too, for example for HTTP
  * requests, but nothing records them.
  */
 export const current = (): Tracer.AnySpan | undefined => {

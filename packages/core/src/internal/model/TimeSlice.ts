@@ -1,6 +1,6 @@
 /**
  * Keeps loops over commands, queries and streams from blocking the event loop. The cost of one item is the state
- * machine's business, so a limit on their number is no limit on time, and heartbeats would wait for all of them.
+ * machine's business, so a limit on their number is not a limit on time, and heartbeats would wait for all of them.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -1,5 +1,5 @@
 /**
- * The way of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The actor
+ * The path of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The actor
  * completes it if the rules refuse the request, the applier when the entry is applied, and a timer after the timeout.
  */
 import * as Deferred from "effect/Deferred"

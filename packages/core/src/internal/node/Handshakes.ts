@@ -77,7 +77,7 @@ interface Refused {
   readonly relation: Introduction["peerIs"]
 }
 
-/** The refused peers that are remembered. Any program can connect, each time with another id. */
+/** The refused peers that are remembered. Any process can connect, each time with another id. */
 const maxRefused = 100
 
 /** How often a node logs which founding members are missing. */

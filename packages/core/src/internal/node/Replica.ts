@@ -32,7 +32,7 @@ import type { ReplicaSnapshot } from "../snapshots/Snapshotter.ts"
 
 /**
  * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
- * process has used up its stack or memory, or runs an older program.
+ * process has used up its stack or memory, or runs an older binary.
  */
 export interface Replica<View> {
   /**

@@ -179,7 +179,7 @@ export class RaftClientService extends Context.Service<
 >()("@effect-raft/core/RaftClientService") {}
 
 /**
- * A listener for remote clients. It serves all groups of the program.
+ * A listener for remote clients. It serves all groups of the process.
  *
  * @category models
  * @since 0.1.0

@@ -261,7 +261,7 @@ export class NotAStore extends Schema.TaggedError<NotAStore>()("NotAStore", {
 }
 
 /**
- * This program does not support the format version of the store. Nothing was changed.
+ * This binary does not support the format version of the store. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0

@@ -1,5 +1,5 @@
 /**
- * A subscription of the program that runs the node. It is served like those of remote clients, in the same turns.
+ * A subscription of the process that runs the node. It is served like those of remote clients, in the same turns.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"

@@ -38,7 +38,7 @@ export class DiskState {
   /** Held while a mark is written or a snapshot is installed. */
   private readonly marking = Semaphore.makeUnsafe(1)
   private readonly failed = Deferred.makeUnsafe<never, StorageError>()
-  /** The state may be partly changed, so it must not be committed. */
+  /** The state may be partially updated, so it must not be committed. */
   private isBroken = false
 
   constructor(files: Files<unknown>, snapshots: SnapshotStore, directory: string) {

@@ -2,7 +2,7 @@
  * The events of a trace: what happened on a node, as one line of JSON (ndjson) for each event.
  *
  * Every line contains the event, its time and the node's state, so that each line can be read on its own, and a
- * program can verify a run with nothing but its trace. `docs/trace.md` describes every event. Instead of payloads, a
+ * checker can verify a run with nothing but its trace. `docs/trace.md` describes every event. Instead of payloads, a
  * trace contains only their sizes. `JSON.stringify` converts an event to its line.
  */
 import * as Schema from "effect/Schema"

@@ -9,7 +9,7 @@ export interface Method<K extends Kind = Kind, Request = unknown, Response = unk
   readonly kind: K
   /** The gRPC service, such as "etcdserverpb.KV". */
   readonly service: string
-  /** The codecs are built on first use, because most programs call few methods. */
+  /** The codecs are built on first use, because most applications call few methods. */
   readonly request: () => Table.Codec<Request>
   readonly response: () => Table.Codec<Response>
   /** The role that a client's certificate needs. */

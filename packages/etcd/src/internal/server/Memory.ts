@@ -10,9 +10,9 @@ import type { Socket } from "node:net"
 
 /** The memory of one call. */
 export interface Account {
-  /** A negative number gives memory back. */
+  /** A negative number releases memory. */
   readonly add: (bytes: number) => void
-  /** Gives all back. */
+  /** Releases all of it. */
   readonly close: () => void
   /** False while memory is scarce. */
   readonly hasRoom: () => boolean

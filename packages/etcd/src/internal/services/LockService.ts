@@ -78,7 +78,7 @@ export const acquire = Effect.fnUntraced(function* (
       })),
       Effect.forkChild
     )
-  // A caller that gives up must not block those after it. If this fails, its lease ends.
+  // A caller that gives up must not block those after it. If this fails, its lease expires.
   const leave = Fiber.join(entering).pipe(
     Effect.flatMap(({ isFirst, own }) => (isFirst ? kv.delete(key, { ifMatch: own.revision }) : Effect.void)),
     Effect.interruptible,

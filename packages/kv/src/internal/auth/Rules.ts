@@ -83,7 +83,7 @@ class Checks {
     return undefined
   }
 
-  /** The end of a lease deletes its keys. Otherwise a user could add a key that keeps the owner from revoking it. */
+  /** Revoking a lease deletes its keys. Otherwise a user could add a key that keeps the owner from revoking it. */
   mayChangeLease(id: LeaseId): string | undefined {
     if (this.writableLeases.has(id)) return undefined
     const problem = this.mayWriteAny() ?? this.mayUseLease("write", id)

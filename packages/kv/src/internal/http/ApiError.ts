@@ -45,7 +45,7 @@ export const Compacted = apiError(410, "Compacted", "The node does not have this
 export const LeaseNotFound = apiError(
   404,
   "LeaseNotFound",
-  "The lease has ended, was revoked, or was never granted; nothing was changed.",
+  "The lease has expired, was revoked, or was never granted; nothing was changed.",
   { lease: LeaseId }
 )
 

@@ -37,7 +37,8 @@ const show = HttpApiEndpoint.get("show", "/leases/:lease", {
     lease: LeaseId,
     ttlMillis: Schema.Natural,
     remainingMillis: Schema.Finite.annotate({
-      description: "The time until the lease ends if it is not renewed, by the clock of the node that answers"
+      description:
+        "The time until the lease expires if it is not renewed, by the clock of the node that answers"
     }),
     keys: Schema.Array(Schema.String)
   }),
@@ -60,7 +61,7 @@ const revoke = HttpApiEndpoint.delete("revoke", "/leases/:lease", {
   .annotate(OpenApi.Summary, "End a lease, and delete its keys")
   .annotate(NodeHttp.Role, "writer")
 
-/** Leases, with which keys end when their program does. */
+/** Leases, which delete their keys when the process that holds them exits. */
 export class LeaseGroup extends HttpApiGroup.make("leases")
   .add(grant, list, show, renew, revoke)
   .middleware(ApiError.RefuseBadRequests)

@@ -15,7 +15,7 @@ export const maxTtlMillis = 365 * 24 * 60 * 60 * 1000
 /** The largest number of leases. */
 export const maxLeases = 100_000
 
-/** The largest number of keys of a lease, and of keys that one command deletes because their leases have ended. */
+/** The largest number of keys of a lease, and of keys that one command deletes because their leases have expired. */
 export const maxLeaseKeys = 20_000
 
 const firstGeneratedId = 0x7e00_0000_0000_0000n
@@ -132,7 +132,7 @@ export class Leases {
     return ended
   }
 
-  /** The time from `time` until the next lease ends if it is not renewed; infinity if there is none. */
+  /** The time from `time` until the next lease expires if it is not renewed; infinity if there is none. */
   remainingMillis(): number {
     let next = Infinity
     for (const lease of this.leases.values()) next = Math.min(next, leaseRemainingMillis(lease, this.time))

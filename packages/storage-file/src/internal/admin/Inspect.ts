@@ -284,7 +284,7 @@ const part = (directory: ReadableDirectory, name: string) =>
     })
   )
 
-// The schema of the report. Programs read it as JSON, so its form should not change.
+// The schema of the report. Scripts read it as JSON, so its form should not change.
 
 /** Consecutive entries of one term. */
 const EntryRange = Schema.Struct({

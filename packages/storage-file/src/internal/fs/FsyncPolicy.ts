@@ -4,7 +4,7 @@
  * On a fast disk, handing a small fsync to another thread and back only makes it slower. A slow or large fsync must not delay
  * heartbeats and votes. So after a slow fsync on the event loop, the next ones run in the pool until enough of them in a row were
  * fast. This number doubles each time the event loop has a slow fsync again, and halves while its fsyncs are fast, because a busy
- * processor also makes a disk look slow.
+ * CPU also makes a disk look slow.
  *
  * During a large fsync, mostly of a snapshot, small fsyncs run in the pool too, because the disk is busy.
  */
@@ -15,49 +15,49 @@ export const slowMillis = 2
 /** A larger fsync always runs in the pool. */
 export const maxLoopBytes = 512 * 1024
 
-const minRequiredQuickFsynces = 64
-const maxRequiredQuickFsynces = 8192
+const minRequiredQuickFsyncs = 64
+const maxRequiredQuickFsyncs = 8192
 
 export class FsyncPolicy {
   /** How many more fast fsyncs in a row are needed in the pool before the event loop is used again. */
-  private quickFsyncesLeft = 0
-  private requiredQuickFsynces = minRequiredQuickFsynces
+  private quickFsyncsLeft = 0
+  private requiredQuickFsyncs = minRequiredQuickFsyncs
   /** Fast fsyncs in a row on the event loop, since the required number was halved. */
   private quickOnLoop = 0
-  private largeFsynces = 0
+  private largeFsyncs = 0
 
   /** Whether an fsync of what was written since the last one may run on the event loop. */
   mayRunOnEventLoop(unsyncedBytes: number): boolean {
-    return this.quickFsyncesLeft === 0 && this.largeFsynces === 0 && unsyncedBytes <= maxLoopBytes
+    return this.quickFsyncsLeft === 0 && this.largeFsyncs === 0 && unsyncedBytes <= maxLoopBytes
   }
 
   /** Call `endedInPool` when the fsync has ended, also after a failure. */
   startInPool(syncedBytes: number): void {
-    if (syncedBytes > maxLoopBytes) this.largeFsynces += 1
+    if (syncedBytes > maxLoopBytes) this.largeFsyncs += 1
   }
 
   /** After a slow large fsync, small ones stay in the pool for a while. A fast large one says nothing about small ones. */
   endedInPool(millis: number, syncedBytes: number): void {
     const isQuick = millis < slowMillis
     if (syncedBytes > maxLoopBytes) {
-      this.largeFsynces -= 1
-      if (!isQuick) this.quickFsyncesLeft = Math.max(this.quickFsyncesLeft, minRequiredQuickFsynces)
-    } else if (this.quickFsyncesLeft > 0) {
-      this.quickFsyncesLeft = isQuick ? this.quickFsyncesLeft - 1 : this.requiredQuickFsynces
+      this.largeFsyncs -= 1
+      if (!isQuick) this.quickFsyncsLeft = Math.max(this.quickFsyncsLeft, minRequiredQuickFsyncs)
+    } else if (this.quickFsyncsLeft > 0) {
+      this.quickFsyncsLeft = isQuick ? this.quickFsyncsLeft - 1 : this.requiredQuickFsyncs
     }
   }
 
   ranOnLoop(millis: number): void {
     if (millis < slowMillis) return this.onQuickLoopFsync()
     this.quickOnLoop = 0
-    this.quickFsyncesLeft = this.requiredQuickFsynces
-    this.requiredQuickFsynces = Math.min(2 * this.requiredQuickFsynces, maxRequiredQuickFsynces)
+    this.quickFsyncsLeft = this.requiredQuickFsyncs
+    this.requiredQuickFsyncs = Math.min(2 * this.requiredQuickFsyncs, maxRequiredQuickFsyncs)
   }
 
   private onQuickLoopFsync(): void {
     this.quickOnLoop += 1
-    if (this.quickOnLoop < minRequiredQuickFsynces) return
+    if (this.quickOnLoop < minRequiredQuickFsyncs) return
     this.quickOnLoop = 0
-    this.requiredQuickFsynces = Math.max(minRequiredQuickFsynces, this.requiredQuickFsynces / 2)
+    this.requiredQuickFsyncs = Math.max(minRequiredQuickFsyncs, this.requiredQuickFsyncs / 2)
   }
 }

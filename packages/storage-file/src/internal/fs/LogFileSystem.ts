@@ -55,7 +55,7 @@ export interface ReadableDirectory {
 /** The directory of a store. Names are plain file names. */
 export interface LogDirectory extends ReadableDirectory {
   /**
-   * Fails with `StoreLocked` if another store has the lock. It is released when the Scope closes or the process ends. If another
+   * Fails with `StoreLocked` if another store has the lock. It is released when the Scope closes or the process exits. If another
    * process gets it in spite of that, every later change and every fsync of a file fails.
    */
   readonly lock: Effect.Effect<void, StorageError, Scope.Scope>

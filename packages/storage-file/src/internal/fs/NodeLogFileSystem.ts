@@ -213,7 +213,7 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
 
 /**
  * A removed file can still be written to, and is lost when the process ends. So the log checks that its file was not removed, but
- * only this often, because reading a file's status makes its next flush take 1.5 times as long (ext4 on Linux 6.13).
+ * only this often, because reading a file's status makes its next fsync take 1.5 times as long (ext4 on Linux 6.13).
  */
 const nameCheckMillis = 100
 
@@ -269,7 +269,7 @@ const readUpTo = Effect.fnUntraced(function* (
   return buffer.subarray(0, filled)
 })
 
-/** The system may write fewer bytes than requested. The next write then succeeds or gives the error. */
+/** The system may write fewer bytes than requested. The next write then succeeds or returns the error. */
 const writeAll = (descriptor: number, parts: ReadonlyArray<Uint8Array>, position: number): void => {
   let rest = parts
   let at = position

@@ -43,7 +43,7 @@ export interface Sectors {
   readonly stamps: Uint32Array
 }
 
-/** Files are read in pieces that fit into the processor's cache. */
+/** Files are read in pieces that fit into the CPU's cache. */
 const maxPieceBytes = 512 * 1024
 
 /**

@@ -1,7 +1,7 @@
 /**
  * The header of a segment, its first 512 bytes, and the names of segment files.
  *
- * Magic, version and checksum must stay in the same place in every later version, so that a program can distinguish another version
+ * Magic, version and checksum must stay in the same place in every later version, so that a reader can distinguish another version
  * from a damaged file. Little-endian:
  *
  * | offset | bytes | what |

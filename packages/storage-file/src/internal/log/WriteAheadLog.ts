@@ -102,7 +102,7 @@ const expectCovered = (directory: ReadableDirectory, base: EntryId, snapshot: Sn
 }
 
 /**
- * Makes the recovered log durable. The last write may be only in the page cache, if the earlier process ended before its fsync, or
+ * Makes the recovered log durable. The last write may be only in the page cache, if the earlier process exited before its fsync, or
  * if the fsync failed. So it is written again, because the kernel may treat the page as written. A torn write is cleared.
  */
 const makeDurable = Effect.fnUntraced(function* (

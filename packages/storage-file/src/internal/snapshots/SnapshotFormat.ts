@@ -2,7 +2,7 @@
  * The format of a snapshot file: a header, the contents in chunks with a checksum each, and a footer. So a reader can check a chunk
  * without reading the others, and an unfinished file shows which chunks are complete.
  *
- * Magic, version, header length and checksum must stay in the same place in every later version, so that a program can distinguish
+ * Magic, version, header length and checksum must stay in the same place in every later version, so that a reader can distinguish
  * another version from a damaged file. Little-endian:
  *
  * | offset | bytes | what |

@@ -26,7 +26,7 @@ type Low = TestCluster.Cluster<Tagged, Reply, History<unknown>>
 /** A cluster whose nodes run the state machine with these methods. */
 export interface MachineCluster<State, Command, Methods> extends Omit<Low, "propose" | "raft" | "read"> {
   /**
-   * The service of the state machine, as `yield* Bank` gives it in a program, through a running node that knows the
+   * The service of the state machine, as `yield* Bank` returns it in an application, through a running node that knows the
    * leader. Its commands are retried and applied exactly once.
    */
   readonly client: Methods

@@ -180,7 +180,7 @@ export interface Cluster<Command, Reply, View> {
   readonly appliedAt: (index: LogIndex.LogIndex) => LogEntry | undefined
   /** The trace as text for people: one line for each event, in columns. */
   readonly trace: () => ReadonlyArray<string>
-  /** The trace as data: `TraceEvent.toLine` gives the lines of an ndjson file. */
+  /** The trace as data: `TraceEvent.toLine` returns the lines of an ndjson file. */
   readonly traceEvents: () => ReadonlyArray<TraceEvent>
   /** Never succeeds. Dies as soon as an invariant is violated. */
   readonly violated: Effect.Effect<never>

@@ -65,7 +65,7 @@ export type DiskEvent =
   /** A power failure left a part of the unsynced data. */
   | "tornWrites"
   /** An fsync reported an error. */
-  | "failedFsynces"
+  | "failedFsyncs"
   /** Another operation reported an error. */
   | "failedWrites"
   /** A segment was full, and the log continued in the next one. */

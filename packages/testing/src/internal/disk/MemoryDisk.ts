@@ -136,7 +136,7 @@ const contents = ({ identity, shelf, state }: Disk): RecoveredState => ({
 
 const open = (disk: Disk) => Effect.map(Effect.acquireRelease(lock(disk), unlock(disk)), toLogStore(disk))
 
-/** If only the process ended and not the machine, the kernel still writes its last writes. */
+/** If only the process exited and not the machine, the kernel still writes its last writes. */
 const lock = (disk: Disk) =>
   Effect.suspend(() => {
     if (disk.session !== undefined) {

@@ -67,7 +67,7 @@ export interface Report<Command, View> {
 }
 
 /**
- * Starts other programs on the cluster of a run, which end with the Scope. The returned effect runs after the recovery. It
+ * Starts other clients on the cluster of a run, which end with the Scope. The returned effect runs after the recovery. It
  * checks their results, and returns a description of an error, or `undefined`.
  */
 export type Alongside<Command, Reply, View> = (
@@ -269,7 +269,7 @@ const simulate = <Command, Reply, View>(
     )
     const history = notes.history()
     const attempts = Oracle.attemptsOf(history, machine.machine.command.encode)
-    // Commands of other programs are not in the history of the clients.
+    // Commands of those other clients are not in the history of the clients.
     if (alongside === undefined)
       yield* failIf(
         Oracle.check(attempts, (index) => sessions.unwrap(cluster.appliedAt(index))),

@@ -40,7 +40,7 @@ export interface Turn<Command, View> {
   readonly last: Pick<Completed<Command, View>, "input" | "outcome"> | undefined
 }
 
-/** The nodes, for programs that subscribe to the state machine. */
+/** The nodes, for clients that subscribe to the state machine. */
 export interface SubscribedNodes {
   readonly nodeIds: ReadonlyArray<NodeId>
   readonly dice: Dice
@@ -57,7 +57,7 @@ export type CheckSubscribers = (
 ) => Effect.Effect<string | undefined>
 
 export interface Workload<Command, View> {
-  /** Starts programs that subscribe to the state machine. They must not change it. */
+  /** Starts clients that subscribe to the state machine. They must not change it. */
   readonly subscribers?:
     | ((nodes: SubscribedNodes) => Effect.Effect<CheckSubscribers, never, Scope.Scope>)
     | undefined

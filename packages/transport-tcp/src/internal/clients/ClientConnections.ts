@@ -1,7 +1,7 @@
 /**
- * The connections of the clients of all groups of a program. Each has a reader and a writer fiber (`net/Connection.ts`).
+ * The connections of the clients of all groups of a process. Each has a reader and a writer fiber (`net/Connection.ts`).
  *
- * Any program can connect: a client, a client of another cluster, a browser, a port scanner. Until a client has
+ * Any process can connect: a client, a client of another cluster, a browser, a port scanner. Until a client has
  * completed the handshake, its time and memory are limited, and a failure is logged in one line.
  */
 import type * as Net from "node:net"

@@ -107,7 +107,7 @@ export const answerHello = Effect.fnUntraced(function* (
 
 /**
  * Groups open and close one by one, so a missing one may still come. Not so beside groups of another count, or if only
- * the default group is open, as in a program with a single group.
+ * the default group is open, as in a process with a single group.
  */
 const mayOpen = (wanted: GroupId, open: ReadonlyArray<GroupId>): boolean => {
   const count = groupCountOf(wanted)

@@ -7,7 +7,7 @@
  * - Small chunks are copied, one after the other, into a slab of 64 KiB. A buffer for each chunk would mean one for
  *   each frame, and allocating them was the largest cost in a measurement.
  * - The space of a frame of which no view is kept (a heartbeat, a reply) is reused. So a slab contains only kept bytes,
- *   and an entry in the log keeps at most one partly filled slab per connection in memory.
+ *   and an entry in the log keeps at most one partially filled slab per connection in memory.
  * - A chunk of 4 KiB or more already has its own buffer of the right size and is used in place.
  * - A frame larger than a slab is assembled in a buffer of exactly its size. The rest of the chunk after its end is
  *   processed after the frame was read.

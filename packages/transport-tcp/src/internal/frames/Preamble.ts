@@ -2,7 +2,7 @@
  * The first bytes of a connection, from either end: the name of its protocol, a zero, and the protocol's version.
  *
  * Both ends send them as soon as the connection is open, so a dialling end that expects TLS learns that this one does
- * not use it. This program speaks one version of each protocol. A listener answers another version with the frame `Refuse`, so the
+ * not use it. This binary speaks one version of each protocol. A listener answers another version with the frame `Refuse`, so the
  * preamble and that frame must stay the same in all versions.
  */
 import { type FrameReader, MalformedFrame, printable } from "./FrameReader.ts"

@@ -1,7 +1,7 @@
 /**
  * Accepts connections from peers.
  *
- * Any program can connect: a peer, a peer of another cluster, a browser, a port scanner. Until it has completed the
+ * Any process can connect: a peer, a peer of another cluster, a browser, a port scanner. Until it has completed the
  * handshake, its time and memory are limited, and a failure is logged in one line.
  */
 import type * as Net from "node:net"

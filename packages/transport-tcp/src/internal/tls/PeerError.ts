@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 /** The peer's address could not be reached. */
 export class DialFailed extends Schema.TaggedError<DialFailed>()("DialFailed", {
   detail: Schema.String,
-  /** The host refused the connection, so the peer's process has ended. */
+  /** The host refused the connection, so the peer's process has exited. */
   isPortClosed: Schema.Boolean
 }) {
   override get message() {

@@ -161,7 +161,7 @@ const closedDuringHandshake =
 const describe = (error: unknown): string => {
   const code = error instanceof Error && "code" in error ? error.code : undefined
   if (code === "ERR_SSL_WRONG_VERSION_NUMBER") return "the other end does not use TLS"
-  // Node closes the connection where other programs send a TLS alert.
+  // Node closes the connection where other implementations send a TLS alert.
   if (code === "ECONNRESET") return closedDuringHandshake
   // OpenSSL's message contains a path in its source code; `reason` has only the reason.
   if (error instanceof Error && "reason" in error && typeof error.reason === "string") return error.reason
