@@ -4,7 +4,7 @@ import * as Actions from "./actions.ts"
 import { commitOf } from "./frames.ts"
 import * as NodeDialog from "./NodeDialog.tsx"
 import { colourOf } from "./picture/shapes.tsx"
-import { ailmentOf, counted, inShortTime } from "./sentences.ts"
+import { ailmentOf, counted, inFigures, inShortTime } from "./sentences.ts"
 import { committedSquares, type Extent, squareCount, squaresOf } from "./squares.ts"
 import * as state from "./state.ts"
 
@@ -37,8 +37,8 @@ export const Logs = ({ frame, hello }: { readonly frame: Frame; readonly hello: 
   )
 }
 
-const legendOf = ({ size }: Extent): string =>
-  `A square is ${counted(size, "entry", "entries")}. Committed up to the bar.`
+const legendOf = ({ first, size }: Extent): string =>
+  `From log index ${inFigures(first + 1)}. A square is ${counted(size, "entry", "entries")}. Committed up to the bar.`
 
 interface RowProps {
   readonly node: NodeFrame
@@ -61,7 +61,15 @@ const Row = ({ behind, extent, hello, member, node }: RowProps) => {
         <span class={isUp && ailment === undefined ? "soft" : "bad"}>{ailment ?? inWords(node, member)}</span>
       </span>
       <Log node={node} extent={extent} />
-      <Behind behind={behind} isUp={isUp && ailment === undefined} />
+      <span class="indexes">
+        {node.term > 0 && (
+          <span>
+            <span class="soft">commit</span> {inFigures(node.commit)} <span class="soft">last</span>{" "}
+            {inFigures(node.last)}
+          </span>
+        )}
+        <Behind behind={behind} isUp={isUp && ailment === undefined} />
+      </span>
       <span class="acts">
         {hello.hasFaults && <FaultButtons node={node} />}
         {!hello.isReadOnly && (
@@ -85,7 +93,7 @@ const roles = {
 const inWords = ({ id, leader, role, state: now }: NodeFrame, member: Member | undefined): string => {
   if (now === "up") {
     if (member?.membership === "learner") return "learns"
-    if (member?.membership === "none") return "is no member"
+    if (member?.membership === "none") return "is not a member"
     return role === "Follower" && leader === null ? "knows no leader" : roles[role]
   }
   if (now === "starting") return "starts"

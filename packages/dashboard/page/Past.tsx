@@ -1,6 +1,7 @@
 /** The last two minutes: the leaders as a ribbon, and under it writes and durations on the same axis of time. */
 import type { Frame, Note } from "@effect-raft/dashboard/internal/Contract"
 import { signal } from "@preact/signals"
+import * as Actions from "./actions.ts"
 import { durationMillis, reignsOf, windowMillis, writesPerSecond } from "./frames.ts"
 import { colourOf } from "./picture/shapes.tsx"
 import { Plot } from "./Plot.tsx"
@@ -17,7 +18,7 @@ export const Past = ({ frame }: { readonly frame: Frame }) => {
   const secondsAgo = later.map(({ atMillis }) => (atMillis - frame.atMillis) / 1000)
   const writes = later.map((to, at) => writesPerSecond(frames[at]!, to))
   const durations = (part: number) => later.map((to, at) => durationMillis(frames[at]!, to, bounds, part))
-  const [slow, half] = [durations(0.99), durations(0.5)]
+  const [p99, p50] = [durations(0.99), durations(0.5)]
   const at = chosen.value
   const when = at === undefined ? undefined : secondsAgo[at]
   const choose = (index: number | undefined) => {
@@ -25,37 +26,44 @@ export const Past = ({ frame }: { readonly frame: Frame }) => {
   }
   return (
     <section class="past">
-      <h2>
-        The last two minutes
-        {when !== undefined && <span class="soft">{` ${inTime(-1000 * when)} ago`}</span>}
-      </h2>
+      <div class="heading">
+        <h2>
+          The last two minutes
+          {when !== undefined && <span class="soft">{` ${inTime(-1000 * when)} ago`}</span>}
+        </h2>
+        {frame.isSampleLoadOn !== undefined && <SampleLoad isOn={frame.isSampleLoadOn} />}
+      </div>
       <div class="chart">
         <Ribbon frame={frame} frames={frames} />
-        <h3>Writes a second {at !== undefined && <span class="soft">{inFigures(writes[at] ?? 0)}</span>}</h3>
-        <Plot data={[secondsAgo, writes]} name="Writes a second" format={inFigures} onChoose={choose} />
         <h3>
-          Commit latency <Key kind="slow" name="p99" millis={at === undefined ? null : slow[at]} />
-          <Key kind="half" name="p50" millis={at === undefined ? null : half[at]} />
+          Writes per second {at !== undefined && <span class="soft">{inFigures(writes[at] ?? 0)}</span>}
         </h3>
-        <Plot
-          data={[secondsAgo, slow, half]}
-          name="Commit latency"
-          format={inMillis}
-          isLog
-          onChoose={choose}
-        />
+        <Plot data={[secondsAgo, writes]} name="Writes per second" format={inFigures} onChoose={choose} />
+        <h3>
+          Commit latency <Key name="p99" millis={at === undefined ? null : p99[at]} />
+          <Key name="p50" millis={at === undefined ? null : p50[at]} />
+        </h3>
+        <Plot data={[secondsAgo, p99, p50]} name="Commit latency" format={inMillis} isLog onChoose={choose} />
         <Marks notes={state.notes.value} nowMillis={frame.atMillis} />
       </div>
     </section>
   )
 }
 
-const Key = (props: {
-  readonly kind: "slow" | "half"
-  readonly name: string
-  readonly millis: number | null | undefined
-}) => (
-  <span class={`key soft ${props.kind}`}>
+const SampleLoad = ({ isOn }: { readonly isOn: boolean }) => (
+  <button
+    class="switch"
+    role="switch"
+    aria-checked={isOn}
+    title="Writes about 50 times per second to the keys below sample/"
+    onClick={() => void Actions.cause({ _tag: "SampleLoad", isOn: !isOn })}
+  >
+    Sample load
+  </button>
+)
+
+const Key = (props: { readonly name: "p99" | "p50"; readonly millis: number | null | undefined }) => (
+  <span class={`key soft ${props.name}`}>
     {props.name}
     {props.millis != null && ` ${inMillis(props.millis)}`}
   </span>

@@ -12,7 +12,9 @@ export const Verdict = () => {
         <h1 aria-live="polite">{state.isLost.value ? "The server does not answer." : "Connecting"}</h1>
       </div>
     )
-  const { slowMillis, writesPerSecond } = state.figures.value
+  const { p50Millis, p99Millis, writesPerSecond } = state.figures.value
+  const latency = (millis: number | null) =>
+    millis === null ? "none" : inBounds(millis, hello.writeBoundsMillis.at(-1) ?? Infinity)
   return (
     <div class="verdict">
       <div>
@@ -20,13 +22,9 @@ export const Verdict = () => {
         <p class="soft">{detail(state.notes.value, frame)}</p>
       </div>
       <dl>
-        <Figure name="writes a second" value={inFigures(writesPerSecond)} />
-        <Figure
-          name="p99 commit latency"
-          value={
-            slowMillis === null ? "none" : inBounds(slowMillis, hello.writeBoundsMillis.at(-1) ?? Infinity)
-          }
-        />
+        <Figure name="writes per second" value={inFigures(writesPerSecond)} />
+        <Figure name="p50 latency" value={latency(p50Millis)} />
+        <Figure name="p99 latency" value={latency(p99Millis)} />
         {frame.keys !== null && (
           <Figure name={frame.keys === 1 ? "key" : "keys"} value={inFigures(frame.keys)} />
         )}

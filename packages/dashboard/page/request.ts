@@ -23,7 +23,7 @@ const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> =
     const response = await fetch(relative(path), init)
     const parsed = parse(response.status, await response.text())
     if (parsed === undefined)
-      return { problem: `The answer has the status ${response.status} and is no JSON${consequence}` }
+      return { problem: `The answer has the status ${response.status} and is not JSON${consequence}` }
     const { body } = parsed
     if (response.ok) return { result: body as A }
     const { message, outcome } = body as { readonly message: string; readonly outcome?: string }

@@ -176,7 +176,7 @@ const ofFault = (fault: Fault): string => {
     case "Pause":
       return `${fault.node} was paused`
     case "Continue":
-      return `${fault.node} was continued`
+      return `${fault.node} was resumed`
     case "Cut":
       return isOneLink(fault.links)
         ? `The link between ${listed(fault.links[0] ?? [])} was cut`
@@ -187,6 +187,8 @@ const ofFault = (fault: Fault): string => {
         : "The network was healed"
     case "Add":
       return "A node was added"
+    case "SampleLoad":
+      return `The sample load was ${fault.isOn ? "started" : "stopped"}`
   }
 }
 

@@ -103,7 +103,7 @@ export const listen = (): void => {
   update()
 }
 
-/** How far the current is from a time of the server. */
+/** How long ago a time of the server was. */
 export const ageOf = (atMillis: number): number => (frame.value?.atMillis ?? atMillis) - atMillis
 
 const figureMillis = 3_000
@@ -112,9 +112,11 @@ const figureMillis = 3_000
 export const figures = computed(() => {
   const to = frame.value
   const from = to === undefined ? undefined : Frames.before(frames.value, to, figureMillis)
-  if (to === undefined || from === undefined) return { writesPerSecond: 0, slowMillis: null }
+  if (to === undefined || from === undefined) return { writesPerSecond: 0, p50Millis: null, p99Millis: null }
+  const bounds = hello.value?.writeBoundsMillis ?? []
   return {
     writesPerSecond: Frames.writesPerSecond(from, to),
-    slowMillis: Frames.durationMillis(from, to, hello.value?.writeBoundsMillis ?? [], 0.99)
+    p50Millis: Frames.durationMillis(from, to, bounds, 0.5),
+    p99Millis: Frames.durationMillis(from, to, bounds, 0.99)
   }
 })

@@ -9,7 +9,7 @@ const answer = (respond: () => Promise<Response>) => vi.stubGlobal("fetch", resp
 describe("an answer that is not JSON", () => {
   it("has the status in its sentence, and says only of a change that it may have been made", async () => {
     answer(async () => new Response("<html>", { status: 502 }))
-    const problem = "The answer has the status 502 and is no JSON"
+    const problem = "The answer has the status 502 and is not JSON"
     assert.deepStrictEqual(await Request.get("/kv", {}), { problem })
     assert.deepStrictEqual(await Request.write("/txn", {}), {
       problem: `${problem}. The change may have been made`
@@ -21,7 +21,7 @@ describe("a missing answer", () => {
   it("is not taken for a result if the server has only sent its beginning", async () => {
     answer(async () => new Response(""))
     assert.deepStrictEqual(await Request.get("/kv", {}), {
-      problem: "The answer has the status 200 and is no JSON"
+      problem: "The answer has the status 200 and is not JSON"
     })
   })
 

@@ -59,7 +59,9 @@ const leaderOf = async (page: Page): Promise<string> => {
 }
 
 describe("the dashboard of up", () => {
-  it("kills the leader, names the next one, writes a key, and cuts and heals a link", async ({ open }) => {
+  it("kills the leader, names the next one, writes a key, switches the sample load, and cuts and heals a link", async ({
+    open
+  }) => {
     const page = await open(url)
     const press = (name: string) => page.getByRole("button", { name, exact: true }).click()
     const leader = await leaderOf(page)
@@ -77,7 +79,13 @@ describe("the dashboard of up", () => {
     const read = await fetch(`${url}/kv/greeting`)
     assert.strictEqual(await read.text(), "hallo")
 
+    const load = (checked: boolean) => page.getByRole("switch", { name: "Sample load", checked })
+    await page.getByRole("searchbox").fill("")
+    await load(false).click()
     await press(`Start ${leader}`)
+    await page.getByRole("button", { name: /^sample\/4/ }).waitFor()
+    await load(true).click()
+    await load(false).waitFor()
     await leaderOf(page)
     await page.getByText("Cut the link between n1 and n2").locator("..").click({ force: true })
     await page.getByText("Heal the link between n1 and n2").locator("..").click({ force: true })

@@ -105,7 +105,7 @@ export const up = Command.make("up", flags, upHandler).pipe(
   Command.validate(validateTiming),
   Command.withDescription(
     "Start a cluster of processes on this machine, and show the URL and the state of each node. Ctrl-C stops all of them. " +
-      "A dashboard at port P+100, 7100 by default, shows the cluster in a browser, with buttons that break it. " +
+      "A dashboard at port P+100, 7100 by default, shows the cluster in a browser, with buttons that break it and a switch for sample load. " +
       "All listen on 127.0.0.1 only, without TLS: every account on this machine can use them. Exit codes: 0 stopped by Ctrl-C or SIGTERM; " +
       "1 a port is in use, the directory cannot be used, or all nodes have exited; 2 wrong usage."
   ),

@@ -112,7 +112,7 @@ export const make = (cluster: Cluster) => {
     )
 
   /** Ends when the fault has taken effect. `authorization` is that header of the request. */
-  const cause = (fault: Fault, authorization?: string) => {
+  const cause = (fault: Exclude<Fault, { readonly _tag: "SampleLoad" }>, authorization?: string) => {
     switch (fault._tag) {
       case "Kill":
         return when(["running", "paused"], fault.node, (member) => {

@@ -13,6 +13,7 @@ import { fail } from "../client/ExitCode.ts"
 import type { Cluster } from "../cluster/Cluster.ts"
 import * as FaultActions from "./FaultActions.ts"
 import * as LinkGate from "./LinkGate.ts"
+import * as SampleLoad from "./SampleLoad.ts"
 
 /**
  * Serves the dashboard of a cluster at the address in its plan, until the Scope closes. Without `faults`, it changes nothing: `chaos`
@@ -22,12 +23,18 @@ export const start = Effect.fnUntraced(function* (cluster: Cluster, faults?: Fau
   const { dashboard: listen } = cluster.plan
   yield* LinkGate.requireLoopback([listen])
   const files = yield* Effect.context<FileSystem | Path>()
+  const load = yield* SampleLoad.make(cluster)
   const gateway = Dashboard.layerGateway({
     nodes: () => cluster.members.map(({ plan }) => plan),
     stateOf: (id) => stateOf(cluster, id),
     cut: () => FaultActions.cutLinks(cluster),
+    isSampleLoadOn: faults && load.isOn,
     cause:
-      faults && ((fault, authorization) => Effect.provideContext(faults.cause(fault, authorization), files))
+      faults &&
+      ((fault, authorization) =>
+        fault._tag === "SampleLoad"
+          ? load.set(fault.isOn, authorization)
+          : Effect.provideContext(faults.cause(fault, authorization), files))
   })
   yield* Layer.build(
     Layer.provide(gateway, NodeHttp.layerServer({ listen: Host.formatHostPort(listen) }))

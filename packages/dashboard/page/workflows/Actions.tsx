@@ -17,7 +17,7 @@ const questions = {
   delete: {
     consequence:
       "Its steps, timers, jobs and children are deleted too, and its idempotency key can run again. This cannot be undone.",
-    option: { name: "force", label: "Also if it has not ended, without compensations" }
+    option: { name: "force", label: "Also if it has not completed, without compensations" }
   }
 } satisfies Record<data.Action, object>
 

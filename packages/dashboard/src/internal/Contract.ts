@@ -106,7 +106,9 @@ export const Frame = Schema.Struct({
    */
   links: Schema.Array(Schema.Struct({ link: Link, passed: Schema.Record(Schema.String, Schema.Natural) })),
   /** The links on which all messages are lost, because of a fault. */
-  cut: Schema.Array(Link)
+  cut: Schema.Array(Link),
+  /** Whether the sample load is on. Absent if the server has none. */
+  isSampleLoadOn: Schema.optionalKey(Schema.Boolean)
 })
 export type Frame = typeof Frame.Type
 
@@ -125,10 +127,12 @@ export const Fault = Schema.TaggedUnion({
   /** Heals these links; by default all. */
   Heal: { links: Schema.optionalKey(Schema.Array(Link)) },
   /** Starts a new node, which becomes a voter as soon as it has caught up. */
-  Add: {}
+  Add: {},
+  /** Switches the sample load on or off: about 50 writes per second to the keys below `sample/`. */
+  SampleLoad: { isOn: Schema.Boolean }
 })
 /**
- * What a button of the page asks for: `Kill`, `Start`, `Pause`, `Continue`, `Cut`, `Heal` or `Add`.
+ * What a button of the page asks for: `Kill`, `Start`, `Pause`, `Continue`, `Cut`, `Heal`, `Add` or `SampleLoad`.
  *
  * @category models
  * @since 0.1.0

@@ -38,6 +38,8 @@ export interface GatewayOptions {
   readonly stateOf: (id: string) => "starting" | "paused" | "down" | undefined
   /** The links on which all messages are lost. */
   readonly cut: () => ReadonlyArray<Link>
+  /** Whether the sample load is on. Without this function, the page has no switch for it. */
+  readonly isSampleLoadOn?: (() => boolean) | undefined
   /**
    * Does what a button of the page asks for. `authorization` is that header of the page's request, for requests to the
    * nodes. Without this function, the page has no such buttons and can change nothing.
@@ -53,7 +55,8 @@ export interface GatewayOptions {
 /** A client that asks for one key after the other does not connect to all nodes each time. */
 const idleTimeToLive = "10 seconds"
 
-export const start = Effect.fnUntraced(function* ({ cause, cut, nodes, stateOf }: GatewayOptions) {
+export const start = Effect.fnUntraced(function* (options: GatewayOptions) {
+  const { cause, cut, isSampleLoadOn, nodes, stateOf } = options
   const server = yield* NodeHttp.Server
   const notes = yield* Notes.make
   const isReadOnly = cause === undefined
@@ -62,7 +65,7 @@ export const start = Effect.fnUntraced(function* ({ cause, cut, nodes, stateOf }
     acquire: Hub.make({
       about: { servedBy: null, hasFaults: !isReadOnly, group: null, hasWorkflows: false, isReadOnly },
       notes,
-      processes: { stateOf, cut },
+      processes: { stateOf, cut, isSampleLoadOn },
       sources: Effect.sync(() =>
         nodes().map(({ id, url }) => ({
           id,

@@ -29,6 +29,7 @@ export interface Options {
     /** `undefined` if the process runs, or its state is not known. */
     readonly stateOf: (id: string) => "starting" | "paused" | "down" | undefined
     readonly cut: () => ReadonlyArray<Link>
+    readonly isSampleLoadOn?: (() => boolean) | undefined
   }
 }
 
@@ -158,7 +159,8 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
         keys: newest?.keys ?? null,
         writes: counts.writes(),
         links: counts.links(),
-        cut: processes?.cut() ?? []
+        cut: processes?.cut() ?? [],
+        ...(processes?.isSampleLoadOn && { isSampleLoadOn: processes.isSampleLoadOn() })
       }
     }
   }
