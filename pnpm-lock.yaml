@@ -51,6 +51,9 @@ catalogs:
     effect:
       specifier: 4.2.1
       version: 4.2.1
+    highlight.js:
+      specifier: 11.12.0
+      version: 11.12.0
     knip:
       specifier: 6.56.0
       version: 6.56.0
@@ -119,6 +122,9 @@ importers:
       effect:
         specifier: 'catalog:'
         version: 4.2.1
+      highlight.js:
+        specifier: 'catalog:'
+        version: 11.12.0
       knip:
         specifier: 'catalog:'
         version: 6.56.0(@clack/prompts@1.9.0)
@@ -1981,6 +1987,10 @@ packages:
     resolution: {integrity: sha512-vQKXkjX2W/gG5tm4ONpQTQe/7kDnij4Zb7M+QD7px80jVo9xZLwep2jz3UuYvY18WrsJkzKPGafp1nvwshe/0w==}
     engines: {node: ^20.19.0 || >=22.12.0}
 
+  highlight.js@11.12.0:
+    resolution: {integrity: sha512-nbfWpyRMcMrPMmDwJB+dhX/eiaPKtc2RB+0QZskqJ3WjRA/FDS0e9hZrx8EC/lbEv8gXy98FcDbNa/dspAaJMg==}
+    engines: {node: '>=12.0.0'}
+
   human-id@4.2.2:
     resolution: {integrity: sha512-Z+8unD6em/MJwyrkWQ2M3wygRGI1+MztbutiNwk1DCuEPXOZRWGjtcMPZYP1exY9iNZMhd7ZOSMQSo9WYtiQRw==}
     hasBin: true
@@ -3523,6 +3533,8 @@ snapshots:
   globster@1.0.1:
     dependencies:
       picomatch: 4.0.7
+
+  highlight.js@11.12.0: {}
 
   human-id@4.2.2: {}
 

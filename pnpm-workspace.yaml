@@ -31,6 +31,7 @@ catalog:
   "@types/ws": 8.18.2
   axe-core: 4.14.1
   effect: 4.2.1
+  highlight.js: 11.12.0
   knip: 6.56.0
   kysely: 0.29.10
   node-forge: 1.4.5

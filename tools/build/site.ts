@@ -69,7 +69,7 @@ export const buildLearn = async (directory: string): Promise<void> => {
     script: "learn",
     title: "Learn Raft",
     purpose: "This page runs Raft in your browser",
-    styles: [sharedLook, path.join(learn, "src/look.css")],
+    styles: [sharedLook, path.join(learn, "src/look.css"), path.join(learn, "src/reading.css")],
     define: { STORIES: JSON.stringify(stories), SCENARIOS: JSON.stringify(scenarios) }
   })
   writePages(directory, stories, scenarios)

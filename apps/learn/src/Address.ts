@@ -14,7 +14,8 @@ export interface StoryAddress {
   readonly name: string
   /** The commands of a story that the reader has changed; none for the story as it is written. */
   readonly commands: ReadonlyArray<string>
-  readonly atMillis: number
+  /** By default the moment that the first step describes. */
+  readonly atMillis?: number
 }
 
 export interface RunAddress {
@@ -38,7 +39,8 @@ export const checkOf = ({ flights }: Recording, atMillis: number): string => {
 const runFromText = Schema.decodeUnknownOption(Schema.fromJsonString(SimulatedRun.Run))
 
 export const format = (address: Address): string => {
-  const fields = new URLSearchParams({ at: `${Math.round(address.atMillis)}` })
+  const fields = new URLSearchParams()
+  if (address.atMillis !== undefined) fields.set("at", `${Math.round(address.atMillis)}`)
   if (address._tag === "Run") {
     fields.set("run", JSON.stringify(address.run))
     if (address.check !== undefined) fields.set("check", address.check)
@@ -52,7 +54,8 @@ export const parse = (fragment: string): Address | undefined => {
   const fields = new URLSearchParams(query)
   const atMillis = Math.max(0, Number(fields.get("at") ?? 0))
   if (name === "" || !Number.isFinite(atMillis)) return undefined
-  if (name !== "try") return { _tag: "Story", name, commands: fields.getAll("do"), atMillis }
+  if (name !== "try")
+    return { _tag: "Story", name, commands: fields.getAll("do"), ...(fields.has("at") ? { atMillis } : {}) }
   const run = Option.getOrUndefined(runFromText(fields.get("run")))
   const check = fields.get("check")
   return run === undefined ? undefined : { _tag: "Run", run, atMillis, ...(check === null ? {} : { check }) }

@@ -59,10 +59,10 @@ const NodeChanges = ({
       {hasFlush ? (
         <button
           disabled={!isUp}
-          aria-label={`Flush the disk of ${nodeId}`}
+          aria-label={`fsync on ${nodeId}`}
           onClick={() => state.act({ _tag: "Flush", node: nodeId })}
         >
-          Flush
+          fsync
         </button>
       ) : (
         <button

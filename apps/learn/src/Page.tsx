@@ -6,7 +6,7 @@ import { Logs } from "./picture/Logs.tsx"
 import * as state from "./state.ts"
 import * as Story from "./Story.ts"
 import { Timeline } from "./Timeline.tsx"
-import { Back, Next } from "./Turn.tsx"
+import { Back, Next, Rule } from "./Turn.tsx"
 import { linesOf } from "./wording.ts"
 
 export const Page = () => (
@@ -45,22 +45,21 @@ const Header = () => {
       <a class="mark" href={`#${state.stories[0]!.name}`}>
         effect-raft
       </a>
-      <nav aria-label="Stories">
-        <ol>
-          {state.stories.map((story, at) => (
-            <li key={story.name} class={at === here ? "here" : at < here ? "before" : ""}>
-              <a
-                href={`#${story.name}`}
-                title={Story.titleOf(story)}
-                aria-current={at === here ? "page" : undefined}
-              >
-                <span class="unseen">{Story.titleOf(story)}</span>
-              </a>
-            </li>
-          ))}
-        </ol>
-      </nav>
-      {here >= 0 && <span class="phone soft">{`${here + 1} of ${state.stories.length}`}</span>}
+      <select
+        class="phone"
+        aria-label="Story"
+        value={state.stories[here]?.name ?? ""}
+        onChange={({ currentTarget }) => location.assign(`#${currentTarget.value}`)}
+      >
+        {here < 0 && (
+          <option value="" disabled>
+            Stories
+          </option>
+        )}
+        {state.stories.map((story, at) => (
+          <option key={story.name} value={story.name}>{`${at + 1}. ${Story.labelOf(story)}`}</option>
+        ))}
+      </select>
       <button class="link-button" onClick={state.startOwnRun}>
         Try it yourself
       </button>
@@ -68,6 +67,21 @@ const Header = () => {
         From Go to Effect
       </a>
       <a href="more.html">More</a>
+      <nav aria-label="Stories">
+        <ol>
+          {state.stories.map((story, at) => (
+            <li key={story.name}>
+              <a
+                href={`#${story.name}`}
+                title={Story.titleOf(story)}
+                aria-current={at === here ? "page" : undefined}
+              >
+                <b>{at + 1}</b> {Story.labelOf(story)}
+              </a>
+            </li>
+          ))}
+        </ol>
+      </nav>
     </header>
   )
 }
@@ -86,7 +100,7 @@ const Text = () => {
       <h1>{state.title.value}</h1>
       {state.isSimulated.value && (
         <p>
-          These are real nodes of effect-raft on a simulated network, five times slower than in life.
+          These are real nodes of effect-raft on a simulated network, five times slower than real time.
           <span class="wide">
             {" "}
             Stop them, cut them off and write commands. You can go back to any moment and try something else.
@@ -100,6 +114,7 @@ const Text = () => {
               <span class="number">{at + 1}</span>
               <span>{prose}</span>
             </button>
+            {at === now && <Rule class="rule wide" />}
           </li>
         ))}
       </ol>
@@ -127,10 +142,10 @@ const Said = () => {
     <section class="said">
       <h2>What they say</h2>
       <ol>
-        {lines.map(({ from, isLost, text, to }, at) => (
+        {lines.map(({ from, isLost, name, text, to }, at) => (
           <li key={at}>
             <b>{from}</b> to <b>{to.join(" ")}</b>
-            {isLost && <em> lost</em>}
+            {isLost && <em> lost</em>} <code class="soft">{name}</code>
             <br />
             {text}
           </li>

@@ -20,6 +20,9 @@ export type Deed =
 
 export const titleOf = ({ text }: Story): string => /^# (.*)$/m.exec(text)?.[1] ?? ""
 
+/** The short name in the navigation. */
+export const labelOf = ({ text }: Story): string => /^## (.*)$/m.exec(text)?.[1] ?? ""
+
 /** Plays a story, or the reader's commands instead. */
 export const play = (story: Story, commands: ReadonlyArray<string>): ScriptRecording.ScriptRecording =>
   ScriptRecording.record(

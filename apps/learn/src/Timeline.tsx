@@ -2,10 +2,9 @@
 import { stepMillis } from "./recording/ScriptRecording.ts"
 import { computed, signal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
-import { format } from "./Address.ts"
 import { SpaceTime, xOf } from "./picture/SpaceTime.tsx"
 import * as state from "./state.ts"
-import { Back, Next } from "./Turn.tsx"
+import { Back, Next, Rule } from "./Turn.tsx"
 
 const width = signal(0)
 /** The visible part of a long run stays where it is while the reader drags. */
@@ -45,7 +44,7 @@ const step = (direction: 1 | -1): void => {
 }
 
 const copyLink = async (): Promise<void> => {
-  history.replaceState(null, "", format(state.address()))
+  state.remember()
   // The browser may refuse, and has no clipboard on a page without https.
   copied.value = await navigator.clipboard?.writeText(location.href).then(
     () => "Copied" as const,
@@ -93,6 +92,7 @@ const Controls = () => {
           Break it from here
         </button>
       )}
+      <Rule class="more phone" />
       <button class={state.isChanging.value ? "more push" : "more"} onClick={() => void copyLink()}>
         {copied.value ?? "Copy link"}
       </button>

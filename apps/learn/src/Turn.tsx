@@ -1,4 +1,4 @@
-/** The buttons through the parts of a story, and from its end to the next story. */
+/** The buttons through the parts of a story, from its end to the next story, and to the code. */
 import * as state from "./state.ts"
 import * as Story from "./Story.ts"
 
@@ -27,6 +27,20 @@ export const Next = () => {
     <a class="button turn main" href={next === undefined ? "more.html" : `#${next.name}`}>
       {next === undefined ? "More" : "Next"}
       {next !== undefined && <span class="wide">{Story.titleOf(next)}</span>}
+    </a>
+  )
+}
+
+/** Leads to the function behind the current step. The browser's back button returns to this moment. */
+export const Rule = (props: { readonly class: string }) => {
+  const rule = state.sections.value[state.section.value]?.rule
+  if (rule === undefined) return null
+  return (
+    <a class={props.class} href={`rules.html#${rule}`} onClick={state.remember}>
+      The rule
+      <span class="wide">
+        : <code>{rule}</code>
+      </span>
     </a>
   )
 }

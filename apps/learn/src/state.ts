@@ -3,7 +3,7 @@
  * any moment.
  */
 import * as Recording from "./recording/Recording.ts"
-import type { Section } from "./recording/ScriptRecording.ts"
+import { restOf, type Section } from "./recording/ScriptRecording.ts"
 import * as SimulatedRun from "./recording/SimulatedRun.ts"
 import { batch, computed, effect, type ReadonlySignal, signal } from "@preact/signals"
 import * as Address from "./Address.ts"
@@ -119,14 +119,20 @@ export const open = (address: Address.Address): void =>
       recording.value = played.recording
       isChanging.value = commands.length > 0
     }
-    atMillis.value = Math.min(address.atMillis, recording.value.endMillis)
+    atMillis.value = Math.min(address.atMillis ?? firstMillis(), recording.value.endMillis)
   })
+
+/** The first step sets the scene, so a story begins where that step's text is true. */
+const firstMillis = (): number => {
+  const [first] = sections.value
+  return first === undefined ? 0 : restOf(first)
+}
 
 /** Opens what the address of the page names. If that is impossible, the page says so and shows the first story. */
 export const openLink = (fragment: string): void => {
   const address = Address.parse(fragment)
   if (address !== undefined && canOpen(address)) return
-  open({ _tag: "Story", name: stories[0]!.name, commands: [], atMillis: 0 })
+  open({ _tag: "Story", name: stories[0]!.name, commands: [] })
   isDamaged.value = fragment.length > 1
 }
 
@@ -169,7 +175,7 @@ export const pause = (): void => {
 
 export const play = (untilMillis = Infinity): void => {
   stopMillis.value = untilMillis
-  if (run === undefined && atMillis.value >= recording.value.endMillis) go(0)
+  if (run === undefined && atMillis.value >= recording.value.endMillis) go(firstMillis())
   isPlaying.value = true
 }
 
@@ -185,15 +191,16 @@ export const tick = (elapsedMillis: number): void => {
   })
 }
 
-/** Plays a section of the story, or shows its end to readers that want no motion. */
+/** Plays a section of the story, and rests on its event. Readers who want no motion get there at once. */
 export const showSection = (position: number): void => {
   const chosen = sections.value[position]
   if (chosen === undefined) return
-  // At the end of a section the next one begins, and its text would replace that of this one.
-  const endMillis = Math.max(chosen.fromMillis, chosen.toMillis - 1)
-  if (matchMedia("(prefers-reduced-motion: reduce)").matches) return go(endMillis)
+  if (position === 0 || matchMedia("(prefers-reduced-motion: reduce)").matches) {
+    pause()
+    return go(restOf(chosen))
+  }
   go(chosen.fromMillis)
-  play(endMillis)
+  play(restOf(chosen))
 }
 
 /** Does something to a node now. What happened after this moment is forgotten. */
@@ -210,7 +217,7 @@ export const act = (deed: Story.Deed): void => {
     recording.value = run.recording
     go(now)
     // After a reload the page shows the same run.
-    history.replaceState(null, "", Address.format(address()))
+    remember()
     if (wasPlaying) play()
     return
   }
@@ -236,9 +243,12 @@ export const startOwnRun = (): void => {
   play()
 }
 
+/** Writes what the page shows now into its address. */
+export const remember = (): void => history.replaceState(null, "", Address.format(address()))
+
 /** Lets the browser's back button lead to what the page shows now. */
 const leave = (): void => {
-  history.replaceState(null, "", Address.format(address()))
+  remember()
   history.pushState(null, "", location.hash)
 }
 

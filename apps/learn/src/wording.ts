@@ -1,4 +1,4 @@
-/** Messages in the words of a beginner. */
+/** Messages in the words of a beginner, and by their names in the Raft paper. */
 import type { Flight } from "./recording/Recording.ts"
 
 /** Joins words: `a, b and c`. */
@@ -57,9 +57,23 @@ const inWords = (flight: Flight): string => {
   }
 }
 
+/** Where the paper or the thesis has another name than the code. */
+const paperNames: Partial<Record<Flight["message"]["_tag"], string>> = {
+  AppendEntriesAccepted: "AppendEntries reply",
+  AppendEntriesRejected: "AppendEntries reply",
+  // The paper has no message for this, only the field of the next AppendEntries.
+  CommitNotice: "leaderCommit",
+  InstallSnapshotReply: "InstallSnapshot reply",
+  PreVoteReply: "PreVote reply",
+  ReadIndexReply: "ReadIndex reply",
+  RequestVoteReply: "RequestVote reply",
+  StaleTerm: "reply with a higher term"
+}
+
 export interface Line {
   readonly from: string
   readonly to: ReadonlyArray<string>
+  readonly name: string
   readonly text: string
   readonly isLost: boolean
 }
@@ -68,11 +82,12 @@ export interface Line {
 export const linesOf = (flights: ReadonlyArray<Flight>, fromMillis: number): Array<Line> => {
   const lines = new Map<string, Line>()
   for (const flight of flights) {
-    const { from, isLost, sentMillis, to } = flight
+    const { from, isLost, message, sentMillis, to } = flight
     if (sentMillis < fromMillis) continue
     const text = inWords(flight)
+    const name = paperNames[message._tag] ?? message._tag
     const key = `${sentMillis} ${from} ${text} ${isLost}`
-    lines.set(key, { from, to: [...(lines.get(key)?.to ?? []), to], text, isLost })
+    lines.set(key, { from, to: [...(lines.get(key)?.to ?? []), to], name, text, isLost })
   }
   return Array.from(lines.values())
 }

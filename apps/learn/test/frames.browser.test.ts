@@ -67,7 +67,7 @@ describe("five simulated nodes, with a command every half second", () => {
     const show = (names: ReadonlyArray<string>) => {
       const work = workOf(traceEvents, names)
       const millis = (part: number) => (work[Math.floor(part * work.length)] ?? 0).toFixed(1)
-      return `half of them below ${millis(0.5)} ms, 95 of 100 below ${millis(0.95)} ms`
+      return `p50 ${millis(0.5)} ms, p95 ${millis(0.95)} ms`
     }
     process.stdout.write(
       `${(frames / seconds).toFixed(1)} frames a second. Work of the page: ${show(scripts)}; with that of the browser: ${show(tasks)}\n`
@@ -77,10 +77,10 @@ describe("five simulated nodes, with a command every half second", () => {
 })
 
 it("the picture is the same object until something happens", async ({ open }) => {
-  const state = await stateOf(await open("#two-leaders?at=3310"))
+  const state = await stateOf(await open("#two-leaders?at=2910"))
   const areSame = await state.evaluate(({ go, picture }) => {
     const { value: first } = picture
-    return [3390, 3410].map((atMillis) => {
+    return [2990, 3010].map((atMillis) => {
       go(atMillis)
       return picture.value === first
     })

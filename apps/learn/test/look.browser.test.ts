@@ -25,6 +25,10 @@ describe.for(looks)("at $width pixels, $colorScheme", ({ width, ...look }) => {
     await page.screenshot({ path: path.join(screenshots, `${name}-${width}-${look.colorScheme}.png`) })
     const height = await page.evaluate(() => document.documentElement.scrollHeight)
     if (address.startsWith("#")) assert.strictEqual(height, look.viewport.height, "the page scrolls")
+    // The contrast of thousands of coloured tokens takes seconds to check, and all listings have the same colours.
+    await page.evaluate(() => {
+      for (const listing of Array.from(document.querySelectorAll("pre")).slice(3)) listing.remove()
+    })
     await checkAccess(page)
   })
 })
@@ -56,6 +60,8 @@ it("every pattern shows code of the real node", async ({ open }) => {
   )
   assert.isNotEmpty(counts)
   assert.notInclude(counts, 0)
+  assert.strictEqual(await page.locator(".contents a").count(), counts.length)
+  assert.strictEqual(await page.locator("pre:not(:has(span))").count(), 0, "code without syntax colours")
 })
 
 it("the page refuses a script that something has written into it", async ({ browser }) => {

@@ -47,6 +47,20 @@ it("the buttons lead from story to story on a phone, too", async ({ open }) => {
   }
   await page.getByRole("link", { name: "Next", exact: true }).click()
   await page.getByRole("heading", { name: next!.title }).waitFor()
+  await page.getByRole("combobox", { name: "Story" }).selectOption({ label: "7. Figure 8" })
+  await page.getByRole("heading", { name: /Figure 8$/ }).waitFor()
+})
+
+it("a story opens on what its first step says, and a step leads to its rule and back", async ({ open }) => {
+  const page = await open("", { reducedMotion: "reduce" })
+  await page.locator(".logs li", { hasText: "n1 leader" }).waitFor()
+  await page.getByRole("link", { name: "2 Election" }).click()
+  await page.getByRole("button", { name: /So n1 becomes a candidate/ }).click()
+  await page.locator(".said").getByText("RequestVote", { exact: true }).waitFor()
+  await page.getByRole("link", { name: "The rule: Election.becomeCandidate" }).click()
+  await page.locator(":target pre", { hasText: "const becomeCandidate" }).waitFor()
+  await page.goBack()
+  assert.strictEqual(await sectionOf(page), 3)
 })
 
 it("a scenario of the tests can be played, too", async ({ open }) => {
@@ -69,10 +83,10 @@ describe("the buttons that change a story", () => {
   })
 
   it("let slow disks finish, so that a leader can be elected", async ({ open }) => {
-    const page = await open("#disk-first")
+    const page = await open("#disk-first?at=0")
     await page.clock.install()
     await button(page, "Break it from here").click()
-    for (const name of ["Let n3 time out", "Flush the disk of n3", "Flush the disk of n2"]) {
+    for (const name of ["Let n3 time out", "fsync on n3", "fsync on n2"]) {
       await button(page, name).click()
       await playOut(page)
     }
@@ -97,7 +111,7 @@ describe("the keyboard alone", () => {
   })
 
   it("chooses a moment and breaks something there", async ({ open }) => {
-    const page = await open("#two-leaders")
+    const page = await open("#two-leaders?at=0")
     await page.clock.install()
     const state = await stateOf(page)
     await tabTo(page, "Moment")

@@ -1,6 +1,6 @@
 /** The stories can be played, and changed from any moment. The address of the page carries what a reader did. */
 import * as Recording from "../src/recording/Recording.ts"
-import { stepMillis } from "../src/recording/ScriptRecording.ts"
+import { restOf, stepMillis } from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { readdirSync, readFileSync } from "node:fs"
@@ -16,6 +16,14 @@ const clusterAt = (recording: Recording.Recording, atMillis: number) => {
   const { apart, nodes } = Recording.at(recording, atMillis)
   return { apart, nodes: nodes.map((node) => ({ ...node, atMillis: 0 })) }
 }
+
+/** What a text can say about a node, and how the picture shows it. */
+const claims: ReadonlyArray<readonly [words: string, isTrue: (node: Recording.Moment) => boolean]> = [
+  ["(?:leads|wins|is elected)", ({ role }) => role === "Leader"],
+  ["steps down", ({ role }) => role === "Follower"],
+  ["becomes a candidate", ({ role }) => role === "Candidate"],
+  ["is the first to time out", ({ role }) => role === "PreCandidate"]
+]
 
 describe("the stories", () => {
   it.each(readdirSync(folder))("%s can be read section by section, and changed from any moment", (name) => {
@@ -35,6 +43,22 @@ describe("the stories", () => {
         `at ${atMillis}`
       )
     }
+  })
+
+  it.each(readdirSync(folder))("%s rests in each step on what its text says", (name) => {
+    const { recording, sections } = Story.play(storyOf(name), [])
+    for (const section of sections) {
+      const { nodes } = Recording.at(recording, restOf(section))
+      for (const [words, isTrue] of claims) {
+        for (const [claim, id] of section.prose.matchAll(new RegExp(`(n\\d) ${words}`, "g")))
+          assert.isTrue(isTrue(nodes.find(({ nodeId }) => nodeId === id)!), `"${claim}" in: ${section.prose}`)
+      }
+    }
+  })
+
+  it.each(readdirSync(folder))("%s has a short name, and a rule for each step", (name) => {
+    assert.isNotEmpty(Story.labelOf(storyOf(name)))
+    for (const { prose, rule } of Story.play(storyOf(name), []).sections) assert.isDefined(rule, prose)
   })
 
   it("continue with what the reader does", () => {
@@ -70,6 +94,7 @@ it("a story with slow disks continues when the reader lets them finish their wri
 describe("the address of the page", () => {
   const act: SimulatedRun.Act = { _tag: "Propose", node: NodeId.make("n1"), command: "a b&c" }
   const addresses: ReadonlyArray<Address.Address> = [
+    { _tag: "Story", name: "two-leaders", commands: [] },
     { _tag: "Story", name: "two-leaders", commands: [], atMillis: 0 },
     { _tag: "Story", name: "two-leaders", commands: ["cluster of 3", "n1 proposes a b"], atMillis: 700 },
     {

@@ -23,6 +23,12 @@ export const declarationOf = (source: string, name: string): string => {
   return dedent(lines.slice(first.at, end === -1 ? undefined : end)).trimEnd()
 }
 
+/** The docstring before a top-level declaration, with its line break; empty if there is none. */
+export const docstringOf = (source: string, declaration: string): string => {
+  const before = source.slice(0, Math.max(0, source.indexOf(declaration)))
+  return before.endsWith("*/\n") ? before.slice(before.lastIndexOf("/**")) : ""
+}
+
 /** The lines from the first that contains `from` to the next that contains `to`. Throws if one is missing. */
 export const linesBetween = (code: string, [from, to]: readonly [string, string]): string => {
   const lines = code.split("\n")

@@ -42,7 +42,7 @@ export const places: ReadonlyArray<Place> = [
     file: "packages/transport-tcp/src/internal/net/Connection.ts",
     name: "run",
     uses: "Effect.raceAllFirst",
-    text: "Each connection has a reader fiber and a writer fiber. Here the first that fails ends the others."
+    text: "Each connection has a reader fiber and a writer fiber. Here the first that fails interrupts the others."
   },
   {
     pattern: "03-stop-a-periodic-task",

@@ -6,6 +6,7 @@ import * as fs from "node:fs"
 import * as path from "node:path"
 import { declarationOf, linesBetween } from "../patterns/excerpt.ts"
 import { codeOf, labelOf, places } from "../patterns/places.ts"
+import { rulesIn, sourceOf } from "../rules.ts"
 
 const root = path.resolve(import.meta.dirname, "../../..")
 const read = (file: string): string => fs.readFileSync(path.join(root, file), "utf8")
@@ -40,6 +41,23 @@ describe("the guide", () => {
     const quotes = Array.from(guide.matchAll(/^```ts\n([^]*?)\n```$/gm), ([, code]) => code)
     assert.isNotEmpty(quotes)
     assert.includeMembers(places.map(codeOf), quotes)
+  })
+})
+
+describe("the rules of the stories", () => {
+  const stories = fs.readdirSync(path.join(root, "apps/learn/stories"))
+
+  it.for([...rulesIn(stories.map((file) => read(`apps/learn/stories/${file}`)).join("\n"))])(
+    "%s is in the source",
+    (rule) => {
+      assert.include(sourceOf(rule).code, rule.split(".")[1]!)
+    }
+  )
+
+  it("come with their docstrings, and are refused when they have moved", () => {
+    assert.match(sourceOf("Quorum.majority").code, /^\/\*\* .* \*\/\nexport const majority/)
+    for (const rule of ["Quorum.gone", "Gone.majority"])
+      assert.throws(() => sourceOf(rule), `${rule} has moved`)
   })
 })
 

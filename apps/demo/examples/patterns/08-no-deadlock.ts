@@ -5,7 +5,7 @@
  * request needs that lock. So it unlocks before the call, and looks again at the state afterwards.
  *
  * Effect: the state belongs to an actor, which waits only for its mailbox. Another fiber sends the request, and
- * its answer comes back as a message. So a node that waits for an answer still gives answers. `holdingLocks` shows
+ * its answer comes back as a message. So a node that waits for an answer still replies. `holdingLocks` shows
  * the mistake.
  */
 import * as Deferred from "effect/Deferred"

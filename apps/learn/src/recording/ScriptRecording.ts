@@ -14,6 +14,8 @@ export interface ScriptRecording {
 /** A part of the text, and the commands that follow it. */
 export interface Section {
   readonly prose: string
+  /** The function that decides what happens, from a line such as `@ Quorum.isWon`. */
+  readonly rule: string | undefined
   readonly commands: ReadonlyArray<{ readonly atMillis: number; readonly line: string }>
   readonly fromMillis: number
   readonly toMillis: number
@@ -22,11 +24,14 @@ export interface Section {
 /** A script has an order but no time. In its recording each step takes this long. */
 export const stepMillis = 100
 
+/** The moment that a section's text describes: its last event has happened, and the messages that it sent are in transit. */
+export const restOf = ({ toMillis }: Section): number => toMillis - stepMillis / 2
+
 /** Plays a script to its end. */
 export const record = (text: string): ScriptRecording => {
   const steps = new StepRecorder()
   const scripted = new ScriptedCluster(steps)
-  const sections = sectionsOf(text).map(({ lines, prose }) => {
+  const sections = sectionsOf(text).map(({ lines, prose, rule }) => {
     const commands = lines.map((line) => {
       steps.onStep(scripted)
       const hadNodes = scripted.nodes.length > 0
@@ -40,7 +45,7 @@ export const record = (text: string): ScriptRecording => {
     const fromMillis = commands[0]?.atMillis ?? steps.nowMillis
     // A section in which nothing changes takes a step as well, so that each has a time of its own.
     steps.nowMillis = Math.max(steps.nowMillis, fromMillis + stepMillis)
-    return { prose, commands, fromMillis, toMillis: steps.nowMillis }
+    return { prose, rule, commands, fromMillis, toMillis: steps.nowMillis }
   })
   // A script that only describes its nodes has not created them yet.
   if (scripted.nodes.length === 0) scripted.play("show all")
@@ -49,14 +54,15 @@ export const record = (text: string): ScriptRecording => {
 }
 
 const sectionsOf = (text: string) => {
-  const sections: Array<{ prose: string; readonly lines: Array<string> }> = []
+  const sections: Array<{ prose: string; rule?: string; readonly lines: Array<string> }> = []
   for (const line of text.split("\n")) {
-    if (line.startsWith("# ") || line.startsWith("  ") || line.trim() === "") continue
+    if (/^##? /.test(line) || line.startsWith("  ") || line.trim() === "") continue
     let section = sections.at(-1)
     const isCommand = line.startsWith("> ")
     if (section === undefined || (!isCommand && section.lines.length > 0))
       sections.push((section = { prose: "", lines: [] }))
     if (isCommand) section.lines.push(line.slice(2).trim())
+    else if (line.startsWith("@ ")) section.rule = line.slice(2).trim()
     else section.prose = `${section.prose} ${line.trim()}`.trim()
   }
   return sections
