@@ -38,7 +38,8 @@ export const Cluster = ({ frame, hello }: { readonly frame: Frame; readonly hell
       </Ring>
       {frame.links.length > 0 && (
         <figcaption class="soft">
-          The colour is the term. A dot stands for entries or heartbeats, ✓ confirms them, ? asks for a vote.
+          The colour is the term. A dot stands for entries or heartbeats, a tick confirms them, ? asks for a
+          vote.
         </figcaption>
       )}
     </figure>
