@@ -1,22 +1,23 @@
-/** The programs in the READMEs, in the recipes and in the guide to the cluster are files that are compiled and run here. */
+/** The examples of the READMEs do what the text says. `code-blocks.test.ts` checks that the READMEs show these files. */
 import { execFileSync } from "node:child_process"
 import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
+import { getText, Kv } from "@effect-raft/kv/Kv"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { assert, it } from "@effect/vitest"
+import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { Counter } from "../examples/Counter.ts"
+import * as readmeKvTxn from "../examples/readme-kv-txn.ts"
 import * as readmeKv from "../examples/readme-kv.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import { temporaryDirectory } from "./Command.ts"
 
 const root = resolve(import.meta.dirname, "../../..")
 const textOf = (file: string) => readFileSync(resolve(root, file), "utf8")
-
-const withoutIndent = (text: string) => text.replaceAll(/^ +/gm, "")
 
 const readmes = globSync(
   [
@@ -28,19 +29,6 @@ const readmes = globSync(
     cwd: root
   }
 ).toSorted()
-
-it.each(readmes)("every program in %s is an example file or an excerpt of one", (readme) => {
-  const text = textOf(readme)
-  const programs = Array.from(
-    text.matchAll(/^(?:<!-- (example:|lines of) (.*) -->\n)?```ts\n([\s\S]*?)^```/gm)
-  )
-  assert.strictEqual(programs.length, text.split("```ts").length - 1)
-  for (const [, extent, example, program] of programs) {
-    assert.isDefined(example, `a program without its example:\n${program}`)
-    if (extent === "example:") assert.strictEqual(program, textOf(example))
-    else assert.include(withoutIndent(textOf(example)), withoutIndent(program!))
-  }
-})
 
 const installing = readmes.filter((readme) => /^npm install .*@effect-raft\//m.test(textOf(readme)))
 
@@ -91,4 +79,16 @@ it.live("the key-value program runs on a node, and over the network", () =>
       assert.deepStrictEqual(result, { swapped: true, revision: revision + 1 })
     }
   }).pipe(Effect.scoped, Effect.provide(NodeServices.layer))
+)
+
+it.effect("the transaction moves a task once, and typed values keep their types", () =>
+  Effect.gen(function* () {
+    const { finish, users } = readmeKvTxn
+    yield* Kv.use((kv) => kv.put("open/1", new TextEncoder().encode("write")))
+    assert.deepStrictEqual([yield* finish("1"), yield* finish("1")], [true, false])
+    assert.deepStrictEqual(yield* getText("done/1"), Option.some("write"))
+    const ann = yield* Effect.map(DateTime.nowAsDate, (since) => ({ name: "Ann", since }))
+    yield* users.put("ann", ann)
+    assert.deepStrictEqual(Option.getOrThrow(yield* users.get("ann")).value, ann)
+  }).pipe(Effect.provide(Kv.layerMemory))
 )
