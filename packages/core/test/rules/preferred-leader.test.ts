@@ -68,7 +68,7 @@ describe("a leader hands back to the preferred leader", () => {
   it("not during a membership change", () => {
     const node = preferring({ learners: 1 })
     run(node, 480)
-    node.changes({ _tag: "Remove", nodeId: Build.id("n4") })
+    acknowledges(node, "n3").changes({ _tag: "Remove", nodeId: Build.id("n4") })
     expect(node.waits(20).heartbeatDue().actionsOf("TransferBegun")).toEqual([])
     expect(run(node, 40)).toHaveLength(1)
   })
