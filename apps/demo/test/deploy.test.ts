@@ -69,7 +69,8 @@ describe("the files in deploy", () => {
   scenario("give only flags that the command has", () =>
     Effect.gen(function* () {
       const given = found(
-        "{compose.yaml,systemd/*,kubernetes/*/*}",
+        // `groups` runs an example, not the command.
+        "{compose.yaml,systemd/*,kubernetes/!(groups)/*}",
         /(?<=[\s"[=])(?<!NODE_OPTIONS=)--[a-z-]+/g
       )
       expect(given.size).toBeGreaterThan(10)
