@@ -7,6 +7,7 @@ import * as FileSystem from "effect/FileSystem"
 import * as Layer from "effect/Layer"
 import * as HttpClient from "effect/http/HttpClient"
 import * as HttpRouter from "effect/http/HttpRouter"
+import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as Routes from "../src/internal/Routes.ts"
 import * as Site from "../src/internal/Site.ts"
 
@@ -65,6 +66,22 @@ describe("the page", () => {
       assert.strictEqual((yield* HttpClient.get("/")).status, 500)
       assert.strictEqual((yield* HttpClient.get("/")).status, 200)
     }).pipe(Effect.provide(servedAfter(1)))
+  )
+
+  it.live("is built once, although the first request gives up", () =>
+    Effect.gen(function* () {
+      let builds = 0
+      const found = Effect.sync(() => builds++).pipe(Effect.andThen(Effect.never))
+      const { page } = yield* Site.make(found)
+      const request = Effect.timeoutOption(page, 10)
+      yield* Effect.andThen(request, request)
+      assert.strictEqual(builds, 1)
+    }).pipe(
+      Effect.provideService(
+        HttpServerRequest.HttpServerRequest,
+        HttpServerRequest.fromWeb(new Request("http://localhost/"))
+      )
+    )
   )
 
   it.live("has no other files than scripts, styles and fonts", () =>

@@ -6,6 +6,7 @@ import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
 import * as FileSystem from "effect/FileSystem"
 import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
@@ -55,11 +56,8 @@ const builtIn = Effect.gen(function* () {
 
 /** The handler of `GET /` and of the files that the page loads. `directory` replaces the page. */
 export const make = Effect.fnUntraced(function* (directory: typeof builtIn = builtIn) {
-  const context = Context.add(
-    yield* Layer.build(NodeHttpServer.layerHttpServices),
-    Scope.Scope,
-    yield* Effect.scope
-  )
+  const scope = yield* Effect.scope
+  const context = Context.add(yield* Layer.build(NodeHttpServer.layerHttpServices), Scope.Scope, scope)
   const load = directory.pipe(
     Effect.flatMap((root) => HttpStaticServer.make({ root, cacheControl: "no-cache" })),
     Effect.provideContext(context),
@@ -67,7 +65,10 @@ export const make = Effect.fnUntraced(function* (directory: typeof builtIn = bui
   )
   // After a failure, the next request tries again.
   const files = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
-  const file = Effect.flatten(files).pipe(
+  // Not in the request's fiber: after each timeout of a client, the next request would start one more build.
+  const file = Effect.forkIn(files, scope).pipe(
+    Effect.flatMap(Fiber.join),
+    Effect.flatten,
     Effect.catch(HttpServerRespondable.toResponse),
     Effect.map(HttpServerResponse.setHeaders(headers))
   )
