@@ -43,7 +43,7 @@ jobs:
     timeout-minutes: 15
     environment: npm
     permissions:
-      id-token: write # signs the provenance
+      id-token: write # for provenance and trusted publishing
     steps:
       - uses: actions/setup-node@v5
         with:
@@ -56,7 +56,8 @@ jobs:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
           registry="$(npm config get registry)"
-          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          # Without a token, npm uses trusted publishing.
+          [ -z "$NPM_TOKEN" ] || npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
           for archive in ./*.tgz; do
             package="$(tar -xzOf "$archive" package/package.json | jq -r '.name + "@" + .version')"
             npm view "$package" version >/dev/null 2>&1 || npm publish "$archive" --provenance

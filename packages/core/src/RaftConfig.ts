@@ -170,7 +170,7 @@ export interface ClientOptions {
    * one. Default: that of the first node that answers.
    */
   readonly clusterId?: string | undefined
-  /** Default: "default". */
+  /** The name of the Raft group, if the nodes run several. Default: "default". */
   readonly groupId?: string | undefined
   /**
    * Whether a command is sent again after its reply was lost, and still applied once (thesis, section 6.3). Without it,

@@ -57,7 +57,7 @@ export interface ServiceOptions extends NodeHttp.Security {
  */
 export interface Options<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
   extends RaftNode.Options, Omit<ServiceOptions, "listen"> {
-  /** Default: the address of this node in `members`, or `address`. */
+  /** The address at which the node listens for its peers. Default: the address of this node in `members`, or `address`. */
   readonly listen?: string | undefined
   /**
    * The address at which the node serves the admin API (`Admin.api`: status, probes, metrics, membership, leadership

@@ -30,12 +30,18 @@ export const limits = (): string =>
         limit("kv/machine/TxnCommand", "maxOperations"),
         "`TooManyOperations`"
       ],
+      [
+        "operations with nested transactions",
+        limit("kv/machine/TxnCommand", "maxTotal"),
+        "`TooManyOperations`"
+      ],
       ["keys deleted per command", limit("kv/machine/TxnCommand", "maxRemovedKeys"), "`RangeTooLarge`"],
       ["keys sorted or filtered", limit("kv/machine/RangeRequest", "maxScannedKeys"), "`RangeTooLarge`"],
       ["entries per page", limit("kv/machine/RangeRequest", "maxPageEntries"), "another page"],
       ["result without pages", limit("kv/machine/RangeRequest", "maxResultBytes"), "`ResultTooLarge`"],
       ["concurrent large listings", limit("kv/watch/Listing", "maxForks"), "`Overloaded`"],
       ["pipelined HTTP requests", limit("node/http/HttpMemory", "maxUnanswered"), "connection closed"],
+      ["milliseconds to send an HTTP request", limit("node/http/HttpServer", "requestMillis"), "HTTP 408"],
       ["admin request body", limit("node/http/Guard", "maxBodyBytes"), "HTTP 413"],
       ["etcd request size", limit("etcd/server/Handlers", "maxRequestBytes"), "refused"],
       ["etcd response size", limit("etcd/services/KvService", "maxResponseBytes"), "refused"],
