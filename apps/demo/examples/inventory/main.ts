@@ -17,10 +17,7 @@ if (nodeId === undefined) {
   const node = NodeRaft.layer(Inventory, { nodeId, members, http, directory: `data/inventory/${nodeId}` })
   const trade = Inventory.use((shop) =>
     Effect.andThen(shop.Restock({ item: "tea", count: 1 }), shop.Buy({ customer: nodeId, item: "tea" }))
-  ).pipe(
-    Effect.tap((id) => Effect.log(`${nodeId} has bought tea: order ${id}`)),
-    Effect.ignore({ log: "Warn" })
-  )
+  ).pipe(Effect.andThen(Effect.log(`${nodeId} has bought tea`)), Effect.ignore({ log: "Warn" }))
   const trading = Layer.effectDiscard(Effect.forkScoped(Effect.repeat(trade, Schedule.spaced("2 seconds"))))
   const app = Layer.provideMerge(Layer.merge(trading, Dashboard.layer), node)
   NodeRuntime.runMain(NodeRaft.launch(Inventory, app))
