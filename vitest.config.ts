@@ -27,7 +27,10 @@ export default defineConfig({
           exclude: [...configDefaults.exclude, processTests, browserTests, clientTests]
         }
       },
-      { extends: true, test: { name: "processes", include: [processTests] } },
+      {
+        extends: true,
+        test: { name: "processes", include: [processTests], globalSetup: ["tools/vitest/Bundle.ts"] }
+      },
       {
         extends: true,
         test: {
@@ -39,7 +42,15 @@ export default defineConfig({
         }
       },
       // One at a time: each starts several servers.
-      { extends: true, test: { name: "clients", include: [clientTests], maxWorkers: 1 } },
+      {
+        extends: true,
+        test: {
+          name: "clients",
+          include: [clientTests],
+          globalSetup: ["tools/vitest/Bundle.ts"],
+          maxWorkers: 1
+        }
+      },
       { extends: true, test: { name: "hunt", include: ["**/*.hunt.ts"] } }
     ]
   }

@@ -15,7 +15,9 @@ import * as NodeChildProcess from "node:child_process"
 import * as NodePath from "node:path"
 import { checked } from "./Checked.ts"
 
-const mainModule = NodePath.resolve(import.meta.dirname, "../src/main.ts")
+export const mainModule = NodePath.resolve(import.meta.dirname, "../src/main.ts")
+/** See tools/vitest/Bundle.ts. Tests with a `preload` get the sources, because it may replace their modules. */
+const bundle = process.env["TEST_BUNDLE"] ?? mainModule
 
 /** A running `effect-raft`. */
 export interface Running {
@@ -117,7 +119,12 @@ export const run = (
 const launch = (
   args: ReadonlyArray<string>,
   input: string,
-  { env = {}, preload, program = mainModule, shell = 'exec "$@"' }: StartOptions
+  {
+    env = {},
+    preload,
+    program = preload === undefined ? bundle : mainModule,
+    shell = 'exec "$@"'
+  }: StartOptions
 ): Running => {
   const before = preload === undefined ? [] : ["--import", preload]
   const command = [process.execPath, ...before, program, ...args]
