@@ -2,7 +2,7 @@
 import { resolve } from "node:path"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { run, scenario, start, temporaryDirectory } from "./Command.ts"
+import { mainModule, run, scenario, start, temporaryDirectory } from "./Command.ts"
 import * as Http from "./Http.ts"
 import * as Pages from "./Pages.ts"
 
@@ -43,7 +43,7 @@ describe("chaos", () => {
       }
       // The first fault of this seed cuts off a follower for almost 3 seconds.
       const flags = ["--nodes", "3", "--duration", "1s", "--faults", "cut", "--seed", "43"]
-      const { code, stderr } = yield* run(["chaos", ...flags], "", { env })
+      const { code, stderr } = yield* run(["chaos", ...flags], "", { env, program: mainModule })
       expect(stderr).toContain("NOT LINEARIZABLE: these ")
       expect(stderr).toMatch(
         /client \d at n\d +(wrote|replaced) [^]*client \d at n\d +(read|found) .*\nThe last read is wrong/
