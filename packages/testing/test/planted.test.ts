@@ -138,14 +138,9 @@ it.effect("a correct machine with classes, errors, Results and Dates in its stat
   })
 })
 
-it.effect.each([
-  [
-    "a field that the Schema lacks",
-    { name: "a", count: 1 },
-    /state\.count is 1 .* but undefined after a snapshot/
-  ],
-  ["half of a surrogate pair", { name: "😀".slice(0, 1) }, /state\.name is .* after a snapshot/]
-] as const)("a state that a snapshot changes is reported: %s", ([, state, report]) => {
+it.effect("a field that a snapshot drops is reported", () => {
+  const state = { name: "a", count: 1 } as { name: string }
+  const report = /state\.count is 1 .* but undefined after a snapshot/
   class Lossy extends StateMachine.Service<Lossy>()("test/Lossy", {
     state: Schema.Struct({ name: Schema.String }),
     initial: { name: "" },

@@ -175,7 +175,7 @@ describe("digests", () => {
   it("differ for states that differ", () => {
     const Value = Schema.Union([Schema.Int, Schema.String, Schema.Null, Schema.Array(Schema.Int)])
     const State = Schema.Struct({ a: Schema.Record(Schema.String, Value), b: Schema.optional(Value) })
-    const values = [0, 1, "1", "", "null", null, [], [0], [0, 0], [1, 2], [2, 1]]
+    const values = [0, 1, "1", "", "\ud800", "\ud803", "null", null, [], [0], [0, 0], [1, 2], [2, 1]]
     const states = values.flatMap((x) => [
       { a: { x } },
       ...values.flatMap((y) => [{ a: { x, y } }, { a: { x }, b: y }])
@@ -186,9 +186,9 @@ describe("digests", () => {
   it("tell symbols apart", () =>
     assert.notStrictEqual(digest(Schema.Symbol, Symbol.for("a")), digest(Schema.Symbol, Symbol.for("b"))))
 
-  it("survive what a snapshot drops: unknown keys and half of a surrogate pair", () => {
+  it("ignore unknown keys, which a snapshot drops", () => {
     const State = Schema.Struct({ text: Schema.String })
-    const state = { text: "😀".slice(1), unknown: 1 }
+    const state = { text: "a", unknown: 1 }
     assert.strictEqual(digest(State, decode(State, encode(State, state))), digest(State, state))
   })
 })
@@ -243,6 +243,34 @@ describe.each([3, large])("with %i entries", (size) => {
     const top = Object.fromEntries(times(size, (n) => [`k${size - n}`, n]))
     const state = new State({ top, nested: HashMap.make([1, { z: top, a: { y: 1, x: 2 } }]), either: top })
     assert.strictEqual(JSON.stringify(decode(State, encode(State, state))), JSON.stringify(state))
+  })
+
+  it("half of a surrogate pair is kept, wherever it is", () => {
+    const texts = ["\ud803", "\ud800", "\ude00\ud83d", "\uFFFD", "\uFFFDd800", "😀", ...times(size, String)]
+    const Texts = Schema.Record(Schema.String, Schema.String)
+    const entries = texts.map((text) => [text, text] as const)
+    class State extends Schema.Class<State>("State")({
+      record: Texts,
+      map: Schema.HashMap(Schema.NonEmptyString, Schema.Union([Schema.String, Schema.Int])),
+      set: Schema.HashSet(Schema.TemplateLiteral(["id-", Schema.String])),
+      rest: Schema.StructWithRest(Schema.Struct({ 0: Schema.String }), [Texts]),
+      json: Schema.Array(Schema.Json),
+      short: Schema.optionalKey(Schema.String.check(Schema.isMaxLength(1)).pipe(SchemaBinary.fieldId(1))),
+      absent: Schema.optionalKey(Schema.String),
+      long: Schema.Option(Schema.Trim)
+    }) {}
+    const state = new State({
+      record: Object.fromEntries(entries),
+      map: HashMap.fromIterable(entries),
+      set: HashSet.fromIterable(texts.map((text) => `id-${text}` as const)),
+      rest: { ...Object.fromEntries(entries.slice(0, 6)), 0: "" },
+      json: texts,
+      short: "\ud800",
+      long: Option.some("\ud800😀".repeat(size * 30))
+    })
+    const restored = decode(State, encode(State, state))
+    assert.isTrue(Equal.equals(restored, state))
+    assert.strictEqual(digest(State, restored), digest(State, state))
   })
 
   it("truncated or extended bytes are refused", () => {

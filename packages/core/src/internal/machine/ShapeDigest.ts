@@ -6,8 +6,8 @@
  */
 import { memoize } from "effect/Function"
 import type * as AST from "effect/SchemaAST"
-import * as BinaryCodec from "../../BinaryCodec.ts"
 import * as StateDigest from "../model/StateDigest.ts"
+import * as LoneSurrogates from "./LoneSurrogates.ts"
 import * as Shape from "./StateShape.ts"
 
 export const make = (ast: AST.AST, state: unknown): StateDigest.Steps => {
@@ -59,7 +59,7 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
 /** What a call of an encoder costs. */
 const opaqueUnits = 4
 
-const codecOf = memoize((ast: AST.AST) => BinaryCodec.fromSchema(Shape.schemaOf(ast)))
+const codecOf = memoize(LoneSurrogates.codecOf)
 
 /** The sum of two digests below it is exact. */
 const modulus = 2 ** 52
@@ -70,12 +70,10 @@ const ofLabel = memoize(({ label }: Shape.Field) => ofText(label, "label"))
 
 /** `kind` tells 1 from "1". */
 const ofText = (text: string, kind: string): number => {
-  // A snapshot replaces half of a surrogate pair in the same way.
-  const wellFormed = text.toWellFormed()
   let low = scramble(kind.charCodeAt(1))
   let high = 0x9e3779b9
-  for (let at = 0; at < wellFormed.length; at++) {
-    low = Math.imul(low ^ wellFormed.charCodeAt(at), 0x01000193)
+  for (let at = 0; at < text.length; at++) {
+    low = Math.imul(low ^ text.charCodeAt(at), 0x01000193)
     high = Math.imul(high ^ low ^ (high >>> 15), 0x85ebca6b)
   }
   return join(high, low)

@@ -8,9 +8,9 @@
 import { constVoid, identity, memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
 import type * as AST from "effect/SchemaAST"
-import * as BinaryCodec from "../../BinaryCodec.ts"
 import { verified } from "../model/Machine.ts"
 import type * as StateDigest from "../model/StateDigest.ts"
+import * as LoneSurrogates from "./LoneSurrogates.ts"
 import * as RecordOrder from "./RecordOrder.ts"
 import * as ShapeDigest from "./ShapeDigest.ts"
 import { type Frame, FrameReader, toPieces } from "./StateFrames.ts"
@@ -43,9 +43,7 @@ export const make = <State, E>({ ast }: Schema.ConstraintCodec<State, E>): State
   digest: (state) => ShapeDigest.make(ast, state)
 })
 
-const codecOf = memoize((ast: AST.AST) =>
-  verified(BinaryCodec.fromSchema(Shape.schemaOf(RecordOrder.preserved(ast))))
-)
+const codecOf = memoize((ast: AST.AST) => verified(LoneSurrogates.codecOf(RecordOrder.preserved(ast))))
 
 const batchOf = memoize(({ item }: Shape.Collection) => codecOf(Schema.Array(Shape.schemaOf(item)).ast))
 

@@ -102,6 +102,21 @@ const mayBe = (ast: AST.AST, value: unknown): boolean => {
 export const withEncoding = (ast: AST.AST, encoding: ReadonlyArray<AST.Link>): AST.AST =>
   Object.assign(Object.create(Reflect.getPrototypeOf(ast)) as object, ast, { encoding })
 
+type MapAst = (ast: AST.AST) => AST.AST
+
+/** What Effect's ASTs with children have, but do not declare: a copy with other children. */
+interface Parent {
+  readonly recur?: (child: MapAst, key: MapAst) => AST.AST
+}
+
+/** Maps what an AST is encoded to, or else its children. `mapKey` is for the keys of a Record. */
+export const mapEncoded = (ast: AST.AST, map: MapAst, mapKey: MapAst = identity): AST.AST => {
+  if (ast.encoding === undefined) return (ast as Parent).recur?.(map, mapKey) ?? ast
+  const { to, transformation } = ast.encoding.at(-1)!
+  if (map(to) === to) return ast
+  return withEncoding(ast, [...ast.encoding.slice(0, -1), new AST.Link(map(to), transformation)])
+}
+
 const transformed = (ast: AST.AST, encoding: AST.Encoding): Transformed => {
   const last = encoding.at(-1)!
   const link = new AST.Link(Schema.optionalKey(Schema.Unknown).ast, last.transformation)

@@ -93,7 +93,7 @@ export const make = <State>(
           "Handler",
           nodeId,
           `${name}: ${path} is ${values[0]} ${where()}, but ${values[1]} after a snapshot is restored. A snapshot drops ` +
-            "fields that the Schema lacks, and replaces half of a surrogate pair"
+            "fields that the Schema lacks"
         )
       )
     }
