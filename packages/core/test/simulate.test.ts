@@ -25,11 +25,16 @@ const workload = <View>(): Workload<string, View> => ({
 
 const counting = { command: Schema.String, reply: Schema.Int, state: Schema.Int, initial: 0 } as const
 
+let calls = 0
+
+/** Differs between nodes like a random number, but is the same in each run of the test. */
+const rarelyOne = () => (++calls % 101 === 0 ? 1 : 0)
+
 /** Its replies depend on random numbers. */
 class Dicing extends ReducerMachine.Service("test/Dicing", {
   ...counting,
   apply: (total, command) => {
-    const next = total + command.length + (Math.random() < 0.01 ? 1 : 0)
+    const next = total + command.length + rarelyOne()
     return { state: next, reply: next }
   }
 }) {}
@@ -48,7 +53,7 @@ class Remembering extends ReducerMachine.Service("test/Remembering", {
 /** Its state depends on random numbers, and its replies do not. */
 class Drifting extends ReducerMachine.Service("test/Drifting", {
   ...counting,
-  apply: (total) => ({ state: total + (Math.random() < 0.01 ? 1 : 0), reply: 0 })
+  apply: (total) => ({ state: total + rarelyOne(), reply: 0 })
 }) {}
 
 const failureOf = (exit: Exit.Exit<unknown>): Simulate.SimulationFailed => {
