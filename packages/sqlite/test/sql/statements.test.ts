@@ -7,6 +7,7 @@ import { ConstraintViolated, type Sql } from "../../src/SqlMachine.ts"
 
 const entry = { index: 7, timestampMillis: Date.parse("2001-02-03T04:05:06.789Z") }
 const table = "CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE, rollback);"
+const counting = "SELECT 1 UNION ALL SELECT i + 1 FROM n"
 
 /** Returns the success or the error of a command. */
 const apply = (database: Database, handle: (sql: Sql) => unknown, at = entry) => {
@@ -54,8 +55,8 @@ describe("refused with the alternative", () => {
     ["SELECT datetime('2020-01-01', CAST('utc' || char(0) || 'x' AS BLOB))", "use an offset"],
     ["SELECT randomblob(1e9)", "payload"],
     ["SELECT 1 << 60", "CAST"],
-    ["WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT zeroblob(1e7) FROM n", "LIMIT"],
-    ["WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n", "LIMIT"]
+    [`WITH n(i) AS (${counting} LIMIT 1000000) SELECT zeroblob(1e7) FROM n`, "add a LIMIT"],
+    [`WITH n(i) AS (${counting} LIMIT 1000000) SELECT i FROM n`, "add a LIMIT"]
   ])("%s", (text, alternative) => {
     expect(() => execute(database, text)).toThrow(alternative)
     expect(() => execute(database, text)).toThrow(CommandDefect)
@@ -76,6 +77,11 @@ describe("refused with the alternative", () => {
     ["DROP TABLE raft_position", "another name"],
     ["ALTER TABLE t RENAME TO raft_t", "another name"],
     ["INSERT INTO t (id) VALUES (9223372036854775807)", "smaller ids"],
+    ["CREATE TABLE x (_rowid_)", "column of x"],
+    ["ALTER TABLE t RENAME rollback TO _ROWID_", "column of t"],
+    ["ALTER TABLE t ADD _rowid_ AS (1)", "column of t"],
+    ["CREATE VIRTUAL TABLE x USING fts5(_rowid_)", "column of x"],
+    [`CREATE TABLE x AS WITH n(i) AS (${counting} WHERE i < 3) SELECT i FROM n`, "might never end"],
     ["COMMIT", "a transaction already"],
     ["SELEC 1", 'invalid statement "SELEC"']
   ])("in a migration, which then changes nothing: %s", (text, alternative) => {
@@ -88,6 +94,40 @@ describe("refused with the alternative", () => {
     ["SELECT date()", "query's payload"],
     ["SELECT random()", "query's payload"]
   ])("in a query: %s", (text, alternative) => expect(() => database.execute(text)).toThrow(alternative))
+})
+
+describe("recursion", () => {
+  // Each of these ends, so that a missing refusal fails the test and does not hang it.
+  const finite = `${counting} WHERE i < 3`
+  const database = inMemory([
+    `${table} CREATE VIEW endless AS WITH v(i) AS (SELECT 1 UNION SELECT i FROM v) SELECT i FROM v;
+     CREATE VIEW bounded AS WITH w(i) AS (SELECT 1 UNION SELECT i + 1 FROM w LIMIT 3) SELECT i FROM w;
+     CREATE TRIGGER walk AFTER INSERT ON t BEGIN SELECT * FROM endless; END`
+  ])
+
+  it.each([
+    `WITH RECURSIVE n(i) AS (${finite}) SELECT i FROM n LIMIT 3`,
+    `WITH n(i) AS (${finite} LIMIT -1) SELECT i FROM n`,
+    `WITH n(i) AS (${finite} LIMIT 1 - 2) SELECT i FROM n`,
+    `WITH n(i) AS (${finite} LIMIT 1000001) SELECT i FROM n`,
+    `WITH n(i) AS (${finite} AND (SELECT 1 LIMIT 1) /* LIMIT 1 */) SELECT i FROM n`,
+    `WITH n(i) AS (${counting} LIMIT 3) SELECT * FROM n, (WITH "N"(i) AS (${finite}) SELECT i FROM n)`,
+    "SELECT i FROM endless",
+    "INSERT INTO t DEFAULT VALUES"
+  ])("without a bound is refused: %s", (text) => {
+    expect(() => execute(database, text)).toThrow("might never end")
+    expect(() => database.execute(text)).toThrow("might never end")
+  })
+
+  it.each([
+    `WITH RECURSIVE n(i) AS (${counting} ORDER BY 1 limit 3 -- enough\n) SELECT i FROM n AS other`,
+    `with recursive "N"("i") as not materialized (${counting} LIMIT 3) SELECT i FROM n`,
+    `WITH m AS (SELECT 1 UNION SELECT 2), [n] (i) AS (${counting} LIMIT 3) SELECT i FROM n`,
+    `WITH "a""b"(i) AS (SELECT 1 UNION SELECT i + 1 FROM "a""b" LIMIT 3) SELECT i FROM "a""b"`,
+    "SELECT i FROM bounded"
+  ])("with a LIMIT is allowed: %s", (text) =>
+    expect(execute(database, text)).toEqual([{ i: 1 }, { i: 2 }, { i: 3 }])
+  )
 })
 
 it("refused words are allowed in strings, comments and names", () => {
@@ -175,11 +215,14 @@ describe("the connection and the machine do not show", () => {
   it.each([
     "INSERT INTO t (id) VALUES (9223372036854775807), (NULL)",
     "UPDATE t SET id = 9223372036854775807",
+    "INSERT INTO named (_rowid_) VALUES (9223372036854775807)",
+    "UPDATE named SET _rowid_ = 9223372036854775807",
     "INSERT INTO counted (id) VALUES (9223372036854775806), (NULL), (NULL)",
     "INSERT OR IGNORE INTO counted (id, a) VALUES (1, 1), (9223372036854775807, 1), (NULL, 2)"
   ])("the largest rowid is refused: %s", (text) => {
     const database = inMemory([
-      `${table} INSERT INTO t DEFAULT VALUES; CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE)`
+      `${table} INSERT INTO t DEFAULT VALUES; CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE);
+       CREATE TABLE named (rowid, oid); INSERT INTO named VALUES (1, 1)`
     ])
     expect(execute(database, text)).toMatchObject({ kind: "Trigger" })
   })

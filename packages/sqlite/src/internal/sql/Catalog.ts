@@ -58,6 +58,14 @@ export const isHidden = ({ name, type }: Table): boolean =>
 const largestRowid = "9223372036854775807"
 const rowidReason = `after the rowid ${largestRowid} SQLite would choose random ones; use smaller ids, or WITHOUT ROWID`
 
+/** Throws if a column hides `_rowid_`, the one name by which the guards and the digest read a rowid. */
+export const checkColumnNames = (db: DatabaseSync): void => {
+  const hiding = db.prepare("SELECT 1 FROM pragma_table_xinfo(?) WHERE name = '_rowid_' COLLATE NOCASE")
+  for (const { name, type } of tablesOf(db))
+    if (type !== "view" && hiding.get(name) !== undefined)
+      throw new Error(`a column of ${name} is named _rowid_, which hides the rowid; use another name`)
+}
+
 /** Returns a function that throws if a table of this type has the largest rowid. */
 export const rowidCheck = (db: DatabaseSync, type: "table" | "virtual"): (() => void) => {
   const lookups = tablesOf(db)

@@ -88,10 +88,10 @@ export class Database implements ReadSql {
     db.exec("PRAGMA foreign_keys = ON; PRAGMA temp_store = MEMORY")
     db.limits.length = Functions.maxValueBytes
     Functions.replace(db, this.environment)
-    db.setAuthorizer((action, first, second, schema) => {
+    db.setAuthorizer((action, first, second, schema, context) => {
       const { findings } = this
       if (findings === undefined) return SQLITE_OK
-      findings.refusal ??= Rules.ofAction(findings, action, first, second, schema)
+      findings.refusal ??= Rules.ofAction(findings, action, first, second, schema, context)
       return findings.refusal === undefined ? SQLITE_OK : SQLITE_DENY
     })
     this.own = {
@@ -162,6 +162,7 @@ export class Database implements ReadSql {
         at += this.migrateOnce(script.slice(at), masked.slice(at))
       // The authorizer does not see the new name of a table.
       if (reserved() > before) refuse(Rules.reservedNames)
+      Catalog.checkColumnNames(this.db)
       for (const type of ["table", "virtual"] as const) Catalog.rowidCheck(this.db, type)()
       Catalog.guardRowids(this.db)
       isKept = true
@@ -286,12 +287,18 @@ export class Database implements ReadSql {
       changesSchema,
       hiddenTables: this.hiddenTables,
       cascades: keyword === "DROP" ? Catalog.cascadesOf(this.db) : undefined,
+      recursions: new Set(),
       writes: false,
       refusal: undefined
     }
     this.findings = findings
     try {
       const statement = this.db.prepare(text)
+      this.findings = undefined
+      for (const name of findings.recursions) {
+        const schema = Catalog.definitionsOf(this.db).map(({ sql }) => sql)
+        refuse(Rules.ofRecursion(name, [statement.sourceSQL, ...schema]))
+      }
       const first = masked.slice(0, statement.sourceSQL.length)
       refuse(Rules.ofClauses(first))
       const placeholders = Rules.placeholdersIn(first)

@@ -96,6 +96,33 @@ const closingAfter = (masked: string, from: number): number => {
   return masked.length
 }
 
+const maxRecursionRows = 1_000_000
+
+/** The name of a common table expression, up to the parenthesis that opens its body. */
+const cteHeads =
+  /((?<!#)#+|(?<![\w$\u0080-\uffff])[\w$\u0080-\uffff]+)\s*(?:\([^()]*\)\s*)?\bAS\s*(?:NOT\s+)?(?:MATERIALIZED\s*)?(?=\()/gi
+
+const withoutQuotes = (name: string): string => name.replaceAll(/["'`[\]]/g, "").toLowerCase()
+
+/**
+ * A statement cannot be interrupted, and only a LIMIT in its body ends a recursion whatever the rows are. The authorizer
+ * reports just the name, so every compound of that name in the statement and in the schema needs one.
+ */
+export const ofRecursion = (name: string, texts: ReadonlyArray<string>): string | undefined => {
+  const limits = texts.flatMap((text) => {
+    const masked = mask(text)
+    return Array.from(masked.matchAll(cteHeads))
+      .filter((head) => withoutQuotes(text.slice(head.index, head.index + head[1]!.length)) === withoutQuotes(name))
+      .map((head) => head.index + head[0].length)
+      .map((start) => masked.slice(start, closingAfter(masked, start)))
+      .filter((body) => /\bUNION\b/i.test(body))
+      .map((body) => Number(/\bLIMIT\s+(\d+)\s*$/i.exec(body)?.[1] ?? Infinity))
+  })
+  return limits.length > 0 && Math.max(...limits) <= maxRecursionRows
+    ? undefined
+    : `the recursion of ${name} might never end; end its body with LIMIT and a literal number up to ${maxRecursionRows}: ${name} AS (… UNION … LIMIT 1000)`
+}
+
 const refuse = (names: ReadonlyArray<string>, reason: string) =>
   names.map((name) => [name, `${name}() ${reason}`] as const)
 
@@ -130,6 +157,8 @@ export interface Findings {
   readonly hiddenTables: ReadonlySet<string>
   /** For a DROP: the tables whose deletion would change others, each with one of those. */
   readonly cascades: ReadonlyMap<string, string> | undefined
+  /** The names of the recursive common table expressions, also those in views and triggers. */
+  readonly recursions: Set<string>
   writes: boolean
   refusal: string | undefined
 }
@@ -144,10 +173,12 @@ export const ofAction = (
   action: number,
   first: Name,
   second: Name,
-  schema: Name
+  schema: Name,
+  context: Name
 ): string | undefined => {
   const { constants: c } = Sqlite.load()
   if (action === c.SQLITE_FUNCTION) return refusedFunctions.get(second!.toLowerCase())
+  if (action === c.SQLITE_RECURSIVE) findings.recursions.add(context ?? "")
   // FTS5 runs a PRAGMA when it opens a table.
   if (action === c.SQLITE_SELECT || action === c.SQLITE_RECURSIVE || action === c.SQLITE_PRAGMA)
     return undefined
