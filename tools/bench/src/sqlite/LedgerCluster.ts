@@ -6,7 +6,6 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
-import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import type { DatabaseSync } from "node:sqlite"
@@ -130,23 +129,23 @@ export const stopAndCompare = Effect.fnUntraced(function* <E>(
     if (((yield* probe)["differences"] ?? 0) > 0) return yield* fail(`${id} has reported different digests`)
     yield* kill("SIGKILL")
   }
-  const digests = new Set<string>()
   for (const node of nodes) {
     const verdict = String(
       read(node, (db) => db.prepare("PRAGMA integrity_check").get()?.["integrity_check"])
     )
     if (verdict !== "ok") return yield* fail(`integrity_check of ${node.id}: ${verdict}`)
-    digests.add(read(node, digestOfAllRows))
   }
-  if (digests.size > 1) return yield* fail("The nodes have different rows")
+  for (const node of nodes.slice(1))
+    if (!read(node, hasRowsOf(nodes[0]!)))
+      return yield* fail(`${node.id} has other rows than ${nodes[0]!.id}`)
 })
 
-const digestOfAllRows = (db: DatabaseSync): string => {
-  const hash = NodeCrypto.createHash("sha256")
-  for (const table of ["entries", "accounts", "pairs"]) {
-    const rows = db.prepare(`SELECT * FROM ${table} ORDER BY 1`)
-    rows.setReadBigInts(true)
-    for (const row of rows.iterate()) hash.update(`${Object.values(row).join()}\n`)
-  }
-  return hash.digest("hex")
+/** In SQL, because reading 1 GB of rows into JavaScript takes several times as long. No column can be NULL. */
+const hasRowsOf = (other: Node) => (db: DatabaseSync) => {
+  db.prepare("ATTACH ? AS other").run(other.database())
+  const count = (from: string) => db.prepare(`SELECT count(*) AS count FROM ${from}`).get()!["count"]
+  return ["entries", "accounts", "pairs"].every((table) => {
+    const equal = count(`main.${table} a NATURAL JOIN other.${table} b`)
+    return equal === count(`main.${table}`) && equal === count(`other.${table}`)
+  })
 }
