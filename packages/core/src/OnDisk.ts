@@ -75,7 +75,7 @@ export interface Files<State> {
   /**
    * Tries the migrations between two versions on a copy of the last commit, while commands continue. Returns why they
    * failed, or `undefined`. The leader does this before it switches the group, because a migration that fails in the log
-   * stops every node.
+   * stops every node until it is corrected.
    */
   readonly rehearse: (from: number, to: number) => Effect.Effect<string | undefined, StorageError>
 }

@@ -7,7 +7,8 @@
  *
  * Every node runs every command, so SQL must be deterministic. In a command or migration, `'now'`, `CURRENT_TIMESTAMP`
  * and `random()` come from the log entry, and are predictable; a query cannot use them. Other SQL whose result could
- * differ between nodes is refused, with a message that names the alternative.
+ * differ between nodes is refused, with a message that names the alternative. So is a recursive CTE whose body does not end
+ * with a literal `LIMIT` of at most 1,000,000.
  *
  * @since 0.1.0
  */

@@ -11,6 +11,9 @@ import * as NodePath from "node:path"
 import * as SqlMachine from "../src/SqlMachine.ts"
 import { namesIn, temporaryDirectory } from "./files/support.ts"
 
+const nodeIn = (directory: string) => Layer.merge(RaftTransport.layerMemory, FileStorage.layer({ directory }))
+const alone = { nodeId: "n1", members: { n1: "n1" } }
+
 const notesWith = (schema: string) => {
   const counts = { applied: 0 }
   class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
@@ -26,9 +29,7 @@ const notesWith = (schema: string) => {
     }
   }) {}
   const layer = (directory: string) =>
-    Notes.layer({ nodeId: "n1", members: { n1: "n1" }, config: { snapshotEveryEntries: 1 } }).pipe(
-      Layer.provide([RaftTransport.layerMemory, FileStorage.layer({ directory })])
-    )
+    Layer.provide(Notes.layer({ ...alone, config: { snapshotEveryEntries: 1 } }), nodeIn(directory))
   const add = Notes.use((notes) => notes.Add())
   /** Runs a node that adds a note, until a mark covers that. Returns the note's id. */
   const addDurably = (directory: string) =>
@@ -40,7 +41,7 @@ const notesWith = (schema: string) => {
       })
       return id
     }).pipe(Effect.provide(layer(directory)))
-  return { counts, addDurably }
+  return { Notes, counts, addDurably }
 }
 
 const schema = "CREATE TABLE notes (id INTEGER PRIMARY KEY)"
@@ -80,6 +81,44 @@ describe.concurrent("a node with a directory", () => {
         (yield* Effect.flip(addDurably(directory))).message,
         "files of the state are missing or too old"
       )
+    })
+  )
+
+  it.live("a node does not start with the database of another one", () =>
+    Effect.gen(function* () {
+      const [own, other] = [yield* temporaryDirectory, yield* temporaryDirectory]
+      const { addDurably } = notesWith(schema)
+      yield* Effect.forEach([own, other], addDurably, { concurrency: 2 })
+      NodeFs.copyFileSync(NodePath.join(other, "state.0.db"), NodePath.join(own, "state.0.db"))
+      assert.include((yield* Effect.flip(addDurably(own))).message, "were written by another node")
+    })
+  )
+
+  it.live("a migration that fails in the log can be corrected, but not one that has succeeded", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const { Notes } = notesWith(schema)
+      yield* Effect.provide(
+        Notes.use(({ Add }) => Add()),
+        Layer.provide(Notes.layer(alone), nodeIn(directory))
+      )
+      /** Runs a node with this migration, until it has failed or the migration is durable. */
+      const deploy = (migration: string) => {
+        class Next extends SqlMachine.Service<Next>()("test/Notes", { previous: Notes, migration }) {}
+        const migrated = Effect.repeat(FileAdmin.inspect(directory), {
+          until: ({ snapshots }) => snapshots.at(-1)?.meta?.machineVersion === 1,
+          schedule: Schedule.spaced(10)
+        })
+        const node = Next.layer({ ...alone, config: { snapshotEveryEntries: 1 } })
+        return Effect.flatMap(Next.Node, ({ failure }) => Effect.raceFirst(migrated, failure)).pipe(
+          Effect.provide(Layer.provide(node, nodeIn(directory)))
+        )
+      }
+      // Neither the empty database nor the rehearsal refuses this.
+      const { message } = yield* Effect.flip(deploy("UPDATE notes SET id = 9223372036854775807"))
+      yield* deploy("UPDATE notes SET id = 7")
+      assert.match(message, /migration to version 1 has failed.*smaller ids.*Correct it/)
+      assert.propertyVal(yield* Effect.flip(deploy("UPDATE notes SET id = 8")), "_tag", "IncompatibleSchema")
     })
   )
 

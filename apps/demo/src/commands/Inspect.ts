@@ -73,7 +73,7 @@ const ofDirectory = Effect.fnUntraced(function* (path: string, group: GroupId, j
   yield* Console.log(json ? toJson(report) : of(report))
   const { verdict } = report
   if (verdict._tag === "Damaged" || verdict._tag === "UnsupportedFormat") {
-    return yield* new CommandFailed({ message: ofVerdict(verdict), exitCode: failed })
+    return yield* new CommandFailed({ message: ofVerdict(report), exitCode: failed })
   }
 })
 
@@ -113,7 +113,7 @@ const of = (report: InspectionReport): string =>
       "state on disk (contents not checked)",
       report.stateFiles.map((name) => [name])
     ),
-    `verdict: ${ofVerdict(report.verdict)}`
+    `verdict: ${ofVerdict(report)}`
   ].join("\n")
 
 const about = ({
@@ -164,12 +164,14 @@ const rangesOf = (ranges: InspectionReport["segments"][number]["entries"]): stri
 }
 
 /** Whether a node can start on the directory. */
-const ofVerdict = (verdict: InspectionReport["verdict"]): string => {
+const ofVerdict = ({ stateFiles, verdict }: InspectionReport): string => {
   switch (verdict._tag) {
     case "Empty":
       return "empty; a node would create a new store here"
     case "Sound":
-      return "intact; a node can start on it"
+      return stateFiles.length === 0
+        ? "intact; a node can start on it"
+        : "the log is intact; a node can start on it if the files of its state are too"
     case "TornTail":
       return `intact, except for an incomplete write, on which no acknowledged write depends: a node would remove ${verdict.bytes} bytes at byte ${verdict.offset} of ${verdict.file}`
     case "Damaged":

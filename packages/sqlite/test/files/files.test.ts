@@ -130,6 +130,23 @@ describe("the files", () => {
     })
   )
 
+  it.effect("are refused, and left as they are, if only the WAL of the database is there", () =>
+    Effect.gen(function* () {
+      const crashed = yield* afterCrash((yield* withRows(1)).directory)
+      NodeFs.rmSync(NodePath.join(crashed, "state.0.db"))
+      assert.match((yield* Effect.flip(open(crashed))).message, /state\.0\.db is damaged.*missing/)
+      assert.deepStrictEqual(namesIn(crashed), filesOf(0).slice(1))
+    })
+  )
+
+  it.effect("get the current schema as long as nothing was committed", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      yield* Effect.scoped(onDisk(["CREATE TABLE draft (a)"]).open(directory))
+      assert.strictEqual(countRows(yield* open(directory)), 0)
+    })
+  )
+
   it.effect("keep a bounded WAL under continuous writes and copies", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(1)

@@ -47,7 +47,6 @@ const identityOf = Effect.fnUntraced(function* (
   self: NodeId,
   signatures: ReadonlyArray<Signature>
 ) {
-  if (store.recovered.identity === undefined && isUsed(store.recovered)) return yield* withoutIdentity(self)
   const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
   const creation = { self, identity: stored, membership: founders, introductions: new Map() }
   const cluster = stored.cluster ?? ClusterCreation.next(creation) ?? null
@@ -106,9 +105,12 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
     return yield* new InvalidOptions({ option: "directory", detail })
   }
   const signatures = options.machine.signatures?.() ?? []
-  const incompatible = SchemaCheck.problemWith(store.recovered, signatures)
-  if (incompatible !== undefined) return yield* incompatible
+  if (store.recovered.identity === undefined && isUsed(store.recovered))
+    return yield* withoutIdentity(owner.nodeId)
   const disk = yield* DiskState.open(store, options.machine.onDisk)
+  const versionOnDisk = disk && (disk.position?.meta.machineVersion ?? 0)
+  const incompatible = SchemaCheck.problemWith(store.recovered, signatures, versionOnDisk)
+  if (incompatible !== undefined) return yield* incompatible
   const snapshot = yield* ForcedRecovery.complete(store, options.machine, disk)
   const firstRequestId = newRequestId()
   const readings = takeReadings()
@@ -128,6 +130,7 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
   })
   const founders = initial.membership
   const identity = yield* identityOf(store, founders, owner.nodeId, signatures)
+  if (disk !== undefined) disk.storeId = identity.storeId
   const actions: Array<Action> = []
   const emit = (action: Action) => void actions.push(action)
   const found = identity.cluster ? ClusterCreation.withCluster(initial, identity.cluster, emit) : initial

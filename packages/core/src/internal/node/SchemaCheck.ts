@@ -8,15 +8,22 @@ import * as Signature from "../model/Signature.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { isUsed, type RecoveredState } from "../ports/RaftStorage.ts"
 
-/** A version that the stored data has not reached may still change, for example after a rollback. */
+/**
+ * A version that the stored data has not reached may still change, for example after a rollback. The signature of a state on
+ * disk is its migration, which may change until the files have that version: if it fails in the log, only a corrected one
+ * gets the nodes past that entry.
+ */
 export const problemWith = (
   recovered: RecoveredState,
-  signatures: ReadonlyArray<Signature.Signature>
+  signatures: ReadonlyArray<Signature.Signature>,
+  versionOnDisk = Infinity
 ): IncompatibleSchema | undefined => {
   const { identity, snapshot } = recovered
   if (snapshot === undefined && !isUsed(recovered)) return undefined
   for (const [version, signature] of signatures.entries()) {
-    const found = Signature.difference(identity?.signatures?.[version] ?? signature, signature)
+    const stored = identity?.signatures?.[version] ?? signature
+    const ignored = version > versionOnDisk ? { state: "" } : {}
+    const found = Signature.difference({ ...stored, ...ignored }, { ...signature, ...ignored })
     if (found === undefined || version > highestVersionIn(recovered)) continue
     const { after, before, path } = found
     const detail =

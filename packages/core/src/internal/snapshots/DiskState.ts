@@ -13,6 +13,7 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { Files, OnDisk } from "../../OnDisk.ts"
 import { messageOf } from "../../RaftError.ts"
+import type { StoreId } from "../model/ClusterIdentity.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import {
   DamagedStore,
@@ -31,6 +32,8 @@ export class DiskState {
   readonly files: Files<unknown>
   /** Of the last commit; `undefined` for the initial state. */
   position: Position.Position | undefined
+  /** Each commit names the store. A new one gets its id after this is opened, and before the first commit. */
+  storeId: StoreId | undefined
   private readonly snapshots: SnapshotStore
   private readonly directory: string
   /** Held while the state changes or is committed, so that a commit is between two entries. */
@@ -41,11 +44,14 @@ export class DiskState {
   /** The state may be partially updated, so it must not be committed. */
   private isBroken = false
 
-  constructor(files: Files<unknown>, snapshots: SnapshotStore, directory: string) {
+  constructor(files: Files<unknown>, snapshots: SnapshotStore, directory: string, storeId?: StoreId) {
     this.files = files
     this.snapshots = snapshots
     this.directory = directory
-    this.position = files.recovered && Position.codec.decode(files.recovered)
+    this.storeId = storeId
+    const found = files.recovered && Position.codec.decode(files.recovered)
+    if (found !== undefined && found.storeId !== storeId) throw new Error("they were written by another node")
+    this.position = found
   }
 
   /** Fails when a commit or flush has failed, in whichever fiber. Neither may be repeated, so the node must stop. */
@@ -70,7 +76,7 @@ export class DiskState {
         if (position === undefined) return Effect.void
         return Effect.try({
           try: () => {
-            this.files.commit(Position.codec.encode(position))
+            this.files.commit(Position.codec.encode({ ...position, storeId: this.storeId! }))
             this.position = position
           },
           catch: (cause) => this.ioFailed("commit", cause)
@@ -104,7 +110,10 @@ export class DiskState {
       const sessions = Bytes.concat(yield* Stream.runCollect(bytesOf(reader, 0, sessionBytes)))
       const position = { meta, sessions }
       const bytes = bytesOf(reader, sessionBytes, sizeBytes)
-      const switchState = yield* this.files.install(bytes, Position.codec.encode(position))
+      const switchState = yield* this.files.install(
+        bytes,
+        Position.codec.encode({ ...position, storeId: this.storeId! })
+      )
       yield* replace(switchState, position)
       this.position = position
       // This removes the snapshot, which is as large as the state.
@@ -170,7 +179,7 @@ export const bytesOf = (reader: SnapshotReader, start: number, end: number) =>
  * `undefined` if the state is in memory.
  */
 export const open = Effect.fnUntraced(function* (
-  { directory, recovered: { snapshot }, snapshots }: LogStore,
+  { directory, recovered: { identity, snapshot }, snapshots }: LogStore,
   onDisk: OnDisk<unknown> | undefined
 ) {
   if (directory === undefined || onDisk === undefined) return undefined
@@ -178,8 +187,8 @@ export const open = Effect.fnUntraced(function* (
     new StorageError({ reason: new DamagedStore({ location: directory, offset: 0, detail }) })
   const files = yield* onDisk.open(directory)
   const disk = yield* Effect.try({
-    try: () => new DiskState(files, snapshots, directory),
-    catch: (cause) => damaged(`the state has an invalid position: ${messageOf(cause)}`)
+    try: () => new DiskState(files, snapshots, directory, identity?.storeId),
+    catch: (cause) => damaged(`the files of the state have an invalid position: ${messageOf(cause)}`)
   })
   const stored = snapshot?.lastIndex ?? 0
   if (disk.index >= stored) {

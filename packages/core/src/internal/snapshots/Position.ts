@@ -5,6 +5,7 @@
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../BinaryCodec.ts"
+import { StoreId } from "../model/ClusterIdentity.ts"
 import { type MachineSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
 
 export interface Position {
@@ -13,9 +14,15 @@ export interface Position {
   readonly sessions: Uint8Array
 }
 
+/** With the store whose log it refers to. */
+interface Stored extends Position {
+  readonly storeId: StoreId
+}
+
 /** The metadata is JSON, as in snapshots, so that a later release can add fields. */
-export const codec: BinaryCodec.BinaryCodec<Position> = BinaryCodec.fromSchema(
+export const codec: BinaryCodec.BinaryCodec<Stored> = BinaryCodec.fromSchema(
   Schema.Struct({
+    storeId: StoreId,
     meta: Schema.fromJsonString(Schema.toCodecJson(SnapshotMeta)),
     sessions: Schema.Uint8Array
   })

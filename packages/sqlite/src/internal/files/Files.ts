@@ -36,6 +36,10 @@ const removeLeftovers = Effect.fnUntraced(function* (directory: string) {
   const names = (yield* Disk.list(directory)).filter((name) => name.startsWith("state"))
   const found = names.flatMap((name) => /^state\.(\d+)\.db$/.exec(name)?.slice(1) ?? []).map(Number)
   const highest = Math.max(0, ...found)
+  const orphan = names.find((name) => /^state\.\d+\.db-wal$/.test(name))
+  // Removing it would lose commits, although the database may only have been moved.
+  if (found.length === 0 && orphan !== undefined)
+    return yield* damaged(Disk.join(directory, orphan.slice(0, -4)), "it is missing, but its WAL is there")
   // The crash may have come between the rename of the highest generation and its fsync.
   yield* Disk.sync(directory)
   for (const name of names) {
@@ -71,10 +75,10 @@ const open = Effect.fnUntraced(function* (
   const read = (text: string) => attempt("open", current.path, () => current.db.prepare(text).get())
 
   if (highest === 0 && (yield* read("SELECT 1 FROM sqlite_schema")) === undefined) {
+    // Committed only with the first position: until then the node may be started with another schema.
     yield* attempt("creating the first schema", current.path, () => {
       database.migrate(migrations[0] ?? "")
       current.db.exec(Position.create)
-      database.commit()
     })
   }
   if ((yield* read(Position.exists)) === undefined) {

@@ -86,8 +86,17 @@ export const make = (name: string, definition: Definition): object => {
       : {
           previous,
           migrate: (database: Database, meta?: StateMachine.ApplyMeta) => {
-            database.migrate(script, meta)
-            return database
+            try {
+              database.migrate(script, meta)
+              return database
+            } catch (cause) {
+              database.checkFault()
+              throw new Error(
+                `the migration to version ${version.scripts.length - 1} has failed, and changed nothing: ` +
+                  `${messageOf(cause)}. Correct it in that version, and deploy it on all nodes`,
+                { cause }
+              )
+            }
           }
         }),
     ...authorizeOf(version.authorize, "authorize"),
@@ -117,7 +126,9 @@ export const make = (name: string, definition: Definition): object => {
 
   const check = Effect.try({
     try: () => checkScripts(version.scripts),
-    catch: (cause) => new InvalidOptions({ option: name, detail: messageOf(cause) })
+    // Its stack would show only this package.
+    catch: (cause) =>
+      Object.assign(new InvalidOptions({ option: name, detail: messageOf(cause) }), { stack: "" })
   })
   const { layer, layerMemory } = machine
   return Object.assign(machine, {

@@ -112,7 +112,9 @@ export const ofRecursion = (name: string, texts: ReadonlyArray<string>): string 
   const limits = texts.flatMap((text) => {
     const masked = mask(text)
     return Array.from(masked.matchAll(cteHeads))
-      .filter((head) => withoutQuotes(text.slice(head.index, head.index + head[1]!.length)) === withoutQuotes(name))
+      .filter(
+        (head) => withoutQuotes(text.slice(head.index, head.index + head[1]!.length)) === withoutQuotes(name)
+      )
       .map((head) => head.index + head[0].length)
       .map((start) => masked.slice(start, closingAfter(masked, start)))
       .filter((body) => /\bUNION\b/i.test(body))

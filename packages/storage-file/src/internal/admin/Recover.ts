@@ -9,7 +9,13 @@
  * at the index in that record (see `Continuation`).
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import { clusterIdOf, defaultGroup, type GroupId, newStore } from "@effect-raft/core/Identity"
+import {
+  clusterIdOf,
+  defaultGroup,
+  type GroupId,
+  newStore,
+  type StoredIdentity
+} from "@effect-raft/core/Identity"
 import * as LogEntry from "@effect-raft/core/LogEntry"
 import { addToIndex, type LogIndex, type Term } from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
@@ -94,17 +100,19 @@ export const recover = (
     const plan = yield* planOf(store.recovered, owner, options)
     // First, so that the previous members refuse this node from now on. If the log were written first and this failed, the node could lead
     // alone, beside a majority of the others.
-    yield* store.saveIdentity({ ...store.recovered.identity, ...(yield* anotherCluster(plan)) })
+    // The store keeps its id, because a state on disk has it.
+    const fresh = yield* newStore
+    yield* store.saveIdentity({ ...fresh, ...store.recovered.identity, cluster: anotherCluster(fresh, plan) })
     yield* write(store, plan)
     return plan
   }).pipe(Effect.scoped)
 
 /** A new cluster with the members that this one has had, until the log says that only this node is left. */
-const anotherCluster = ({ previous = Membership.ofVoters({}) }: Recovery) =>
-  Effect.map(newStore, ({ storeId }) => ({
-    storeId,
-    cluster: { id: clusterIdOf([storeId]), isCreated: true, membership: previous }
-  }))
+const anotherCluster = ({ storeId }: StoredIdentity, { previous = Membership.ofVoters({}) }: Recovery) => ({
+  id: clusterIdOf([storeId]),
+  isCreated: true,
+  membership: previous
+})
 
 const refused = (location: string, detail: string) => Effect.fail(new RecoverRefused({ location, detail }))
 
