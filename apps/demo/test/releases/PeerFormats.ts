@@ -117,7 +117,7 @@ const examples: Examples = {
     round: 17,
     configuration
   },
-  AppendEntriesAccepted: { term, matchIndex: at(45), round: 17 },
+  AppendEntriesAccepted: { term, matchIndex: at(45), appliedIndex: at(43), round: 17 },
   AppendEntriesRejected: {
     term,
     prevLogIndex: at(40),

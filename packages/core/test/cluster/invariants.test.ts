@@ -48,7 +48,14 @@ const state = (given: Given): NodeState.NodeState => {
     progress: ProgressMap.of([], Progress.initial({ nextIndex: 1 as LogIndex, nowMillis: 0 })),
     committedConfigurationIndex: 0 as LogIndex,
     transfer: undefined,
-    catchUp: { roundIndex: 0 as LogIndex, roundMillis: 0, sinceMillis: 0, keepsLeadership: false },
+    catchUp: {
+      roundIndex: 0 as LogIndex,
+      roundMillis: 0,
+      appliedIndex: 0 as LogIndex,
+      previousAppliedIndex: 0 as LogIndex,
+      sinceMillis: 0,
+      keepsLeadership: false
+    },
     timeoutNowSent: false,
     heartbeatCount: 0,
     heartbeatMillis: 0,

@@ -118,11 +118,13 @@ export const commitNotice = (options: {
 export const accepted = (options: {
   readonly term: number
   readonly match: number
+  readonly applied?: number
   readonly round?: number
 }): RaftMessage.AppendEntriesAccepted => ({
   _tag: "AppendEntriesAccepted",
   term: options.term as Term,
   matchIndex: options.match as LogIndex,
+  appliedIndex: (options.applied ?? 0) as LogIndex,
   round: options.round ?? 0
 })
 

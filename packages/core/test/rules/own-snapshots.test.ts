@@ -35,7 +35,7 @@ describe("a node's own snapshot (section 7)", () => {
     expect([node.base, node.log, node.state.log.lastTerm]).toEqual([at(2, 2), [], 2])
     node.receives("n2", Build.appendEntries({ term: 2, prev: at(2, 2), entries: [2], commit: 3 }))
     expect([node.log, node.state.commitIndex]).toEqual([[2], 3])
-    expect(node.sent).toContainEqual(["n2", Build.accepted({ term: 2, match: 3 })])
+    expect(node.sent).toContainEqual(["n2", Build.accepted({ term: 2, match: 3, applied: 2 })])
   })
 
   it("leaves a window of entries for followers that are slightly behind", () => {
@@ -147,7 +147,7 @@ describe("a restart after a crash between the write of a snapshot and the compac
     const node = followerOf("n2", { term: 3, log: [1, 1] }).withSlowDisk()
     node.hasReceived("n2", at(5, 2)).crashesAndRestarts()
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(5, 2) }))
-    expect(node.sent).toEqual([["n2", Build.accepted({ term: 3, match: 5 })]])
+    expect(node.sent).toEqual([["n2", Build.accepted({ term: 3, match: 5, applied: 5 })]])
     expect(node.crashesAndRestarts().state.log.lastIndex).toBe(5)
   })
 })

@@ -6,8 +6,12 @@ import { followerOf, leader, preCandidate, term } from "./Harness.ts"
 
 const preferring = (given: Partial<Given> = {}) => leader({ term: 4, preferredLeader: "n3", ...given })
 
-const acknowledges = (node: Subject, peer: string, match: number = node.state.log.lastIndex) =>
-  node.receives(peer, Build.accepted({ term: node.state.currentTerm, match }))
+const acknowledges = (
+  node: Subject,
+  peer: string,
+  match: number = node.state.log.lastIndex,
+  applied = match
+) => node.receives(peer, Build.accepted({ term: node.state.currentTerm, match, applied }))
 
 /** Heartbeats for `millis`, which n2 answers, and n3 as told. Returns when transfers began. */
 const run = (node: Subject, millis: number, n3: () => unknown = () => acknowledges(node, "n3")) => {
@@ -43,6 +47,28 @@ describe("a leader hands back to the preferred leader", () => {
     const node = preferring().proposes("a")
     expect(run(node, 2000, () => acknowledges(node, "n3", 1))).toEqual([])
     expect(run(node, 600)).toEqual([520])
+  })
+
+  it("not while that has the whole log but has not applied it", () => {
+    const node = preferring().proposes("a")
+    expect(run(node, 2000, () => acknowledges(node, "n3", 2, 1))).toEqual([])
+    expect(run(node, 600)).toEqual([520])
+  })
+
+  it("not while that replays its log after a restart", () => {
+    const node = preferring().proposes("a")
+    run(node, 400)
+    expect(run(loses(node, "n3"), 2000, () => acknowledges(node, "n3", 2, 0))).toEqual([])
+  })
+
+  it("also if that reports each entry as applied a heartbeat late, with two heartbeats per election timeout", () => {
+    const node = preferring({ config: { heartbeatIntervalMillis: 50 } })
+    for (let beat = 0; beat < 10; beat++) {
+      const { commitIndex } = node.state
+      acknowledges(node, "n3", node.state.log.lastIndex, Math.max(0, commitIndex - 1))
+      acknowledges(node.proposes("a"), "n2").waits(50).heartbeatDue()
+    }
+    expect(node.state.handBacks.attempts).toBe(1)
   })
 
   it("not while that has the whole log but is silent", () => {
@@ -95,6 +121,15 @@ describe("a leader hands back to the preferred leader", () => {
     const node = preferring().proposes("a")
     run(node, 200, () => acknowledges(node, "n3", 1))
     expect(successorOf(node)).toBe("n2")
+  })
+
+  it("or if that has not applied its log, unless no other node answers", () => {
+    const replaying = () => {
+      const node = preferring().proposes("a")
+      run(node, 200, () => acknowledges(node, "n3", 2, 0))
+      return node
+    }
+    expect([successorOf(replaying()), successorOf(loses(replaying(), "n2"))]).toEqual(["n2", "n3"])
   })
 })
 

@@ -178,7 +178,7 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     node.withSlowDisk()
     node.receives("n2", Build.appendEntries({ term: 5, prev: at(3, 4), entries: [5, 5] }))
     node.receives("n2", Build.appendEntries({ term: 5, prev: at(5, 5) }))
-    expect(node.sent).toEqual([["n2", Build.accepted({ term: 5, match: 3 })]])
+    expect(node.sent).toEqual([["n2", Build.accepted({ term: 5, match: 3, applied: 3 })]])
     node.persists()
     expect(node.state.durability.durableIndex).toBe(5)
   })
@@ -220,14 +220,14 @@ describe("appends that start before the beginning of the log", () => {
     const node = follower(given)
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [1, 1, 1, 2], commit: 5 }))
     expect([node.log, node.state.commitIndex]).toEqual([[1, 2], 5])
-    expect(node.sent).toContainEqual(["n2", Build.accepted({ term: 3, match: 5 })])
+    expect(node.sent).toContainEqual(["n2", Build.accepted({ term: 3, match: 5, applied: 3 })])
   })
 
   it("match at least up to the beginning of the log, because the snapshot is committed", () => {
     const node = follower(given)
     for (const prev of [Build.start, at(1, 1), at(2, 1)]) {
       node.receives("n2", Build.appendEntries({ term: 3, prev }))
-      expect(node.sent).toEqual([["n2", Build.accepted({ term: 3, match: 3 })]])
+      expect(node.sent).toEqual([["n2", Build.accepted({ term: 3, match: 3, applied: 3 })]])
     }
   })
 

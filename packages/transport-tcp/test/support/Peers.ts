@@ -25,6 +25,7 @@ export const message = (round: number): RaftMessage => ({
   _tag: "AppendEntriesAccepted",
   term: Term.make(1),
   matchIndex: LogIndex.make(0),
+  appliedIndex: LogIndex.make(0),
   round
 })
 

@@ -12,6 +12,8 @@ import type { TimeoutNow } from "../model/RaftMessage.ts"
 import type { Emit, TransferRefusal } from "./Action.ts"
 import * as Election from "./Election.ts"
 import {
+  isLeader,
+  isRoundOverdue,
   type Leader,
   type NodeState,
   otherVoters,
@@ -50,21 +52,25 @@ const refusal = (state: NodeState, to: NodeId | undefined): TransferRefusal | un
   return Membership.isVoter(state.membership, to) ? undefined : "NotAVoter"
 }
 
-/** The responding voter with the longest matching log, by `Succession` among equals; `undefined` if none responds. */
+/**
+ * The responding voter with the longest matching log, by `Succession` among equals; `undefined` if none responds. A
+ * preferred leader that does not keep up comes last, because it may have the whole log and still be replaying it.
+ */
 export const bestSuccessor = (state: NodeState, context: Readings): NodeId | undefined => {
-  const { role } = state
-  if (role._tag !== "Leader") return undefined
-  let best: { readonly voter: NodeId; readonly matchIndex: number } | undefined
+  if (!isLeader(state)) return undefined
+  const lagging = isRoundOverdue(state, context) ? state.succession.preferredLeader : undefined
+  let best: { readonly voter: NodeId; readonly rank: number } | undefined
   for (const voter of otherVoters(state)) {
-    const progress = role.progress.get(voter)
+    const progress = state.role.progress.get(voter)
     if (progress === undefined || progress.isLost || progress.matchIndex === 0) continue
     if (context.nowMillis - progress.contactMillis >= state.config.electionTimeoutMillis) continue
+    const rank = voter === lagging ? 0 : progress.matchIndex
     if (
       best === undefined ||
-      progress.matchIndex > best.matchIndex ||
-      (progress.matchIndex === best.matchIndex && Succession.precedes(state.succession, voter, best.voter))
+      rank > best.rank ||
+      (rank === best.rank && Succession.precedes(state.succession, voter, best.voter))
     )
-      best = { voter, matchIndex: progress.matchIndex }
+      best = { voter, rank }
   }
   return best?.voter
 }

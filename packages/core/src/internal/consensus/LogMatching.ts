@@ -54,12 +54,7 @@ export const onAppendEntries = (
   const appended = appendNewEntries(following, message.blocks, context.emit)
   // Entries that a snapshot covers were committed, so the leader's log contains them (Leader Completeness).
   const verifiedIndex = LogIndex.max(lastIndexOf(message), following.log.base.index)
-  acknowledge(
-    appended,
-    from,
-    { round: message.round, verifiedIndex, isNew: appended !== following },
-    context.emit
-  )
+  acknowledge(appended, from, { round: message.round, verifiedIndex, isNew: appended !== following }, context)
   return Quorum.followLeaderCommit(withVerified(appended, verifiedIndex), message.leaderCommit, verifiedIndex)
 }
 
@@ -183,11 +178,11 @@ const acknowledge = (
   state: NodeState,
   to: NodeId,
   request: { readonly round: number; readonly verifiedIndex: LogIndex.LogIndex; readonly isNew: boolean },
-  emit: Emit
+  { appliedIndex, emit }: StepContext
 ): void => {
   const { round, verifiedIndex, isNew } = request
   const accepted = (matchIndex: LogIndex.LogIndex) =>
-    ({ _tag: "AppendEntriesAccepted", term: state.currentTerm, matchIndex, round }) as const
+    ({ _tag: "AppendEntriesAccepted", term: state.currentTerm, matchIndex, appliedIndex, round }) as const
   const durableIndex = LogIndex.min(verifiedIndex, state.durability.durableIndex)
   if (!isNew) StableStorage.sendWhenTermAndVoteAreDurable(state, to, accepted(durableIndex), emit)
   if (durableIndex < verifiedIndex) {

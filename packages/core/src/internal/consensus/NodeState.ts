@@ -122,6 +122,9 @@ export interface CatchUp {
   /** The leader's last index when the current round of catching up began. */
   readonly roundIndex: LogIndex.LogIndex
   readonly roundMillis: number
+  /** The leader's applied index when the current round began, and when the previous one did. */
+  readonly appliedIndex: LogIndex.LogIndex
+  readonly previousAppliedIndex: LogIndex.LogIndex
   /** Since when every round was complete in time. */
   readonly sinceMillis: number
   /** This leader was elected by a transfer, and the preferred leader has kept up ever since. */
@@ -215,6 +218,8 @@ export interface Readings {
 
 /** What a rule receives besides the state and the event. */
 export interface StepContext extends Readings {
+  /** The last entry that this node's state machine had applied when the turn began. */
+  readonly appliedIndex: LogIndex.LogIndex
   /**
    * Adds an action. The actor carries out the actions of all events at the end of the turn, one kind after the other (see
    * node/Actor).
@@ -295,6 +300,10 @@ export const electionDelayMillis = (config: ResolvedConfig, jitter: number): num
 export type LeaderState = NodeState & { readonly role: Leader }
 
 export const isLeader = (state: NodeState): state is LeaderState => state.role._tag === "Leader"
+
+/** Whether the preferred leader has taken too long for the current round of {@link CatchUp}. */
+export const isRoundOverdue = ({ config, role }: LeaderState, { nowMillis }: Readings): boolean =>
+  nowMillis - role.catchUp.roundMillis >= config.electionTimeoutMillis
 
 /** The current leader as far as this node knows. */
 export const leaderOf = (state: NodeState): NodeId | null => {

@@ -4,8 +4,9 @@
  *
  * A transfer makes commands wait, so the preferred leader must first have kept up for a while. That is measured in
  * rounds, as for a new server (thesis, section 4.2.1): within an election timeout it must acknowledge all entries that
- * the leader had when the round began. Each attempt doubles the wait for the next, whether the transfer failed or the
- * preferred leader failed soon after it.
+ * the leader had when the round began. Its state machine must keep up too, because a leader that still replays its log
+ * or restores a snapshot answers no call. Each attempt doubles the wait for the next, whether the transfer failed or
+ * the preferred leader failed soon after it.
  *
  * A leader that was itself elected by a transfer keeps its leadership until the preferred leader has been disconnected
  * or has fallen behind. So an operator's transfer stands, a node that is shutting down does not get its leadership
@@ -18,6 +19,7 @@ import * as LeadershipTransfer from "./LeadershipTransfer.ts"
 import {
   type CatchUp,
   isLeader,
+  isRoundOverdue,
   type LeaderState,
   type NodeState,
   type Readings,
@@ -36,10 +38,15 @@ const noRequest = -1
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const to = state.succession.preferredLeader
   if (!isLeader(state) || to === undefined || to === state.self) return state
-  const { nowMillis } = context
+  const { appliedIndex, nowMillis } = context
   const checked = isRoundOverdue(state, context) ? interrupted(state, context) : state
   if (!isRoundComplete(checked, to)) return checked
-  const next = withCatchUp(checked, { roundIndex: state.log.lastIndex, roundMillis: nowMillis })
+  const next = withCatchUp(checked, {
+    roundIndex: state.log.lastIndex,
+    roundMillis: nowMillis,
+    appliedIndex,
+    previousAppliedIndex: state.role.catchUp.appliedIndex
+  })
 
   const { electionTimeoutMillis } = state.config
   const { attempts, lastMillis } = state.handBacks
@@ -62,18 +69,22 @@ export const ifCaughtUp = (state: NodeState, context: Readings): NodeId | null =
   return isRoundOverdue(state, context) ? null : to
 }
 
-const isRoundOverdue = ({ config, role }: LeaderState, { nowMillis }: Readings): boolean =>
-  nowMillis - role.catchUp.roundMillis >= config.electionTimeoutMillis
-
 const isReplicatingVoter = ({ membership, role }: LeaderState, peer: NodeId): boolean =>
   Membership.isVoter(membership, peer) && role.progress.get(peer)?.mode === "Replicate"
 
-/** Without new entries, only a reply shows that the peer is still there. */
+/**
+ * Without new entries, only a reply shows that the peer is still there. A follower replies to a commit index before it
+ * applies the entries, so its applied index is compared with the leader's of one round earlier.
+ */
 const isRoundComplete = (state: LeaderState, peer: NodeId): boolean => {
-  const { roundIndex, roundMillis } = state.role.catchUp
+  const { previousAppliedIndex, roundIndex, roundMillis } = state.role.catchUp
   const progress = state.role.progress.get(peer)
   if (progress === undefined || !isReplicatingVoter(state, peer)) return false
-  return progress.matchIndex >= roundIndex && progress.contactMillis >= roundMillis
+  return (
+    progress.matchIndex >= roundIndex &&
+    progress.appliedIndex >= previousAppliedIndex &&
+    progress.contactMillis >= roundMillis
+  )
 }
 
 /** A transfer would leave the caller of a membership change without a result. */

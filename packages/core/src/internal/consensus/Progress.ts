@@ -12,6 +12,8 @@ export interface Progress {
   readonly mode: "Probe" | "Replicate"
   /** The peer's log matches the leader's durably up to here. Decreases only when the peer has lost its data. */
   readonly matchIndex: LogIndex.LogIndex
+  /** The applied index in the peer's last acknowledgement. Decreases when the peer restarts. */
+  readonly appliedIndex: LogIndex.LogIndex
   /** The next entry to send. */
   readonly nextIndex: LogIndex.LogIndex
   /** The leader's `heartbeatCount` when the last probe was sent; -1 if the next probe may be sent at once. */
@@ -55,6 +57,7 @@ export const initial = (options: {
   mode: "Probe",
   matchIndex: LogIndex.zero,
   nextIndex: options.nextIndex,
+  appliedIndex: LogIndex.zero,
   probedHeartbeat: -1,
   sentRound: -1,
   sentCommitIndex: LogIndex.zero,
@@ -78,6 +81,10 @@ export const contacted = (progress: Progress, nowMillis: number, round: number):
 /** The peer has confirmed a round that began at `startMillis`. */
 export const confirmed = (progress: Progress, startMillis: number): Progress =>
   startMillis > progress.confirmedMillis ? { ...progress, confirmedMillis: startMillis } : progress
+
+/** The peer reports how far its state machine is. */
+export const applied = (progress: Progress, appliedIndex: LogIndex.LogIndex): Progress =>
+  appliedIndex === progress.appliedIndex ? progress : { ...progress, appliedIndex }
 
 /** The peer's log matches up to `matchIndex`. A delayed reply with a lower index changes nothing. */
 export const accepted = (progress: Progress, matchIndex: LogIndex.LogIndex): Progress => {

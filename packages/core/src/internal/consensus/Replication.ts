@@ -45,6 +45,8 @@ export const becomeLeader = (state: NodeState, context: StepContext): NodeState 
       catchUp: {
         roundIndex: noOpIndex,
         roundMillis: context.nowMillis,
+        appliedIndex: context.appliedIndex,
+        previousAppliedIndex: context.appliedIndex,
         sinceMillis: context.nowMillis,
         keepsLeadership: state.role._tag === "Candidate" && state.role.leadershipTransfer
       },
@@ -119,7 +121,10 @@ export const onAccepted = (
   context: StepContext
 ): NodeState =>
   onReply(state, from, message.round, context, (progress) =>
-    Progress.accepted(progress, LogIndex.min(message.matchIndex, state.log.lastIndex))
+    Progress.applied(
+      Progress.accepted(progress, LogIndex.min(message.matchIndex, state.log.lastIndex)),
+      message.appliedIndex
+    )
   )
 
 /** A peer's log does not match at `prevLogIndex`. The next attempt skips a whole term (section 5.3, end). */

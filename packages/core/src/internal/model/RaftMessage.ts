@@ -125,6 +125,8 @@ export type CommitNotice = typeof CommitNotice.Type
 export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted", {
   term: Term,
   matchIndex: LogIndex,
+  /** How far the follower's state machine is (see consensus/PreferredLeader). */
+  appliedIndex: LogIndex,
   round: Schema.Natural
 })
 export type AppendEntriesAccepted = typeof AppendEntriesAccepted.Type

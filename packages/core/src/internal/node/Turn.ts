@@ -4,6 +4,7 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as MutableRef from "effect/MutableRef"
+import * as SubscriptionRef from "effect/SubscriptionRef"
 import type { PendingProposal } from "../calls/Proposals.ts"
 import type { PendingReads } from "../calls/Reads.ts"
 import type { Action } from "../consensus/Action.ts"
@@ -23,7 +24,11 @@ export const run = (node: Node, batch: ReadonlyArray<Mail>): Turn => {
   mailbox.onTaken(batch)
   const { events, proposed } = eventsOf(batch, node.reads)
   const actions: Array<Action> = []
-  const context = { ...node.takeReadings(), emit: (action: Action) => void actions.push(action) }
+  const context = {
+    ...node.takeReadings(),
+    appliedIndex: SubscriptionRef.getUnsafe(node.applied),
+    emit: (action: Action) => void actions.push(action)
+  }
   const before = node.state()
   let state = before
   for (const event of events) {

@@ -99,6 +99,7 @@ const bodyBytes = (message: RaftMessage): number => {
     case "ReadIndex":
       return 16
     case "AppendEntriesAccepted":
+      return 32
     case "ReadIndexReply":
       return 24
     case "AppendEntriesRejected":
@@ -179,6 +180,7 @@ const write = (writer: Writer, message: RaftMessage): void => {
       return writer.natural(message.leaderCommit)
     case "AppendEntriesAccepted":
       writer.natural(message.matchIndex)
+      writer.natural(message.appliedIndex)
       return writer.natural(message.round)
     case "AppendEntriesRejected":
       writer.natural(message.prevLogIndex)
@@ -259,6 +261,7 @@ const decodeBody = (reader: Reader): RaftMessage => {
         _tag: "AppendEntriesAccepted",
         term: reader.term(),
         matchIndex: reader.logIndex(),
+        appliedIndex: reader.logIndex(),
         round: reader.natural()
       }
     case types.AppendEntriesRejected:

@@ -183,6 +183,7 @@ export const numbered = (round: number): RaftMessage => ({
   _tag: "AppendEntriesAccepted",
   term: Term.make(1),
   matchIndex: LogIndex.LogIndex.make(1),
+  appliedIndex: LogIndex.zero,
   round
 })
 

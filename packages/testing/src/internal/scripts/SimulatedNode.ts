@@ -107,7 +107,11 @@ export class SimulatedNode {
     const before = this.state
     const actions: Array<Action> = []
     const emit = (action: Action) => void actions.push(action)
-    const state = Transition.apply(before, event, { ...this.options.readings(), emit })
+    const state = Transition.apply(before, event, {
+      ...this.options.readings(),
+      appliedIndex: LogIndex.LogIndex.make(this.machine.length),
+      emit
+    })
     this.state = state
     this.options.onTurn({ node: this, event, before, after: state, actions })
     for (const action of actions) this.carryOut(action)

@@ -83,7 +83,13 @@ export const message = (draw: Draw, state: NodeState.NodeState): RaftMessage => 
     case 7:
       return { _tag: "CommitNotice", term, leaderCommit: drawIndex() }
     case 8:
-      return { _tag: "AppendEntriesAccepted", term, matchIndex: drawIndex(), round: round() }
+      return {
+        _tag: "AppendEntriesAccepted",
+        term,
+        matchIndex: drawIndex(),
+        appliedIndex: drawIndex(),
+        round: round()
+      }
     case 9: {
       const conflict = { conflictTerm: drawTerm(), conflictIndex: drawIndex() }
       return { _tag: "AppendEntriesRejected", term, prevLogIndex: drawIndex(), ...conflict, round: round() }
