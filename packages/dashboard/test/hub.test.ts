@@ -89,6 +89,39 @@ describe("a hub", () => {
     })
   )
 
+  it.effect("shows the leader at least as far as later reports of its followers prove", () =>
+    Effect.gen(function* () {
+      const { hub } = yield* start([
+        report("n2"),
+        report("n1", { commit: 14, last: 15 }),
+        report("n3", { commit: 12, last: 17 })
+      ])
+      const indexes = hub.picture().frame.nodes.map(({ commit, last }) => `${commit} of ${last}`)
+      assert.deepStrictEqual(indexes, ["14 of 15", "14 of 17", "12 of 17"])
+    })
+  )
+
+  it.effect.each<readonly [string, Partial<Report["node"]>]>([
+    ["an earlier term", { commit: 9, last: 20, terms: [[2, 1]] }],
+    [
+      "a later term",
+      {
+        term: 4,
+        commit: 20,
+        last: 21,
+        terms: [
+          [3, 1],
+          [4, 21]
+        ]
+      }
+    ]
+  ])("does not credit a leader with entries or commits of %s", ([, follower]) =>
+    Effect.gen(function* () {
+      const { hub } = yield* start([report("n2", { commit: 8 }), report("n1", follower)])
+      assert.deepInclude(hub.picture().frame.nodes[1], { commit: 8, last: 10 })
+    })
+  )
+
   it.effect("shows a silent node as it was seen last, and notes that it is down and up again", () =>
     Effect.gen(function* () {
       const all = members.map(({ id }) => report(id))

@@ -92,7 +92,7 @@ export type NodeFrame = typeof NodeFrame.Type
 export const Frame = Schema.Struct({
   /** The server's clock, in milliseconds since the epoch. It is never set back. */
   atMillis: Schema.Natural,
-  /** Sorted by id, as in `Hello`. */
+  /** Sorted by id, as in `Hello`. A leader's `commit` and `last` include what later reports of its followers prove. */
   nodes: Schema.Array(NodeFrame),
   /** The number of keys in the store; `null` if the nodes do not serve it. */
   keys: Schema.NullOr(Schema.Natural),

@@ -143,6 +143,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
     const newest = Array.from(seen.values()).toSorted(byProgress).at(-1)?.report
     const members = newest?.members ?? []
     const ids = Array.from(new Set([...seen.keys(), ...members.map(({ id }) => id)])).toSorted(byName)
+    const nodes = ids.map((id) => ({ ...(seen.get(id)?.report?.node ?? unseen(id)), state: stateOf(id) }))
     return {
       hello: {
         ...about,
@@ -155,7 +156,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
         writeBoundsMillis: writeBoundsSeconds.map((seconds) => seconds * 1_000)
       },
       frame: {
-        nodes: ids.map((id) => ({ ...(seen.get(id)?.report?.node ?? unseen(id)), state: stateOf(id) })),
+        nodes: nodes.map((node) => (node.role === "Leader" ? nodes.reduce(withEvidenceOf, node) : node)),
         keys: newest?.keys ?? null,
         writes: counts.writes(),
         links: counts.links(),
@@ -179,6 +180,20 @@ const byProgress = (one: Seen, other: Seen): number =>
   Number(one.state === "up") - Number(other.state === "up") ||
   (one.report?.node.term ?? -1) - (other.report?.node.term ?? -1) ||
   (one.report?.node.commit ?? -1) - (other.report?.node.commit ?? -1)
+
+/**
+ * Nodes report at different moments, so a follower can seem ahead of its leader. But it has the entries of the leader's
+ * term, and their commit, only from that leader, which is therefore at least as far.
+ */
+const withEvidenceOf = (leader: NodeFrame, follower: NodeFrame): NodeFrame => {
+  const [term, first] = follower.terms.at(-1) ?? [0, 0]
+  if (follower.term !== leader.term || term !== leader.term) return leader
+  return {
+    ...leader,
+    last: Math.max(leader.last, follower.last),
+    commit: follower.commit < first ? leader.commit : Math.max(leader.commit, follower.commit)
+  }
+}
 
 const unseen = (id: string): NodeFrame => ({
   id,
