@@ -52,6 +52,12 @@ Command.scenario("in a process with all groups, commands name a group by its URL
     expect(yield* outputOf(url(1), "status", "--groups")).toMatch(
       new RegExp(`${group} +1-of-3 +n1 +1 +Healthy`)
     )
+    const plain = yield* InProcess.run(["status", "--endpoint", url(1)])
+    expect([plain.code, plain.outputLines, plain.errorLines]).toEqual([
+      2,
+      [],
+      [expect.stringContaining("runs 3 groups. Add --groups")]
+    ])
     expect((yield* Http.request("GET", `${url(1)}/`)).text).toContain("3 groups, all healthy")
     expect(yield* outputOf(group, "member", "list")).toContain("n1")
     const backup = NodePath.join(directory, "votes.backup")

@@ -4,8 +4,28 @@ import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Colours from "./Colours.ts"
-import { CommandFailed, unavailable } from "./ExitCode.ts"
+import { CommandFailed, misuse, unavailable } from "./ExitCode.ts"
 import * as Table from "./Table.ts"
+
+const groupsAt = (url: string, timeoutMillis: number) =>
+  Effect.flatMap(Endpoint.make(Admin.api, url), ({ request }) =>
+    request<{ readonly groups: ReadonlyArray<string> }, never>(({ node }) => node.groups({}), timeoutMillis, {
+      preflight: false
+    })
+  )
+
+/** For a URL that has no status of its own: fails with advice if that is because it has groups. */
+export const refuseNodeOfGroups = (url: string, timeoutMillis: number) =>
+  Effect.matchEffect(groupsAt(url, timeoutMillis), {
+    // The caller reports what the URL answered.
+    onFailure: () => Effect.void,
+    onSuccess: ({ groups }) =>
+      Effect.fail(
+        misuse(
+          `this node runs ${groups.length} groups. Add --groups to show all, or name one: --endpoint ${groups[0]}`
+        )
+      )
+  })
 
 /** Shows the groups of the first node that answers. */
 export const print = Effect.fnUntraced(function* (
@@ -13,18 +33,8 @@ export const print = Effect.fnUntraced(function* (
   timeoutMillis: number,
   json: boolean
 ) {
-  const groupsAt = (url: string) =>
-    Effect.flatMap(Endpoint.make(Admin.api, url), ({ request }) =>
-      request<{ readonly groups: ReadonlyArray<string> }, never>(
-        ({ node }) => node.groups({}),
-        timeoutMillis,
-        {
-          preflight: false
-        }
-      )
-    )
   const { groups } = yield* Effect.mapError(
-    Effect.firstSuccessOf(endpoints.map(groupsAt)),
+    Effect.firstSuccessOf(endpoints.map((url) => groupsAt(url, timeoutMillis))),
     ({ message }) =>
       new CommandFailed({ message: `no node answers at these endpoints: ${message}`, exitCode: unavailable })
   )

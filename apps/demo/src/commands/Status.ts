@@ -88,15 +88,21 @@ export const status = Command.make(
 )
 
 const ask = (timeoutMillis: number) => (text: string) =>
-  Effect.mapError(answerAt(text, timeoutMillis), (error) => Operator.failureOf(error))
+  answerAt(text, timeoutMillis).pipe(
+    Effect.catchTag("EndpointsInvalid", (error) => Effect.fail(Operator.failureOf(error)))
+  )
 
 const answerAt = (text: string, timeoutMillis: number) =>
   Effect.flatMap(Endpoint.make(Admin.api, text), ({ request, url }) =>
-    Effect.match(
+    Effect.matchEffect(
       request<Admin.Status, never>(({ node }) => node.status({}), timeoutMillis, { preflight: false }),
       {
-        onSuccess: (status): Answer => ({ endpoint: url, status }),
-        onFailure: ({ detail }): Answer => ({ endpoint: url, status: null, problem: detail })
+        onSuccess: (status) => Effect.succeed<Answer>({ endpoint: url, status }),
+        onFailure: ({ detail, status }) =>
+          Effect.andThen(
+            status === 404 ? GroupsStatus.refuseNodeOfGroups(text, timeoutMillis) : Effect.void,
+            Effect.succeed<Answer>({ endpoint: url, status: null, problem: detail })
+          )
       }
     )
   )
