@@ -10,7 +10,9 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import type { RaftClientTransport } from "./RaftClientTransport.ts"
+import * as GroupCountCheck from "./internal/client/GroupCountCheck.ts"
+import { GroupId } from "./internal/model/NodeId.ts"
+import { RaftClientTransport } from "./RaftClientTransport.ts"
 import type * as RaftConfig from "./RaftConfig.ts"
 import type * as RaftNode from "./RaftNode.ts"
 import type { RaftStorage } from "./RaftStorage.ts"
@@ -106,7 +108,8 @@ export interface Class<Self, Name extends string, Methods> extends Context.Servi
   ) => Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError, RaftTransport | RaftStorage>
   /**
    * Connects to each group with its first call. `NodeRaft.layerClient` provides TCP. If the nodes have another number of
-   * groups, calls fail at once with the reason `Unreachable`, which names both numbers, and have no effect.
+   * groups, calls fail at once with the reason `Unreachable`, which names both numbers, and have no effect. If
+   * `endpoints` is a function, one node of group 0 must be up to confirm the number before the first call.
    */
   readonly layerClient: (
     options: ClientOptions
@@ -197,7 +200,16 @@ export const Service =
             groupId: idOf(index, count),
             endpoints: typeof endpoints === "function" ? endpoints(index) : endpoints
           })
-        ).pipe(Effect.map(groupsOf), Layer.effect(Key)),
+        ).pipe(
+          Effect.updateService(RaftClientTransport, (transport) =>
+            // A node that runs all groups checks the count itself.
+            typeof endpoints === "function"
+              ? GroupCountCheck.around(transport, GroupId.make(idOf(0, count)), endpoints(0))
+              : transport
+          ),
+          Effect.map(groupsOf),
+          Layer.effect(Key)
+        ),
       layerMemory: build(() => machine.layerMemory).pipe(Effect.map(groupsOf), Layer.effect(Key))
     }
     return Object.assign(Key, statics, { count, Nodes })

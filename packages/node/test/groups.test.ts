@@ -60,6 +60,31 @@ it.live("a client with another number of groups is refused without retries, and 
   })
 )
 
+it.live("a group that a raised count has added is not used, although it runs on an empty directory", () =>
+  Effect.gen(function* () {
+    const { endpoints } = yield* start
+    const { n1: listen, n2: clients } = yield* addresses
+    const directory = yield* temporaryDirectory
+    yield* Layer.build(
+      NodeRaft.layer(Counter, {
+        nodeId: "n1",
+        groupId: "3-of-4",
+        members: { n1: listen },
+        clients,
+        directory,
+        config
+      })
+    )
+    const { message, outcome } = yield* Four.use(({ all }) => Effect.flip(all[3]!.state())).pipe(
+      Effect.provide(
+        NodeRaft.layerClient(Four, { endpoints: (index) => (index === 3 ? [clients] : endpoints) })
+      )
+    )
+    assert.strictEqual(outcome, "none")
+    assert.include(message, "expects 4 groups, but the cluster of node n1 has 2")
+  })
+)
+
 it.live("an operator who names a group at any node reaches its leader, and sees which members are down", () =>
   Effect.gen(function* () {
     const [{ n1, n2 }, http] = [yield* addresses, yield* addresses]
