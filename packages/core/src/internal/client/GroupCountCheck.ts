@@ -23,6 +23,8 @@ export const around = (
 ): Transport => {
   const oneAtATime = Semaphore.makeUnsafe(1)
   let isConfirmed = false
+  // Continues across attempts, so that a node that does not answer costs only one connect timeout.
+  let asked = 0
 
   const confirm = (options: ConnectOptions) =>
     Effect.suspend(() => {
@@ -38,7 +40,9 @@ export const around = (
           Effect.tapError((error) => Effect.sync(() => (refusal ??= error.isRefusal ? error : undefined))),
           Effect.scoped
         )
-      return Effect.raceAll(endpoints.map(ask)).pipe(
+      // Not all at once: nodes warn about handshakes that are abandoned.
+      const askNext = Effect.suspend(() => ask(endpoints[asked++ % endpoints.length]!))
+      return Effect.firstSuccessOf(endpoints.map(() => askNext)).pipe(
         Effect.map(() => void (isConfirmed = true)),
         Effect.mapError((error) => refusal ?? unconfirmed(error, groupId))
       )
