@@ -17,7 +17,7 @@ import { checked } from "./Checked.ts"
 
 export const mainModule = NodePath.resolve(import.meta.dirname, "../src/main.ts")
 /** See tools/vitest/Bundle.ts. Tests with a `preload` get the sources, because it may replace their modules. */
-const bundle = process.env["TEST_BUNDLE"] ?? mainModule
+export const bundle = process.env["TEST_BUNDLE"] ?? mainModule
 
 /** A running `effect-raft`. */
 export interface Running {
@@ -67,6 +67,8 @@ export interface StartOptions {
   readonly env?: Readonly<Record<string, string>>
   /** What a shell does with the command, which is `"$@"` there. */
   readonly shell?: string
+  /** Starts a process group without a terminal, and sends signals to all of it. */
+  readonly detached?: boolean
 }
 
 /** Starts the command. Standard input is what is given, and then ends; without it, it is empty. */
@@ -120,6 +122,7 @@ const launch = (
   args: ReadonlyArray<string>,
   input: string,
   {
+    detached = false,
     env = {},
     preload,
     program = preload === undefined ? bundle : mainModule,
@@ -129,6 +132,7 @@ const launch = (
   const before = preload === undefined ? [] : ["--import", preload]
   const command = [process.execPath, ...before, program, ...args]
   const child = NodeChildProcess.spawn("sh", ["-c", shell, "sh", ...command], {
+    detached,
     stdio: "pipe",
     env: { ...process.env, ...env }
   })
@@ -167,7 +171,9 @@ const launch = (
     stdout: () => output.stdout,
     stderr: () => output.stderr,
     kill: (signal) => {
-      if (code === undefined) child.kill(signal)
+      if (code !== undefined) return
+      if (detached && child.exitCode === null) process.kill(-child.pid!, signal)
+      else child.kill(signal)
     },
     ended: when(() => (code === undefined ? undefined : Effect.succeed(code))),
     waitForOutput: (pattern) =>

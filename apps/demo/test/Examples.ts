@@ -8,18 +8,22 @@ import * as Http from "./Http.ts"
 
 const demo = NodePath.resolve(import.meta.dirname, "..")
 
+/** Compiling Effect takes a third of each start. */
+export const compileCache = NodePath.join(demo, "node_modules/.cache/compiled")
+
 /** Copies these files of `examples` into one directory. */
 export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>) {
   const directory = yield* Command.temporaryDirectory
   const base = yield* Ports.freeBase((from) =>
-    [0, 100, 200].flatMap((kind) => [1, 2, 3, 4, 5, 6].map((n) => from + kind + n))
+    [0, 100, 200, 300].flatMap((kind) => [0, 1, 2, 3, 4, 5, 6].map((n) => from + kind + n))
   )
   NodeFs.symlinkSync(NodePath.join(demo, "node_modules"), NodePath.join(directory, "node_modules"))
   NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{"type":"module"}')
+  const withFreePorts = (text: string) =>
+    text.replaceAll(/\b7(\d{3})\b/g, (_, port) => String(base + Number(port)))
   for (const file of files) {
     const text = NodeFs.readFileSync(NodePath.join(demo, "examples", file), "utf8")
-    const moved = text.replaceAll(/\b7(\d{3})\b/g, (_, port) => String(base + Number(port)))
-    NodeFs.writeFileSync(NodePath.join(directory, NodePath.basename(file)), moved)
+    NodeFs.writeFileSync(NodePath.join(directory, NodePath.basename(file)), withFreePorts(text))
   }
   const address = (port: number) => `127.0.0.1:${base + port}`
   const url = (n: number) => `http://${address(100 + n)}`
@@ -27,12 +31,12 @@ export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>
     directory,
     address,
     url,
+    withFreePorts,
     start: (file: string, ...args: ReadonlyArray<string>) =>
       Command.start(args, "", {
         program: NodePath.join(directory, file),
         shell: 'cd "$DIRECTORY" && exec "$@"',
-        // Compiling Effect takes a third of each start.
-        env: { DIRECTORY: directory, NODE_COMPILE_CACHE: NodePath.join(demo, "node_modules/.cache/compiled") }
+        env: { DIRECTORY: directory, NODE_COMPILE_CACHE: compileCache }
       }),
     untilReady: (n: number) =>
       Command.until(

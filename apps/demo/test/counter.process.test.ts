@@ -8,12 +8,12 @@ import * as Effect from "effect/Effect"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import { Counter } from "../examples/Counter.ts"
 import * as Command from "./Command.ts"
-import * as Examples from "./Examples.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
+import * as Shell from "./Shell.ts"
 
-const install = Effect.map(Examples.install(["readme-node.ts", "Counter.ts"]), (example) => ({
+const install = Effect.map(Shell.open(["readme-node.ts", "Counter.ts"]), (example) => ({
   ...example,
   start: (n: number) => example.start("readme-node.ts", `${n}`),
   increment: (by: number) =>
@@ -30,7 +30,8 @@ const founders = [1, 2, 3]
 
 Command.scenario("status, member add, transfer, backup and restore work on the counter", () =>
   Effect.gen(function* () {
-    const { address, directory, increment, start, untilReady, url } = yield* install
+    const { address, directory, increment, paste, start, untilReady, url } = yield* install
+    NodeFs.symlinkSync("readme-node.ts", NodePath.join(directory, "node.ts"))
     const nodes = yield* Effect.forEach(founders, start)
     yield* Effect.forEach(founders, untilReady)
     expect(yield* increment(5)).toBe(5)
@@ -61,13 +62,23 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
       ])
     }
 
-    nodes.push(yield* start(4))
-    expect(yield* outputOf("member", "add", `n4=${address(4)}`)).toContain("n4 is a voter")
-    expect(yield* outputOf("transfer", "--to", "n4")).toBe("n4 is the leader")
+    const first = yield* start(4)
+    const readme = yield* Shell.page("README.md")
+    expect((yield* paste(readme.next())).output).toMatch(/n\d is the leader[^]*n4 is a voter/)
+    // The next page adds n4 too.
+    yield* run("member", "remove", "n4")
+    yield* Shell.kill([first])
+    NodeFs.rmSync(NodePath.join(directory, "data/n4"), { recursive: true })
 
+    const packageReadme = yield* Shell.page("packages/node/README.md")
+    const { output, started } = yield* paste(packageReadme.next())
+    expect(output).toMatch(/n4 is a voter[^]*n4 is the leader[^]*machine app\/Counter/)
+    nodes.push(...started)
     const file = NodePath.join(directory, "monday.backup")
-    expect(yield* outputOf("backup", file)).toContain("machine app/Counter")
     expect(yield* increment(100)).toBe(105)
+    yield* Effect.repeat(Effect.zip(admin.status, Admin.statusOf(url(1))), {
+      until: ([leading, own]) => own.appliedIndex >= leading.commitIndex
+    })
 
     nodes[3]!.kill("SIGTERM")
     expect(yield* nodes[3]!.ended).toBe(0)
@@ -77,13 +88,19 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
     const data = NodePath.join(directory, "data")
     const inspected = yield* InProcess.run(["inspect", NodePath.join(data, "n1")])
     expect(inspected.outputLines.join("\n")).toContain("n1")
+
+    // A majority is lost for good.
+    yield* InProcess.run(["recover", "--directory", NodePath.join(data, "n1"), "--force"])
+    const survivor = yield* start(1)
+    yield* untilReady(1)
+    expect(yield* increment(1)).toBe(106)
+    yield* Shell.kill([survivor])
+
+    // seats.process.test.ts starts restored nodes.
     NodeFs.rmSync(data, { recursive: true })
     const members = founders.flatMap((n) => ["--member", `n${n}=${address(n)}`])
-    const now = `${Date.now()}000`
-    for (const n of founders) {
-      const node = ["--directory", NodePath.join(data, `n${n}`), "--node-id", `n${n}`]
-      yield* InProcess.run(["restore", file, ...node, ...members, "--continue-after", now])
-    }
+    const place = ["--directory", NodePath.join(data, "n1"), "--node-id", "n1"]
+    yield* InProcess.run(["restore", file, ...place, ...members, "--continue-after", `${Date.now()}000`])
 
     const [store] = yield* Serving.places(1)
     const wrong = [
@@ -102,20 +119,5 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
         "a backup of the state machine app/Counter, but this node runs effect-raft/kv/KvMachine"
       )
     ])
-
-    const restored = yield* Effect.forEach(founders, start)
-    yield* Effect.forEach(founders, untilReady)
-    expect(yield* increment(1)).toBe(6)
-
-    // A majority is lost for good.
-    yield* Effect.repeat(Effect.zip(admin.status, Admin.statusOf(url(1))), {
-      until: ([first, own]) => own.appliedIndex >= first.commitIndex
-    })
-    for (const node of restored) node.kill("SIGKILL")
-    yield* Effect.forEach(restored, ({ ended }) => ended)
-    yield* InProcess.run(["recover", "--directory", NodePath.join(data, "n1"), "--force"])
-    yield* start(1)
-    yield* untilReady(1)
-    expect(yield* increment(1)).toBe(7)
   }).pipe(Effect.provide(FetchHttpClient.layer))
 )

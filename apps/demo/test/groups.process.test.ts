@@ -4,11 +4,11 @@ import * as NodePath from "node:path"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Command from "./Command.ts"
-import * as Examples from "./Examples.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
+import * as Shell from "./Shell.ts"
 
-const install = Examples.install(
+const install = Shell.open(
   ["Votes", "places", "node", "main", "client", "shared"].map((name) => `groups/${name}.ts`)
 )
 
@@ -17,18 +17,12 @@ const outputOf = (endpoint: string, ...args: ReadonlyArray<string>) =>
 
 Command.scenario("one command starts a process for each group and node, and the preferred nodes lead", () =>
   Effect.gen(function* () {
-    const { directory, start, untilReady, url } = yield* install
+    const { directory, paste, start, untilReady, url } = yield* install
     // Six processes instead of nine, because each start takes seconds of CPU time.
     const votes = NodePath.join(directory, "Votes.ts")
     NodeFs.writeFileSync(votes, NodeFs.readFileSync(votes, "utf8").replace("count: 3", "count: 2"))
-    const main = yield* start("main.ts")
-    // The kill at the end of the scope would leave its processes running.
-    yield* Effect.addFinalizer(() =>
-      Effect.andThen(
-        Effect.sync(() => main.kill("SIGTERM")),
-        main.ended
-      )
-    )
+    const guide = yield* Shell.page("docs/guides/groups.md")
+    yield* paste(guide.next().replace("apps/demo/examples/groups/", ""))
     for (const n of [1, 2]) yield* untilReady(n)
     const client = yield* start("client.ts")
     yield* client.waitForOutput(/\[\{"Help":2,"Respect":1\},\{"Jolene":1\}\]/)
@@ -36,6 +30,7 @@ Command.scenario("one command starts a process for each group and node, and the 
     const status = outputOf(url(1), "status", "--groups")
     yield* Command.until(Effect.map(status, (text) => /0-of-2 +n1[^]*1-of-2 +n2/.test(text)))
     expect(yield* status).toContain("Leaders: n1 leads 1, n2 leads 1, n3 leads 0")
+    expect((yield* paste(guide.next())).output).toMatch(/0-of-2[^]*1-of-2[^]*Leaders: /)
     expect((yield* Http.request("GET", `${url(1)}/overview`)).text).toContain(
       `<a href="${url(2)}/">1-of-2</a>`
     )

@@ -1,29 +1,19 @@
 /** The example of the guide "State in SQLite". */
-import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import { DatabaseSync } from "node:sqlite"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Command from "./Command.ts"
-import * as Examples from "./Examples.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
+import * as Shell from "./Shell.ts"
 
 Command.scenario(
   "one command starts the inventory, and status, member, backup and the dashboard work on it",
   () =>
     Effect.gen(function* () {
-      const { directory, start, url } = yield* Examples.install([
-        "inventory/Inventory.ts",
-        "inventory/main.ts"
-      ])
-      const main = yield* start("main.ts")
-      // The kill at the end of the scope would leave its three processes running.
-      yield* Effect.addFinalizer(() =>
-        Effect.andThen(
-          Effect.sync(() => main.kill("SIGTERM")),
-          main.ended
-        )
-      )
+      const { directory, paste, url } = yield* Shell.open(["inventory/Inventory.ts", "inventory/main.ts"])
+      const main = (yield* paste("node main.ts")).started[0]!
       for (const n of [1, 2, 3]) yield* main.waitForOutput(new RegExp(`n${n} has bought tea`))
       const outputOf = (...args: ReadonlyArray<string>) =>
         Effect.map(InProcess.run([...args, "--endpoint", url(1)]), ({ outputLines }) =>
@@ -33,8 +23,10 @@ Command.scenario(
       expect(yield* outputOf("status")).toMatch(/leader/i)
       expect(yield* outputOf("member", "list")).toMatch(/n1[^]*n2[^]*n3/)
       expect((yield* Http.request("GET", `${url(2)}/`)).text).toContain("<title>")
-      const backup = NodePath.join(directory, "inventory.backup")
-      yield* outputOf("backup", backup)
-      expect(NodeFs.readFileSync(backup, "latin1")).toContain("CREATE TABLE orders")
+
+      yield* paste((yield* Shell.page("docs/guides/sqlite.md")).next())
+      const db = new DatabaseSync(NodePath.join(directory, "shop.db"))
+      expect(db.prepare("SELECT DISTINCT customer FROM orders").all()).toHaveLength(3)
+      db.close()
     })
 )

@@ -2,16 +2,14 @@
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { expect } from "@effect/vitest"
-import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Command from "./Command.ts"
-import * as Examples from "./Examples.ts"
-import * as InProcess from "./InProcess.ts"
+import * as Shell from "./Shell.ts"
 
 Command.scenario("the seats on one process, on three, and restored from a backup", () =>
   Effect.gen(function* () {
     const files = ["SeatsV0.ts", "Seats.ts", "one.ts", "node.ts", "client.ts"].map((file) => `seats/${file}`)
-    const { address, directory, start, untilReady, url } = yield* Examples.install(files)
+    const { directory, paste, start, untilReady } = yield* Shell.open(files)
     const outputOf = Effect.fnUntraced(function* (file: string, ...args: ReadonlyArray<string>) {
       const child = yield* start(file, ...args)
       expect(yield* child.ended).toBe(0)
@@ -27,18 +25,12 @@ Command.scenario("the seats on one process, on three, and restored from a backup
     )
     const nodes = yield* startAll
     expect(yield* outputOf("client.ts", "a1", "ann")).toContain("a1 is sold to ann")
-    const backup = NodePath.join(directory, "seats.backup")
-    yield* InProcess.run(["backup", backup, "--endpoint", url(1)])
+    const tutorial = yield* Shell.page("docs/guides/state-machine.md")
+    expect((yield* paste(tutorial.next())).output).toMatch(/n1 +voter[^]*seats\.backup/)
 
-    for (const node of nodes) node.kill("SIGKILL")
-    yield* Effect.forEach(nodes, ({ ended }) => ended)
+    yield* Shell.kill(nodes)
     NodeFs.rmSync(NodePath.join(directory, "data"), { recursive: true })
-    const members = numbers.flatMap((n) => ["--member", `n${n}=${address(n)}`])
-    const now = ["--continue-after", `${(yield* Clock.currentTimeMillis) * 1000}`]
-    for (const n of numbers) {
-      const place = ["--node-id", `n${n}`, "--directory", NodePath.join(directory, `data/n${n}`)]
-      yield* InProcess.run(["restore", backup, ...place, ...members, ...now])
-    }
+    yield* paste(tutorial.next())
     yield* startAll
     expect(yield* outputOf("client.ts", "a1", "bob")).toContain("a1 is taken")
   })

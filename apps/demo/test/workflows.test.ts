@@ -7,18 +7,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { scenario, temporaryDirectory } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
+import * as Orders from "./Orders.ts"
 import * as Serving from "./Serving.ts"
-
-const run = (id: string) => ({
-  request: {
-    ...{ id, shard: "default:1", entityType: "Workflow/Order", entityId: `order${id}`, tag: "run" },
-    ...{ primaryKey: `Workflow/Order/order${id}/run/`, deliverAtMillis: null, parent: null },
-    body: '{"payload":{"item":"tea"},"headers":{}}'
-  },
-  maxBytes: 1e9,
-  keepFinishedMillis: 1e9
-})
-const body = '{"_tag":"Failure","cause":[{"_tag":"Die","defect":{"name":"Error","message":"no tea"}}]}'
 
 const command = (endpoint: string, line: string) =>
   Effect.map(
@@ -38,10 +28,7 @@ describe("effect-raft workflows", () => {
         clients,
         directory: yield* temporaryDirectory
       })
-      const cluster = Context.get(yield* Layer.build(node), ClusterMachine)
-      for (const id of ["1001", "1002"]) yield* cluster.SaveRequest(run(id))
-      const replies = [{ requestId: "1001", id: "2001", sequence: null, body, isSuspended: false }]
-      yield* cluster.SaveReplies({ replies, runner: null })
+      yield* Orders.save(Context.get(yield* Layer.build(node), ClusterMachine))
 
       const expected: ReadonlyArray<readonly [string, RegExp]> = [
         ["list --state failed --newer-than 1h", /^0 ID .*\norder1001 +Order +failed .* Error: no tea$/],

@@ -1,0 +1,66 @@
+/** The shell blocks of the guides to operating, TLS and backups. */
+import { expect } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import { scenario } from "./Command.ts"
+import * as Shell from "./Shell.ts"
+import { linesOf } from "./ShellBlocks.ts"
+
+/** A command for n1, changed for another founding member. */
+const forNode = (command: string, n: number) =>
+  command
+    .replaceAll(/\bn1\b(?!=)/g, `n${n}`)
+    .replaceAll(/(--(?:listen|http) 127\.0\.0\.1:7\d0)1/g, `$1${n}`)
+    .replaceAll(/(--(?:listen|http) 10\.0\.0\.)1/g, `$1${n}`)
+
+/** Starts n2 and n3 as the first command of the block starts n1. */
+const withOthers = (block: string) =>
+  [forNode(linesOf(block)[0]!, 2), forNode(linesOf(block)[0]!, 3), block].join("\n")
+
+/** Sets up a cluster with TLS, and replaces its n1 as the next two blocks of the guide say. */
+const replaceDeadNode = Effect.fnUntraced(function* (guide: { readonly next: () => string }) {
+  const { paste } = yield* Shell.open()
+  const tls = yield* Shell.page("docs/guides/tls.md")
+  yield* paste(`${tls.next()}issue node n4 IP:10.0.0.4`)
+  const { output, started } = yield* paste(withOthers(tls.next()))
+  expect(output).toMatch(/value$/)
+  yield* Shell.kill(started.slice(-1))
+  yield* paste(guide.next())
+  expect((yield* paste(guide.next())).output).toContain("n2, n3, n4 are the voters")
+}, Effect.scoped)
+
+scenario("a reader starts a cluster, changes its members, recovers it and restores a backup", () =>
+  Effect.gen(function* () {
+    const { paste, untilReady } = yield* Shell.open()
+    const guide = yield* Shell.page("docs/guides/operating.md")
+    const backups = yield* Shell.page("docs/guides/backup.md")
+
+    const founded = yield* paste(withOthers(guide.next()))
+    const [n2, n3, n1] = founded.started
+    yield* Effect.forEach([1, 2, 3], untilReady)
+    yield* paste("curl -X PUT -d kept 127.0.0.1:7101/kv/key")
+    const added = yield* paste(guide.next())
+    expect(added.output).toContain("n4 is a voter")
+
+    expect((yield* paste(backups.next())).output).toContain("monday.backup")
+    const scheduled = backups.next().replace("/var/lib/", "")
+    expect((yield* paste(`mkdir effect-raft-backups\n${scheduled}ls effect-raft-backups`)).output).toMatch(
+      /^20\S+Z\.backup\n$/m
+    )
+
+    yield* replaceDeadNode(guide)
+
+    yield* Shell.kill([n3!])
+    const repaired = yield* paste(guide.next())
+    expect(repaired.output).toContain("n3 is a voter")
+
+    // A linearizable read shows that the survivor has the key.
+    yield* paste("curl 127.0.0.1:7102/kv/key")
+    yield* Shell.kill([n1!, n2!, ...added.started, ...repaired.started])
+    const recovered = yield* paste(guide.next())
+    yield* untilReady(2)
+    expect((yield* paste("curl 127.0.0.1:7102/kv/key")).output).toBe("kept")
+
+    yield* Shell.kill(recovered.started)
+    expect((yield* paste(`rm -r data\n${backups.next()}`)).output).toMatch(/^restored: .*data\/n1,/m)
+  })
+)
