@@ -86,13 +86,16 @@ const large = Effect.fnUntraced(function* (bench: Bench) {
     Effect.forEach(commands, () => write(rowsPerCommand), { concurrency: 2, discard: true })
   )
   yield* newcomer.start
-  const roles = yield* probeAll
-  const [leader, follower] = roles[0]!["isLeader"] === 1 ? [probed[0]!, probed[1]!] : [probed[1]!, probed[0]!]
+  const leaderAndFollower = Effect.map(probeAll, ([first]) =>
+    first!["isLeader"] === 1 ? ([probed[0]!, probed[1]!] as const) : ([probed[1]!, probed[0]!] as const)
+  )
+  const [leader] = yield* leaderAndFollower
   const admit = Effect.sync(() => process.kill(leader.pid(), "SIGUSR2"))
   // The second wait is for the writes during the first.
   const caughtUp = LedgerCluster.caughtUp(probed[2]!, probed)
   yield* phase("an empty node joins", Effect.all([admit, caughtUp, caughtUp]))
   yield* phase("writes", Effect.sleep(bench.isQuick ? "1 second" : "10 seconds"))
+  const [, follower] = yield* leaderAndFollower
   const database = follower.database()
   yield* follower.kill("SIGKILL")
   yield* phase(
