@@ -86,8 +86,8 @@ describe("a command with a lock", () => {
   scenario("gets Ctrl-C only from the terminal, although standard input is a pipe", () =>
     Effect.gen(function* () {
       const { lock } = yield* start
-      const script =
-        "trap 'kill $!; exit 8' INT; trap 'kill $!; exit 9' TERM; echo running; sleep 1000 & wait"
+      // Nothing in the background: a shell that has just forked can miss a signal, and would keep the output open.
+      const script = "trap 'exit 8' INT; trap 'exit 9' TERM; echo running; while :; do sleep 0.1; done"
       const running = yield* lock(script, { preload: terminal })
       yield* running.waitForOutput(/running/)
       running.kill("SIGINT")
