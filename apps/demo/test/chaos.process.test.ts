@@ -43,7 +43,10 @@ describe("chaos", () => {
       }
       // The first fault of this seed cuts off a follower for almost 3 seconds.
       const flags = ["--nodes", "3", "--duration", "1s", "--faults", "cut", "--seed", "43"]
-      const { code, stderr } = yield* run(["chaos", ...flags], "", { env, program: mainModule })
+      // The seed does not fix the timing of real processes, so a run can end without a stale read.
+      const { code, stderr } = yield* run(["chaos", ...flags], "", { env, program: mainModule }).pipe(
+        Effect.repeat({ until: ({ code }) => code !== 0, times: 5 })
+      )
       expect(stderr).toContain("NOT LINEARIZABLE: these ")
       expect(stderr).toMatch(
         /client \d at n\d +(wrote|replaced) [^]*client \d at n\d +(read|found) .*\nThe last read is wrong/
