@@ -92,7 +92,7 @@ export const places: ReadonlyArray<Place> = [
   {
     pattern: "06-channels",
     file: `${core}/node/Calls.ts`,
-    name: "propose",
+    name: "submit",
     uses: "outcome: Deferred.makeUnsafe()",
     text: "A proposal travels through the mailbox with a `Deferred` inside, on which its sender waits."
   },

@@ -14,9 +14,9 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     name: "a session expires by local time",
     claim: "all servers agree on when a session expires (thesis, 6.3)",
     file: "node/Applier.ts",
-    find: "this.replica.apply(entry)",
+    find: "this.replica.apply(entry,",
     replace:
-      "this.replica.apply({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis })"
+      "this.replica.apply({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis },"
   },
   {
     name: "a snapshot leaves the sessions out",

@@ -61,8 +61,8 @@ export const make = (options: {
   readonly isLeader: () => boolean
   /** Whether a node is a member. Commands are only accepted from members. */
   readonly isMember: (id: NodeId) => boolean
-  /** Why the leader cannot accept the proposal, or `undefined`. */
-  readonly problemWith: (proposal: Proposal) => RaftErrorReason | undefined
+  /** Returns the checked proposal, or why the leader cannot accept it. */
+  readonly check: (proposal: Proposal) => Proposal | RaftErrorReason
   readonly encodeReply: EncodeReply
   readonly propose: ProposingNode["propose"]
   /** Starts a fiber in the Scope of the node. */
@@ -107,10 +107,10 @@ export const make = (options: {
     // A refused command must stay refused. The sender may have become a member when a copy of the message arrives, so
     // the membership is checked after the command was recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(notAccepted)
-    const reason = options.problemWith({ kind, payload })
-    if (reason !== undefined) return resolve({ _tag: "Failed", reason })
+    const checked = options.check({ kind, payload })
+    if ("_tag" in checked) return resolve({ _tag: "Failed", reason: checked })
     return options.runFork(
-      Effect.match(options.propose({ kind, payload }, Spans.fromTraceParent(message.traceParent)), {
+      Effect.match(options.propose(checked, Spans.fromTraceParent(message.traceParent)), {
         onSuccess: (applied) => resolve(outcomeOf(kind, applied, options.encodeReply)),
         onFailure: (reason) => resolve({ _tag: "Failed", reason: reasonForSender(reason) })
       })

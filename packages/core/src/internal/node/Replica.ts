@@ -37,9 +37,9 @@ import type { ReplicaSnapshot } from "../snapshots/Snapshotter.ts"
 export interface Replica<View> {
   /**
    * Applies the next entry. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for a
-   * session's entry, and `undefined` for all others.
+   * session's entry, and `undefined` for all others. `decoded` is the entry's command, if the newest version has decoded it.
    */
-  readonly apply: (entry: LogEntry) => unknown
+  readonly apply: (entry: LogEntry, decoded?: unknown) => unknown
   readonly view: () => View
   readonly subscribe: Subscribe | undefined
   /** The state machine's current version. */
@@ -88,33 +88,36 @@ export const make = <Command, Reply, View>(
     version = to
   }
 
-  const applyCommand = (command: Uint8Array, meta: ApplyMeta): Reply | CommandFailed => {
+  const decode = (bytes: Uint8Array): Command =>
+    machine.decodeAt ? machine.decodeAt(version, bytes) : machine.command.decode(bytes)
+
+  const applyCommand = (bytes: Uint8Array, meta: ApplyMeta, decoded: unknown): Reply | CommandFailed => {
     try {
-      const decoded = machine.decodeAt ? machine.decodeAt(version, command) : machine.command.decode(command)
-      return instance.apply(decoded, meta, command)
+      const command = decoded !== undefined && version === supported ? (decoded as Command) : decode(bytes)
+      return instance.apply(command, meta, bytes)
     } catch (cause) {
       if (!(cause instanceof CommandDefect)) throw cause
       return new CommandFailed({ index: meta.index, isApplied: false, detail: messageOf(cause) })
     }
   }
 
-  const applyRecord = (record: Uint8Array, meta: ApplyMeta): SessionAnswer =>
+  const applyRecord = (record: Uint8Array, meta: ApplyMeta, decoded: unknown): SessionAnswer =>
     sessions.apply(SessionRecord.decode(record), meta, (command) => {
-      const reply = applyCommand(command, meta)
+      const reply = applyCommand(command, meta, decoded)
       return reply instanceof CommandFailed ? reply : encodeReply(machine.reply, meta.index, reply)
     })
 
   return {
-    apply: (entry) => {
+    apply: (entry, decoded) => {
       const meta = metaOf(entry)
       sessions.passTime(last, meta)
       last = meta
       instance.onEntry?.(entry.index)
       switch (entry.kind) {
         case "Command":
-          return applyCommand(entry.payload, meta)
+          return applyCommand(entry.payload, meta, decoded)
         case "Session":
-          return applyRecord(entry.payload, meta)
+          return applyRecord(entry.payload, meta, decoded)
         case "Upgrade":
           return upgrade(entry.index, UpgradeEntry.fromPayload(entry.payload))
         case "Configuration":
