@@ -6,6 +6,7 @@ import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
+import type { RaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 
@@ -39,26 +40,61 @@ class Values extends StateMachine.Service<Values>()("test/Values", {
   }
 }) {}
 
-const invalidCalls: ReadonlyArray<
-  readonly [what: string, call: (values: Values["Service"]) => Effect.Effect<unknown, unknown>]
-> = [
-  ["a token that is not a whole number", (values) => values.Add({}, { token: 1.5 })],
-  ["the token 0", (values) => values.Add({}, { token: 0 })],
-  ["a value that is nested too deeply", (values) => values.Set({ list: nested(600) })],
-  ["different keys with the same bytes", (values) => values.Put({ record: { "\ud83d": 1, "\ud83c": 2 } })],
-  ["a field of the wrong type", (values) => values.Keep({ id: 1 as never })]
+type Call = readonly [
+  what: string,
+  call: (values: Values["Service"], options: StateMachine.CommandOptions) => Effect.Effect<unknown, RaftError>
+]
+
+const undecodableCalls: ReadonlyArray<Call> = [
+  ["a value that is nested too deeply", (values, options) => values.Set({ list: nested(600) }, options)],
+  [
+    "different keys with the same bytes",
+    (values, options) => values.Put({ record: { "\ud83d": 1, "\ud83c": 2 } }, options)
+  ],
+  ["a field of the wrong type", (values, options) => values.Keep({ id: 1 as never }, options)]
+]
+
+const invalidCalls: ReadonlyArray<Call> = [
+  ["a token that is not a whole number", (values, options) => values.Add({}, { ...options, token: 1.5 })],
+  ["the token 0", (values, options) => values.Add({}, { ...options, token: 0 })],
+  ...undecodableCalls
 ]
 
 describe("a command that no node could read later", () => {
-  it.effect.each(invalidCalls)("is refused, and the cluster continues: %s", ([, call]) =>
+  it.effect.each(invalidCalls)("is rejected before the log on every path: %s", ([what, call]) =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
       const leader = yield* cluster.awaitLeader()
-      const error = yield* cluster.drive(Effect.flip(call(cluster.at(leader))))
-      assert.propertyVal((error as { readonly reason: object }).reason, "_tag", "InvalidCommand")
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const paths = {
+        leader: cluster.at(leader),
+        follower: cluster.at(follower),
+        client: cluster.client,
+        channel: Values.fromChannel(cluster.node(follower).channel)
+      }
+      const lastIndex = Effect.map(cluster.node(leader).status, (status) => status.lastIndex)
+      // Opens the sessions, which adds entries.
+      for (const values of Object.values(paths)) yield* cluster.drive(values.Add({}, { exactlyOnce: true }))
+      const before = yield* lastIndex
+      for (const [path, values] of Object.entries(paths)) {
+        // The channel of a test cluster's node has no session, and only a session carries a token.
+        if (path === "channel" && what.includes("token")) continue
+        for (const exactlyOnce of [true, false]) {
+          const error = yield* cluster.drive(Effect.flip(call(values, { exactlyOnce })))
+          assert.strictEqual(error.reason._tag, "InvalidCommand", `${path}, exactlyOnce: ${exactlyOnce}`)
+        }
+      }
+      assert.strictEqual(yield* lastIndex, before)
       yield* cluster.client.Add()
-      assert.strictEqual((yield* cluster.client.state()).count, 1)
+      assert.strictEqual((yield* cluster.client.state()).count, 5)
     })
+  )
+
+  it.effect.each(undecodableCalls)("is rejected in memory too: %s", ([, call]) =>
+    Effect.gen(function* () {
+      const error = yield* Effect.flip(call(yield* Values, {}))
+      assert.strictEqual(error.reason._tag, "InvalidCommand")
+    }).pipe(Effect.provide(Values.layerMemory))
   )
 })
 

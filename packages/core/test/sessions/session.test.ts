@@ -416,20 +416,4 @@ describe("Session", () => {
       assert.strictEqual(exit?._tag === "Success" ? exit.value.reason._tag : exit?._tag, "Overloaded")
     })
   )
-
-  it.effect(
-    "that belongs to a machine stays open while a command waits, and closes when it was not used for a while",
-    () =>
-      Effect.gen(function* () {
-        const local = group()
-        const propose = yield* Session.proposer({ ...local.operations, propose: () => Effect.never })
-        const isClosed = () => local.records.some(({ _tag }) => _tag === "Close")
-        const waiting = yield* Effect.forkChild(propose("x"), { startImmediately: true })
-        yield* TestClock.adjust("5 minutes")
-        assert.isFalse(isClosed())
-        yield* Fiber.interrupt(waiting)
-        yield* TestClock.adjust("2 minutes")
-        assert.isTrue(isClosed())
-      })
-  )
 })

@@ -325,4 +325,12 @@ describe("codecs", () => {
       )
     }
   })
+
+  it("an answer that is cut off or has an unknown code is not decoded", () => {
+    const driver = new TableDriver()
+    const { decode, encode } = SessionRecord.answerCodec
+    const applied = encode(driver.command(1, driver.opened(0), 1))
+    for (const bytes of [new Uint8Array(0), applied.subarray(0, 16), applied.with(0, 3)])
+      assert.throws(() => decode(bytes), /Cannot decode a session's answer/)
+  })
 })
