@@ -600,6 +600,34 @@ importers:
         specifier: 'catalog:'
         version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
 
+  tools/cost:
+    dependencies:
+      '@effect-raft/core':
+        specifier: workspace:*
+        version: link:../../packages/core
+      '@effect-raft/kv':
+        specifier: workspace:*
+        version: link:../../packages/kv
+      '@effect-raft/node':
+        specifier: workspace:*
+        version: link:../../packages/node
+      '@effect-raft/sqlite':
+        specifier: workspace:*
+        version: link:../../packages/sqlite
+      '@effect/platform-node':
+        specifier: 'catalog:'
+        version: 4.2.1(effect@4.2.1)(redis@6.3.1)
+      effect:
+        specifier: 'catalog:'
+        version: 4.2.1
+    devDependencies:
+      '@types/node':
+        specifier: 'catalog:'
+        version: 26.6.12
+      vitest:
+        specifier: 'catalog:'
+        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
+
   tools/maelstrom:
     dependencies:
       '@effect-raft/core':

@@ -1,0 +1,148 @@
+/** The workloads. To add one, add a line to `cases`, with a new `Subject` for another machine or protocol, and record again. */
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import { Kv } from "@effect-raft/kv/Kv"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import type { StartNode } from "./Cluster.ts"
+
+/** Makes the operation with this sequence number. */
+export type Operation = (sequence: number) => Effect.Effect<unknown, Error>
+
+export interface Connection {
+  readonly warmUp: Operation
+  readonly call: Operation
+}
+
+export interface Case {
+  readonly name: string
+  readonly callers: number
+  readonly connections: number
+  readonly startNode: StartNode
+  readonly connect: (endpoints: ReadonlyArray<string>) => Effect.Effect<Connection, Error, Scope.Scope>
+}
+
+/** A kind of node, and its client. */
+interface Subject<Client> {
+  readonly startNode: StartNode
+  readonly connect: (endpoints: ReadonlyArray<string>) => Effect.Effect<Client, Error, Scope.Scope>
+}
+
+type Call<Client> = (client: Client, sequence: number) => Effect.Effect<unknown, Error>
+
+const makeCase = <Client>(
+  name: string,
+  { connect, startNode }: Subject<Client>,
+  call: Call<Client>,
+  { callers = 1, connections = 1, warmUp = call } = {}
+): Case => ({
+  name,
+  callers,
+  connections,
+  startNode,
+  connect: (endpoints) =>
+    Effect.map(connect(endpoints), (client) => ({
+      warmUp: (sequence) => warmUp(client, sequence),
+      call: (sequence) => call(client, sequence)
+    }))
+})
+
+/** Builds a layer that shares nothing with other nodes and clients, as in a process of its own. */
+const build = <Id, Service, E>(key: Context.Key<Id, Service>, layer: Layer.Layer<NoInfer<Id>, E>) =>
+  Effect.map(Layer.build(Layer.fresh(layer)), Context.get(key))
+
+/** Long enough that a client on a busy machine does not change its node. */
+const stallTimeout = "1 minute"
+
+const toKey = (sequence: number) => `key-${1000 + (sequence % 1000)}`
+const valueBytes = 256
+
+// The key-value store
+
+const store: Subject<Kv["Service"]> = {
+  startNode: (options) => build(KvMachine.Node, NodeRaft.layer(KvMachine, options)),
+  connect: (endpoints) =>
+    build(
+      Kv,
+      Layer.provide(
+        Kv.layer,
+        NodeRaft.layerClient(KvMachine, { endpoints, exactlyOnce: false, stallTimeout })
+      )
+    )
+}
+
+const value = new Uint8Array(valueBytes)
+const put: Call<Kv["Service"]> = (kv, sequence) => kv.put(toKey(sequence), value)
+const get: Call<Kv["Service"]> = (kv, sequence) => kv.get(toKey(sequence))
+
+// A user's machine with Schema, and exactly-once commands
+
+class Shop extends StateMachine.Service<Shop>()("cost/Shop", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Increment: {
+      payload: { by: Schema.Int },
+      success: Schema.Int,
+      apply: (total, { by }) => ({ state: total + by, success: total + by })
+    },
+    Order: {
+      payload: {
+        customer: Schema.String,
+        note: Schema.String,
+        lines: Schema.Array(Schema.Struct({ sku: Schema.String, count: Schema.Int }))
+      },
+      success: Schema.Struct({ id: Schema.Int, accepted: Schema.Boolean }),
+      apply: (total, { lines }) => ({ state: total + lines.length, success: { id: total, accepted: true } })
+    }
+  }
+}) {}
+
+const shop: Subject<Shop["Service"]> = {
+  startNode: (options) => build(Shop.Node, NodeRaft.layer(Shop, options)),
+  connect: (endpoints) => build(Shop, NodeRaft.layerClient(Shop, { endpoints, stallTimeout }))
+}
+
+const lines = [1, 2, 3].map((count) => ({ sku: `A-100${count}`, count }))
+const increment: Call<Shop["Service"]> = (client) => client.Increment({ by: 2 })
+const order: Call<Shop["Service"]> = (client, sequence) =>
+  client.Order({ customer: toKey(sequence), note: "leave it at the door, please", lines })
+
+// A user's machine in SQLite. Its WAL stays below the size for a checkpoint, which another thread would make.
+
+class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
+  schema: "CREATE TABLE pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID",
+  commands: {
+    Put: {
+      payload: { key: Schema.String, value: Schema.String },
+      apply: (sql, { key, value }) => {
+        sql.run`REPLACE INTO pairs VALUES (${key}, ${value})`
+      }
+    }
+  }
+}) {}
+
+const pairs: Subject<Pairs["Service"]> = {
+  startNode: (options) => build(Pairs.Node, NodeRaft.layer(Pairs, options)),
+  connect: (endpoints) => build(Pairs, NodeRaft.layerClient(Pairs, { endpoints, stallTimeout }))
+}
+
+const text = "x".repeat(valueBytes)
+const putRow: Call<Pairs["Service"]> = (client, sequence) => client.Put({ key: toKey(sequence), value: text })
+
+export const cases: ReadonlyArray<Case> = [
+  makeCase("put-1", store, put),
+  makeCase("put-64", store, put, { callers: 64 }),
+  makeCase("put-64x64", store, put, { callers: 64, connections: 64 }),
+  makeCase("get-64", store, get, { callers: 64, warmUp: put }),
+  makeCase("counter-1", shop, increment),
+  makeCase("counter-64", shop, increment, { callers: 64 }),
+  makeCase("order-64", shop, order, { callers: 64 }),
+  makeCase("sqlite-1", pairs, putRow),
+  makeCase("sqlite-64", pairs, putRow, { callers: 64 })
+]

@@ -1,0 +1,128 @@
+/** `pnpm cost`: counts the work per operation, and compares it with the baseline. */
+import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+import * as NodeServices from "@effect/platform-node/NodeServices"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as Console from "effect/Console"
+import * as Effect from "effect/Effect"
+import * as FileSystem from "effect/FileSystem"
+import { createRequire } from "node:module"
+import { join } from "node:path"
+import { fileURLToPath } from "node:url"
+import * as Baseline from "./Baseline.ts"
+import { cases } from "./Cases.ts"
+import { CostError } from "./CostError.ts"
+import * as Counts from "./Counts.ts"
+import { measure, type Window } from "./Measure.ts"
+import * as Time from "./Time.ts"
+
+const baselinePath = join(import.meta.dirname, "../baseline.tsv")
+const effectPackage = createRequire(import.meta.url)("effect/package.json") as { readonly version: string }
+const versions = `Node ${process.versions.node}, Effect ${effectPackage.version}`
+
+const flags = {
+  record: Flag.Boolean("record").pipe(
+    Flag.withDescription("Write the counts of all cases to the baseline"),
+    Flag.withDefault(false)
+  ),
+  only: Flag.Literals(
+    "only",
+    cases.map(({ name }) => name)
+  ).pipe(Flag.withDescription("Run only this case; may be repeated"), Flag.atLeast(0)),
+  files: Flag.Int("files").pipe(
+    Flag.withDescription("List this many files with the most calls per operation"),
+    Flag.withDefault(0)
+  ),
+  functions: Flag.Int("functions").pipe(
+    Flag.withDescription("List this many functions with the most calls per operation"),
+    Flag.withDefault(0)
+  )
+}
+
+const command = Command.make(
+  "cost",
+  flags,
+  Effect.fnUntraced(function* ({ files, functions, only, record }) {
+    if (record && only.length > 0)
+      return yield* new CostError({ message: "--record writes all cases, so leave out --only." })
+    yield* Time.install
+    yield* printRow("per operation", [...Counts.counters, "bytes"])
+    const measured = new Map<string, Counts.Counts>()
+    for (const workload of cases.filter(({ name }) => only.length === 0 || only.includes(name))) {
+      const window = yield* measure(workload)
+      const counts = Counts.fromWindow(window)
+      measured.set(workload.name, counts)
+      const bytes = Counts.round(window.allocatedBytes / window.operations)
+      yield* printRow(workload.name, [...Counts.counters.map((counter) => counts.get(counter) ?? 0), bytes])
+      yield* printFiles(counts, files)
+      yield* printFunctions(window, functions)
+    }
+    const current = { versions, cases: measured }
+    yield* record ? writeBaseline(current) : checkAgainstBaseline(current)
+  })
+).pipe(
+  Command.withDescription(
+    "Count the work per operation of three nodes and their clients, and fail if a count is more than 3 % above the baseline. " +
+      "The counts are JavaScript calls, Effect steps, fibers, waits of a fiber, clock reads, setImmediate tasks, socket " +
+      "writes and fsyncs. Allocated bytes vary between runs, so they are only printed."
+  )
+)
+
+const writeBaseline = Effect.fnUntraced(function* (current: Baseline.Baseline) {
+  const unseen = Counts.counters.find((counter) =>
+    [...current.cases.values()].every((counts) => !counts.get(counter))
+  )
+  if (unseen !== undefined) {
+    return yield* new CostError({
+      message: `No case has any ${unseen}. If Node or Effect has renamed the function, update tools/cost/src/Counts.ts.`
+    })
+  }
+  const fs = yield* FileSystem.FileSystem
+  yield* fs.writeFileString(baselinePath, Baseline.format(current))
+  yield* Console.log("\nRecorded in tools/cost/baseline.tsv.")
+})
+
+const checkAgainstBaseline = Effect.fnUntraced(function* (current: Baseline.Baseline) {
+  const fs = yield* FileSystem.FileSystem
+  const recorded = yield* fs.readFileString(baselinePath).pipe(
+    Effect.mapError(({ message }) => `The baseline cannot be read (${message}). ${Baseline.recordAgain}`),
+    Effect.flatMap((text) => Effect.fromResult(Baseline.parse(text))),
+    Effect.mapError((message) => new CostError({ message }))
+  )
+  const { failures, notes } = Baseline.compare(recorded, current)
+  if (notes.length > 0) yield* Console.log(`\n${notes.join("\n")}`)
+  if (failures.length > 0) return yield* new CostError({ message: failures.join("\n\n") })
+  yield* Console.log("\nNo count is more than 3 % above the baseline.")
+})
+
+const printRow = (title: string, cells: ReadonlyArray<string | number>) =>
+  Console.log(title.padEnd(14) + cells.map((cell) => String(cell).padStart(9)).join(""))
+
+const printCalls = (calls: number, place: string) => Console.log(`${calls.toFixed(2).padStart(23)}  ${place}`)
+
+const printFiles = (counts: Counts.Counts, limit: number) =>
+  Effect.forEach(
+    Counts.listFiles(counts.keys())
+      .map((file) => ({ file, calls: counts.get(file) ?? 0 }))
+      .sort((a, b) => b.calls - a.calls)
+      .filter((_, rank) => rank < limit),
+    ({ calls, file }) => printCalls(calls, file)
+  )
+
+const printFunctions = Effect.fnUntraced(function* ({ functions, operations }: Window, limit: number) {
+  const fs = yield* FileSystem.FileSystem
+  const top = functions.toSorted((a, b) => b.calls - a.calls).filter((_, rank) => rank < limit)
+  for (const { calls, name, offset, url } of top) {
+    // Node replaces types with spaces, so an offset is also valid in the TypeScript source.
+    const source = url.startsWith("file:") ? yield* fs.readFileString(fileURLToPath(url)) : undefined
+    const line = source === undefined ? "" : `:${source.slice(0, offset).split("\n").length}`
+    yield* printCalls(calls / operations, `${Counts.toFileName(url)}${line} ${name}`)
+  }
+})
+
+/** Runs the command with these arguments, those after the command's name. */
+export const main = (args: ReadonlyArray<string>): void =>
+  Command.runWith(command, { version: "0.0.0" })(args).pipe(
+    Effect.provide(NodeServices.layer),
+    NodeRuntime.runMain
+  )

@@ -1,0 +1,61 @@
+/** Three nodes in this process, over TCP and files. */
+import type * as RaftNode from "@effect-raft/core/RaftNode"
+import type * as NodeRaft from "@effect-raft/node/NodeRaft"
+import * as Effect from "effect/Effect"
+import * as FileSystem from "effect/FileSystem"
+import * as Random from "effect/Random"
+import type * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import { createServer } from "node:net"
+import { join } from "node:path"
+
+/** `clients` is a free address, which the clients of a case get as an endpoint. */
+export type NodeOptions = NodeRaft.Options<never> & { readonly clients: string }
+
+export type StartNode = (options: NodeOptions) => Effect.Effect<RaftNode.Any, Error, Scope.Scope>
+
+const nodeIds = ["n1", "n2", "n3"]
+
+/** Long enough that a busy machine causes no election. The first election does not wait for it. */
+const config = { electionTimeout: "30 seconds", heartbeatInterval: "200 millis" } as const
+
+/** Starts the nodes, and returns their endpoints once the first of them is the leader. */
+export const start = Effect.fnUntraced(function* (startNode: StartNode) {
+  const fs = yield* FileSystem.FileSystem
+  const directory = yield* fs.makeTempDirectoryScoped({ prefix: "effect-raft-cost-" })
+  const addresses = yield* findFreeAddresses(2 * nodeIds.length)
+  const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, addresses[at]!]))
+  const endpoints = addresses.slice(nodeIds.length)
+  const nodes = yield* Effect.forEach(
+    nodeIds,
+    (nodeId, at) =>
+      startNode({ nodeId, members, directory: join(directory, nodeId), clients: endpoints[at]!, config }),
+    { concurrency: "unbounded" }
+  )
+  const leader = yield* Effect.raceAll(nodes.map(awaitLeadership))
+  // The leader's position among the members changes the length of some searches.
+  if (leader !== nodes[0]) yield* leader.transferLeadership({ to: nodeIds[0]! })
+  return endpoints
+})
+
+const awaitLeadership = (node: RaftNode.Any) =>
+  node.statusChanges.pipe(
+    Stream.filter(({ role }) => role === "Leader"),
+    Stream.runHead,
+    Effect.as(node)
+  )
+
+/** The ports are below the range of outgoing connections, which could take one between this search and its use. */
+const findFreeAddresses = Effect.fnUntraced(function* (count: number) {
+  const addresses: Array<string> = []
+  for (let port = yield* Random.nextIntBetween(10_100, 30_000); addresses.length < count; port++) {
+    if (yield* isFree(port)) addresses.push(`127.0.0.1:${port}`)
+  }
+  return addresses
+})
+
+const isFree = (port: number): Effect.Effect<boolean> =>
+  Effect.callback((resume) => {
+    const server = createServer().once("error", () => resume(Effect.succeed(false)))
+    server.listen(port, "127.0.0.1", () => server.close(() => resume(Effect.succeed(true))))
+  })

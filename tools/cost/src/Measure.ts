@@ -1,0 +1,75 @@
+/** Runs a case. Its callers move in lockstep: each makes one call per round, and a round ends when the nodes are idle. */
+import * as Effect from "effect/Effect"
+import * as References from "effect/References"
+import { getHeapStatistics } from "node:v8"
+import type { Case, Connection } from "./Cases.ts"
+import * as Cluster from "./Cluster.ts"
+import { CostError } from "./CostError.ts"
+import * as Coverage from "./Coverage.ts"
+import * as Time from "./Time.ts"
+
+/** The work of several rounds. */
+export interface Window {
+  readonly operations: number
+  readonly functions: ReadonlyArray<Coverage.FunctionCalls>
+  /** How many of the `setImmediate` tasks are the tool's own. */
+  readonly ownTasks: number
+  readonly allocatedBytes: number
+}
+
+/** They open sessions, compile codecs and write every key. */
+const warmUpWindows = 2
+const measuredWindows = 5
+/** The turns of the event loop after a round, in which the followers finish their part of it. */
+const settleTurns = 8
+const timeoutMinutes = 3
+
+/** Returns the window with the fewest calls, because a table that grows in one window only adds work. */
+export const measure = (workload: Case) =>
+  Effect.gen(function* () {
+    const endpoints = yield* Cluster.start(workload.startNode)
+    const connections = yield* Effect.replicateEffect(workload.connect(endpoints), workload.connections)
+    const runWindow = makeRunWindow(workload.callers, connections)
+    yield* Effect.replicateEffect(runWindow("warmUp"), warmUpWindows)
+    const windows = yield* Time.whileStopped(Effect.replicateEffect(runWindow("call"), measuredWindows))
+    return windows.reduce((least, window) => (countCalls(window) < countCalls(least) ? window : least))
+  }).pipe(
+    Effect.scoped,
+    Effect.provideService(References.MinimumLogLevel, "Error"),
+    Effect.raceFirst(Effect.andThen(Time.sleepInRealTime(timeoutMinutes * 60_000), Effect.fail(timedOut))),
+    Effect.mapError(({ message }) => new CostError({ message: `${workload.name} failed: ${message}` }))
+  )
+
+const timedOut = {
+  message: `it did not end in ${timeoutMinutes} minutes. Timers do not fire while calls are counted: does an operation wait for one?`
+}
+
+const countCalls = ({ functions }: Window) => functions.reduce((sum, { calls }) => sum + calls, 0)
+
+const makeRunWindow = (callers: number, connections: ReadonlyArray<Connection>) => {
+  const rounds = callers === 1 ? 100 : 10
+  let sequence = 0
+  // Promises drive the rounds, because the calls of Effect's combinators would be counted.
+  const run = async (kind: keyof Connection): Promise<Window> => {
+    const bytesBefore = readAllocatedBytes()
+    for (let round = 0; round < rounds; round++) {
+      await Promise.all(
+        Array.from({ length: callers }, (_, caller) =>
+          Effect.runPromise(connections[caller % connections.length]![kind](sequence++))
+        )
+      )
+      for (let turn = 0; turn < settleTurns; turn++) await new Promise((resolve) => setImmediate(resolve))
+    }
+    const allocatedBytes = readAllocatedBytes() - bytesBefore
+    const functions = await Coverage.take()
+    return { operations: rounds * callers, functions, ownTasks: rounds * settleTurns, allocatedBytes }
+  }
+  return (kind: keyof Connection) =>
+    Effect.tryPromise({
+      // The first `take` drops the calls between two windows.
+      try: () => Coverage.take().then(() => run(kind)),
+      catch: (cause) => ({ message: String(cause) })
+    })
+}
+
+const readAllocatedBytes = () => getHeapStatistics().total_allocated_bytes
