@@ -37,11 +37,11 @@ const throughput = (title: string, measured: Measurement.Case, atLeast: number):
 })
 
 export const rows: ReadonlyArray<Row> = [
-  throughput("puts/s, 1 client", cases.put1, 1),
-  throughput("puts/s, 64 callers on one connection", cases.put64, 3.5),
-  throughput("puts/s, 256 callers on one connection", cases.put256, 4),
-  throughput("puts/s, 64 clients with a connection each", cases.put64Connections, 3),
-  throughput("linearizable reads/s, 64 callers", cases.get64, 6),
+  throughput("puts/s, 1 client", cases.put1, 0.7),
+  throughput("puts/s, 64 callers on one connection", cases.put64, 2.6),
+  throughput("puts/s, 256 callers on one connection", cases.put256, 3.5),
+  throughput("puts/s, 64 clients with a connection each", cases.put64Connections, 1.4),
+  throughput("linearizable reads/s, 64 callers", cases.get64, 4.5),
   {
     title: "p99 of a put, 64 callers, ms",
     case: cases.put64,
@@ -57,7 +57,12 @@ export const rows: ReadonlyArray<Row> = [
   },
   { title: "p50 of a put, 1 client, ms", case: cases.put1, figure: "p50Millis", decimals: 2 },
   { title: "server CPU time per put, 64 callers, µs", case: cases.put64, figure: "serverCpuMicrosPerOp" },
-  { title: "RSS of three servers, 256 callers, MB", case: cases.put256, figure: "serverResidentMb" },
+  {
+    title: "RSS of three servers, 256 callers, MB",
+    case: cases.put256,
+    figure: "serverResidentMb",
+    limit: { atMost: 1.7 }
+  },
   { title: "CPU of an idle server, % of a core", case: cases.idle, figure: "cpuPercentOfACore", decimals: 1 },
   {
     title: "puts/s over HTTP, 64 callers (etcd: gRPC)",

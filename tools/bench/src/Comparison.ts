@@ -14,8 +14,8 @@ export const cases = {
   etcdWatch: { api: "etcd", operation: "watch event" }
 } as const
 
-const speedAndCost = (title: string, measured: Case): ReadonlyArray<Budget.Row> => [
-  { title, case: measured, figure: "perSecond" },
+const speedAndCost = (title: string, measured: Case, atLeast?: number): ReadonlyArray<Budget.Row> => [
+  { title, case: measured, figure: "perSecond", ...(atLeast !== undefined && { limit: { atLeast } }) },
   { title: "… server CPU time of each, µs", case: measured, figure: "serverCpuMicrosPerOp" }
 ]
 
@@ -24,8 +24,8 @@ const rows: ReadonlyArray<Budget.Row> = [
   { title: "RSS of three idle servers, MB", case: Budget.cases.idle, figure: "serverResidentMb" },
   ...speedAndCost("HTTP puts/s, 64 clients (etcd: JSON gateway)", cases.httpPut),
   ...speedAndCost("HTTP gets/s, 64 clients (etcd: JSON gateway)", cases.httpGet),
-  ...speedAndCost("etcd API: puts/s, 64 callers", cases.etcdPut),
-  ...speedAndCost("etcd API: gets/s, 64 callers", cases.etcdGet),
+  ...speedAndCost("etcd API: puts/s, 64 callers", cases.etcdPut, 0.8),
+  ...speedAndCost("etcd API: gets/s, 64 callers", cases.etcdGet, 0.65),
   ...speedAndCost("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn),
   ...speedAndCost("etcd API: watch events/s, 64 streams", cases.etcdWatch)
 ]
