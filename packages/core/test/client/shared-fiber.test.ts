@@ -202,3 +202,31 @@ clientTestOf(Counting)(
       assert.deepStrictEqual([outcomes(), decodes], [["1 Done", "2 Done"], 2])
     })
 )
+
+clientTestOf(Counting)(
+  "the leader keeps only a few decoded commands while they wait, because they can be far larger than their bytes",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const { connection, outcomes } = connect(cluster, yield* cluster.awaitLeader())
+      connection.take(frame(...Array.from({ length: 100 }, () => "x".repeat(10_000))))
+      decodes = 0
+      yield* cluster.until("all are answered", () => outcomes().length === 100)
+      assert.isAtLeast(decodes, 100 - 26, "at most 256 KiB were kept")
+    })
+)
+
+clientTest(
+  "a follower that stops just after it has rejected a frame still answers it",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const { connection, outcomes } = connect(cluster, follower)
+      connection.take(frame("a", "b"))
+      yield* Effect.yieldNow
+      yield* cluster.kill(follower)
+      assert.deepStrictEqual(outcomes(), ["1 ShuttingDown", "2 ShuttingDown"])
+    })
+)
