@@ -194,7 +194,7 @@ export interface RaftNode<State, Command> {
   readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
 
   /**
-   * Transfers leadership to `to`, or to the voter with the longest log, and returns the new leader (thesis, section
+   * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
    * 3.10). Commands wait meanwhile, for at most an election timeout; after that the call fails with `TransferFailed`.
    * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
    */

@@ -70,7 +70,7 @@ export interface Admin {
     change: MembershipChange,
     options?: { readonly retryOn?: ReadonlyArray<string> }
   ) => Effect.Effect<ReadonlyArray<Member>, AdminError>
-  /** Transfers leadership to `to`, or to the voter with the longest log, and returns the new leader. */
+  /** Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader. */
   readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, AdminError>
   /** The bytes of a backup (see `Backup`), from the first endpoint that can make one. */
   readonly backup: Stream.Stream<Uint8Array, AdminError>

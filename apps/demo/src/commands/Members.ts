@@ -248,7 +248,7 @@ export const transfer = Command.make(
   {
     ...EndpointFlags.httpNodes,
     to: Flags.nodeIdFlag("to").pipe(
-      Flag.withDescription("The new leader; by default the voter with the longest log"),
+      Flag.withDescription("The new leader; by default the voter that has applied the most"),
       Flag.optional
     ),
     json: Flags.json('Print {"leader":NAME}')

@@ -115,7 +115,7 @@ export interface Raft<Command, Reply, View> {
   readonly backup: Effect.Effect<BackupSource, RaftError | StorageError, Scope.Scope>
 
   /**
-   * Transfers leadership to `to`, or to the voter with the longest log, and returns the new leader. Commands wait
+   * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader. Commands wait
    * during the transfer, at most for an election timeout. After that the leader continues, and the call fails with
    * `TransferFailed`, as during another transfer. Succeeds at once if `to` is this leader. Fails with `NotLeader` on
    * other nodes.

@@ -52,8 +52,8 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     name: "a removed node stands for election",
     claim: "a server that is not part of its latest configuration starts no election (thesis, 4.2.2)",
     file: "consensus/Election.ts",
-    find: "if (!mayCampaign(state)) {",
-    replace: "if (state.membership.voters.length === 0) {",
+    find: "if (!mayCampaign(state)) return waitWithoutLeader",
+    replace: "if (state.membership.voters.length === 0) return waitWithoutLeader",
     aim: Aims.reconfigured
   },
   {

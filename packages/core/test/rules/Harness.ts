@@ -49,6 +49,8 @@ export class Subject {
   /** Messages that the node has sent since the last event, except a leader's appends: see {@link replicatesTo}. */
   sent: Array<readonly [to: string, message: RaftMessage]> = []
   actions: Array<Action> = []
+  /** The last entry that its state machine has applied; by default all that are committed. */
+  appliedIndex: number | undefined
   private hasSlowDisk = false
   private readonly node: SimulatedNode
 
@@ -142,7 +144,7 @@ export class Subject {
   happens(event: Event): this {
     this.sent = []
     this.actions = []
-    this.node.handle(event)
+    this.node.handle(event, this.appliedIndex)
     while (!this.hasSlowDisk && this.node.unwritten.length > 0) this.node.write(this.node.unwritten.length)
     return this
   }

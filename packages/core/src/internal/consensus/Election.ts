@@ -31,18 +31,25 @@ import * as StableStorage from "./StableStorage.ts"
 import * as Succession from "./Succession.ts"
 
 /**
- * The election timer fired. If the deadline has moved meanwhile, nothing happens. A node that may not become a candidate
- * only forgets its leader.
+ * The election timer fired. If the deadline has moved meanwhile, nothing happens. A node that may not become a candidate,
+ * or that still replays its log, only forgets its leader.
  */
 export const onElectionDue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag === "Leader" || context.nowMillis < role.electionDeadlineMillis) return state
-  if (!mayCampaign(state)) {
-    // Nothing else would make it forget a leader that no longer sends to it.
-    const waiting = becomeFollower(state, { term: state.currentTerm, leader: null }, context)
-    return { ...waiting, role: { ...waiting.role, electionDeadlineMillis: electionDeadline(state, context) } }
-  }
-  return campaign(state, context)
+  if (!mayCampaign(state)) return waitWithoutLeader(state, electionDeadline(state, context), context)
+  const later = role._tag === "Follower" ? ElectionTimeout.deadlineWhileReplaying(state, context) : undefined
+  return later === undefined ? campaign(state, context) : waitWithoutLeader(state, later, context)
+}
+
+/** Nothing else would make a node that starts no election forget a leader that no longer sends to it. */
+const waitWithoutLeader = (
+  state: NodeState,
+  electionDeadlineMillis: number,
+  context: StepContext
+): NodeState => {
+  const waiting = becomeFollower(state, { term: state.currentTerm, leader: null }, context)
+  return { ...waiting, role: { ...waiting.role, electionDeadlineMillis } }
 }
 
 const campaign = (state: NodeState, context: StepContext): NodeState =>

@@ -10,7 +10,7 @@
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { NodeState, Readings } from "./NodeState.ts"
+import { type NodeState, otherVoters, type Readings, type StepContext } from "./NodeState.ts"
 import * as Succession from "./Succession.ts"
 
 /** The number of voters before this node in the order, without `leader`; all voters if it is not a voter itself. */
@@ -74,10 +74,24 @@ export const deadlineAfterPreVote = (
   deadlineMillis: number,
   { jitter, nowMillis }: Readings
 ): number => {
-  const { electionTimeoutMillis } = state.config
-  const latest = Math.max(state.lastLeaderContactMillis, state.startMillis) + 2 * electionTimeoutMillis
   const voters = Membership.sortedVoterIds(state.membership)
   const slots = slotAmong(voters, state, null) + 1 + jitter / 2
   const next = nowMillis + Math.floor(slots * slotMillis(voters.length, state.config))
-  return Math.max(deadlineMillis, Math.min(next, latest))
+  return Math.max(deadlineMillis, Math.min(next, latestDeadline(state)))
 }
+
+/**
+ * The new deadline of a follower that is due but has not applied all committed entries, so that a node that can serve
+ * goes first (see `Replay`). It checks again after a tenth of a heartbeat interval. `undefined` if it must not wait
+ * any longer: the others have had their slots, and may need its log.
+ */
+export const deadlineWhileReplaying = (state: NodeState, context: StepContext): number | undefined => {
+  if (context.appliedIndex >= state.commitIndex || otherVoters(state).length === 0) return undefined
+  const latest = latestDeadline(state)
+  const next = context.nowMillis + Math.ceil(state.config.heartbeatIntervalMillis / 10)
+  return context.nowMillis < latest ? Math.min(next, latest) : undefined
+}
+
+/** 2t after the last message of a leader, or after the start. */
+const latestDeadline = ({ config, lastLeaderContactMillis, startMillis }: NodeState): number =>
+  Math.max(lastLeaderContactMillis, startMillis) + 2 * config.electionTimeoutMillis

@@ -10,17 +10,19 @@ import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { TimeoutNow } from "../model/RaftMessage.ts"
 import type { Emit, TransferRefusal } from "./Action.ts"
+import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
 import {
   isLeader,
-  isRoundOverdue,
   type Leader,
+  type LeaderState,
   type NodeState,
   otherVoters,
   type Readings,
   type StepContext,
   type Transfer
 } from "./NodeState.ts"
+import type { Progress } from "./Progress.ts"
 import * as Succession from "./Succession.ts"
 
 /** A call requests a transfer to `to`, or to the best successor if that is `null`. */
@@ -43,6 +45,17 @@ export const onRequested = (
   return { ...state, role: { ...role, transfer } }
 }
 
+/** No call waits for the transfers that the rules begin. The ids of calls begin at 0. */
+const noRequest = -1
+
+/** Begins a transfer that no caller has requested. */
+export const begin = (state: LeaderState, to: NodeId, context: StepContext): NodeState =>
+  onRequested(state, { requestId: noRequest, to }, context)
+
+/** Whether a transfer is in progress, or would leave the caller of a membership change without a result. */
+export const isBusy = ({ commitIndex, configurations, role }: LeaderState): boolean =>
+  role.transfer !== undefined || Configurations.latest(configurations).index > commitIndex
+
 const refusal = (state: NodeState, to: NodeId | undefined): TransferRefusal | undefined => {
   const { role } = state
   if (role._tag !== "Leader") return "NotLeader"
@@ -53,24 +66,30 @@ const refusal = (state: NodeState, to: NodeId | undefined): TransferRefusal | un
 }
 
 /**
- * The responding voter with the longest matching log, by `Succession` among equals; `undefined` if none responds. A
- * preferred leader that does not keep up comes last, because it may have the whole log and still be replaying it.
+ * The responding voter that has applied the most, and of those the one with the longest log; `undefined` if none
+ * responds. A voter that has just restarted may have the whole log and still be replaying it (see `Replay`).
  */
-export const bestSuccessor = (state: NodeState, context: Readings): NodeId | undefined => {
+export const bestSuccessor = (state: NodeState, context: Readings): NodeId | undefined =>
+  bestVoter(state, context, (one, other) => byApplied(one, other) || byMatch(one, other))
+
+const byApplied = (one: Progress, other: Progress): number => one.appliedIndex - other.appliedIndex
+const byMatch = (one: Progress, other: Progress): number => one.matchIndex - other.matchIndex
+
+/** The responding voter with the greatest progress, by `Succession` among equals. */
+const bestVoter = (
+  state: NodeState,
+  context: Readings,
+  compare: (one: Progress, other: Progress) => number
+): NodeId | undefined => {
   if (!isLeader(state)) return undefined
-  const lagging = isRoundOverdue(state, context) ? state.succession.preferredLeader : undefined
-  let best: { readonly voter: NodeId; readonly rank: number } | undefined
+  let best: { readonly voter: NodeId; readonly progress: Progress } | undefined
   for (const voter of otherVoters(state)) {
     const progress = state.role.progress.get(voter)
     if (progress === undefined || progress.isLost || progress.matchIndex === 0) continue
     if (context.nowMillis - progress.contactMillis >= state.config.electionTimeoutMillis) continue
-    const rank = voter === lagging ? 0 : progress.matchIndex
-    if (
-      best === undefined ||
-      rank > best.rank ||
-      (rank === best.rank && Succession.precedes(state.succession, voter, best.voter))
-    )
-      best = { voter, rank }
+    const order = best === undefined ? 1 : compare(progress, best.progress)
+    if (order > 0 || (order === 0 && Succession.precedes(state.succession, voter, best!.voter)))
+      best = { voter, progress }
   }
   return best?.voter
 }
@@ -132,7 +151,8 @@ export const onTimeoutNow = (
  * the result.
  */
 export const nominateSuccessor = (state: NodeState, context: StepContext): void => {
-  const to = bestSuccessor(state, context)
+  // This leader can send no further entries first, so only the longest log is sure to win.
+  const to = bestVoter(state, context, (one, other) => byMatch(one, other) || byApplied(one, other))
   const { role } = state
   if (role._tag !== "Leader" || to === undefined) return
   if ((role.progress.get(to)?.matchIndex ?? 0) < state.commitIndex) return

@@ -14,7 +14,6 @@
  */
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import * as Configurations from "./Configurations.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
 import {
   type CatchUp,
@@ -31,8 +30,6 @@ const firstWait = 5
 const maxDoublings = 6
 /** After so many election timeouts without an attempt, the wait is the first one again. */
 const forgetAfter = 1200
-/** No call waits for these transfers. The ids of calls begin at 0. */
-const noRequest = -1
 
 /** Ends the preferred leader's round if it is complete, and begins a transfer if the wait is over. */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
@@ -53,9 +50,9 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
   const recent = nowMillis - lastMillis < forgetAfter * electionTimeoutMillis ? attempts : 0
   const waitMillis = firstWait * 2 ** Math.min(recent, maxDoublings) * electionTimeoutMillis
   if (nowMillis - Math.max(next.role.catchUp.sinceMillis, lastMillis) < waitMillis) return next
-  if (next.role.catchUp.keepsLeadership || isBusy(next)) return next
+  if (next.role.catchUp.keepsLeadership || LeadershipTransfer.isBusy(next)) return next
   const counted = { ...next, handBacks: { attempts: recent + 1, lastMillis: nowMillis } }
-  return LeadershipTransfer.onRequested(counted, { requestId: noRequest, to }, context)
+  return LeadershipTransfer.begin(counted, to, context)
 }
 
 /** The connection to a peer broke. A restart may be too fast for a round to become overdue. */
@@ -86,10 +83,6 @@ const isRoundComplete = (state: LeaderState, peer: NodeId): boolean => {
     progress.contactMillis >= roundMillis
   )
 }
-
-/** A transfer would leave the caller of a membership change without a result. */
-const isBusy = ({ commitIndex, configurations, role }: LeaderState): boolean =>
-  role.transfer !== undefined || Configurations.latest(configurations).index > commitIndex
 
 const interrupted = (state: LeaderState, { nowMillis }: Readings): LeaderState =>
   withCatchUp(state, { sinceMillis: nowMillis, keepsLeadership: false })

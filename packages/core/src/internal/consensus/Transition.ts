@@ -20,6 +20,7 @@ import * as PreferredLeader from "./PreferredLeader.ts"
 import * as Quorum from "./Quorum.ts"
 import * as ReadIndex from "./ReadIndex.ts"
 import * as Reconfiguration from "./Reconfiguration.ts"
+import * as Replay from "./Replay.ts"
 import * as Replication from "./Replication.ts"
 import * as Snapshotting from "./Snapshotting.ts"
 import * as StableStorage from "./StableStorage.ts"
@@ -80,7 +81,7 @@ const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const checked = StepDown.checkDisk(StepDown.onHeartbeatDue(state, context), context)
   const transferring = LeadershipTransfer.onHeartbeatDue(Lease.onRoundBegun(checked, context), context)
   const next = ReadIndex.dropOverdue(Reconfiguration.onHeartbeatDue(transferring, context), context)
-  return PreferredLeader.onHeartbeatDue(next, context)
+  return PreferredLeader.onHeartbeatDue(Replay.onHeartbeatDue(next, context), context)
 }
 
 const onPersisted = (state: NodeState, event: Persisted, context: StepContext): NodeState => {

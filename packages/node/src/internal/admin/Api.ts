@@ -146,7 +146,9 @@ const changeMembership = HttpApiEndpoint.post("changeMembership", "/membership",
 const transferLeadership = HttpApiEndpoint.post("transferLeadership", "/leadership", {
   payload: Schema.Struct({
     to: Schema.optionalKey(
-      Schema.String.annotate({ description: "The new leader; by default the voter with the longest log" })
+      Schema.String.annotate({
+        description: "The new leader; by default the voter that has applied the most"
+      })
     )
   }),
   success: Schema.Struct({ leader: Schema.String }),

@@ -103,13 +103,14 @@ export class SimulatedNode {
     return terms
   }
 
-  handle(event: Event): void {
+  /** `appliedIndex` is lower than its default for a state machine that lags. */
+  handle(event: Event, appliedIndex: number = this.machine.length): void {
     const before = this.state
     const actions: Array<Action> = []
     const emit = (action: Action) => void actions.push(action)
     const state = Transition.apply(before, event, {
       ...this.options.readings(),
-      appliedIndex: LogIndex.LogIndex.make(this.machine.length),
+      appliedIndex: LogIndex.LogIndex.make(appliedIndex),
       emit
     })
     this.state = state
