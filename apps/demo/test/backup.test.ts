@@ -1,7 +1,10 @@
 /** `backup`, `restore` and `inspect` of a backup: what they refuse, and that a refusal changes nothing. */
+import * as Backup from "@effect-raft/core/Backup"
 import { describe, expect } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
+import * as Digest from "effect/crypto/Digest"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { expectAll } from "./Acknowledged.ts"
@@ -115,6 +118,45 @@ describe("a restore", () => {
         expectRefused(yield* run(restoreArgs(`${file}.none`, other!)), 1, /cannot be read/)
         expect(NodeFs.existsSync(other!.directory)).toBe(false)
       })
+  )
+
+  scenario("refuses a backup with correct checksums that no node could load, and creates nothing", () =>
+    Effect.gen(function* () {
+      const { file } = yield* smallBackup
+      const [place] = yield* Serving.places(1)
+      const backup = yield* Backup.open(Stream.succeed(NodeFs.readFileSync(file)))
+      const { header } = backup
+      const sound = Buffer.concat(yield* Stream.runCollect(backup.contents))
+      const state = header.snapshot.sessionBytes ?? 0
+      const edited = (edit: (bytes: Buffer) => unknown) => {
+        const bytes = Buffer.from(sound)
+        edit(bytes)
+        return bytes
+      }
+      const cases: ReadonlyArray<readonly [RegExp, object, Uint8Array?]> = [
+        [/lastIndex in its header is 9007199254740990/, { lastIndex: 2 ** 53 - 2, lastTerm: 2 ** 53 - 1 }],
+        [/lastTerm in its header/, { lastTerm: 2 ** 53 - 1 }],
+        [/lastTimestampMillis in its header/, { lastTimestampMillis: 1e300 }],
+        [/the sessions have 1000000/, { sessionBytes: 1_000_000 }],
+        [/the state is in other files/, { onDiskBytes: 1 }],
+        [/version 7/, { machineVersion: 7 }],
+        [/other Schemas/, { signatureHash: 1 }],
+        [/is incomplete/, {}, edited((bytes) => bytes.writeDoubleLE(2, state))],
+        [/continues after its end/, {}, edited((bytes) => bytes.writeDoubleLE(0, state))],
+        [/invalid revision NaN/, {}, edited((bytes) => bytes.writeDoubleLE(Number.NaN, state + 8))],
+        [/the key "key" is out of order/, {}, Buffer.concat([sound, sound.subarray(-5)])],
+        [/the key "kez" has no record/, {}, edited((bytes) => bytes.write("z", bytes.length - 1))]
+      ]
+      for (const [message, changed, contents = sound] of cases) {
+        const snapshot = { ...header.snapshot, ...changed }
+        const bytes = Backup.encode({ ...header, snapshot }, Stream.succeed(contents))
+        NodeFs.writeFileSync(file, Buffer.concat(yield* Stream.runCollect(bytes)))
+        const ended = yield* run(restoreArgs(file, place!))
+        expectRefused(ended, 1, message)
+        expect(ended.errorLines[0]).toContain("its checksums are correct, but no node could load it")
+        expect(NodeFs.existsSync(place!.directory)).toBe(false)
+      }
+    }).pipe(Effect.provide(Digest.layerWebCrypto))
   )
 
   // etcd #16028

@@ -3,7 +3,9 @@
  *
  * A backup is a snapshot with a header that describes its origin. {@link encode} creates its bytes. {@link open} reads
  * them, and emits only verified contents. A backup is complete when the stream of its contents has ended without an error.
+ * {@link load} also checks that a node could start from it.
  *
  * @since 0.1.0
  */
 export { type Backup, BackupError, BackupHeader, encode, open } from "./internal/backup/BackupFormat.ts"
+export { load } from "./internal/machine/BackupCheck.ts"

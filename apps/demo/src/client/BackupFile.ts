@@ -27,15 +27,15 @@ export const BackupReport = Schema.Struct({
 })
 export type BackupReport = typeof BackupReport.Type
 
-/** Reads and checks all of a backup. */
-const checkAll = <E, R>(file: string, bytes: Stream.Stream<Uint8Array, E, R>) =>
+/** Reads and checks all of a backup, and loads its state if it is that of one of `machines`. */
+const checkAll = <E, R>(
+  file: string,
+  bytes: Stream.Stream<Uint8Array, E, R>,
+  machines: ReadonlyArray<{ readonly key: string }>
+) =>
   Effect.gen(function* () {
     const backup = yield* Backup.open(bytes)
-    const contentsBytes = yield* Stream.runFold(
-      backup.contents,
-      () => 0,
-      (total, piece) => total + piece.byteLength
-    )
+    const contentsBytes = yield* Backup.load(backup, machines)
     const report: BackupReport = {
       file,
       header: backup.header,
@@ -71,7 +71,9 @@ export const write = <R>(file: string, bytes: Stream.Stream<Uint8Array, CommandF
       (out) =>
         checkAll(
           file,
-          Stream.tap(bytes, (chunk) => out.writeAll(chunk))
+          Stream.tap(bytes, (chunk) => out.writeAll(chunk)),
+          // A scheduled backup must not need the memory of a node.
+          []
         ).pipe(
           Effect.tap(() => out.sync),
           Effect.tap(() => refuseOverwriting(file)),
@@ -110,9 +112,9 @@ const chunkBytes = 256 * 1024
 const bytesOf = (file: string) =>
   Stream.unwrap(FileSystem.FileSystem.use((fs) => Effect.succeed(fs.stream(file, { chunkSize: chunkBytes }))))
 
-/** Checks every byte of a backup. */
-export const check = (file: string) =>
-  Effect.mapError(checkAll(file, bytesOf(file)), (error) => unreadable(file, error))
+/** Checks every byte of a backup, and loads its state if it is that of one of `machines`. */
+export const check = (file: string, machines: ReadonlyArray<{ readonly key: string }> = []) =>
+  Effect.mapError(checkAll(file, bytesOf(file), machines), (error) => unreadable(file, error))
 
 /** Reads the contents of a backup, and checks them at the same time. */
 export const use = <A, E, R>(

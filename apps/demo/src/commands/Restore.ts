@@ -1,4 +1,5 @@
 /** `effect-raft restore`: creates the directory of a node of a new cluster from a backup. */
+import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import * as Membership from "@effect-raft/core/Membership"
 import { ClusterName, NodeId } from "@effect-raft/core/Identity"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -13,6 +14,9 @@ import * as Flag from "effect/cli/Flag"
 import * as BackupFile from "../client/BackupFile.ts"
 import { fail, misuse } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+
+/** The state machines whose state this command can load. */
+const knownMachines = [KvMachine, ClusterMachine]
 
 const flags = {
   file: Argument.String("file").pipe(Argument.withDescription("The backup")),
@@ -47,7 +51,7 @@ export const restore = Command.make(
   flags,
   Effect.fnUntraced(function* ({ clusterName, continueAfter, directory, file, json, members, nodeId }) {
     // All of it is checked before anything is written.
-    const { header } = yield* BackupFile.check(file)
+    const { header } = yield* BackupFile.check(file, knownMachines)
     const owner = {
       clusterName: ClusterName.make(Option.getOrElse(clusterName, () => header.clusterName)),
       groupId: header.groupId,
@@ -75,6 +79,11 @@ export const restore = Command.make(
       [
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
         `owner: node ${nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
+        ...(knownMachines.some(({ key }) => key === header.machine)
+          ? []
+          : [
+              `state: not loaded here, because only the application has ${header.machine}; its nodes check it`
+            ]),
         `revisions: continue after ${continuesAfter}`,
         ...(header.machine === KvMachine.key
           ? [

@@ -149,8 +149,33 @@ const readHeader = Effect.fnUntraced(function* <E>(source: Source<E>) {
     decodeHeader(new TextDecoder().decode(json)),
     ({ message }) => new BackupError({ reason: new Damaged({ atByte: 0, detail: message }) })
   )
+  const detail = checkRanges(header)
+  if (detail !== undefined) return yield* new BackupError({ reason: new Unloadable({ detail }) })
   return { header, digest }
 })
+
+/** Indexes and terms are exact up to 2^53. A restored cluster continues above those of the backup, and needs the rest. */
+const maxIndex = 2 ** 52
+/** The year 2096. A restore derives an index from the time. */
+const maxMillis = 4e12
+/** The sessions are loaded in one buffer. */
+const maxSessionBytes = 2 ** 31
+
+/** Describes the first value of a header that no node can have written. */
+const checkRanges = ({ snapshot, takenAtMillis }: BackupHeader): string | undefined => {
+  const ranges = [
+    ["lastIndex", snapshot.lastIndex, maxIndex],
+    ["lastTerm", snapshot.lastTerm, maxIndex],
+    ["takenAtMillis", takenAtMillis, maxMillis],
+    ["lastTimestampMillis", snapshot.lastTimestampMillis, maxMillis],
+    ["termStartMillis", snapshot.termStartMillis, snapshot.lastTimestampMillis],
+    ["uptimeMillis", snapshot.uptimeMillis ?? 0, maxMillis],
+    ["sessionBytes", snapshot.sessionBytes ?? 0, maxSessionBytes]
+  ] as const
+  for (const [name, value, max] of ranges)
+    if (value < 0 || value > max) return `${name} in its header is ${value}, expected 0 to ${max}`
+  return snapshot.onDiskBytes === undefined ? undefined : "its header says that the state is in other files"
+}
 
 const damaged = (atByte: number, detail: string) =>
   Effect.fail(new BackupError({ reason: new Damaged({ atByte, detail }) }))
@@ -249,6 +274,13 @@ class Damaged extends Schema.TaggedError<Damaged>()("Damaged", {
   }
 }
 
+/** The bytes are as they were written, but no node could start from them. */
+export class Unloadable extends Schema.TaggedError<Unloadable>()("Unloadable", { detail: Schema.String }) {
+  override get message() {
+    return `its checksums are correct, but no node could load it: ${this.detail}. Use another backup`
+  }
+}
+
 /**
  * Why a backup cannot be read.
  *
@@ -256,7 +288,7 @@ class Damaged extends Schema.TaggedError<Damaged>()("Damaged", {
  * @since 0.1.0
  */
 export class BackupError extends Schema.TaggedError<BackupError>()("BackupError", {
-  reason: Schema.Union([NotABackup, NewerBackup, CutOff, Damaged])
+  reason: Schema.Union([NotABackup, NewerBackup, CutOff, Damaged, Unloadable])
 }) {
   override get message() {
     return this.reason.message

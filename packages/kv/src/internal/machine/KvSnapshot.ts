@@ -18,10 +18,12 @@
  * So a node that restores a snapshot appends everything to its indexes. The bytes can be divided anywhere, and storage and network do so.
  */
 import { digestOf } from "@effect-raft/core/StateMachine"
+import { constTrue } from "effect/Function"
 import * as AuthState from "../auth/AuthState.ts"
 import type { HashIndex } from "../store/HashIndex.ts"
 import { reject } from "../store/Invalid.ts"
-import { lengthBytes } from "../store/KeyLeaf.ts"
+import { lengthAt, lengthBytes, textAt } from "../store/KeyLeaf.ts"
+import { KeyProbe } from "../store/KvKey.ts"
 import { KvStore, maxQuotaBytes } from "../store/KvStore.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
 import type { Records } from "../store/Records.ts"
@@ -136,6 +138,8 @@ export class Decoder {
   private pendingBytes = 0
   /** The number of keys that the header announces; `undefined` before the header. */
   private size: number | undefined
+  /** The last key of the ordered list so far; at first empty, which is before all keys. */
+  private readonly lastKey = new KeyProbe()
 
   /** What comes next. */
   private get next(): "header" | "records" | "keys" | "end" {
@@ -199,7 +203,21 @@ export class Decoder {
     let end = start
     if (this.next === "header") end = this.decodeHeader(bytes, end)
     if (this.next === "records") end = store.addRecords(bytes, end, this.size! - store.current.size)
-    if (this.next === "keys") end = store.current.keys.addPacked(bytes, end)
+    if (this.next === "keys") end = this.decodeKeys(bytes, end)
+    return end
+  }
+
+  /** As many ascending keys as there are records, each with a record, are exactly the keys of the records. */
+  private decodeKeys(bytes: Uint8Array, start: number): number {
+    const { index, keys } = this.store.current
+    const end = keys.addPacked(bytes, start)
+    for (let at = start; at < end; at += lengthBytes + this.lastKey.length) {
+      const length = lengthAt(bytes, at)
+      if (this.lastKey.compareTo(bytes, at + lengthBytes, length) >= 0)
+        return reject(`the key ${JSON.stringify(textAt(bytes, at))} is out of order`)
+      if (index.find(this.lastKey.in(bytes, at + lengthBytes, length), constTrue) === undefined)
+        return reject(`the key ${JSON.stringify(textAt(bytes, at))} has no record`)
+    }
     return end
   }
 
@@ -207,15 +225,13 @@ export class Decoder {
     const view = viewOf(bytes)
     const length = this.lengthAt(view, start)
     if (length === undefined || start + length > bytes.byteLength) return start
-    this.size = view.getFloat64(start, true)
-    if (!Number.isSafeInteger(this.size) || this.size < 0)
-      return reject(`invalid number of keys ${this.size} in the header of the snapshot`)
-    this.store.current.revision = view.getFloat64(start + 8, true)
+    this.size = readNatural(view, start, "number of keys")
+    this.store.current.revision = readNatural(view, start + 8, "revision")
     const quotaBytes = length < headerBytes + numbersBytes ? 0 : view.getFloat64(start + headerBytes, true)
     if (!(quotaBytes >= 1 && quotaBytes <= maxQuotaBytes))
       return reject(`invalid quota ${quotaBytes} in the snapshot`)
     this.store.quotaBytes = quotaBytes
-    this.store.compactedRevision = view.getFloat64(start + headerBytes + 8, true)
+    this.store.compactedRevision = readNatural(view, start + headerBytes + 8, "compacted revision")
     const rest = bytes.subarray(start + headerBytes + numbersBytes, start + length)
     const authBytes = view.getUint32(start + headerBytes + 16, true)
     if (authBytes > rest.byteLength) return reject("the users and roles are cut off")
@@ -239,6 +255,13 @@ export class Decoder {
       return left < RecordFormat.headerBytes ? undefined : RecordFormat.lengthOf(view, at)
     return left < lengthBytes ? undefined : lengthBytes + view.getUint16(at, true)
   }
+}
+
+const readNatural = (view: DataView, at: number, name: string): number => {
+  const value = view.getFloat64(at, true)
+  return Number.isSafeInteger(value) && value >= 0
+    ? value
+    : reject(`invalid ${name} ${value} in the header of the snapshot`)
 }
 
 /** The first `bytes` bytes of these parts, or all if there are fewer. */

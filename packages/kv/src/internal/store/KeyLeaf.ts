@@ -30,7 +30,7 @@ export class KeyLeaf {
 
   /** An empty leaf for the key that is at `start` in `bytes`, after its length, and for later ones. */
   static beginningWith(owner: object, bytes: Uint8Array, start: number): KeyLeaf {
-    return new KeyLeaf(owner, KeyText.toLatin1(textOf(bytes, start)))
+    return new KeyLeaf(owner, KeyText.toLatin1(textAt(bytes, start)))
   }
 
   hasRoomFor(keyBytes: number): boolean {
@@ -69,7 +69,7 @@ export class KeyLeaf {
   }
 
   textAt(at: number): string {
-    return textOf(this.bytes, this.offsets[at]!)
+    return textAt(this.bytes, this.offsets[at]!)
   }
 
   /** Adds a key after all others. It is at `start` in `bytes`, after its length. */
@@ -131,5 +131,6 @@ export const lengthAt = (bytes: Uint8Array, start: number): number => bytes[star
 export const isComplete = (bytes: Uint8Array, start: number): boolean =>
   start + lengthBytes <= bytes.length && start + lengthBytes + lengthAt(bytes, start) <= bytes.length
 
-const textOf = (bytes: Uint8Array, start: number): string =>
+/** The key that is at `start`, after its length. */
+export const textAt = (bytes: Uint8Array, start: number): string =>
   KeyText.fromBytes(bytes.subarray(start + lengthBytes, start + lengthBytes + lengthAt(bytes, start)))

@@ -7,8 +7,8 @@
  */
 import { LogIndex, Term } from "@effect-raft/core/LogEntry"
 
-/** Indexes are exact up to 2^53, about 9e15. The rest is for the entries of the new cluster. */
-export const maxIndex = 8e15
+/** A backup may have indexes up to 2^52, about 4.5e15. The rest is for the entries of the new cluster. */
+export const maxIndex = 4e15
 
 /** The number of indexes that are skipped if the clock is behind the log. */
 const fallbackGap = 1_000_000_000

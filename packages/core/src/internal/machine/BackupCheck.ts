@@ -1,0 +1,65 @@
+/**
+ * Checks that a node could load a backup. Correct digests show only that the bytes are those that were written.
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Stream from "effect/Stream"
+import type { Digest } from "effect/crypto/Digest"
+import { messageOf } from "../../RaftError.ts"
+import { type Backup, BackupError, Unloadable } from "../backup/BackupFormat.ts"
+import type { Machine } from "../model/Machine.ts"
+import * as Signature from "../model/Signature.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
+import * as Replica from "../node/Replica.ts"
+
+/**
+ * Reads the contents of a backup to their end and loads them as a node would, so it needs as much memory as a node.
+ * Returns their size in bytes. `machines` are classes of state machines: the state is loaded if one of them has the
+ * name in the header, and otherwise only the sessions are. Fails with `BackupError` if a node could not start from it.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const load = Effect.fnUntraced(function* <E>(
+  { contents, header }: Backup<E>,
+  machines: ReadonlyArray<{ readonly key: string }>
+): Effect.fn.Return<number, BackupError | E, Digest> {
+  const known = machines.find(({ key }) => key === header.machine) as MachineClass | undefined
+  const restoration = yield* attempt(() => beginRestore(known?.internals.machine, header.snapshot))
+  let bytes = 0
+  yield* Stream.runForEach(contents, (chunk) =>
+    attempt(() => {
+      bytes += chunk.byteLength
+      restoration.add(chunk)
+      while (restoration.step?.() === true);
+    })
+  )
+  yield* attempt(restoration.finish)
+  return bytes
+})
+
+interface MachineClass {
+  readonly internals: { readonly machine: Machine<unknown, unknown, unknown> }
+}
+
+const beginRestore = (machine: Machine<unknown, unknown, unknown> | undefined, meta: SnapshotMeta) => {
+  const { machineVersion = 0, signatureHash } = meta
+  const expected = machine?.signatures?.().map(Signature.hashOf)[machineVersion]
+  if (expected !== undefined && signatureHash !== undefined && signatureHash !== expected)
+    throw new Error(`it was written with other Schemas for version ${machineVersion} of the state machine`)
+  return Replica.make(machine ?? ignoreState(machineVersion)).restore(meta)
+}
+
+/** Stands in for a state machine that the caller does not have. */
+const ignoreState = (version: number): Machine<unknown, unknown, unknown> => {
+  const codec = { encode: () => new Uint8Array(), decode: constVoid }
+  const restore = () => ({ add: constVoid, finish: constVoid })
+  const make = () => ({ apply: constVoid, view: constVoid, snapshot: () => [], restore })
+  return { name: "unknown", command: codec, reply: codec, version, make }
+}
+
+const attempt = <A>(use: () => A): Effect.Effect<A, BackupError> =>
+  Effect.try({
+    try: use,
+    catch: (cause) => new BackupError({ reason: new Unloadable({ detail: messageOf(cause) }) })
+  })
