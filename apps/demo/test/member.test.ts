@@ -103,6 +103,30 @@ describe("effect-raft member", () => {
     })
   )
 
+  scenario("with a node of another cluster names that cause, and does not advise to wait", () =>
+    Effect.gen(function* () {
+      const places = yield* Serving.places(2)
+      const [ours, theirs] = places.map(({ id, peerPort }) => `${id}=127.0.0.1:${peerPort}`) as [
+        string,
+        string
+      ]
+      for (const [at, member] of [ours, theirs].entries()) {
+        const flags = joining(places[at]!).toSpliced(-1, 1, "--member", member)
+        yield* InProcess.serve({ ...places[at]!, flags })
+      }
+      for (const args of [
+        ["replace", ours, theirs],
+        ["promote", "n2"]
+      ]) {
+        const { code, errorLines } = yield* InProcess.run(["member", ...args, "--endpoint", places[0]!.url])
+        expect([code, errorLines.join()]).toEqual([
+          1,
+          expect.stringMatching(/n2 gets no data: node n\d belongs to cluster \w+, node n\d to cluster/)
+        ])
+      }
+    })
+  )
+
   scenario("removes the leader, also if only its own address is given", () =>
     Effect.gen(function* () {
       const places = yield* Serving.places(3)

@@ -46,6 +46,7 @@ const make = Effect.gen(function* () {
     address: null,
     state: () => state,
     store: yield* MemoryStorage.make().open(home),
+    peerAddress: () => undefined,
     onAddress: () => undefined,
     onCreated: () => undefined
   })

@@ -129,6 +129,25 @@ optionsTest(
     })
 )
 
+optionsTest(
+  "a node of a new cluster that reaches a member of another cluster is told so, and not that it lost its data",
+  { size: 3 },
+  (cluster, setOptions) =>
+    Effect.gen(function* () {
+      yield* cluster.propose("of the other cluster")
+      yield* cluster.wipe(n3)
+      setOptions(n3, { members: { n1: "memory:n1", n3: "memory:elsewhere" } })
+      yield* cluster.start(n3)
+      yield* cluster.advance("2 seconds")
+      const refusal = yield* refusalAt(cluster, n3, n1)
+      assert.match(
+        refusal,
+        /n1 belongs to another cluster, \w+, whose n3 is at memory:n3, not at memory:elsewhere/
+      )
+      assert.notInclude(refusal, "lost")
+    })
+)
+
 for (const { name, nodeOptions } of [
   { name: "the same members", nodeOptions: {} },
   { name: "join", nodeOptions: joining }

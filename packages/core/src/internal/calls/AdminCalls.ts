@@ -21,6 +21,7 @@ import { leaderOf, type NodeState } from "../consensus/NodeState.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import type { Membership, MembershipChange, MembershipRejection } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
+import type { RaftStatus } from "../model/RaftStatus.ts"
 import type { Term } from "../model/Term.ts"
 
 export interface AdminCalls {
@@ -41,6 +42,8 @@ export interface Options {
   /** Adds a request to the mailbox, or returns why it is refused. */
   readonly enqueue: (event: MembershipRequested | TransferRequested) => RaftErrorReason | undefined
   readonly endpoint: Endpoint
+  /** The peers whose handshakes fail. */
+  readonly refusals: () => RaftStatus["refusals"]
 }
 
 export const make = (options: Options): AdminCalls => {
@@ -97,7 +100,7 @@ export const make = (options: Options): AdminCalls => {
   const answer = (action: Action, state: NodeState): void => {
     switch (action._tag) {
       case "MembershipRefused":
-        return changes.end(action.requestId, Effect.fail(rejected(action.reason, state)))
+        return changes.end(action.requestId, Effect.fail(rejected(action.reason, state, options)))
       case "MembershipSettled":
         return changes.endWhere((position) =>
           position !== undefined && position.index <= action.index
@@ -161,10 +164,19 @@ const badAddress = (change: MembershipChange, endpoint: Endpoint): MembershipRej
     : new MembershipRejected({ rejection: { _tag: "InvalidAddress", address, detail } })
 }
 
-const rejected = (reason: "NotLeader" | MembershipRejection, state: NodeState): RaftErrorReason =>
-  reason === "NotLeader"
-    ? new NotLeader({ leader: leaderOf(state) })
-    : new MembershipRejected({ rejection: reason })
+const rejected = (
+  reason: "NotLeader" | MembershipRejection,
+  state: NodeState,
+  { refusals }: Options
+): RaftErrorReason => {
+  if (reason === "NotLeader") return new NotLeader({ leader: leaderOf(state) })
+  // The rules see only that the learner has no entries, not why.
+  const refusal =
+    reason._tag === "LearnerLags" ? refusals().find(({ nodeId }) => nodeId === reason.nodeId) : undefined
+  return new MembershipRejected({
+    rejection: refusal ? { _tag: "LearnerRejected", nodeId: refusal.nodeId, detail: refusal.reason } : reason
+  })
+}
 
 const transferFailures: Readonly<Record<Exclude<TransferRefusal, "NotLeader" | "AlreadyLeader">, string>> = {
   InProgress: "another transfer is in progress; wait until it has ended",

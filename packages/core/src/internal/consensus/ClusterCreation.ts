@@ -107,7 +107,7 @@ const betweenFounders = (one: PeerIdentity, other: PeerIdentity): Refusal | unde
 
 /** Why a node without a cluster must not connect to a member of a cluster, or `undefined` if it may. */
 const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undefined => {
-  const { cluster, isLeader, peerIs } = member.introduction
+  const { cluster, isLeader, peerAddress, peerIs } = member.introduction
   if (cluster?.isCreated === false) return betweenFounders(newcomer, member)
   const id = cluster === null ? "" : short(cluster.id)
   const { nodeId, introduction } = newcomer
@@ -116,6 +116,15 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
       `node ${nodeId} was restored from a backup, but node ${member.nodeId} has the data of cluster ${id}. ` +
         `To continue with the backup, restore it on ${member.nodeId} too, in an empty directory. ` +
         `To continue with that cluster, add ${nodeId} to it: start it with join on an empty directory`
+    )
+  // The same name at another address: most likely a node of a new cluster, whose list has an address of this one.
+  const isElsewhere =
+    peerAddress !== undefined && introduction.address !== null && introduction.address !== peerAddress
+  if (peerIs === "Voter" && isElsewhere && introduction.founders.length > 0)
+    return refuse(
+      `node ${member.nodeId} belongs to another cluster, ${id}, whose ${nodeId} is at ${peerAddress}, not at ${introduction.address}. ` +
+        `Correct the address of ${member.nodeId} in the members of the new cluster. ` +
+        `To replace that ${nodeId} instead, remove it, start this one with join, and add it`
     )
   if (peerIs === "Voter")
     return refuse(
@@ -130,7 +139,8 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
     ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)
     : refuse(
         `node ${member.nodeId} belongs to cluster ${id}, and node ${nodeId} is not a member of it. ` +
-          `Start ${nodeId} with join instead of a list of members, and add the member ${nodeId} to the cluster`
+          `For a new cluster, correct the address of ${member.nodeId} in its members. ` +
+          `For that cluster, start ${nodeId} with join instead of a list of members, and add the member ${nodeId}`
       )
 }
 

@@ -78,6 +78,8 @@ export const Introduction = Schema.Struct({
   restoredFrom: Schema.NullOr(Schema.String),
   /** What the receiver is in the membership that this node knows. */
   peerIs: Schema.Literals(["Voter", "Learner", "Unknown"]),
+  /** The address at which this node expects the receiver; absent if that is not one of its peers. */
+  peerAddress: Schema.optionalKey(PeerAddress),
   isLeader: Schema.Boolean,
   /** The store of the receiver, if it may join the cluster through this leader (see `ClusterCreation.hasLedSince`). */
   admits: Schema.NullOr(StoreId),

@@ -247,6 +247,8 @@ export const MembershipRejection = Schema.TaggedUnion({
   NothingToChange: {},
   /** The new voter's log matches only up to `matchIndex`, as far as the leader knows. */
   LearnerLags: { nodeId: NodeId.NodeId, matchIndex: LogIndex, commitIndex: LogIndex },
+  /** The new voter gets no entries, because it and the leader reject each other's connections. Waiting does not help. */
+  LearnerRejected: { nodeId: NodeId.NodeId, detail: Schema.String },
   /** The leader is only in contact with the new voters in `reachable`, which are not a majority. */
   QuorumUnreachable: { voters: Schema.Array(NodeId.NodeId), reachable: Schema.Array(NodeId.NodeId) }
 })
@@ -272,6 +274,8 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
   NothingToChange: () => "the membership would not change",
   LearnerLags: ({ nodeId, matchIndex, commitIndex }) =>
     `${nodeId} has the log only up to ${matchIndex}, but ${commitIndex} is committed; try again when it has caught up`,
+  LearnerRejected: ({ nodeId, detail }) =>
+    `${nodeId} gets no data: ${detail}. It stays a learner without a vote until it is removed`,
   QuorumUnreachable: ({ voters, reachable }) =>
     `of the voters ${voters.join(", ")}, the leader can reach only ${reachable.length === 0 ? "none" : reachable.join(", ")}: nothing could be committed`
 })

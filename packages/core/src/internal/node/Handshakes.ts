@@ -65,6 +65,8 @@ export interface Options {
   readonly address: PeerAddress | null
   readonly state: () => NodeState
   readonly store: LogStore
+  /** The address at which this node dials a peer. */
+  readonly peerAddress: (peer: NodeId) => PeerAddress | undefined
   /** A peer has introduced itself with this address. */
   readonly onAddress: (peer: NodeId, address: PeerAddress) => void
   /** The node has become part of a cluster. */
@@ -161,6 +163,7 @@ export const make = (options: Options): Handshakes => {
 
 const introductionTo = (options: Options, { identity, newcomers }: Known, peer: NodeId): Introduction => {
   const state = options.state()
+  const peerAddress = options.peerAddress(peer)
   return {
     storeId: identity.storeId,
     runId: options.runId,
@@ -171,6 +174,7 @@ const introductionTo = (options: Options, { identity, newcomers }: Known, peer: 
     founders: ClusterCreation.foundersOf(options.membership),
     restoredFrom: identity.cluster?.isCreated === true ? null : originOf(state.snapshot),
     peerIs: relationOf(state, peer),
+    ...(peerAddress !== undefined && { peerAddress }),
     isLeader: state.role._tag === "Leader",
     admits: newcomers.admitted(peer),
     term: state.currentTerm,

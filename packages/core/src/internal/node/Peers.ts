@@ -74,6 +74,7 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
     address,
     state: node.state,
     store: node.store,
+    peerAddress: (peer) => directory.peers().get(peer),
     onAddress: directory.onAddress,
     onCreated: (cluster) => {
       mailbox.post({ _tag: "ClusterCreated", cluster })
