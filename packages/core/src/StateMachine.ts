@@ -131,7 +131,10 @@ export type CommandOf<Machine extends { readonly "~types": { readonly command: u
  * Defines a state machine by its state, commands and queries. Each of them becomes a typed method of the service.
  *
  * `name` appears in errors, metrics and backups. Clients and peers refuse a node with another one. Throws if two methods
- * have the same name, or one is named `state` or `changes`.
+ * have the same name, one is named `state` or `changes`, or `initial` does not match the Schema.
+ *
+ * Handlers are synchronous. If one returns a Promise, an Effect or anything but `{ state, success }` or `{ error }`, its
+ * command fails with `CommandFailed`, and a state with a Schema is unchanged.
  *
  * Once a cluster has data, change the state, the commands or their handlers only in a new version, which names this class
  * as `previous`. A node whose Schemas differ from those of its data fails to start with `IncompatibleSchema`.
@@ -202,7 +205,7 @@ export const Service =
       /**
        * Why a client may not do everything; `undefined` if it may. It guards backups, membership, leadership, the dashboard,
        * sessions, and all methods; a method with its own `authorize` can admit other callers too. Both must be deterministic,
-       * and must not throw or change the state. See the module `Caller`. Default: every client may do everything.
+       * and must not change the state. An exception or any other result denies access. See the module `Caller`. Default: every client may do everything.
        */
       readonly authorize?: NoInfer<(state: D.StateOf<S>, caller: Caller) => AccessDenied | undefined>
       /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */

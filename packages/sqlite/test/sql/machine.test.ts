@@ -204,6 +204,28 @@ it.effect("an asynchronous handler fails its command, which changes nothing", ()
   })
 )
 
+it.effect.each<readonly [message: string, result: () => unknown]>([
+  ["returned no { success }", () => 1],
+  ["must be synchronous", () => ({ success: Promise.reject(new Error("later")) })],
+  ["Add its Schema to the command's error", () => ({ error: "no" })]
+])("an invalid result undoes its command: $0", ([message, result]) =>
+  Effect.gen(function* () {
+    const apply = (sql: SqlMachine.Sql) => {
+      sql.run`INSERT INTO users (name) VALUES ('ann')`
+      return result() as { readonly success: number }
+    }
+    class Slips extends SqlMachine.Service<Slips>()("Users", {
+      previous: Users,
+      migration: "",
+      commands: { Slip: { success: Schema.Int, apply } }
+    }) {}
+    const calls = Slips.use((users) => Effect.all([Effect.flip(users.Slip()), users.All()]))
+    const [error, rows] = yield* Effect.provide(calls, Slips.layerMemory)
+    expect(error.message).toContain(message)
+    expect([error, rows]).toMatchObject([{ outcome: "none" }, []])
+  })
+)
+
 it.effect("a node with an invalid migration does not start", () =>
   Effect.gen(function* () {
     class Broken extends SqlMachine.Service<Broken>()("Users", {

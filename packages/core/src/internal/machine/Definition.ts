@@ -20,6 +20,7 @@ export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
 /**
  * A state in a mutable data structure, instead of an immutable value with a Schema. Its handlers must not throw, except a
  * `CommandDefect` before they have changed anything: after any other exception the state is unknown, and every node stops.
+ * So does a handler that returns a Promise. After any other invalid result its changes stay, and the command fails with `isApplied`.
  *
  * @category models
  * @since 0.1.0

@@ -51,6 +51,7 @@ export const make = Effect.fnUntraced(function* (implementation: Implementation)
       if (payload.byteLength > maxBytes)
         return yield* fromReason(new CommandTooLarge({ bytes: payload.byteLength, maxBytes }))
       const result = apply({ kind: "Command", payload })
+      if (result instanceof CommandFailed) yield* Effect.logError(result.message)
       const reply =
         result instanceof CommandFailed ? result : Replica.encodeReply(replyCodec, last, result as Reply)
       return reply instanceof CommandFailed ? yield* fromReason(reply) : reply

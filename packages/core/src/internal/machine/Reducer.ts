@@ -15,7 +15,8 @@ export const attempt = <A>(handle: () => A, command = "a command"): A => {
   }
 }
 
-const isShortage = (cause: unknown): cause is RangeError =>
+/** Whether the stack or the memory of this process is exhausted. */
+export const isShortage = (cause: unknown): cause is RangeError =>
   cause instanceof RangeError && /call stack|allocation failed/i.test(cause.message)
 
 class HandlerExhausted extends Error {

@@ -85,6 +85,9 @@ export class CommandDefect extends Error {
   }
 }
 
+/** The error that `apply` throws when a handler has changed a mutable state, but has returned no valid result. */
+export class MissingReply extends CommandDefect {}
+
 /** A running copy of a state machine. Used by one fiber. All functions are synchronous. */
 export interface Instance<Command, Reply, View> {
   /**
@@ -255,8 +258,8 @@ export type Guard<Command, View> = (
 ) => RaftErrorReason | undefined
 
 /**
- * The command was committed, but the state machine threw on it, and its state is unchanged. With `isApplied` the
- * command took effect, but its reply does not match the schema, or was too large to be kept for a retry.
+ * The command was committed, but its handler threw or returned no valid result, and the state is unchanged. With
+ * `isApplied` the command took effect, but its reply is missing, does not match the schema, or was too large to be kept.
  *
  * @category errors
  * @since 0.1.0
@@ -269,7 +272,7 @@ export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandF
   override get message() {
     return this.isApplied
       ? `The command at index ${this.index} was applied, but there is no reply: ${this.detail}`
-      : `The state machine threw on the command at index ${this.index}, and its state is unchanged: ${this.detail}`
+      : `The command at index ${this.index} failed, and the state is unchanged: ${this.detail}`
   }
 }
 

@@ -14,6 +14,7 @@ import {
   type Instance,
   type Restoration,
   type Machine,
+  MissingReply,
   type Subscribe
 } from "../model/Machine.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
@@ -97,7 +98,11 @@ export const make = <Command, Reply, View>(
       return instance.apply(command, meta, bytes)
     } catch (cause) {
       if (!(cause instanceof CommandDefect)) throw cause
-      return new CommandFailed({ index: meta.index, isApplied: false, detail: messageOf(cause) })
+      return new CommandFailed({
+        index: meta.index,
+        isApplied: cause instanceof MissingReply,
+        detail: messageOf(cause)
+      })
     }
   }
 

@@ -21,6 +21,7 @@ interface Method {
 }
 
 interface Command extends Method {
+  readonly success?: Schema.Top
   readonly error?: Schema.Top
   readonly apply: (sql: Sql, payload: object, meta: StateMachine.ApplyMeta) => unknown
 }
@@ -47,11 +48,15 @@ interface Version extends Required<Pick<Definition, "authorize" | "commands" | "
   readonly statements: Map<string, string>
 }
 
+const definitionKeys = ["schema", "previous", "migration", "authorize", "commands", "queries"]
+
 const versionKey = "~effect-raft/sqlite/Version"
 
 const versionOf = (machine: object): Version => {
   if (versionKey in machine) return machine[versionKey] as Version
-  throw new Error("expected a class that SqlMachine.Service has made")
+  throw new Error(
+    "expected a class that SqlMachine.Service has made. A StateMachine cannot become a SqlMachine in a new version; copy its data to a new machine"
+  )
 }
 
 export const fullScans = (machine: object): ReadonlyArray<Scans.FullScan> => {
@@ -61,6 +66,11 @@ export const fullScans = (machine: object): ReadonlyArray<Scans.FullScan> => {
 
 export const make = (name: string, definition: Definition): object => {
   const { migration, previous, schema } = definition
+  const unknown = Object.keys(definition).find((key) => !definitionKeys.includes(key))
+  if (unknown !== undefined)
+    throw new Error(
+      `${name} has an unknown field "${unknown}"; expected one of: ${definitionKeys.join(", ")}`
+    )
   const script = previous === undefined ? schema : migration
   if (typeof script !== "string" || (schema !== undefined && migration !== undefined))
     throw new Error(`${name}: give the first version a schema, and each later one previous and a migration`)
@@ -107,7 +117,7 @@ export const make = (name: string, definition: Definition): object => {
         ...authorizeOf(command.authorize, tag),
         error: withConstraints(command.error),
         apply: (state: Database, payload: object, meta: StateMachine.ApplyMeta) => {
-          const handle = (sql: Sql): Outcome => synchronous(tag, command.apply(sql, payload, meta)) ?? {}
+          const handle = (sql: Sql): Outcome => toOutcome(tag, command, command.apply(sql, payload, meta))
           const { error, success } = state.command(meta, handle, record)
           return { state, success, error }
         }
@@ -118,8 +128,7 @@ export const make = (name: string, definition: Definition): object => {
       return {
         ...query,
         ...authorizeOf(query.authorize, tag),
-        read: (state: Database, payload: object) =>
-          state.query((sql) => synchronous(tag, query.read(sql, payload)), record)
+        read: (state: Database, payload: object) => state.query((sql) => query.read(sql, payload), record)
       }
     })
   } as never)
@@ -161,14 +170,15 @@ const checkScripts = (scripts: ReadonlyArray<string>): void => {
   database.db.close()
 }
 
-/** In the core, an `authorize` that throws stops every node. A statement can fail for many reasons, so that denies access. */
+/** The core cannot tell a fault of the disk, which stops the node, from a statement that fails, which denies access. */
 const failingClosed =
   <Args extends Array<unknown>>(rule: Rule<Args>, record: (text: string) => void) =>
   (database: Database, ...args: Args): AccessDenied | undefined => {
     try {
-      return database.query((sql) => synchronous("authorize", rule(sql, ...args)), record)
+      return database.query((sql) => rule(sql, ...args), record)
     } catch (cause) {
       database.checkFault()
+      if (cause instanceof AccessDenied) return cause
       return new AccessDenied({
         kind: "PermissionDenied",
         detail: `authorize has failed: ${messageOf(cause)}`
@@ -176,13 +186,32 @@ const failingClosed =
     }
   }
 
-const synchronous = <A>(handler: string, result: A): A => {
-  if (result instanceof AccessDenied && handler === "authorize") return result
-  if (result instanceof Error) throw new Error(`${handler} returned a bare error; return it as { error }`)
-  if (!Predicate.isPromise(result) && !Effect.isEffect(result)) return result
-  // It rejects when it next uses `sql`, which must not end the process. The error below reports the mistake.
-  if (Predicate.isPromise(result)) result.catch(() => undefined)
-  throw new Error(
-    `${handler} returned a Promise or an Effect, but must be synchronous; do that work in the caller`
+/**
+ * Checks what a handler has returned, while its transaction can still be undone. The core checks all other results. A
+ * command without a `success` may return anything else, as `(sql) => sql.run` does.
+ */
+const toOutcome = (tag: string, command: Command, result: unknown): Outcome => {
+  if (result instanceof Error) throw new Error(`${tag} returned a bare error; return it as { error }`)
+  const outcome: Outcome = result ?? {}
+  const promise = result instanceof Promise ? result : outcome.success
+  if (promise instanceof Promise || Effect.isEffect(result) || isGenerator(result)) {
+    // It rejects when it next uses `sql`, which must not end the process. The error below reports the mistake.
+    if (promise instanceof Promise) promise.catch(() => undefined)
+    throw new Error(
+      `${tag} returned a Promise or an Effect, but must be synchronous; do that work in the caller`
+    )
+  }
+  if (
+    command.success !== undefined &&
+    outcome.error === undefined &&
+    !Predicate.hasProperty(result, "success") &&
+    !Schema.is(command.success)(undefined)
   )
+    throw new Error(
+      `${tag} has a success Schema, but returned no { success }; return the reply in that field`
+    )
+  return outcome
 }
+
+const isGenerator = (value: unknown): boolean =>
+  typeof (value as Partial<Generator> | undefined)?.throw === "function"

@@ -12,6 +12,7 @@ import {
   StateDigest,
   type Tagged
 } from "@effect-raft/core/unstable"
+import * as Effect from "effect/Effect"
 import type { Program } from "../cluster/TestCluster.ts"
 import * as Difference from "./Difference.ts"
 import { Violation } from "./Invariant.ts"
@@ -121,7 +122,10 @@ export const make = <State>(
           )
         )
       try {
-        if (invariant?.(state) === false) broken(`the state is ${Difference.show(state)}`)
+        const holds: unknown = invariant?.(state)
+        if (holds === false) broken(`the state is ${Difference.show(state)}`)
+        if (holds instanceof Promise || Effect.isEffect(holds))
+          broken("it returned a Promise or an Effect, which is not awaited. Return a boolean, or throw")
       } catch (cause) {
         broken(messageOf(cause))
       }

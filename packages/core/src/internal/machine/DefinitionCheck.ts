@@ -1,0 +1,107 @@
+/** Node runs TypeScript without checking its types, so the mistakes in a definition that `tsc` finds are checked here too. */
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import * as SchemaIssue from "effect/SchemaIssue"
+import * as Codecs from "./Codecs.ts"
+import type { AnySchemas } from "./Codecs.ts"
+import type { AnyDefinition } from "./Implementation.ts"
+import { isSchema } from "./Instance.ts"
+import { describe } from "./Results.ts"
+
+const reservedNames = ["state", "changes"]
+
+const definitionKeys = [
+  "state",
+  "initial",
+  "previous",
+  "migrate",
+  "authorize",
+  "commands",
+  "queries",
+  "streams"
+]
+
+const handlerNames = { commands: "apply", queries: "read", streams: "open" } as const
+
+/** An issue on one line. */
+export const formatIssue = (issue: SchemaIssue.Issue): string =>
+  SchemaIssue.makeFormatterDefault()(issue).replaceAll(/\s*\n\s*/g, " ")
+
+const methodKeys = ["payload", "success", "error", "codecs", "authorize", "role", "apply", "read", "open"]
+
+const checkKeys = (where: string, value: object, known: ReadonlyArray<string>): void => {
+  const unknown = Object.keys(value).find((key) => !known.includes(key))
+  if (unknown !== undefined)
+    throw new Error(`${where} has an unknown field "${unknown}"; expected one of: ${known.join(", ")}`)
+}
+
+const checkFunction = (where: string, owner: object | undefined, key: string): void => {
+  const value = (owner as Record<string, unknown> | undefined)?.[key]
+  if (typeof value !== "function")
+    throw new Error(`${where}: ${key} must be a function, but is ${describe(value)}`)
+}
+
+const checkState = (name: string, definition: AnyDefinition): void => {
+  const { initial, previous, state } = definition
+  if (!isSchema(state)) {
+    const where = `${name}: the state is not a Schema, so it must be a Structure`
+    for (const key of ["snapshot", "restore"]) checkFunction(where, state, key)
+    if (previous === undefined)
+      checkFunction(`${name}: each node needs its own Structure`, definition, "initial")
+  } else if (previous === undefined) {
+    const result = Schema.decodeUnknownResult(Schema.toType(state as Schema.Codec<unknown>))(initial)
+    if (Result.isFailure(result))
+      throw new Error(
+        `${name}: initial is ${describe(initial)}, but must be a value of the state's Schema: ${formatIssue(result.failure.issue)}`
+      )
+  }
+}
+
+const checkMethod = (where: string, schemas: AnySchemas): void => {
+  checkKeys(where, schemas, methodKeys)
+  for (const key of ["success", "error"] as const)
+    if (schemas[key] !== undefined && !Schema.isSchema(schemas[key]))
+      throw new Error(`${where}: ${key} must be one Schema; combine several with Schema.Union`)
+}
+
+/** Throws an error that names the first mistake and its fix. */
+export const checkDefinition = (name: string, definition: AnyDefinition): void => {
+  const { commands, migrate, previous, queries, state, streams } = definition
+  checkKeys(name, definition, definitionKeys)
+  if (previous !== undefined && previous.internals === undefined)
+    throw new Error(`${name}: previous must be the class of the previous version`)
+  const previousName = previous?.internals.implementation.machine.name ?? name
+  if (previousName !== name)
+    throw new Error(`${name}: the previous version is named ${previousName}; all versions need the same name`)
+  if ((previous === undefined) !== (migrate === undefined))
+    throw new Error(`${name}: give both previous and migrate, or neither`)
+  checkState(name, definition)
+  const isOnDisk = !isSchema(state) && state.onDisk !== undefined
+  if (previous && isOnDisk !== (previous.internals.implementation.machine.onDisk !== undefined))
+    throw new Error(
+      `${name}: either all versions keep their state on disk, or none; copy the data to a new machine`
+    )
+  if (isOnDisk && state.digest === undefined)
+    throw new Error(
+      `${name}: a Structure with onDisk needs a digest, because its snapshot may not fit in memory`
+    )
+  const methods = [commands, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
+  for (const [tag, schemas] of methods) {
+    checkMethod(`${name}: "${tag}"`, schemas)
+    if (reservedNames.includes(tag))
+      throw new Error(
+        `${name}: every machine has a method "${tag}"; use another name for the command or query`
+      )
+    if (methods.filter(([other]) => other === tag).length > 1)
+      throw new Error(`${name}: "${tag}" names more than one command, query or stream; use two names`)
+    if ("_tag" in Codecs.payloadOf(schemas).fields)
+      throw new Error(`${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it`)
+  }
+  for (const kind of ["commands", "queries", "streams"] as const)
+    for (const [tag, method] of Object.entries<AnySchemas>(definition[kind] ?? {}))
+      checkFunction(`${name}: "${tag}"`, method, handlerNames[kind])
+  if (streams !== undefined && isSchema(state))
+    throw new Error(
+      `${name}: streams need a Structure as the state; with a Schema, use changes() of the machine or of a query`
+    )
+}

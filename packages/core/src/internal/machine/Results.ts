@@ -1,0 +1,279 @@
+/**
+ * Checks what the functions of a definition return. Node runs TypeScript without checking its types, so a handler may be
+ * `async`, or return an Effect, a bare state or nothing.
+ *
+ * The checks run for every command, so they look only at the outermost value, and ask a Schema only about one that is
+ * suspect. They decide whether a command is applied, so they use nothing that a snapshot loses, such as prototypes.
+ */
+import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
+import * as Predicate from "effect/Predicate"
+import * as Record from "effect/Record"
+import * as Schema from "effect/Schema"
+import type { Caller } from "../../Caller.ts"
+import { AccessDenied, messageOf } from "../../RaftError.ts"
+import { CommandDefect, MissingReply } from "../model/Machine.ts"
+import type { PlainSchema, Structure } from "./Definition.ts"
+import type { AnyDefinition } from "./Implementation.ts"
+import { isShortage } from "./Reducer.ts"
+
+type Command = AnyDefinition["commands"][string]
+type Query = NonNullable<AnyDefinition["queries"]>[string]
+type Stream = NonNullable<AnyDefinition["streams"]>[string]
+type Outcome = ReturnType<Command["apply"]>
+
+/** The definition, with a check around each of its functions. The exceptions of these name the function and the fix. */
+export const checked = (name: string, definition: AnyDefinition): AnyDefinition => {
+  const { commands, initial, migrate, queries = {}, state, streams = {} } = definition
+  const schema = Schema.isSchema(state) ? (state as PlainSchema) : undefined
+  const structure = schema === undefined ? (state as Structure<unknown>) : undefined
+  const rule = <A, B>(of: string, authorize: Rule<A, B> | undefined) =>
+    authorize && {
+      authorize: failingClosed(`the authorize of ${of}`, authorize, structure?.onDisk !== undefined)
+    }
+  return {
+    ...definition,
+    ...rule<Caller, void>(name, definition.authorize),
+    ...(structure && { state: checkedStructure(name, structure) }),
+    ...(structure &&
+      typeof initial === "function" && {
+        initial: returningState(`the initial of ${name}`, initial as () => unknown, undefined)
+      }),
+    ...(migrate && { migrate: returningState(`the migrate of ${name}`, migrate, schema) }),
+    commands: Record.map(commands, (command, tag) => ({
+      ...command,
+      ...rule(tag, command.authorize),
+      apply: checkedApply(`the handler of ${tag}`, command, schema)
+    })),
+    queries: Record.map(queries, (query, tag) => ({
+      ...query,
+      ...rule(tag, query.authorize),
+      read: checkedRead(`the query ${tag}`, query)
+    })),
+    streams: Record.map(streams, (stream, tag) => ({
+      ...stream,
+      ...rule(tag, stream.authorize),
+      open: checkedOpen(`the stream ${tag}`, stream)
+    }))
+  }
+}
+
+/** Names a value for an error message. That error reports the mistake, so a Promise that rejects does not end the process. */
+export const describe = (value: unknown): string => {
+  if (value instanceof Promise) {
+    value.catch(constVoid)
+    return "a Promise"
+  }
+  if (value instanceof Error) return `a bare error (${value.name})`
+  if (Effect.isEffect(value)) return "an Effect"
+  if (value === undefined || value === null) return String(value)
+  if (typeof value !== "object") return `a ${typeof value}`
+  if (Array.isArray(value)) return "an array"
+  const type = Object.prototype.toString.call(value).slice("[object ".length, -1)
+  return type === "Object" ? `{ ${Object.keys(value).slice(0, 5).join(", ")} }` : `an object of type ${type}`
+}
+
+const inCaller =
+  "It must be synchronous: do asynchronous work in the caller, and pass the result in the payload"
+
+/** Errors are Effects too. An `Exit` is one as well, but a Schema may accept it. */
+const isLazy = (value: unknown): boolean =>
+  typeof value === "object" &&
+  value !== null &&
+  (value instanceof Promise || (Effect.TypeId in value && !(value instanceof Error)))
+
+const mistake = (what: string, value: unknown, fix: string): string =>
+  `${what} ${describe(value)}. ${fix}${isLazy(value) ? `. ${inCaller}` : ""}`
+
+/** An `async` function is never called, because what follows its first `await` would change a Structure at any time. */
+const synchronous = <Args extends Array<unknown>, A>(where: string, run: (...args: Args) => A) =>
+  Object.prototype.toString.call(run).startsWith("[object Async")
+    ? (): never => {
+        throw new CommandDefect(`${where} is an async function. Remove "async". ${inCaller}`)
+      }
+    : run
+
+/** Compiled at first use, because most machines never need it. Without a Schema nothing matches. */
+const matcher = (schema: PlainSchema | undefined): ((value: unknown) => boolean) => {
+  let is: ((value: unknown) => boolean) | undefined
+  return (value) =>
+    schema !== undefined &&
+    !(value instanceof Promise) &&
+    (is ??= Schema.is(schema as Schema.Codec<unknown>))(value)
+}
+
+// --- commands -----------------------------------------------------------------------------------------
+
+const checkedApply = (where: string, command: Command, schema: PlainSchema | undefined): Command["apply"] => {
+  const apply = synchronous(where, command.apply)
+  const [isState, isError] = [matcher(schema), matcher(command.error)]
+  const isNextState = (state: unknown, next: unknown): boolean =>
+    schema === undefined
+      ? next !== undefined && !isLazy(next) && (typeof next === "object" || typeof state !== "object")
+      : (isSameKind(state, next) && !isLazy(next)) || isState(next)
+
+  /** The handler of a Structure may have changed it already, which cannot be undone. */
+  const failure = (what: string, value: unknown, fix: string, mayContinue = value instanceof Promise) => {
+    const message = mistake(`${where} returned${what}`, value, fix)
+    if (schema !== undefined) return new CommandDefect(message)
+    return mayContinue
+      ? new Error(`${message}. The node stops, because the Promise may change the Structure at any time`)
+      : new MissingReply(`${message}. What the handler has changed in the Structure stays`)
+  }
+
+  return (state, payload, meta) => {
+    const outcome: unknown = apply(state, payload, meta)
+    if (!isOutcome(outcome)) throw failure("", outcome, "Return { state }, { state, success } or { error }")
+    const { error, state: next, success } = outcome
+    if (error !== undefined) {
+      if (isError(error)) return outcome
+      const fix = "Add its Schema to the command's error, or return an error that matches"
+      throw new CommandDefect(mistake(`${where} returned { error } with`, error, fix))
+    }
+    if (next !== state && !isNextState(state, next))
+      throw failure(" { state } with", next, "Put the whole next state there")
+    if (success instanceof Promise) throw failure(" { success } with", success, "Put the reply there", false)
+    return outcome
+  }
+}
+
+/** Another field shows a misspelling, or a bare state or error that happens to have a field `state` or `error`. */
+const isOutcome = (value: unknown): value is Outcome => {
+  if (typeof value !== "object" || value === null) return false
+  for (const key in value) if (key !== "state" && key !== "success" && key !== "error") return false
+  return "state" in value || (value as Outcome).error !== undefined
+}
+
+const isSameKind = (a: unknown, b: unknown): boolean =>
+  typeof a === typeof b && (a === null) === (b === null) && Array.isArray(a) === Array.isArray(b)
+
+// --- queries, streams and rules -----------------------------------------------------------------------
+
+/** The codec of the answer finds all other mistakes. */
+const checkedRead = (where: string, query: Query): Query["read"] => {
+  const read = synchronous(where, query.read)
+  const isAnswer = matcher(query.success)
+  return (state, payload) => {
+    const answer = read(state, payload)
+    if ((answer instanceof Error || isLazy(answer)) && !isAnswer(answer))
+      throw new Error(mistake(`${where} returned`, answer, "Return the answer, or { error }"))
+    return answer
+  }
+}
+
+const checkedOpen = (where: string, stream: Stream): Stream["open"] => {
+  const open = synchronous(where, stream.open)
+  const isItem = matcher(stream.success)
+  return (state, payload, onReady) => {
+    const cursor = open(state, payload, onReady)
+    checkFunctions(`the open of ${where}`, cursor, ["next", "close"])
+    return {
+      next: () => {
+        const item = cursor.next()
+        if (isLazy(item) && !isItem(item))
+          throw new Error(mistake(`the next of ${where} returned`, item, "Return an item, or undefined"))
+        return item
+      },
+      close: () => cursor.close()
+    }
+  }
+}
+
+const checkFunctions = (where: string, value: unknown, names: ReadonlyArray<string>): void => {
+  for (const name of names) {
+    const found = Predicate.hasProperty(value, name) ? value[name] : undefined
+    if (typeof found !== "function")
+      throw new Error(mistake(`${where} returned`, value, `Return the functions { ${names.join(", ")} }`))
+    if (synchronous(name, found as () => unknown) !== found)
+      throw new Error(`${where} returned an async function as ${name}. Remove "async"`)
+  }
+}
+
+/** The rule of the machine gets the caller, and that of a method the payload and the caller. */
+type Rule<A, B> = (state: unknown, a: A, b: B) => AccessDenied | undefined
+
+/**
+ * A mistake denies access, because any client can make a node call a rule. An exception that may occur on this node only,
+ * such as one of a state on disk, is passed on: the other nodes may have applied the command.
+ */
+const failingClosed = <A, B>(where: string, authorize: Rule<A, B>, isOnDisk: boolean): Rule<A, B> => {
+  const decide = synchronous(where, authorize)
+  const deny = (detail: string) => new AccessDenied({ kind: "PermissionDenied", detail })
+  return (state, a, b) => {
+    try {
+      const denial: unknown = decide(state, a, b)
+      return denial === undefined || denial instanceof AccessDenied
+        ? denial
+        : deny(mistake(`${where} returned`, denial, "Return undefined to allow, or an AccessDenied"))
+    } catch (cause) {
+      if (cause instanceof AccessDenied) return cause
+      if (isShortage(cause) || (isOnDisk && !(cause instanceof CommandDefect))) throw cause
+      return deny(`${where} has failed: ${messageOf(cause)}`)
+    }
+  }
+}
+
+// --- states -------------------------------------------------------------------------------------------
+
+const returningState = <Args extends Array<unknown>>(
+  where: string,
+  make: (...args: Args) => unknown,
+  schema: PlainSchema | undefined
+) => {
+  const run = synchronous(where, make)
+  const isState = matcher(schema)
+  return (...args: Args): unknown => {
+    const state = run(...args)
+    if ((state === undefined || isLazy(state)) && !isState(state))
+      throw new Error(mistake(`${where} returned`, state, "Return the state"))
+    return state
+  }
+}
+
+/** A wrong snapshot would be found only when it is restored, after the log that it replaces was deleted. */
+const checkedStructure = (name: string, structure: Structure<unknown>): Structure<unknown> => {
+  const { onDisk, signature } = structure
+  return {
+    ...(onDisk && { onDisk }),
+    ...(signature !== undefined && { signature }),
+    snapshot: (state) => {
+      const where = `the snapshot of ${name}`
+      const chunks: unknown = structure.snapshot(state)
+      if (!Predicate.isIterable(chunks) || chunks instanceof Uint8Array || isLazy(chunks))
+        throw new Error(
+          mistake(`${where} returned`, chunks, "Return an iterable of Uint8Array, such as [bytes]")
+        )
+      return { [Symbol.iterator]: () => checkedChunks(where, chunks) }
+    },
+    restore: (origin) => {
+      const restoration = structure.restore(origin)
+      checkFunctions(`the restore of ${name}`, restoration, ["add", "finish"])
+      return {
+        ...restoration,
+        add: (chunk) => restoration.add(chunk),
+        finish: returningState(`the finish of ${name}`, (current) => restoration.finish(current), undefined)
+      }
+    },
+    ...(structure.digest && {
+      digest: (state, index) => {
+        const where = `the digest of ${name} returned`
+        const fix = "Return a function that returns undefined while it works, and then a natural number"
+        const step = structure.digest!(state, index)
+        if (typeof step !== "function") throw new Error(mistake(where, step, fix))
+        return () => {
+          const digest = step()
+          if (digest === undefined || (Number.isSafeInteger(digest) && digest >= 0)) return digest
+          throw new Error(mistake(`${where} a function that ended with`, digest, fix))
+        }
+      }
+    })
+  }
+}
+
+function* checkedChunks(where: string, chunks: Iterable<unknown>): Generator<Uint8Array> {
+  for (const chunk of chunks) {
+    if (!(chunk instanceof Uint8Array))
+      throw new Error(mistake(`${where} contains`, chunk, "Encode each chunk as a Uint8Array"))
+    yield chunk
+  }
+}
