@@ -4,12 +4,15 @@ import * as StateMachineContract from "@effect-raft/testing/StateMachineContract
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { RaftNode } from "../../src/RaftNode.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
+import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
 import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
+import * as ProposalCheck from "../../src/internal/node/ProposalCheck.ts"
 import * as Replica from "../../src/internal/node/Replica.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
@@ -178,6 +181,54 @@ describe("after the switch", () => {
       assert.include(message, "this client supports only versions up to 0; upgrade it")
     })
   )
+
+  for (const machine of [V1, V2])
+    it.effect(
+      `a command that version 1 lacks is rejected before the log by every node of ${machine.name}`,
+      () =>
+        Effect.gen(function* () {
+          const cluster = yield* RaftTest.make(machine as typeof V1, { config: { maxMachineVersion: 1 } })
+          const lastIndex = Effect.map(
+            cluster.node(yield* cluster.awaitLeader()).status,
+            (status) => status.lastIndex
+          )
+          yield* cluster.advance("2 seconds")
+          const before = yield* lastIndex
+          for (const nodeId of cluster.nodeIds) {
+            const error = yield* Effect.flip(
+              cluster.drive(V0.fromChannel(cluster.node(nodeId).channel).Clear())
+            )
+            assert.deepNestedInclude(error, { "reason._tag": "InvalidCommand", outcome: "none" })
+            assert.include(error.message, "version 1 of test/Versions does not accept the command Clear")
+          }
+          assert.strictEqual(yield* lastIndex, before)
+        })
+    )
+
+  it("the bytes of such a command are rejected too, and fail if they are in the log already", () => {
+    const { machine } = V1.internals
+    const payload = V0.internals.machine.command.encode({ _tag: "Clear" })
+    const checkAt = (version: number) =>
+      ProposalCheck.make({ config: ResolvedConfig.make({}), machine, machineVersion: () => version })
+    assert.propertyVal(checkAt(0)({ kind: "Command", payload }), "kind", "Command")
+    assert.propertyVal(checkAt(1)({ kind: "Command", payload }), "_tag", "InvalidCommand")
+    const replica = Replica.make(machine)
+    const entry = { index: 1, term: 1, timestampMillis: 0, kind: "Command", payload } as LogEntry
+    replica.upgrade(entry.index, 1)
+    assert.deepInclude(replica.apply(entry), { _tag: "CommandFailed", isApplied: false })
+  })
+
+  it.effect("every node has logged the switch once", () => {
+    const lines: Array<string> = []
+    return Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(V2)
+      yield* cluster.advance("5 seconds")
+      assert.lengthOf(
+        lines.filter((line) => line.includes("switched from version 0 to version 2")),
+        3
+      )
+    }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
+  })
 
   it.effect("changes() from before the switch has migrated states, and the commands that still exist", () =>
     Effect.gen(function* () {

@@ -131,7 +131,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     name: "a leader whose disk hangs does not step down",
     claim: "a leader steps down when its disk hangs (docs/ARCHITECTURE.md)",
     file: "consensus/StepDown.ts",
-    find: "if (context.nowMillis - disk.sinceMillis < state.config.electionTimeoutMillis)",
+    find: "if (stalledMillis < state.config.electionTimeoutMillis)",
     replace: "if (context.nowMillis - disk.sinceMillis < Number.POSITIVE_INFINITY)",
     unseen: "clients wait for longer, and in the end all is well"
   }

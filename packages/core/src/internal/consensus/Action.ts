@@ -148,6 +148,22 @@ export interface MessageDropped {
   readonly reason: DropReason
 }
 
+/**
+ * Why a leader stepped down. `HigherTerm`: the message of `from` had one. `Transferred`: the same, after this leader had
+ * asked a peer to take over. `NotAVoter`: a configuration in which it has no vote is committed.
+ */
+export type StepDownReason =
+  | { readonly _tag: "NoQuorum" | "DiskStalled"; readonly forMillis: number }
+  | { readonly _tag: "HigherTerm" | "Transferred"; readonly from: NodeId; readonly term: Term }
+  | { readonly _tag: "NotAVoter" }
+
+/** This node is no longer the leader of `term`. The actor logs the reason. */
+export interface SteppedDown {
+  readonly _tag: "SteppedDown"
+  readonly term: Term
+  readonly reason: StepDownReason
+}
+
 export type Action =
   | Persist
   | SendNow
@@ -166,6 +182,7 @@ export type Action =
   | RestoreMachine
   | PeerLostEntries
   | MessageDropped
+  | SteppedDown
 
 /** Collects the actions of one step, in order. */
 export type Emit = (action: Action) => void

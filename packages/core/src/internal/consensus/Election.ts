@@ -14,6 +14,7 @@ import type {
 } from "../model/RaftMessage.ts"
 import * as Term from "../model/Term.ts"
 import * as Configurations from "./Configurations.ts"
+import type { StepDownReason } from "./Action.ts"
 import * as ElectionTimeout from "./ElectionTimeout.ts"
 import {
   electionDelayMillis,
@@ -375,6 +376,12 @@ export const becomeFollower = (
       reads: []
     }
   }
+}
+
+/** A leader gives up by itself, and stays in its term. */
+export const stepDown = (state: NodeState, reason: StepDownReason, context: StepContext): NodeState => {
+  context.emit({ _tag: "SteppedDown", term: state.currentTerm, reason })
+  return becomeFollower(state, { term: state.currentTerm, leader: null }, context)
 }
 
 /** The election deadline of a node that has no leader. */

@@ -174,7 +174,7 @@ export const onCommitted = (before: LogIndex.LogIndex, state: NodeState, context
   if (index > before) context.emit({ _tag: "MembershipSettled", index, membership })
   if (isVoter(state, state.self)) return state
   LeadershipTransfer.nominateSuccessor(state, context)
-  return Election.becomeFollower(state, { term: state.currentTerm, leader: null }, context)
+  return Election.stepDown(state, { _tag: "NotAVoter" }, context)
 }
 
 /** With each heartbeat: promotes learners that have caught up, and stops replicating to removed members. */

@@ -24,7 +24,7 @@ export const onHeartbeatDue = (before: NodeState, context: StepContext): NodeSta
   if (role._tag !== "Leader") return state
   const silentMillis = context.nowMillis - quorumContactMillis(state, context)
   if (state.config.checkQuorum && silentMillis >= state.config.electionTimeoutMillis) {
-    return Election.becomeFollower(state, { term: state.currentTerm, leader: null }, context)
+    return Election.stepDown(state, { _tag: "NoQuorum", forMillis: silentMillis }, context)
   }
   return {
     ...state,
@@ -73,10 +73,10 @@ export const lastContactMillis = (state: NodeState, nowMillis: number): number =
 export const checkDisk = (state: NodeState, context: StepContext): NodeState => {
   if (!isLeader(state)) return state
   const disk = diskProgress(state, context)
-  if (context.nowMillis - disk.sinceMillis < state.config.electionTimeoutMillis)
-    return { ...state, role: { ...state.role, disk } }
+  const stalledMillis = context.nowMillis - disk.sinceMillis
+  if (stalledMillis < state.config.electionTimeoutMillis) return { ...state, role: { ...state.role, disk } }
   LeadershipTransfer.nominateSuccessor(state, context)
-  return Election.becomeFollower(state, { term: state.currentTerm, leader: null }, context)
+  return Election.stepDown(state, { _tag: "DiskStalled", forMillis: stalledMillis }, context)
 }
 
 /** The disk's progress. The time restarts whenever a write has become durable or none is outstanding. */

@@ -134,6 +134,10 @@ const checkTerm = (
   ) {
     return undefined
   }
+  if (state.role._tag === "Leader") {
+    const _tag = state.role.transfer !== undefined && state.role.timeoutNowSent ? "Transferred" : "HigherTerm"
+    context.emit({ _tag: "SteppedDown", term: state.currentTerm, reason: { _tag, from, term: message.term } })
+  }
   const isFromLeader =
     message._tag === "AppendEntries" || message._tag === "CommitNotice" || message._tag === "InstallSnapshot"
   const leader = isFromLeader ? from : null

@@ -233,6 +233,11 @@ export interface Machine<Command, Reply, View> {
    * version accepts. Default: `command.decode`.
    */
   readonly decodeAt?: (version: number, bytes: Uint8Array) => Command
+  /**
+   * Throws if the version that the group runs cannot apply a command that the newest one has decoded from `bytes`, which
+   * keeps it out of the log. Absent if there is only one version.
+   */
+  readonly checkAt?: (version: number, command: Command, bytes: Uint8Array) => void
   readonly make: () => Instance<Command, Reply, View>
   /** The files in which a node with a directory keeps the state. Its copy then gets that state through `adopt`. */
   readonly onDisk?: OnDisk<unknown> | undefined
@@ -274,15 +279,6 @@ export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandF
       ? `The command at index ${this.index} was applied, but there is no reply: ${this.detail}`
       : `The command at index ${this.index} failed, and the state is unchanged: ${this.detail}`
   }
-}
-
-/** Throws if the version that the group runs refuses a command that the newest one accepts: no node could apply it. */
-export const checkAt = <Command>(
-  { decodeAt, version = 0 }: Pick<Machine<Command, unknown, unknown>, "decodeAt" | "version">,
-  active: number,
-  bytes: Uint8Array
-): void => {
-  if (active < version) decodeAt?.(active, bytes)
 }
 
 /** A state machine for remote clients. `Query` and `Answer` are `never` if it supports no queries. */

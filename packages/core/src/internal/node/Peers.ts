@@ -157,7 +157,9 @@ const report = (
         ? Effect.logError(Reasons.describeLostLog(action))
         : action._tag === "MessageDropped"
           ? dropped.onFailedCheck(action)
-          : catchUpLog(action, after)
+          : action._tag === "SteppedDown"
+            ? Reasons.logStepDown(action)
+            : catchUpLog(action, after)
     if (log !== undefined) logs = Effect.andThen(logs, log)
   }
   return logs
