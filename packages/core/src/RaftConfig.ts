@@ -7,6 +7,7 @@
 import * as ByteSize from "effect/ByteSize"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
 import * as Inspectable from "effect/Inspectable"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -254,3 +255,19 @@ export const toBytes = <Default extends number | undefined>(
     ? Effect.succeed(bytes)
     : invalid(option, value, `a positive size such as "4 MiB"${limit}`)
 }
+
+/**
+ * Decodes an option with its Schema, for adapters.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const decodeOption = <A>(
+  option: string,
+  schema: Schema.ConstraintDecoder<A>,
+  value: unknown
+): Effect.Effect<A, InvalidOptions> =>
+  Effect.mapError(Schema.decodeUnknownEffect(schema)(value), ({ message }) => {
+    const detail = `invalid value ${Formatter.format(value)}: ${message.replaceAll(/\s*\n\s*/g, " ")}`
+    return new InvalidOptions({ option, detail })
+  })

@@ -196,6 +196,21 @@ export class InvalidQuery extends Schema.TaggedError<InvalidQuery>()("InvalidQue
 }
 
 /**
+ * An argument of a method has the wrong type or an invalid value, such as a name that is not a node id.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class InvalidArgument extends Schema.TaggedError<InvalidArgument>()("InvalidArgument", {
+  method: Schema.String,
+  detail: Schema.String
+}) {
+  override get message() {
+    return `Invalid argument of ${this.method}: ${this.detail}`
+  }
+}
+
+/**
  * The answer to a remote client is larger than the node may send. With `isApplied` it is the reply to a command, which
  * took effect.
  *
@@ -489,7 +504,8 @@ export const RaftErrorReason = Schema.Union([
   DuplicateNode,
   InvariantBroken,
   Lagging,
-  AccessDenied
+  AccessDenied,
+  InvalidArgument
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 

@@ -105,7 +105,7 @@ export interface Of<Self> {
 export type Any = Omit<RaftNode<unknown, unknown>, "submit">
 
 /**
- * One node of a group.
+ * One node of a group. A method whose arguments do not match their types fails with `InvalidArgument`.
  *
  * @example
  * ```ts

@@ -18,6 +18,7 @@ const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
   AnswerTooLarge: "Ask for less.",
   InvalidCommand: "Fix the caller.",
   InvalidQuery: "Fix the caller.",
+  InvalidArgument: "Fix the caller.",
   CommandFailed: "Fix the handler.",
   Forbidden: "Use another certificate.",
   AccessDenied: "Check credentials and roles.",

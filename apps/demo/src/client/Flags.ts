@@ -2,7 +2,7 @@
  * Flags that several commands use, with their parsing. Checks that need more than one flag are in the commands.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
-import { defaultGroup, GroupId, NodeId } from "@effect-raft/core/Identity"
+import { defaultGroup, GroupId, type NodeId } from "@effect-raft/core/Identity"
 import * as Lease from "@effect-raft/kv/Lease"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
@@ -218,11 +218,11 @@ const splitMember = (text: string): readonly [name: string, address: string] => 
 /** Reads NAME=HOST:PORT. */
 export const memberPlace = (text: string): { readonly nodeId: NodeId; readonly address: string } => {
   const [name, address] = splitMember(text)
-  return { nodeId: NodeId.make(name), address }
+  return { nodeId: name, address }
 }
 
 /** Reads the name of a node. */
-export const nodeName = (text: string): NodeId => NodeId.make(parseName(text))
+export const nodeName = (text: string): NodeId => parseName(text)
 
 /** A flag that takes the name of a node. */
 export const nodeIdFlag = (flag: string) =>

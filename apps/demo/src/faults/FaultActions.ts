@@ -1,7 +1,6 @@
 /**
  * What the buttons of the dashboard do to a cluster of `effect-raft up`.
  */
-import { NodeId } from "@effect-raft/core/Identity"
 import type { Fault, Link } from "@effect-raft/dashboard/Dashboard"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
@@ -97,7 +96,7 @@ export const make = (cluster: Cluster) => {
         admin
           .changeMembership({
             _tag: "AddLearner",
-            nodeId: NodeId.make(id),
+            nodeId: id,
             address: Host.formatHostPort(peer),
             autoPromote: true
           })

@@ -120,7 +120,9 @@ export interface Raft<Command, Reply, View> {
    * `TransferFailed`, as during another transfer. Succeeds at once if `to` is this leader. Fails with `NotLeader` on
    * other nodes.
    */
-  readonly transferLeadership: (options?: { readonly to?: NodeId }) => Effect.Effect<NodeId, RaftError>
+  readonly transferLeadership: (options?: {
+    readonly to?: NodeId | undefined
+  }) => Effect.Effect<NodeId, RaftError>
 
   /**
    * Reads this node's current state, and returns the last applied index with it. The state has everything that a

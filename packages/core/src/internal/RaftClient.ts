@@ -8,12 +8,13 @@
  * Interruption ends only the wait: a command that was already sent may still be applied.
  */
 import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
 import * as MutableRef from "effect/MutableRef"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import { type QueryConsistency, RaftClientTransport } from "./ports/RaftClientTransport.ts"
-import { type ClientOptions, InvalidOptions } from "../RaftConfig.ts"
+import { type ClientOptions, decodeOption, InvalidOptions } from "../RaftConfig.ts"
 import type { RaftError } from "../RaftError.ts"
 import * as Requests from "./client/Requests.ts"
 import * as Router from "./client/Router.ts"
@@ -110,7 +111,8 @@ export const make = <Command, Reply, Query, Answer>(
   })
 
 const check = Effect.fnUntraced(function* (options: Options, transport: RaftClientTransport["Service"]) {
-  const { endpoints } = options
+  const endpoints = yield* decodeOption("endpoints", Schema.Array(Schema.String), options.endpoints)
+  yield* decodeOption("queryAt", Schema.optional(Schema.Literals(["leader", "any"])), options.queryAt)
   if (endpoints.length === 0) return yield* invalid("endpoints", "expected the address of at least one node")
   for (const endpoint of endpoints) {
     const problem = transport.problemWith(endpoint)
@@ -126,23 +128,20 @@ const check = Effect.fnUntraced(function* (options: Options, transport: RaftClie
   }
   for (const [option, value] of Object.entries(settings)) {
     if (!Number.isInteger(value) || value <= 0)
-      return yield* invalid(option.replace("Millis", ""), `expected a whole number above 0, got ${value}`)
+      return yield* invalid(
+        option.replace("Millis", ""),
+        `expected a whole number above 0, got ${Formatter.format(value)}`
+      )
   }
   return {
     ...settings,
     endpoints,
-    clusterName: yield* decodeName("clusterName", ClusterName, options.clusterName ?? "effect-raft"),
+    clusterName: yield* decodeOption("clusterName", ClusterName, options.clusterName ?? "effect-raft"),
     clusterId: MutableRef.make(
-      yield* decodeName("clusterId", Schema.NullOr(ClusterId), options.clusterId ?? null)
+      yield* decodeOption("clusterId", Schema.NullOr(ClusterId), options.clusterId ?? null)
     ),
-    groupId: yield* decodeName("groupId", GroupId, options.groupId ?? "default")
+    groupId: yield* decodeOption("groupId", GroupId, options.groupId ?? "default")
   }
 })
 
 const invalid = (option: string, detail: string) => Effect.fail(new InvalidOptions({ option, detail }))
-
-const decodeName = <A>(option: string, schema: Schema.ConstraintDecoder<A>, value: string | null) =>
-  Effect.mapError(
-    Schema.decodeUnknownEffect(schema)(value),
-    (error) => new InvalidOptions({ option, detail: `invalid value "${value}": ${error.message}` })
-  )

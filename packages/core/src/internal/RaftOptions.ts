@@ -3,7 +3,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { InvalidOptions } from "../RaftConfig.ts"
+import { decodeOption, InvalidOptions } from "../RaftConfig.ts"
 import type * as RaftNode from "../RaftNode.ts"
 import { ResolvedConfig } from "./model/ResolvedConfig.ts"
 import { type Membership, none, ofVoters } from "./model/Membership.ts"
@@ -11,9 +11,23 @@ import { ClusterName, GroupId, NodeId } from "./model/NodeId.ts"
 import type * as Node from "./node/Node.ts"
 
 /** The options of `Raft.make`. */
-export interface Options extends Omit<RaftNode.Options, "config" | "exactlyOnce"> {
+export interface Options extends Omit<RaftNode.Options, "config"> {
   readonly config?: (typeof ResolvedConfig)["~type.make.in"]
 }
+
+/** The Schema of each option. `config` has its own, `ResolvedConfig`. */
+export const schemas = {
+  nodeId: NodeId,
+  members: Schema.optional(Schema.Record(Schema.String, Schema.String)),
+  address: Schema.optional(Schema.String),
+  join: Schema.optional(Schema.Boolean),
+  clusterName: Schema.optional(ClusterName),
+  groupId: Schema.optional(GroupId),
+  preferredLeader: Schema.optional(NodeId),
+  config: Schema.optional(Schema.ObjectKeyword),
+  attributes: Schema.optional(Schema.Record(Schema.String, Schema.String)),
+  exactlyOnce: Schema.optional(Schema.Boolean)
+} satisfies Record<keyof RaftNode.Options, Schema.Top>
 
 /** The validated options, as `Wiring` needs them. */
 export type Checked = Omit<Node.Options<never, never, never>, "machine">
@@ -28,7 +42,9 @@ const defaultsOnDisk = {
 /** Validates all options before anything is started. */
 export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked, InvalidOptions> =>
   Effect.gen(function* () {
-    const nodeId = yield* decode("nodeId", NodeId, options.nodeId)
+    for (const [option, schema] of Object.entries(schemas))
+      yield* decodeOption<unknown>(option, schema, options[option as keyof Options])
+    const { nodeId } = options
     const config = yield* Effect.mapError(
       ResolvedConfig.makeEffect({ ...(isOnDisk && defaultsOnDisk), ...options.config }),
       (issue) =>
@@ -37,12 +53,9 @@ export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked
     const addresses = new Map(Object.entries(options.members ?? {}))
     return {
       nodeId,
-      clusterName: yield* decode("clusterName", ClusterName, options.clusterName ?? "effect-raft"),
-      groupId: yield* decode("groupId", GroupId, options.groupId ?? "default"),
-      preferredLeader:
-        options.preferredLeader === undefined
-          ? undefined
-          : yield* decode("preferredLeader", NodeId, options.preferredLeader),
+      clusterName: options.clusterName ?? "effect-raft",
+      groupId: options.groupId ?? "default",
+      preferredLeader: options.preferredLeader,
       membership: yield* foundersOf(options, nodeId),
       addresses,
       address: options.address ?? addresses.get(nodeId) ?? null,
@@ -66,13 +79,7 @@ const foundersOf = (options: Options, nodeId: NodeId): Effect.Effect<Membership,
     if (options.join === true) return none
     if (names.length === 0)
       return yield* invalid("list the members of a new cluster, or set join: true to join an existing one")
-    for (const name of names) yield* decode("members", NodeId, name)
+    for (const name of names) yield* decodeOption("members", NodeId, name)
     if (!names.includes(nodeId)) return yield* invalid(`${nodeId} is not one of them (${names.join(", ")})`)
     return ofVoters(members)
   })
-
-const decode = <A>(option: string, schema: Schema.ConstraintDecoder<A>, value: string) =>
-  Effect.mapError(
-    Schema.decodeUnknownEffect(schema)(value),
-    (error) => new InvalidOptions({ option, detail: `invalid value "${value}": ${error.message}` })
-  )

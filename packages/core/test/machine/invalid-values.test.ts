@@ -77,11 +77,10 @@ describe("a command that no node could read later", () => {
       for (const values of Object.values(paths)) yield* cluster.drive(values.Add({}, { exactlyOnce: true }))
       const before = yield* lastIndex
       for (const [path, values] of Object.entries(paths)) {
-        // The channel of a test cluster's node has no session, and only a session carries a token.
-        if (path === "channel" && what.includes("token")) continue
         for (const exactlyOnce of [true, false]) {
           const error = yield* cluster.drive(Effect.flip(call(values, { exactlyOnce })))
-          assert.strictEqual(error.reason._tag, "InvalidCommand", `${path}, exactlyOnce: ${exactlyOnce}`)
+          const expected = what.includes("token") ? "InvalidArgument" : "InvalidCommand"
+          assert.strictEqual(error.reason._tag, expected, `${path}, exactlyOnce: ${exactlyOnce}`)
         }
       }
       assert.strictEqual(yield* lastIndex, before)

@@ -15,7 +15,9 @@ export const ofRead = ({ message, reason }: RaftError): KvError.KvError => {
   if (reason._tag === "Forbidden" || reason._tag === "AccessDenied") return because(reason)
   if (reason._tag === "Unreachable" && reason.waitedMillis === 0)
     return because(new KvError.Refused({ detail: reason.detail }))
-  return reason._tag === "InvalidQuery" || reason._tag === "InvalidCommand"
+  return reason._tag === "InvalidQuery" ||
+    reason._tag === "InvalidCommand" ||
+    reason._tag === "InvalidArgument"
     ? because(new KvError.Refused({ detail: message }))
     : because(new KvError.Unavailable({ detail: message, raft: reason }))
 }

@@ -56,6 +56,12 @@ describe("POST /membership", () => {
 
   const failures = [
     {
+      name: "400 if the node rejects an argument",
+      reason: new Reason.InvalidArgument({ method: "changeMembership", detail: "Expected a node id" }),
+      status: 400,
+      json: { error: "BadRequest", in: "body" }
+    },
+    {
       name: "421 with the leader's URL from another node",
       reason: new Reason.NotLeader({ leader: NodeId.make("n2") }),
       status: 421,

@@ -41,19 +41,28 @@ export const fromClient = (
   query: Tagged,
   client: { readonly subscribe: Subscribe }
 ): Stream.Stream<Exit, RaftError> =>
-  Stream.suspend(() => {
-    const encoded = implementation.machine.queries!.query.encode(query)
-    let after = -1
-    return client
-      .subscribe({ request: () => RemoteStreams.request.encode({ _tag: "Answers", after, query: encoded }) })
-      .pipe(
-        Stream.map((bytes) => {
-          const { answer, index } = RemoteStreams.decodeAnswer(bytes)
-          after = index
-          return answer
-        }),
-        // The next node sends its first answer in any case.
-        Stream.changesWith(Bytes.Equivalence),
-        Stream.map((answer) => implementation.decodeAnswer(query._tag, answer))
-      )
-  })
+  Stream.unwrap(
+    Effect.map(
+      Effect.try({
+        try: () => implementation.machine.queries!.query.encode(query),
+        catch: (cause) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
+      }),
+      (encoded) => {
+        let after = -1
+        return client
+          .subscribe({
+            request: () => RemoteStreams.request.encode({ _tag: "Answers", after, query: encoded })
+          })
+          .pipe(
+            Stream.map((bytes) => {
+              const { answer, index } = RemoteStreams.decodeAnswer(bytes)
+              after = index
+              return answer
+            }),
+            // The next node sends its first answer in any case.
+            Stream.changesWith(Bytes.Equivalence),
+            Stream.map((answer) => implementation.decodeAnswer(query._tag, answer))
+          )
+      }
+    )
+  )

@@ -5,6 +5,7 @@
 import * as ByteSize from "effect/ByteSize"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import { InvalidOptions } from "../../RaftConfig.ts"
 
@@ -14,7 +15,7 @@ export const toNumbers = Effect.fnUntraced(function* (settings: object, known: R
   for (const [option, value] of Object.entries(settings) as Array<[string, unknown]>) {
     if (value === undefined) continue
     const invalid = (expected: string) =>
-      new InvalidOptions({ option, detail: `invalid value ${JSON.stringify(value)}: expected ${expected}` })
+      new InvalidOptions({ option, detail: `invalid value ${Formatter.format(value)}: expected ${expected}` })
     if (known.includes(`${option}Millis`)) {
       const duration = Duration.fromInput(value as Duration.Input)
       if (Option.isNone(duration)) return yield* invalid('a duration such as "500 millis" or "2 seconds"')

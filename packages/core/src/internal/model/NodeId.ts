@@ -6,9 +6,8 @@
  */
 import * as Schema from "effect/Schema"
 
-const isName = Schema.isPattern(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, {
-  description: "1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit"
-})
+const description = "1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit"
+const isName = Schema.isPattern(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, { description, expected: description })
 
 /**
  * The id of a node. It must never be reused for another node of the same cluster (1 to 64 characters).

@@ -1,10 +1,8 @@
 /** The members. Only the leader changes them, so other nodes forward such a call to its etcd API. */
-import { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import * as EtcdClient from "../../EtcdClient.ts"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type * as Methods from "../protocol/Methods.ts"
@@ -91,7 +89,7 @@ export const make = (
       "MemberAdd",
       Effect.fnUntraced(function* ({ isLearner, peerURLs }) {
         const { address, nodeId } = yield* parsePeer(peerURLs)
-        if (!Schema.is(NodeId)(nodeId)) return yield* needsName
+        if (nodeId === undefined) return yield* needsName
         // A voter that has no log yet would count for the quorum, so every new member begins as a learner.
         const response = yield* change({ _tag: "AddLearner", nodeId, address, autoPromote: !isLearner })
         return { ...response, member: response.members.find(({ name }) => name === nodeId) }
@@ -134,6 +132,7 @@ const parsePeer = (urls: ReadonlyArray<string>) => {
 }
 
 const refusalOf = (error: RaftError): EtcdError.EtcdError => {
+  if (error.reason._tag === "InvalidArgument") return EtcdError.own("InvalidArgument", error.message)
   if (error.reason._tag !== "MembershipRejected") return ofRaft(error)
   switch (error.reason.rejection._tag) {
     case "AlreadyMember":

@@ -127,6 +127,7 @@ const backup = HttpApiEndpoint.get("backup", "/backup", {
   .annotate(CrossSite, false)
 
 const operationErrors = [
+  ApiError.BadRequest,
   ApiError.Forbidden,
   ApiError.NotLeader,
   ApiError.OperationRefused,

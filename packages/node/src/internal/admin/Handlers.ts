@@ -110,6 +110,8 @@ const layerOperator = ({ node, url }: Options) => {
         const at = leader === null ? null : urlOf(node, url(), leader)
         return ApiError.NotLeader.make({ message, leader, url: at })
       }
+      case "InvalidArgument":
+        return ApiError.BadRequest.make({ message, in: "body" })
       case "MembershipRejected":
         return ApiError.OperationRefused.make({ message, reason: reason.rejection._tag })
       case "TransferFailed":

@@ -171,7 +171,9 @@ export const failureOf = (
   const { message, outcome, reason } = error
   if (outcome === "unknown") return outcomeUnknown(error)
   if (reason._tag === "AccessDenied") return denialOf(reason)
-  return reason._tag === "InvalidCommand" || reason._tag === "InvalidQuery"
+  return reason._tag === "InvalidCommand" ||
+    reason._tag === "InvalidQuery" ||
+    reason._tag === "InvalidArgument"
     ? { error: "BadRequest", message, in: "body" }
     : unavailable(error)
 }

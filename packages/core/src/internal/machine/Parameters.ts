@@ -1,0 +1,71 @@
+/**
+ * The Schemas of the parameters of all public methods, in their order. Types do not protect a node from JavaScript, from a
+ * cast, or from a gateway that passes on what it has received, and a turn of the actor trusts the values in its mailbox. So
+ * each method validates its arguments first. The fuzzer derives its calls from these Schemas.
+ *
+ * The payloads of commands and queries have the Schemas of their state machine.
+ */
+import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
+import * as Schema from "effect/Schema"
+import { maxNameBytes } from "../../Caller.ts"
+import { CertificateRole } from "../../CertificateRole.ts"
+import { fromReason, InvalidArgument, messageOf, type RaftError } from "../../RaftError.ts"
+import { LogIndex } from "../model/LogIndex.ts"
+import { MembershipChange } from "../model/Membership.ts"
+import { NodeId } from "../model/NodeId.ts"
+
+const Callback = Schema.declare(Predicate.isFunction, { expected: "a function" })
+
+const options = <Fields extends Schema.Struct.Fields>(fields: Fields) =>
+  Schema.UndefinedOr(Schema.Struct(fields))
+
+const query = Schema.Struct({
+  options: options({ consistency: Schema.optional(Schema.Literals(["linearizable", "lease", "stale"])) })
+})
+
+const command = Schema.Struct({
+  options: options({
+    // Not 0: a session record encodes "no token" as 0, so the command would be applied in any term.
+    token: Schema.optional(Schema.Int.check(Schema.isGreaterThan(0))),
+    exactlyOnce: Schema.optional(Schema.Boolean)
+  })
+})
+
+const Caller = Schema.Struct({
+  name: Schema.NullOr(Schema.String.check(Schema.isMaxLength(maxNameBytes))),
+  epoch: Schema.Finite,
+  role: Schema.optional(CertificateRole)
+})
+
+export const parameters = {
+  // RaftNode
+  read: Schema.Struct({ f: Callback, ...query.fields }),
+  authorize: Schema.Struct({ caller: Caller, ...query.fields }),
+  submit: Schema.Struct({ command: Schema.ObjectKeyword }),
+  committed: Schema.Struct({ options: Schema.Struct({ from: LogIndex }) }),
+  changeMembership: Schema.Struct({ change: MembershipChange }),
+  transferLeadership: Schema.Struct({ options: options({ to: Schema.optional(NodeId) }) }),
+  "channel.propose": Schema.Struct({ command: Schema.Uint8Array, ...command.fields }),
+  "channel.query": Schema.Struct({ query: Schema.Uint8Array, ...query.fields }),
+  "channel.subscribe": Schema.Struct({ options: Schema.Struct({ request: Callback }) }),
+
+  // The methods of a state machine
+  command,
+  query,
+  stream: Schema.Struct({ payload: Callback, options: options({ isMiss: Schema.optional(Callback) }) }),
+  changes: Schema.Struct({ options: options({ after: Schema.optional(Schema.Natural) }) })
+}
+
+type Kind = keyof typeof parameters
+type Arguments<K extends Kind> = (typeof parameters)[K]["Type"]
+
+/** Returns a copy of the arguments, so that the caller cannot change them after the check. `method` is for the message. */
+export const validate = <K extends Kind>(
+  kind: K,
+  given: Record<keyof Arguments<K>, unknown>,
+  method: string = kind
+): Effect.Effect<Arguments<K>, RaftError> =>
+  Effect.mapErrorEager(Schema.decodeUnknownEffect(parameters[kind])(given), (error) =>
+    fromReason(new InvalidArgument({ method, detail: messageOf(error).replaceAll(/\s*\n\s*/g, " ") }))
+  )
