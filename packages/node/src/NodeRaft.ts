@@ -26,6 +26,7 @@ import * as Layer from "effect/Layer"
 import type * as NodeHttp from "./NodeHttp.ts"
 import * as ClientMemory from "./internal/ClientMemory.ts"
 import * as Launch from "./internal/Launch.ts"
+import * as OptionTypes from "./internal/Options.ts"
 import { IsStarting } from "./internal/Starting.ts"
 import * as HttpSettings from "./internal/http/Settings.ts"
 
@@ -69,25 +70,7 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
 const mebibyte = 1024 * 1024
 
 /** Node runs TypeScript without checking its types, and a typo would silently leave the default. */
-const optionNames: Record<keyof Options, true> = {
-  nodeId: true,
-  members: true,
-  address: true,
-  join: true,
-  clusterName: true,
-  groupId: true,
-  preferredLeader: true,
-  config: true,
-  attributes: true,
-  exactlyOnce: true,
-  directory: true,
-  listen: true,
-  clients: true,
-  http: true,
-  tls: true,
-  insecure: true,
-  mapTransport: true
-}
+const schemas = OptionTypes.node satisfies Record<keyof Options, unknown>
 
 const refuse = (option: string, detail: string) =>
   Layer.effectContext<unknown, InvalidOptions, never>(Effect.fail(new InvalidOptions({ option, detail })))
@@ -131,11 +114,17 @@ export const layer = <
   Self | RaftNode.Of<Self> | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
   RaftNode.StartError
 > => {
-  const { clients, directory, http, insecure, listen, mapTransport, tls, ...options } = all
-  const unknown = Object.keys(all).find((name) => !(name in optionNames))
+  const unknown = Object.keys(all).find((name) => !(name in schemas))
   if (unknown !== undefined)
-    return refuse(unknown, `unknown option; expected one of: ${Object.keys(optionNames).join(", ")}`)
-  if (typeof directory !== "string") return refuse("directory", "expected the path of the node's data")
+    return refuse(unknown, `unknown option; expected one of: ${Object.keys(schemas).join(", ")}`)
+  // Without `http`, the type `Http` is `never`.
+  return Layer.unwrap(Effect.map(OptionTypes.validate(schemas, all), () => assemble(machine, all))) as never
+}
+
+const assemble = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  { clients, directory, http, insecure, listen, mapTransport, tls, ...options }: Options
+): Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError> => {
   const address = listen ?? options.address ?? options.members?.[options.nodeId]
   if (address === undefined)
     return refuse("nodeId", `${options.nodeId} has no address: add it to the members, or set listen`)
@@ -150,12 +139,10 @@ export const layer = <
       machine.layer({ ...options, config, attributes }),
       layerServices({ clients, directory, insecure, listen: address, mapTransport, tls })
     )
-  // Without `http`, the type `Http` is `never`.
-  if (http === undefined) return nodeWith(options.attributes) as never
-  const given: string | NodeHttp.Options = http
+  if (http === undefined) return nodeWith(options.attributes)
   return Layer.unwrap(
     Effect.gen(function* () {
-      const settings = yield* HttpSettings.resolve({ ...withListen(given), insecure, tls })
+      const settings = yield* HttpSettings.resolve({ ...withListen(http), insecure, tls })
       const serve = yield* Effect.promise(() => import("./internal/http/Serve.ts"))
       // The server starts when the node has read its log, so a port that the system picks is not known in time.
       const { port } = settings.listen
@@ -163,7 +150,7 @@ export const layer = <
       const server = Layer.unwrap(Effect.map(machine.Node, (running) => serve.layer(settings, running)))
       return Layer.provideMerge(server, node)
     })
-  ) as never
+  )
 }
 
 const withListen = <A extends { readonly listen: string }>(option: string | A) =>
@@ -229,7 +216,13 @@ export const layerClient = <Self, Own>(
 ): Layer.Layer<Self, InvalidOptions | CredentialsInvalid> =>
   Layer.provide(
     machine.layerClient(options as Own),
-    tls === undefined ? TcpClientTransport.layer({ insecure }) : TcpClientTransport.layerTls({ tls })
+    Layer.unwrap(
+      Effect.map(
+        OptionTypes.validate(OptionTypes.security, { insecure, tls }),
+        (): Layer.Layer<RaftClientTransport, InvalidOptions | CredentialsInvalid> =>
+          tls === undefined ? TcpClientTransport.layer({ insecure }) : TcpClientTransport.layerTls({ tls })
+      )
+    )
   )
 
 /**

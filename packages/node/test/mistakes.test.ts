@@ -13,7 +13,10 @@ const place = { nodeId: "n1", members: { n1: "127.0.0.1:7001" } }
 it.effect.each([
   [{ directory: "data", htpp: "127.0.0.1:7101" }, /^htpp: unknown option; expected one of: .*http/],
   [{ dir: "data" }, /^dir: unknown option/],
-  [{}, /^directory: expected the path/]
+  [{}, /^directory: invalid value undefined: expected the path/],
+  [{ directory: "data", http: 7101 }, /^http: invalid value 7101: Expected string/],
+  [{ directory: "data", clients: {} }, /^clients: .*Missing key at \["listen"\]/],
+  [{ directory: "data", tls: null }, /^tls: invalid value null/]
 ] as const)("a node refuses the options %j", ([options, message]) =>
   Effect.gen(function* () {
     const error = yield* Effect.flip(Layer.build(NodeRaft.layer(Total, { ...place, ...options } as never)))

@@ -1,0 +1,49 @@
+/**
+ * The types of the options of `NodeRaft`, for callers without a type check. What a value means is checked where it is used:
+ * by the core, the transport or the HTTP server.
+ */
+import { decodeOption } from "@effect-raft/core/RaftConfig"
+import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
+import * as Schema from "effect/Schema"
+
+const text = Schema.optional(Schema.String)
+const texts = Schema.optional(Schema.Array(Schema.String))
+const count = Schema.optional(Schema.Finite)
+const checkedLater = Schema.optional(Schema.Unknown)
+
+export const security = {
+  tls: Schema.optional(
+    Schema.Struct({ certificateFile: Schema.String, keyFile: Schema.String, authorityFile: Schema.String })
+  ),
+  insecure: Schema.optional(Schema.Boolean)
+}
+
+const listener = <Fields extends Schema.Struct.Fields>(fields: Fields) =>
+  Schema.optional(
+    Schema.Union([Schema.String, Schema.Struct({ listen: Schema.String, maxConnections: count, ...fields })])
+  )
+
+export const node = {
+  nodeId: Schema.String,
+  members: Schema.optional(Schema.Record(Schema.String, Schema.String)),
+  address: text,
+  join: checkedLater,
+  clusterName: checkedLater,
+  groupId: checkedLater,
+  preferredLeader: checkedLater,
+  config: Schema.optional(Schema.ObjectKeyword),
+  attributes: Schema.optional(Schema.ObjectKeyword),
+  exactlyOnce: checkedLater,
+  directory: Schema.String.annotate({ message: "expected the path of the node's data" }),
+  listen: text,
+  clients: listener({ address: text }),
+  http: listener({ url: text, groups: texts, allowedHosts: texts }),
+  ...security,
+  mapTransport: Schema.optional(Schema.declare(Predicate.isFunction, { expected: "a function" }))
+}
+
+export const validate = (schemas: Readonly<Record<string, Schema.Codec<unknown>>>, options: object) =>
+  Effect.forEach(Object.entries(schemas), ([name, schema]) =>
+    decodeOption(name, schema, Reflect.get(options, name))
+  )
