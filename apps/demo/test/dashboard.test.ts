@@ -2,7 +2,7 @@
 import Dns from "node:dns"
 import * as http from "node:http"
 import { json as jsonOf } from "node:stream/consumers"
-import { layerInNode } from "@effect-raft/node/internal/http/HttpClient"
+import * as NodeHttpClient from "@effect-raft/node/internal/http/HttpClient"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Events from "@effect-raft/dashboard/internal/Events"
 import { expect, it, layer, vi } from "@effect/vitest"
@@ -135,7 +135,7 @@ it.live("a node that asks a member again while its name servers do not answer ma
     const askOften = Effect.repeat(ask, { until: () => lookups.length > 0 }).pipe(
       Effect.andThen(Effect.repeat(ask, { times: 3 }))
     )
-    yield* Effect.provide(askOften, layerInNode(undefined))
+    yield* Effect.provide(askOften, NodeHttpClient.layer(undefined))
     expect(lookups).toEqual(["dead.test"])
   })
 )

@@ -1,7 +1,6 @@
 /**
  * HTTP clients that present a certificate.
  */
-import type * as NodeHttps from "node:https"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
@@ -10,21 +9,16 @@ import * as Layer from "effect/Layer"
 import type { HttpClient } from "effect/http/HttpClient"
 
 /**
- * A client for a node's own requests. It shares DNS lookups with the connections between nodes. Otherwise a member whose
- * name servers do not answer would use up the threads for lookups, and the node could not connect to new members.
+ * Shares DNS lookups with the TCP transports. Otherwise the requests to one host whose name servers do not answer would
+ * use up the threads for lookups, and the process could not connect to any other name.
  */
-export const layerInNode = (files: Tls.TlsFiles | undefined) => layer(files, { lookup: TcpTransport.lookup })
-
-export const layer = (
-  files: Tls.TlsFiles | undefined,
-  options?: NodeHttps.AgentOptions
-): Layer.Layer<HttpClient, Tls.CredentialsInvalid> =>
+export const layer = (files: Tls.TlsFiles | undefined): Layer.Layer<HttpClient, Tls.CredentialsInvalid> =>
   Layer.provide(
     NodeHttpClient.layerNodeHttpNoAgent,
     Layer.effect(
       NodeHttpClient.HttpAgent,
       Effect.gen(function* () {
-        const agents = yield* NodeHttpClient.makeAgent({ ...options, keepAlive: true })
+        const agents = yield* NodeHttpClient.makeAgent({ lookup: TcpTransport.lookup, keepAlive: true })
         if (files === undefined) return agents
         const { pem } = yield* Tls.make(files)
         // Node reads them for each request, and reuses a connection only if they are the same. So a renewed certificate

@@ -161,7 +161,7 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
       metrics: Effect.andThen(scrape, Metric.snapshot),
       roleOf,
       client: Layer.unwrap(
-        Effect.promise(async () => Layer.orDie((await import("./HttpClient.ts")).layerInNode(settings.tls)))
+        Effect.promise(async () => Layer.orDie((await import("./HttpClient.ts")).layer(settings.tls)))
       )
     })
 

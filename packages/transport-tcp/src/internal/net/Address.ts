@@ -30,27 +30,33 @@ const maxRemembered = 256
 const calls = new Map<string, Promise<Addresses>>()
 const remembered = new Map<string, Addresses>()
 
-/** The addresses of a host name. An IP address is returned as it is. */
-export const lookup = (host: string): Effect.Effect<Addresses, DialFailed> => {
+/** The addresses of a host name, within a second. An IP address is returned as it is. */
+export const lookup = (host: string): Effect.Effect<Addresses, DialFailed> =>
+  resolve(host).pipe(
+    Effect.mapError(({ message }) => message),
+    Effect.timeoutOrElse({
+      duration: timeoutMillis,
+      orElse: () => Effect.fail(`no name server has answered for ${host} yet`)
+    }),
+    Effect.mapError((detail) => new DialFailed({ detail, isPortClosed: false }))
+  )
+
+/** Fails with Node's own error, from which HTTP clients conclude that nothing was sent. */
+const resolve = (host: string): Effect.Effect<Addresses, NodeJS.ErrnoException> => {
   const family = Net.isIP(host)
   if (family > 0) return Effect.succeed([{ address: host, family }])
-  return Effect.tryPromise({
+  const found = Effect.tryPromise({
     try: () => calls.get(host) ?? call(host),
-    catch: (error) => {
-      const { code, message } = error as NodeJS.ErrnoException
-      return { code, message }
-    }
-  }).pipe(
-    Effect.timeoutOrElse({
-      duration: remembered.has(host) ? timeoutIfRememberedMillis : timeoutMillis,
-      orElse: () => Effect.fail({ code: "EAI_AGAIN", message: `no name server has answered for ${host} yet` })
-    }),
-    Effect.catch(({ code, message }) => {
-      const last = remembered.get(host)
-      return code === "EAI_AGAIN" && last !== undefined
-        ? Effect.succeed(last)
-        : Effect.fail(new DialFailed({ detail: message, isPortClosed: false }))
-    })
+    catch: (error) => error as NodeJS.ErrnoException
+  })
+  const last = remembered.get(host)
+  if (last === undefined) return found
+  return found.pipe(
+    Effect.catchIf(
+      ({ code }) => code === "EAI_AGAIN",
+      () => Effect.succeed(last)
+    ),
+    Effect.timeoutOrElse({ duration: timeoutIfRememberedMillis, orElse: () => Effect.succeed(last) })
   )
 }
 
@@ -64,14 +70,15 @@ export const lookupFrom =
 
 /**
  * The transports' DNS lookup, for the `lookup` option of `node:net` and `node:http`. It makes one call per name at a time,
- * so a dead name server cannot occupy the threads that the transports need for their own lookups.
+ * so a dead name server cannot occupy the threads that the transports need for their own lookups. The caller limits
+ * the time.
  *
  * @category functions
  * @since 0.1.0
  */
 export const lookupForSocket: Net.LookupFunction = (host, options, callback) =>
   void Effect.runFork(
-    Effect.match(lookup(host), {
+    Effect.match(resolve(host), {
       onFailure: (error) => callback(error, ""),
       onSuccess: (addresses) => lookupFrom(addresses)(host, options, callback)
     })
