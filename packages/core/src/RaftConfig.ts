@@ -179,8 +179,8 @@ export interface ClientOptions {
    */
   readonly exactlyOnce?: boolean | undefined
   /**
-   * The timeout of a request, including the search for the leader. With `exactlyOnce`, a command is retried for 30
-   * seconds in all. Default: 10 seconds.
+   * The time for a whole call: connecting, finding the leader, opening a session, and all retries. Default: 10
+   * seconds.
    */
   readonly timeout?: Duration.Input | undefined
   /** The timeout for connecting to a node. Default: 1 second. */

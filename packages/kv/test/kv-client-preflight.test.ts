@@ -3,9 +3,11 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
 import type { KvError } from "../src/KvError.ts"
+import * as Client from "../src/internal/http/Client.ts"
 import { found, scripted, written } from "./support/ScriptedNodes.ts"
 import * as Fixture from "./support/Fixture.ts"
 
@@ -84,4 +86,15 @@ it.effect("a node behind a slow link gets more time at the next attempt", () =>
     const nodes = scripted([written()], new Map([[one, 1_500]]))
     assert.strictEqual(yield* run(nodes, 10_000, put, [one]), 7)
   })
+)
+
+it.effect("while its machine is off, a subscription fails within the client's timeout", () =>
+  Effect.gen(function* () {
+    const { subscribe } = yield* Client.make({ endpoints: [one], timeout: 300 })
+    const items = subscribe({ request: () => new Uint8Array() })
+    const call = yield* Effect.forkChild(Effect.flip(Stream.runDrain(items)), { startImmediately: true })
+    yield* TestClock.adjust(300)
+    assert.isDefined(call.pollUnsafe())
+    assert.match((yield* Fiber.join(call)).message, /within 300 ms.*no answer/)
+  }).pipe(Effect.provide(scripted([], new Map([[one, Infinity]])).layer))
 )

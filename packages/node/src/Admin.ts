@@ -10,7 +10,6 @@ import * as Data from "effect/Data"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import type { HttpClient } from "effect/http/HttpClient"
 import * as Endpoint from "./Endpoint.ts"
@@ -49,7 +48,10 @@ export interface Options {
   readonly endpoints: ReadonlyArray<string>
   /** The id of the cluster, as in its status. Nodes of other clusters are not used. Default: that of the endpoints. */
   readonly clusterId?: string | undefined
-  /** How long an operation is retried while there is no leader. Default: 10 seconds. */
+  /**
+   * The time for a whole operation, including the search for the leader and all retries. A backup that a node has begun
+   * may take longer. Default: 10 seconds.
+   */
   readonly timeout?: Duration.Input | undefined
 }
 
@@ -84,7 +86,7 @@ export interface Admin {
  */
 export const statusOf = (
   url: string,
-  timeout: Duration.Input = statusTimeout
+  timeout: Duration.Input = statusTimeoutMillis
 ): Effect.Effect<Status, Endpoint.EndpointsInvalid | Endpoint.RequestFailed, HttpClient> =>
   Effect.flatMap(Endpoint.make(api, url), (node) => ask(node, timeout))
 
@@ -144,11 +146,16 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
         Effect.provideContext(context)
       )
 
-    const survey = Effect.gen(function* () {
+    const survey = Effect.fnUntraced(function* (deadlineMillis: number) {
+      // Half of the time at most, so that a silent node leaves time for the operation.
+      const limitMillis = Math.min(
+        statusTimeoutMillis,
+        Math.ceil((yield* remainingUntil(deadlineMillis)) / 2)
+      )
       const results = yield* Effect.forEach(
         given,
         ({ node, text }) =>
-          Effect.result(Effect.map(ask(node), (status) => ({ ...status, text, url: node.url }))),
+          Effect.result(Effect.map(ask(node, limitMillis), (status) => ({ ...status, text, url: node.url }))),
         { concurrency: 16 }
       )
       const answers = results.filter(Result.isSuccess).map(({ success }) => success)
@@ -157,8 +164,8 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
     })
 
     // A given endpoint is preferred to the URL that other nodes know, because that may be reachable only for them.
-    const leader = Effect.gen(function* () {
-      const { answers, clusterId, problems } = yield* survey
+    const leader = Effect.fnUntraced(function* (deadlineMillis: number) {
+      const { answers, clusterId, problems } = yield* survey(deadlineMillis)
       let advertised: string | undefined
       for (const { leader, members, nodeId, text, url } of answers) {
         if (leader === nodeId) return yield* nodeAt(text, clusterId)
@@ -176,29 +183,51 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
       })
     })
 
-    const retry = <A>(attempt: Effect.Effect<A, AdminError>, retryOn: ReadonlyArray<string> = []) =>
-      Effect.flatMap(Monotonic.within(Duration.toMillis(timeout)), (isWithin) =>
-        Effect.retry(attempt, {
-          while: ({ kind, reason = "" }) =>
-            (kind === "Unavailable" || retryOn.includes(reason)) && isWithin(),
-          schedule: Schedule.spaced("200 millis")
-        })
-      )
+    /** Repeats an attempt only if there is time for it, because the outcome of one that is cut off is unknown. */
+    const retry = Effect.fnUntraced(function* <A>(
+      attempt: (deadlineMillis: number) => Effect.Effect<A, AdminError>,
+      retryOn: ReadonlyArray<string> = []
+    ) {
+      const deadlineMillis = (yield* Monotonic.currentMillis) + Duration.toMillis(timeout)
+      while (true) {
+        const startedMillis = yield* Monotonic.currentMillis
+        const result = yield* Effect.result(attempt(deadlineMillis))
+        if (Result.isSuccess(result)) return result.success
+        const { kind, reason = "" } = result.failure
+        const nowMillis = yield* Monotonic.currentMillis
+        const neededMillis = backoffMillis + Math.max(backoffMillis, nowMillis - startedMillis)
+        if (
+          !(kind === "Unavailable" || retryOn.includes(reason)) ||
+          nowMillis + neededMillis > deadlineMillis
+        )
+          return yield* result.failure
+        yield* Effect.sleep(backoffMillis)
+      }
+    })
 
     const atLeader = <A>(call: (operator: Operator) => Effect.Effect<A, OperatorFailure>) =>
-      Effect.flatMap(leader, ({ request }) =>
-        Effect.mapError(
-          request(({ operator }) => call(operator), operationTimeout),
+      Effect.fnUntraced(function* (deadlineMillis: number) {
+        const { request } = yield* leader(deadlineMillis)
+        const limitMillis = Math.min(operationTimeoutMillis, yield* remainingUntil(deadlineMillis))
+        return yield* Effect.mapError(
+          request(({ operator }) => call(operator), limitMillis),
           ofOperation
         )
+      })
+
+    const status = Effect.fnUntraced(function* (deadlineMillis: number) {
+      const node = yield* leader(deadlineMillis)
+      const limitMillis = Math.min(statusTimeoutMillis, yield* remainingUntil(deadlineMillis))
+      return yield* Effect.mapError(ask(node, limitMillis), ofRead)
+    })
+
+    const backup = (deadlineMillis: number) =>
+      Effect.flatMap(survey(deadlineMillis), ({ clusterId }) =>
+        Effect.firstSuccessOf(endpoints.map((url) => Effect.flatMap(nodeAt(url, clusterId), beginBackup)))
       )
 
-    const backup = Effect.flatMap(survey, ({ clusterId }) =>
-      Effect.firstSuccessOf(endpoints.map((url) => Effect.flatMap(nodeAt(url, clusterId), beginBackup)))
-    )
-
     return {
-      status: retry(Effect.flatMap(leader, (node) => Effect.mapError(ask(node), ofRead))),
+      status: retry(status),
       changeMembership: (payload, options) =>
         retry(
           atLeader((operator) =>
@@ -218,12 +247,16 @@ type Node = Endpoint.Endpoint<typeof api>
 type Operator = Endpoint.Client<typeof api>["operator"]
 type OperatorFailure = Effect.Error<ReturnType<Operator["changeMembership"]>>
 
-const statusTimeout = "1 second"
+const statusTimeoutMillis = 1_000
+const backoffMillis = 200
 
 /** The timeout of one request. Nodes answer sooner. */
-const operationTimeout = "30 seconds"
+const operationTimeoutMillis = 30_000
 
-const ask = ({ request }: Node, timeout: Duration.Input = statusTimeout) =>
+const remainingUntil = (deadlineMillis: number) =>
+  Effect.map(Monotonic.currentMillis, (nowMillis) => Math.max(1, Math.round(deadlineMillis - nowMillis)))
+
+const ask = ({ request }: Node, timeout: Duration.Input) =>
   request<Status, never>(({ node }) => node.status({}), timeout, { preflight: false })
 
 /** Rejections that end by themselves soon. */

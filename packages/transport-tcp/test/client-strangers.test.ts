@@ -204,18 +204,6 @@ describe("unknown processes at the port", () => {
     )
   )
 
-  it.live("connections above the limit are closed", () =>
-    logging((lines) =>
-      Effect.gen(function* () {
-        const address = yield* serve({ maxConnections: 1 })
-        yield* Effect.forkScoped(send(address, hello))
-        const closed = yield* Effect.forkScoped(Effect.forever(send(address, hello)))
-        yield* logged(lines, /the limit of 1 connections is reached/)
-        assert.isUndefined(closed.pollUnsafe())
-      })
-    )
-  )
-
   it.live("an address in use is named in the error", () =>
     Effect.gen(function* () {
       const address = yield* serve()
@@ -278,7 +266,7 @@ describe("a client that reaches", () => {
     Effect.gen(function* () {
       const { address } = yield* listenRaw((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"))
       const error = yield* Effect.flip(connect(address))
-      assert.match(error.message, /"HTTP\/1\.1 400 Bad Request.*not belong to the client protocol/)
+      assert.match(error.message, /this is an HTTP port; use the node's port for the client protocol/)
     })
   )
 

@@ -150,7 +150,7 @@ describe("peers that misbehave", () => {
       const address = yield* serveRaw((peer) => peer.socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"))
       const site = yield* TcpTransport.make(anyPort)
       yield* openNode(site, a, { b: address }).pipe(Effect.provide(layer))
-      yield* logged(lines, /Warn: The server that answers for b at 127.* is not a peer: .*"HTTP\/1.1 400/)
+      yield* logged(lines, /Warn: The server that answers for b at 127.* is not a peer: .*an HTTP port/)
     })
   )
 })

@@ -18,7 +18,7 @@ export interface Nodes {
   readonly endpoints: ReadonlyArray<string>
   /** The cluster that the nodes must belong to. */
   readonly clusterId?: string | undefined
-  readonly timeoutMillis?: number
+  readonly timeoutMillis?: number | undefined
   /** The flags that name this client's certificate. */
   readonly tls?: TlsFlags.Flags
   readonly user?: UserFlag.Credentials | undefined

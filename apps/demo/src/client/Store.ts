@@ -8,6 +8,7 @@ import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Admin from "@effect-raft/node/Admin"
 import type * as Endpoint from "@effect-raft/node/Endpoint"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
@@ -33,11 +34,28 @@ export const run = <A, R>(
   effect: Effect.Effect<A, KvError | ExitCode.CommandFailed, R | Kv>,
   graceMillis = 50
 ): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Kv>> =>
-  requireHttpForUser(nodes).pipe(
-    Effect.andThen(commonCluster(nodes, graceMillis)),
-    Effect.flatMap((clusterId) => Effect.provide(effect, layer({ ...nodes, clusterId }))),
-    Effect.mapError((error) => withTlsHint(commandFailed(error), nodes.tls))
-  )
+  Effect.gen(function* () {
+    yield* requireHttpForUser(nodes)
+    const { timeoutMillis } = nodes
+    const askMillis = Math.min(statusMillis, Math.floor((timeoutMillis ?? Infinity) / 2))
+    const [took, clusterId] = yield* Effect.timed(commonCluster(nodes, askMillis, graceMillis))
+    // The wait for silent nodes is a part of the timeout. A timer may be a millisecond early.
+    const isSilent = clusterId === undefined && askMillis > 1 && Duration.toMillis(took) >= askMillis - 1
+    const remainingMillis =
+      isSilent && timeoutMillis !== undefined ? timeoutMillis - askMillis : timeoutMillis
+    return yield* Effect.provide(effect, layer({ ...nodes, clusterId, timeoutMillis: remainingMillis })).pipe(
+      Effect.mapError(commandFailed),
+      Effect.mapError((error) => (isSilent ? withSilence(error, askMillis) : error))
+    )
+  }).pipe(Effect.mapError((error) => withTlsHint(commandFailed(error), nodes.tls)))
+
+const withSilence = (error: ExitCode.CommandFailed, millis: number): ExitCode.CommandFailed =>
+  error.exitCode === ExitCode.unavailable
+    ? new ExitCode.CommandFailed({
+        message: `${error.message}. Before that, no endpoint named its cluster within ${millis} ms`,
+        exitCode: error.exitCode
+      })
+    : error
 
 const requireHttpForUser = ({ endpoints, user }: Nodes): Effect.Effect<void, ExitCode.CommandFailed> =>
   user !== undefined && endpoints.every(ClientEndpoint.is)
@@ -74,13 +92,13 @@ const layer = ({
   )
 
 /** The configured cluster, or else that of all endpoints that answer. */
-const commonCluster = Effect.fnUntraced(function* (nodes: Nodes, graceMillis: number) {
-  const { clusterId, endpoints, timeoutMillis = statusMillis, tls } = nodes
+const commonCluster = Effect.fnUntraced(function* (nodes: Nodes, askMillis: number, graceMillis: number) {
+  const { clusterId, endpoints, tls } = nodes
   if (clusterId !== undefined || endpoints.length === 1) return clusterId
   const answered = yield* Latch.make()
   const late = Effect.as(answered.whenOpen(Effect.sleep(graceMillis)), [])
   const ask = Effect.fnUntraced(function* (endpoint: string) {
-    const answer = yield* ClientEndpoint.clusterAt(endpoint, tls, Math.min(timeoutMillis, statusMillis))
+    const answer = yield* ClientEndpoint.clusterAt(endpoint, tls, askMillis)
     if (answer.clusterId !== null) yield* answered.open
     return [answer]
   })

@@ -72,6 +72,8 @@ type Durations = "timeout" | "connectTimeout" | "stallTimeout" | "firstPause" | 
 export interface Options
   extends Omit<ClientOptions, Durations | "exactlyOnce">, Partial<Record<`${Durations}Millis`, number>> {}
 
+export const defaultTimeoutMillis = 10_000
+
 export const optionNames: ReadonlyArray<keyof Options> = [
   "endpoints",
   "clusterName",
@@ -119,7 +121,7 @@ const check = Effect.fnUntraced(function* (options: Options, transport: RaftClie
     if (problem !== undefined) return yield* invalid("endpoints", `invalid address "${endpoint}": ${problem}`)
   }
   const settings = {
-    timeoutMillis: options.timeoutMillis ?? 10_000,
+    timeoutMillis: options.timeoutMillis ?? defaultTimeoutMillis,
     connectTimeoutMillis: options.connectTimeoutMillis ?? 1000,
     stallTimeoutMillis: options.stallTimeoutMillis ?? 50,
     firstPauseMillis: options.firstPauseMillis ?? 4,

@@ -153,7 +153,7 @@ describe("Session", () => {
     Effect.gen(function* () {
       const noLeader = fromReason(new NoLeader({ waitedMillis: 1 }))
       const local = group({ failBefore: ({ _tag }) => (_tag === "Command" ? noLeader : undefined) })
-      const session = yield* Session.open(local.operations, { retryForMillis: 2_000 })
+      const session = yield* Session.open(local.operations, { timeoutMillis: 2_000 })
       const error = yield* drive(Effect.flip(session.propose("x")))
       assert.strictEqual(error.reason._tag, "NoLeader")
       assert.strictEqual(error.outcome, "none")
@@ -174,7 +174,7 @@ describe("Session", () => {
             return wasFirst ? undefined : error
           }
         })
-        const session = yield* Session.open(local.operations, { retryForMillis: 1_000 })
+        const session = yield* Session.open(local.operations, { timeoutMillis: 1_000 })
         const failure = yield* drive(Effect.flip(session.propose("x")))
         assert.strictEqual(failure.reason._tag, "OutcomeUnknown")
         assert.include(failure.message, error.message)
@@ -388,13 +388,16 @@ describe("Session", () => {
     })
   )
 
-  it.effect("lets commands wait for their turn as long as earlier ones end", () =>
+  it.effect("lets commands wait for their turn within their timeout", () =>
     Effect.gen(function* () {
       const { operations } = group()
-      const session = yield* Session.open({
-        ...operations,
-        propose: (request) => Effect.delay(operations.propose(request), "1 second")
-      })
+      const session = yield* Session.open(
+        {
+          ...operations,
+          propose: (request) => Effect.delay(operations.propose(request), "1 second")
+        },
+        { timeoutMillis: 105_000 }
+      )
       const calls = yield* Effect.forEach(Array.from({ length: 400 }), () =>
         Effect.forkChild(session.propose("x"))
       )

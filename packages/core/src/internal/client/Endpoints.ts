@@ -32,7 +32,7 @@ export class Endpoints {
   private refusals = 0
   /** The last refusal since a node accepted a connection. */
   private refusal: string | undefined
-  private lastProblem = "no node was asked yet"
+  private lastProblem: string | undefined
   /** The node that last answered that it knows of no leader. */
   private leaderless: string | undefined
   /** The leader's last known address, and why the client could not connect to it. */
@@ -47,7 +47,10 @@ export class Endpoints {
   next(): string {
     const hint = this.hint
     this.hint = undefined
-    return hint ?? this.configured[this.at++ % this.configured.length] ?? ""
+    const endpoint = hint ?? this.configured[this.at++ % this.configured.length] ?? ""
+    // For a call whose timeout is shorter than that for connecting.
+    this.lastProblem ??= `${endpoint} did not answer`
+    return endpoint
   }
 
   /** Another configured endpoint than this one, a different one each time; `undefined` if there is none. */
@@ -122,7 +125,7 @@ export class Endpoints {
   }
 
   /** Why requests fail. That other nodes cannot be reached is not the reason while one answers. */
-  explain(problem = this.lastProblem): string {
+  explain(problem = this.lastProblem ?? "no node was asked yet"): string {
     if (this.leaderless !== undefined)
       return `${this.leaderless} answers, but knows of no leader. Start the other nodes: a majority of the members must be up and connected`
     return this.leaderProblem === undefined || this.leaderProblem === problem

@@ -59,7 +59,10 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
       const misses = Misses.make(settings.endpoints.length, isMiss)
       const atOneNode = Effect.gen(function* () {
         unservedSinceMillis ??= nowMillis()
-        const { invalidate, value: open } = yield* connected
+        const { invalidate, value: open } = yield* Effect.timeoutOrElse(connected, {
+          duration: Math.max(0, unservedSinceMillis + timeoutMillis - nowMillis()),
+          orElse: () => Effect.fail(new Unserved({ hasServed: false }))
+        })
         return (yield* open(request())).pipe(
           misses.failOnMiss(() => new Unserved({ hasServed: true })),
           // After a miss, the other subscriptions stay on their connection.
@@ -69,7 +72,8 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
       const mayRetry = (error: RaftError | Unserved) => {
         if (error._tag !== "Unserved") return false
         if (error.hasServed) unservedSinceMillis = undefined
-        return unservedSinceMillis === undefined || nowMillis() - unservedSinceMillis < timeoutMillis
+        // A timer may be a millisecond early.
+        return unservedSinceMillis === undefined || nowMillis() - unservedSinceMillis < timeoutMillis - 1
       }
       return Stream.unwrap(atOneNode).pipe(
         misses.orLastMiss,
@@ -122,7 +126,11 @@ const connect = Effect.fnUntraced(function* (
   }
 
   const { handshake, send } = yield* dialer
-    .connect(endpoint, { onAnswers: (answers) => answers.forEach(onAnswer), onLost: leave }, closed)
+    .connect(
+      endpoint,
+      { onAnswers: (answers) => answers.forEach(onAnswer), onLost: (detail) => leave(detail) },
+      closed
+    )
     .pipe(
       Effect.mapError((error) =>
         dialer.endpoints.cannotConnect(error)

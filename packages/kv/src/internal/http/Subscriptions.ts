@@ -7,7 +7,8 @@ import * as Monotonic from "@effect-raft/core/Monotonic"
 import { AccessDenied, RaftError, Unreachable } from "@effect-raft/core/RaftError"
 import type { Channel } from "@effect-raft/core/StateMachine"
 import type { Endpoint } from "@effect-raft/node/Endpoint"
-import type * as Duration from "effect/Duration"
+import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
@@ -34,15 +35,9 @@ export const make = ({
   timeoutMillis
 }: Options): Channel["subscribe"] => {
   let current = 0
-  /** Begins with the first failure after an answer. */
-  const policy = Schedule.fromStep(
-    Effect.flatMap(Monotonic.within(timeoutMillis), (isWithin) =>
-      Schedule.toStep(Schedule.while(pauses, isWithin))
-    )
-  )
 
-  const framesOf = ({ request, url }: Endpoint<typeof KvApi>, payload: Uint8Array) =>
-    Stream.unwrap(request(({ machine }) => machine.subscribe({ payload }), attemptTimeoutMillis)).pipe(
+  const framesOf = ({ request, url }: Endpoint<typeof KvApi>, payload: Uint8Array, limitMillis: number) =>
+    Stream.unwrap(request(({ machine }) => machine.subscribe({ payload }), limitMillis)).pipe(
       Stream.mapError((failure): Failure =>
         "error" in failure && (failure.error === "InvalidCredentials" || failure.error === "Unauthenticated")
           ? new AccessDenied({ kind: failure.error, detail: failure.message })
@@ -63,43 +58,62 @@ export const make = ({
     )
 
   return ({ isMiss, request }) =>
-    Stream.suspend(() => {
-      const newRefusals = () => Refusals.make<Failure>(endpoints.length)
-      let refusals = newRefusals()
-      const misses = trackMisses(endpoints.length, isMiss)
-      let next: number | undefined
-      const attempt = Stream.suspend(() => {
-        // Its own turn, so that it tries each endpoint although other subscriptions fail too.
-        const asked = next ?? current
-        return framesOf(endpoints[asked]!, request()).pipe(
-          Stream.map((frame) => {
-            refusals = newRefusals()
-            current = asked
-            return frame._tag === "Item" ? frame.bytes : noItem
-          }),
-          misses.failOnMiss((): Failure => ({ message: `${endpoints[asked]!.url} lacks the history` })),
-          Stream.mapError((failure: Failure) => {
-            refusals.add(asked, failure)
-            next = (asked + 1) % endpoints.length
-            if (current === asked) current = next
-            return failure
+    Stream.unwrap(
+      Effect.map(Clock.Clock, (clock) => {
+        /** Set by the first attempt since a node served the subscription. */
+        let deadlineMillis: number | undefined
+        const remainingMillis = () => {
+          const nowMillis = Monotonic.millisOf(clock)
+          deadlineMillis ??= nowMillis + timeoutMillis
+          return deadlineMillis - nowMillis
+        }
+        let previous: Failure | undefined
+        const newRefusals = () => Refusals.make<Failure>(endpoints.length)
+        let refusals = newRefusals()
+        const misses = trackMisses(endpoints.length, isMiss)
+        let next: number | undefined
+        const attempt = Stream.suspend(() => {
+          // Its own turn, so that it tries each endpoint although other subscriptions fail too.
+          const asked = next ?? current
+          const limitMillis = Math.ceil(Math.min(attemptTimeoutMillis, remainingMillis()))
+          return framesOf(endpoints[asked]!, request(), limitMillis).pipe(
+            Stream.map((frame) => {
+              refusals = newRefusals()
+              deadlineMillis = previous = undefined
+              current = asked
+              return frame._tag === "Item" ? frame.bytes : noItem
+            }),
+            misses.failOnMiss((): Failure => ({ message: `${endpoints[asked]!.url} lacks the history` })),
+            Stream.mapError((failure: Failure) => {
+              refusals.add(asked, failure)
+              next = (asked + 1) % endpoints.length
+              if (current === asked) current = next
+              // An attempt that the deadline cuts short says nothing about its node; the one before does.
+              const isCutShort = remainingMillis() < 1 && !(failure instanceof AccessDenied)
+              return (previous = isCutShort ? (previous ?? failure) : failure)
+            })
+          )
+        })
+        return attempt.pipe(
+          misses.orLastMiss,
+          Stream.retry(($) =>
+            Schedule.while(
+              $(pauses),
+              ({ duration, input }) =>
+                !(input instanceof AccessDenied || refusals.isByAll()) &&
+                Duration.toMillis(duration) < remainingMillis()
+            )
+          ),
+          Stream.filter((bytes) => bytes !== noItem),
+          Stream.mapError((last) => {
+            if (last instanceof AccessDenied) return new RaftError({ reason: last })
+            const failure = refusals.settle(last)
+            const waitedMillis = Refusals.isRefusal(failure) ? 0 : timeoutMillis
+            return new RaftError({ reason: new Unreachable({ detail: failure.message, waitedMillis }) })
           })
         )
       })
-      return attempt.pipe(
-        misses.orLastMiss,
-        Stream.retry(($) =>
-          Schedule.while($(policy), ({ input }) => !(input instanceof AccessDenied || refusals.isByAll()))
-        ),
-        Stream.filter((bytes) => bytes !== noItem),
-        Stream.mapError((last) => {
-          if (last instanceof AccessDenied) return new RaftError({ reason: last })
-          const failure = refusals.settle(last)
-          const waitedMillis = Refusals.isRefusal(failure) ? 0 : timeoutMillis
-          return new RaftError({ reason: new Unreachable({ detail: failure.message, waitedMillis }) })
-        })
-      )
-    })
+    )
 }
 
 interface Failure {

@@ -128,7 +128,7 @@ export const toExpected = (answer: SessionAnswer): Expected =>
 // --- clients -------------------------------------------------------------------------------------------
 
 /** How long a client repeats a command, in virtual time. */
-const retryForMillis = 3_000
+const timeoutMillis = 3_000
 
 /**
  * A client that sends its commands through a session. It repeats a command with an unknown outcome, possibly at another
@@ -159,7 +159,7 @@ export const makeClient = <Command, Reply>(
   const open = Effect.uninterruptibleMask((restore) =>
     Effect.gen(function* () {
       const scope = yield* Scope.make()
-      const session = yield* restore(Scope.provide(Session.open(anyNode, { retryForMillis }), scope)).pipe(
+      const session = yield* restore(Scope.provide(Session.open(anyNode, { timeoutMillis }), scope)).pipe(
         Effect.onError((cause) => Scope.close(scope, Exit.failCause(cause)))
       )
       current = { session, scope }

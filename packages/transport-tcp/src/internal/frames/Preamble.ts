@@ -50,6 +50,11 @@ export const take = (reader: FrameReader, { magic, name }: Protocol): number | u
       detail: `the beginning of the ${other.name}; a node has one port for other nodes and one for clients`
     })
   }
+  if (beginning.startsWith("HTTP/")) {
+    throw new MalformedFrame({
+      detail: `an HTTP response, so this is an HTTP port; use the node's port for the ${name}`
+    })
+  }
   if (!beginning.startsWith(magic.slice(0, beginning.length))) {
     throw new MalformedFrame({
       detail: `"${printable(beginning)}" as its first bytes, which do not belong to the ${name}`
