@@ -46,7 +46,8 @@ export interface Options {
   /** Larger answers fail with `AnswerTooLarge`. Default: 16 MiB. */
   readonly maxAnswerBytes?: ByteSize.Input | undefined
   /**
-   * Further connections are closed immediately. Default: 10,000, or a quarter of the files that the process may open.
+   * A further connection evicts the one that has been idle longest, or is closed if all have calls or subscriptions.
+   * Default: 10,000, or a quarter of the files that the process may open.
    */
   readonly maxConnections?: number | undefined
   /** Time limit for the handshake. Default: 5 seconds. */
@@ -122,7 +123,7 @@ export const make: (
     const connections = yield* ClientConnections.make({ ...settings, warn })
     const { address, security } = yield* Listener.make(
       { ...settings, connectionsFrom: "clients", warn },
-      (socket, security) => ClientConnections.accept(connections, socket, security)
+      (socket, security, slot) => ClientConnections.accept(connections, socket, security, slot)
     )
     const reportCertificate = (nodeId: NodeId): Effect.Effect<void> => {
       const problem = security._tag === "Tls" ? security.credentials.requireNode(nodeId) : undefined

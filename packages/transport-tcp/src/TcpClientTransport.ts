@@ -128,15 +128,18 @@ const connect: (
       ClientFrame.format(ClientFrame.frameTypes.Requests, handshake.maxClientRequests)
     )
 
+    let isEvicted = false
     yield* Connection.run(connection, {
-      onFrame: (reader) =>
-        reader.type === ClientFrame.frameTypes.Answers
-          ? handler.onAnswers(answersIn(reader))
-          : ClientFrame.handlePing(reader, outbox),
+      onFrame: (reader) => {
+        if (reader.type === ClientFrame.frameTypes.Answers) return handler.onAnswers(answersIn(reader))
+        if (reader.type !== ClientFrame.frameTypes.Evicted) return ClientFrame.handlePing(reader, outbox)
+        isEvicted = true
+        connection.close("the node has reached maxConnections, and this connection was idle longest")
+      },
       outbox,
       watchdog: watchdog(connection, outbox, settings)
     }).pipe(
-      Effect.catch(({ detail }) => Effect.sync(() => handler.onLost(detail))),
+      Effect.catch(({ detail }) => Effect.sync(() => handler.onLost(detail, { isEvicted }))),
       Connection.reportDefects,
       Effect.annotateLogs({ fiber: `client connection with ${endpoint}` }),
       Effect.forkScoped

@@ -67,7 +67,10 @@ export interface Options {
   readonly minReconnectDelay?: Duration.Input | undefined
   /** The longest delay between two attempts to connect. Default: 1 second. */
   readonly maxReconnectDelay?: Duration.Input | undefined
-  /** Further connections are closed immediately. Default: 256, or an eighth of the files that the process may open. */
+  /**
+   * A further connection evicts the oldest one that is still in its handshake, or is closed. Default: 256, or an eighth of
+   * the files that the process may open.
+   */
   readonly maxConnections?: number | undefined
 }
 
@@ -123,7 +126,7 @@ export const make: (
     const endpoints = new Set<TcpEndpoint.TcpEndpoint>()
     const { address, security } = yield* Listener.make(
       { ...tcp, connectionsFrom: "peers", warn },
-      (socket, security) => PeerListener.handle(socket, security, { ...tcp, endpoints, warn })
+      (socket, security, slot) => PeerListener.handle(socket, security, slot, { ...tcp, endpoints, warn })
     )
 
     const links = yield* PeerLinks.make({

@@ -148,18 +148,22 @@ describe("unknown processes at the port", () => {
     })
   )
 
-  it.effect("a caller that sends nothing is disconnected after the handshake timeout", () =>
+  it.effect("a caller that sends nothing is disconnected for a new one, or after the handshake timeout", () =>
     Effect.gen(function* () {
       const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
         const site = yield* TcpTransport.make({ ...anyPort, maxConnections: 1 })
         yield* openNode(site, a, {})
         const silent = yield* dialRaw(site.address, Preamble.encode(Preamble.peerProtocol))
-        // The second exceeds the limit, and its end shows that the first was accepted.
-        yield* Effect.flatMap(dialRaw(site.address, Buffer.from("x")), ({ closed }) => closed)
-        assert.match(yield* Queue.take(lines), /the limit of 1 connections is reached/)
-        yield* TestClock.adjust(5000)
+        // The second exceeds the limit, and the end of the first shows that the second was accepted.
+        const second = yield* dialRaw(site.address, Preamble.encode(Preamble.peerProtocol))
         yield* silent.closed
+        assert.match(
+          yield* Queue.take(lines),
+          /Closed an idle connection.*the limit of 1 connections is reached/
+        )
+        yield* TestClock.adjust(5000)
+        yield* second.closed
         assert.match(yield* Queue.take(lines), /did not complete the handshake in 5000 ms/)
       }).pipe(Effect.provide(layer))
     })

@@ -139,6 +139,7 @@ export const formats: Readonly<Record<string, Format>> = {
   Refuse: refuse("another cluster", clientProtocol),
   Ping: empty(ClientFrame.ping),
   Pong: empty(ClientFrame.pong),
+  Evicted: empty(ClientFrame.evicted),
   ...all("request", requests, request),
   ...all("answer", answers, answer),
   ...all("session record", records, (record) => format(record, SessionRecord)),

@@ -5,6 +5,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as TestClock from "effect/testing/TestClock"
 import { Server } from "../../src/NodeHttp.ts"
 import * as Serving from "../support/Serving.ts"
 
@@ -73,6 +74,24 @@ describe("as many idle connections as the limit allows", () => {
       assert.strictEqual((yield* ask(port, agent)).status, 200)
       for (const socket of idle) socket.destroy()
       yield* Effect.repeat(ask(port), { until: ({ status }) => status === 200 })
+    })
+  )
+
+  it.effect("lose the one that has been idle longest to a new client, after five seconds", () =>
+    Effect.gen(function* () {
+      const port = yield* start({ maxConnections: 2 })
+      const agent = yield* keepAlive
+      const live = (agent?: NodeHttp.Agent) => ask(port, agent, "/livez")
+      yield* live(agent)
+      const idlest = yield* connect(port)
+      // Its answer shows that the connection before it was accepted.
+      assert.strictEqual((yield* ask(port)).status, 503)
+      yield* TestClock.adjust("1 second")
+      yield* live(agent)
+      yield* TestClock.adjust("6 seconds")
+      const closed = new Promise((resolve) => idlest.once("close", resolve))
+      assert.strictEqual((yield* ask(port)).status, 200)
+      yield* Effect.promise(() => closed)
     })
   )
 

@@ -18,7 +18,8 @@ import {
   fromReason,
   InvalidQuery,
   OutcomeUnknown,
-  type RaftErrorReason
+  type RaftErrorReason,
+  ShuttingDown
 } from "../../RaftError.ts"
 import { PendingCalls } from "../calls/PendingCalls.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
@@ -180,8 +181,16 @@ export class Connection implements ConnectionHandler {
     this.checkIdle()
   }
 
-  onLost(detail: string): void {
-    this.close(`the connection with ${this.endpoint} was lost: ${detail}`)
+  onLost(detail: string, options?: { readonly isEvicted: boolean }): void {
+    const problem = `the connection with ${this.endpoint} was lost: ${detail}`
+    if (options?.isEvicted !== true) return this.close(problem)
+    this.retire({ problem, state: "Declined" })
+    // The router sends a call again after this reason, also a command.
+    const refusal = Effect.fail(new ShuttingDown())
+    const calls = this.pending.takeWhere(() => true)
+    for (const call of calls) call.isSent = false
+    for (const call of calls) Deferred.doneUnsafe(call.answer, refusal)
+    this.checkIdle()
   }
 
   /** Closes the connection without waiting for answers. */

@@ -45,7 +45,13 @@ export interface ConnectionHandler {
   /** Answers arrived. Their bytes may be views of a buffer, which is never modified afterwards. */
   readonly onAnswers: (answers: ReadonlyArray<ClientAnswer>) => void
   /** The connection broke. Called at most once; no other function is called afterwards. */
-  readonly onLost: (detail: string) => void
+  readonly onLost: (
+    detail: string,
+    options?: {
+      /** The node has closed an idle connection, and guarantees that requests without an answer have had no effect. */
+      readonly isEvicted: boolean
+    }
+  ) => void
 }
 
 /**

@@ -8,11 +8,13 @@ import type { AddressInfo, Socket } from "node:net"
 import { TLSSocket } from "node:tls"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { NodeId } from "@effect-raft/core/Identity"
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import { ListenFailed, TransportError } from "@effect-raft/core/RaftTransport"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Function from "effect/Function"
 import type * as Scope from "effect/Scope"
@@ -42,6 +44,12 @@ const defaultMaxHeldBytes = ClientMemory.atMost(256 * 1024 * 1024)
 
 /** How long a connection above the limit stays open, until it gets its 503. */
 const excessMillis = 5_000
+
+/**
+ * How long a connection must be idle before a new one may evict it. HTTP cannot tell a client that a request which crosses
+ * the closing had no effect, so a connection that is in regular use stays.
+ */
+const minIdleMillis = 5_000
 
 export interface Options
   extends
@@ -94,7 +102,12 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     patienceMillis: node.timeout / 10,
     say
   })
-  const refuseExcess = bound(node, options.maxConnections ?? TcpTransport.maxConnections("clients"), say)
+  const refuseExcess = bound(
+    node,
+    options.maxConnections ?? TcpTransport.maxConnections("clients"),
+    yield* Clock.Clock,
+    say
+  )
   const server = yield* NodeHttpServer.make(() => node, {
     host: Host.formatHost(listen.host),
     port: listen.port,
@@ -133,18 +146,45 @@ export const make = Effect.fnUntraced(function* (options: Options) {
 })
 
 /**
- * Serves at most `max` connections. An eighth more are accepted and get a 503; all others are closed.
+ * Serves at most `max` connections. A further one evicts the one that has been idle longest. If there is none, an eighth
+ * more are accepted and get a 503; all others are closed.
  */
-const bound = (server: Http.Server, max: number, say: (message: string) => void): Refuse => {
+const bound = (
+  server: Http.Server,
+  max: number,
+  clock: Clock.Clock,
+  say: (message: string) => void
+): Refuse => {
   const excess = new WeakSet<Socket>()
   const message =
     `This node serves ${max} HTTP connections at a time, and all are in use. Close idle ones, use another node, ` +
     "or raise the limit of open files (ulimit -n) and restart the node"
-  let open = 0
+  const served = new Map<Socket, { requests: number; usedMillis: number }>()
+  const evictIdlest = (): boolean => {
+    let idlest: Socket | undefined
+    let oldestMillis = Monotonic.millisOf(clock) - minIdleMillis
+    for (const [socket, { requests, usedMillis }] of served) {
+      if (requests > 0 || usedMillis >= oldestMillis) continue
+      idlest = socket
+      oldestMillis = usedMillis
+    }
+    return idlest !== undefined && served.delete(idlest.destroy())
+  }
+  server.on("request", ({ socket }, response) => {
+    const use = served.get(socket)
+    if (use === undefined) return
+    use.requests += 1
+    response.on("close", () => {
+      use.requests -= 1
+      use.usedMillis = Monotonic.millisOf(clock)
+    })
+  })
   server.on(server instanceof Https.Server ? "secureConnection" : "connection", (socket: Socket) => {
-    open += 1
-    socket.once("close", () => (open -= 1))
-    if (open <= max) return
+    if (served.size < max || evictIdlest()) {
+      served.set(socket, { requests: 0, usedMillis: Monotonic.millisOf(clock) })
+      socket.once("close", () => served.delete(socket))
+      return
+    }
     excess.add(socket)
     socket.setTimeout(excessMillis)
     say(message)

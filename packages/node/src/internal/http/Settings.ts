@@ -31,7 +31,10 @@ export interface Options {
   readonly allowedHosts?: ReadonlyArray<string> | undefined
   /** How long an idle connection stays open. Use more than the load balancer's timeout. Default: 75 seconds. */
   readonly keepAliveTimeout?: Duration.Input | undefined
-  /** Further connections get 503. Default: a quarter of the files that the process may open, at most 10,000. */
+  /**
+   * A further connection evicts one that has been idle for 5 seconds, or gets 503. Default: a quarter of the files that the
+   * process may open, at most 10,000.
+   */
   readonly maxConnections?: number | undefined
   /**
    * The memory for request bodies in transfer and for unread responses, of all connections together. At the limit, large

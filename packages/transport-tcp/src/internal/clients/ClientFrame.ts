@@ -28,7 +28,8 @@ export const frameTypes = {
   Pong: 100,
   Requests: 101,
   Answers: 102,
-  NotOpen: 103
+  NotOpen: 103,
+  Evicted: 104
 } as const
 
 /** The kinds of requests. A number is never reused. */
@@ -271,6 +272,9 @@ export type Outgoing = FrameItem | Uint8Array
 /** Asks the other end whether it still runs; `pong` is the reply. */
 export const ping = frame(frameTypes.Ping)
 export const pong = frame(frameTypes.Pong)
+
+/** The last frame of a node that needs the connection's place. Requests without an answer have had no effect. */
+export const evicted = frame(frameTypes.Evicted)
 
 /** Writes the items of a batch as one frame of this type. */
 export const format = (type: number, maxBatchItems = Number.POSITIVE_INFINITY): Format<Outgoing> => ({

@@ -20,6 +20,7 @@ import * as Preamble from "../frames/Preamble.ts"
 import * as SchemaFrame from "../frames/SchemaFrame.ts"
 import * as Connection from "../net/Connection.ts"
 import * as Handshake from "../net/Handshake.ts"
+import type { Slot } from "../net/Listener.ts"
 import { CertificateRejected, NotOpenYet } from "../tls/PeerError.ts"
 import type { CheckedSocket } from "../tls/SecureSocket.ts"
 import { frameTypes } from "./ClientFrame.ts"
@@ -79,7 +80,8 @@ export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hel
 export const answerHello = Effect.fnUntraced(function* (
   socket: CheckedSocket,
   groups: ReadonlySet<RaftClientService["Service"]>,
-  maxAnswerBytes: number
+  maxAnswerBytes: number,
+  slot: Slot
 ) {
   const connection = yield* open(socket)
   const refuse = (reason: string) => Handshake.refuse(connection, protocol, reason)
@@ -101,6 +103,8 @@ export const answerHello = Effect.fnUntraced(function* (
   }
   const refusal = refusalOf(hello, wanted.handshake)
   if (refusal !== undefined) return yield* refuse(refusal)
+  // After the welcome the client may send a command, and must get a notice if it is evicted.
+  slot.isIdle = () => false
   yield* connection.write(Welcome.encode({ ...wanted.handshake, maxAnswerBytes }))
   return { connection, ...wanted }
 })

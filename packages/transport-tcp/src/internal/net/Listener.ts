@@ -3,6 +3,7 @@ import * as Net from "node:net"
 import { ListenFailed, TransportError } from "@effect-raft/core/RaftTransport"
 import type { PeerAddress } from "@effect-raft/core/Membership"
 import * as Effect from "effect/Effect"
+import type * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
@@ -13,7 +14,7 @@ import * as Credentials from "../tls/Credentials.ts"
 export interface ListenerOptions extends Credentials.Options {
   readonly connectionsFrom: "peers" | "clients"
   readonly listen: PeerAddress
-  /** Further connections are closed immediately. */
+  /** A further connection evicts the one that has been idle longest. If none is idle, it is closed immediately. */
   readonly maxConnections: number
   readonly warn: (message: string) => Effect.Effect<void>
 }
@@ -24,8 +25,20 @@ export interface Listener {
   readonly security: Credentials.Security
 }
 
+/**
+ * A connection's place among the listener's `maxConnections`. It begins as idle, and eviction interrupts its handler, so
+ * that sockets which never complete a handshake cannot keep others out. The handler replaces these functions.
+ */
+export interface Slot {
+  isIdle: () => boolean
+  /** Must end the connection soon. */
+  evict: () => void
+  /** Records that the connection is in use now. */
+  readonly touch: () => void
+}
+
 /** Handles a connection. It is interrupted when the listener closes. The socket is destroyed when it ends. */
-export type Handler = (socket: Net.Socket, security: Credentials.Security) => Effect.Effect<void>
+export type Handler = (socket: Net.Socket, security: Credentials.Security, slot: Slot) => Effect.Effect<void>
 
 /** Listens until the scope closes. Closing waits for all connections to end. */
 export const make: (
@@ -42,24 +55,50 @@ export const make: (
 
   const connections = yield* FiberSet.make<void>()
   const fork = yield* FiberSet.runtime(connections)()
+  const slots = new Set<Slot & { lastUse: number }>()
+  /** Orders the uses of all connections, which is cheaper than reading a clock. */
+  let uses = 0
+  const limitReached = `the limit of ${maxConnections} connections is reached`
+  const warnOfDrop = (host: string | undefined) =>
+    void fork(warn(`Closed a connection from ${host}: ${limitReached}`))
+
+  /** Returns `false` if no connection is idle. */
+  const evictIdlest = (): boolean => {
+    let idlest: (Slot & { lastUse: number }) | undefined
+    for (const slot of slots) if (slot.lastUse < (idlest?.lastUse ?? Infinity) && slot.isIdle()) idlest = slot
+    if (idlest === undefined) return false
+    slots.delete(idlest)
+    idlest.evict()
+    fork(warn(`Closed an idle connection for a new one: ${limitReached}`))
+    return true
+  }
+
   const server = Net.createServer({ noDelay: true }, (socket) => {
     // Readers and writers handle the error. Without a listener here it would end the process.
     socket.on("error", () => {})
-    fork(
-      Effect.ensuring(
-        Effect.ignore(Connection.reportDefects(handle(socket, security))),
-        Effect.sync(() => socket.destroy())
-      )
+    if (slots.size >= maxConnections && !evictIdlest()) {
+      warnOfDrop(socket.remoteAddress)
+      socket.destroy()
+      return
+    }
+    const slot = {
+      lastUse: ++uses,
+      isIdle: () => true,
+      evict: () => fiber.interruptUnsafe(),
+      touch: () => void (slot.lastUse = ++uses)
+    }
+    slots.add(slot)
+    const fiber: Fiber.Fiber<void> = fork(
+      Effect.ignore(Connection.reportDefects(handle(socket, security, slot)))
     )
+    fiber.addObserver(() => {
+      slots.delete(slot)
+      socket.destroy()
+    })
   })
-  server.maxConnections = maxConnections
-  server.on("drop", (dropped) => {
-    fork(
-      warn(
-        `Closed a connection from ${dropped?.remoteAddress}: the limit of ${maxConnections} connections is reached`
-      )
-    )
-  })
+  // An evicted connection stays open until its client has read the notice.
+  server.maxConnections = maxConnections + Math.ceil(maxConnections / 8)
+  server.on("drop", (dropped) => warnOfDrop(dropped?.remoteAddress))
   yield* Effect.acquireRelease(
     Effect.callback<void, TransportError>((resume) => {
       server.once("error", (error) => resume(Effect.fail(failed(explain(error)))))

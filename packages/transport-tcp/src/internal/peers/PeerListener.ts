@@ -7,6 +7,7 @@
 import type * as Net from "node:net"
 import * as Effect from "effect/Effect"
 import * as Handshake from "../net/Handshake.ts"
+import type { Slot } from "../net/Listener.ts"
 import type { Security } from "../tls/Credentials.ts"
 import { NotOpenYet, type PeerError } from "../tls/PeerError.ts"
 import * as SecureSocket from "../tls/SecureSocket.ts"
@@ -29,10 +30,11 @@ export interface HandlerOptions {
 export const handle = (
   raw: Net.Socket,
   security: Security,
+  slot: Slot,
   { endpoints, handshakeTimeoutMillis, warn }: HandlerOptions
 ): Effect.Effect<void> => {
   const host = raw.remoteAddress ?? "unknown"
-  return acceptHandshake(raw, security, endpoints).pipe(
+  return acceptHandshake(raw, security, slot, endpoints).pipe(
     Handshake.timeout(handshakeTimeoutMillis),
     Effect.tapError((error) => logRefusal(host, error, warn)),
     Effect.flatMap((accepted) => accepted.link.carry(accepted, false, accepted)),
@@ -63,6 +65,7 @@ type AcceptedPeer = CompletedHandshake & FirstGroup & JoinedLink
 const acceptHandshake = Effect.fnUntraced(function* (
   raw: Net.Socket,
   security: Security,
+  slot: Slot,
   endpoints: ReadonlySet<TcpEndpoint>
 ) {
   const introduced = yield* PeerHandshake.receiveHello(yield* SecureSocket.accept(raw, security))
@@ -76,6 +79,8 @@ const acceptHandshake = Effect.fnUntraced(function* (
   const refusal = yield* endpoint.refusalOf(introduced.hello)
   if (refusal?.isTemporary === true) return yield* new NotOpenYet({ detail: refusal.detail })
   if (refusal !== undefined) return yield* PeerHandshake.refuse(connection, refusal.detail)
+  // A peer is never evicted: it would connect again at once.
+  slot.isIdle = () => false
   const answer = endpoint.introduce(introduced.hello.from)
   const joined = yield* endpoint.accept(introduced.hello)
   yield* connection.write(HandshakeFrames.Accept.encode(answer, joined.group.channel))
