@@ -56,7 +56,7 @@ describe("a backup", () => {
           id,
           ...members,
           "--continue-after",
-          `${now}000`
+          `${Math.ceil(now / 1000)}`
         ])
       )
       for (const { code, errorLines } of restored) expect(code, errorLines.join()).toBe(0)

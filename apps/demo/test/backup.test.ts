@@ -180,7 +180,7 @@ describe("a restore", () => {
         expect(second.term).toBeGreaterThan(first.term)
         const [place] = yield* Serving.places(1)
         const args = restoreArgs(file, place!)
-        expectRefused(yield* run([...args, "--continue-after", "0"]), 2, /is too old/)
+        expectRefused(yield* run([...args, "--continue-after", "0"]), 2, /is not the current time/)
         expectRefused(yield* run([...args, "--member", "n2=127.0.0.1:1"]), 2, /several members need the same/)
       })
   )
@@ -188,7 +188,7 @@ describe("a restore", () => {
   scenario("with different --continue-after on two members gives nodes that refuse each other", () =>
     Effect.gen(function* () {
       const { file } = yield* smallBackup
-      const now = yield* Clock.currentTimeMillis
+      const now = Math.ceil((yield* Clock.currentTimeMillis) / 1000)
       const places = yield* Serving.places(2)
       const members = places.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
       for (const [at, { directory, id }] of places.entries())
@@ -201,12 +201,12 @@ describe("a restore", () => {
           id,
           ...members,
           "--continue-after",
-          `${now + at}000`
+          `${now + at}`
         ])
       const nodes = yield* Effect.forEach(places, (place) => InProcess.serve(place))
       yield* until(
         Effect.map(nodes[0]!.errorLines, (lines) =>
-          new RegExp(`at index ${now}000.*Restore the same backup`).test(lines.join("\n"))
+          /at index \d+.*Restore the same backup/.test(lines.join("\n"))
         )
       )
     })

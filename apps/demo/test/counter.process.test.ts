@@ -100,7 +100,14 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
     NodeFs.rmSync(data, { recursive: true })
     const members = founders.flatMap((n) => ["--member", `n${n}=${address(n)}`])
     const place = ["--directory", NodePath.join(data, "n1"), "--node-id", "n1"]
-    yield* InProcess.run(["restore", file, ...place, ...members, "--continue-after", `${Date.now()}000`])
+    yield* InProcess.run([
+      "restore",
+      file,
+      ...place,
+      ...members,
+      "--continue-after",
+      `${Math.ceil(Date.now() / 1000)}`
+    ])
 
     const [store] = yield* Serving.places(1)
     const wrong = [

@@ -85,5 +85,5 @@ const backupOf = Effect.fnUntraced(function* (store: KvStore, revision: number) 
   const { contents, header } = yield* Backup.open((yield* node.backup).bytes)
   // A restore continues above this index.
   const lastIndex = LogIndex.make(Math.max(header.snapshot.lastIndex, revision))
-  return Backup.encode({ ...header, snapshot: { ...header.snapshot, lastIndex } }, contents)
+  return Backup.encode({ ...header, isImport: true, snapshot: { ...header.snapshot, lastIndex } }, contents)
 })

@@ -66,7 +66,8 @@ const placesOf = ({ index, lastIndex, lastTerm, term }: Recover.Recovery) => ({
 describe("a recovered store", () => {
   it.effect("has the old log, and then a configuration with only this node in a new term", () =>
     Effect.gen(function* () {
-      yield* TestClock.setTime(9000)
+      const nowMillis = Date.UTC(2026, 0, 1) + 90_000
+      yield* TestClock.setTime(nowMillis)
       const files = yield* survivor()
       const recovery = yield* recover(files)
       assert.deepStrictEqual(recovery.previous, previous)
@@ -80,14 +81,14 @@ describe("a recovered store", () => {
           const { index, kind, term, timestampMillis } = last
           assert.deepStrictEqual(
             [Number(index), Number(term), kind, timestampMillis],
-            [6, 9000, "Configuration", 9000]
+            [6, 9000, "Configuration", nowMillis]
           )
           assert.deepStrictEqual(
             Membership.fromPayload(last.payload),
             Membership.ofVoters({ n1: "127.0.0.1:7001" })
           )
           assert.deepStrictEqual(Membership.recoveryFromPayload(last.payload), {
-            atMillis: 9000,
+            atMillis: nowMillis,
             previous,
             by: owner.nodeId,
             continuesAfter: LogIndex.make(9_000_000)
@@ -117,7 +118,7 @@ describe("a recovered store", () => {
       yield* recover(files)
       const again = yield* recover(files, { address: "127.0.0.1:8001" })
       assert.deepStrictEqual(again.previous, Membership.ofVoters({ n1: "127.0.0.1:7001" }))
-      assert.deepStrictEqual(placesOf(again), { lastIndex: 6, lastTerm: 5000, index: 7, term: 5001 })
+      assert.deepStrictEqual(placesOf(again), { lastIndex: 6, lastTerm: 1e6, index: 7, term: 1e6 + 1 })
       assert.strictEqual(again.membership.voters[0]?.address, "127.0.0.1:8001")
     })
   )
@@ -196,7 +197,7 @@ describe("a dry run", () => {
       const before = everythingIn(files)
       const result = yield* recover(files, { dryRun: true })
       assert.deepStrictEqual(everythingIn(files), before)
-      assert.deepStrictEqual(placesOf(result), { lastIndex: 5, lastTerm: 3, index: 6, term: 5000 })
+      assert.deepStrictEqual(placesOf(result), { lastIndex: 5, lastTerm: 3, index: 6, term: 1e6 })
       assert.deepStrictEqual(yield* recover(files), result)
     })
   )

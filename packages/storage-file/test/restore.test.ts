@@ -27,8 +27,9 @@ const contents = Stream.fromArray([snapshot.bytes.subarray(0, 700), snapshot.byt
 const restore = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
   Effect.provide(Restore.restore({ ...options, owner, meta, contents, continueAfter }), files.layer)
 
-const continueAfter = 1_000_000_042
-const restored = { ...meta, lastIndex: LogIndex.LogIndex.make(continueAfter) }
+/** The time of the `TestClock` is before the first index from a clock, so the log skips a billion indexes. */
+const continueAfter = Math.floor(meta.lastTimestampMillis / 1000)
+const restored = { ...meta, lastIndex: LogIndex.LogIndex.make(1_000_000_042) }
 
 const expectWhole = (store: LogStore) =>
   Effect.gen(function* () {
@@ -79,16 +80,16 @@ describe("a restore", () => {
       const files = MemoryLogFileSystem.make()
       const two = { ...meta, membership: ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" }) }
       yield* TestClock.setTime(1_800_000_000_000)
-      for (const continueAfter of [undefined, meta.lastIndex, 100.5, NaN, 2 ** 53]) {
+      for (const continueAfter of [undefined, meta.lastIndex, 100.5, NaN, 1_800_000_000_000_000]) {
         const restoring = Restore.restore({ ...options, owner, meta: two, contents, continueAfter })
         const { message } = yield* Effect.flip(Effect.provide(restoring, files.layer))
-        assert.match(message, /continueAfter.*nothing was changed.*: 1800000000000000$/)
+        assert.match(message, /continueAfter.*nothing was changed.*: 1800000000$/)
       }
       assert.strictEqual(files.operations(), 0)
     })
   )
 
-  it.effect("refuses a continueAfter from before the backup or more than 30 minutes ago", () =>
+  it.effect("refuses a continueAfter from before the backup or more than 30 minutes from now", () =>
     Effect.gen(function* () {
       const now = 1_800_000_000_000
       yield* TestClock.setTime(now)
@@ -100,8 +101,8 @@ describe("a restore", () => {
           contents,
           continueAfter
         }).pipe(Effect.provide(MemoryLogFileSystem.make().layer), Effect.isSuccess)
-      const minutesAgo = (minutes: number) => (now - minutes * 60_000) * 1000
-      assert.isFalse(yield* isAccepted(now / 1000), "in seconds")
+      const minutesAgo = (minutes: number) => now / 1000 - minutes * 60
+      assert.isFalse(yield* isAccepted(minutesAgo(-31)))
       assert.isFalse(yield* isAccepted(minutesAgo(31)))
       assert.isTrue(yield* isAccepted(minutesAgo(29)))
       assert.isFalse(yield* isAccepted(minutesAgo(2), now - 60_000))
@@ -109,19 +110,38 @@ describe("a restore", () => {
     })
   )
 
+  const restoreAt = (index: number, changed: Partial<Restore.RestoreOptions<never, never>> = {}) => {
+    const late = { ...meta, ...changed.meta, lastIndex: LogIndex.LogIndex.make(index) }
+    const restoring = Restore.restore({ ...options, owner, contents, ...changed, meta: late })
+    return Effect.provide(restoring, MemoryLogFileSystem.make().layer)
+  }
+
   it.effect(
-    "continues at the current time in microseconds, or a billion later if the log is ahead of it",
+    "continues 100,000 indexes later each second, or a billion later if the log is ahead of the clock",
     () =>
       Effect.gen(function* () {
-        const restoreAt = (index: number) => {
-          const late = { ...meta, lastIndex: LogIndex.LogIndex.make(index) }
-          const restoring = Restore.restore({ ...options, owner, meta: late, contents })
-          return Effect.provide(restoring, MemoryLogFileSystem.make().layer)
-        }
-        yield* TestClock.setTime(1_800_000_000_000)
-        assert.strictEqual(yield* restoreAt(42), 1.8e15)
+        yield* TestClock.setTime(Date.UTC(2027, 0, 1))
+        const first = yield* restoreAt(42)
+        assert.strictEqual(yield* restoreAt(42, { continueAfter: Date.UTC(2027, 0, 1) / 1000 }), first)
+        yield* TestClock.adjust("1 second")
+        assert.strictEqual(yield* restoreAt(42), first + 100_000)
         assert.strictEqual(yield* restoreAt(2e15), 2e15 + 1e9)
       })
+  )
+
+  it.effect("in 2057 still continues below 10^14, the most that Lua clients keep", () =>
+    Effect.gen(function* () {
+      yield* TestClock.setTime(Date.UTC(2057, 0, 1))
+      assert.isBelow(yield* restoreAt(42), 1e14)
+    })
+  )
+
+  it.effect("of an import needs no time, also for several members", () =>
+    Effect.gen(function* () {
+      yield* TestClock.setTime(Date.UTC(2027, 0, 1))
+      const two = { ...meta, membership: ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" }) }
+      assert.strictEqual(yield* restoreAt(42, { meta: two, isImport: true }), 1_000_000_042)
+    })
   )
 
   it.effect("refuses a directory that is not empty, and changes nothing", () =>

@@ -76,8 +76,8 @@ export const importCommand = Command.make(
         ? JSON.stringify({ file, revision, keys, bytes, leases })
         : [
             `imported: ${keys} keys and ${leases} leases at revision ${revision} into ${file}`,
-            "next: take `now=$(date +%s)000000` once, restore the file for each member, and start them with --etcd:",
-            `  effect-raft restore ${file} --directory DIRECTORY --node-id ID --member ID=HOST:PORT … --continue-after $now`
+            "next: restore the file for each member, and start them with --etcd:",
+            `  effect-raft restore ${file} --directory DIRECTORY --node-id ID --member ID=HOST:PORT …`
           ].join("\n")
     )
   }, Effect.scoped)

@@ -34,10 +34,10 @@ const flags = {
     Flag.optional
   ),
   continueAfter: Flag.Int("continue-after").pipe(
-    Flag.withMetavar("MICROS"),
+    Flag.withMetavar("SECONDS"),
     Flag.withDescription(
-      "Revisions and fencing tokens continue after this number, the current time in microseconds; one that is older than " +
-        "the backup or than 30 minutes is refused. Only a single member can omit it. Several members need the same number: take `$(date +%s)000000` once, and give it to each"
+      "The current time, from which revisions and fencing tokens continue. Several members need the same value: take " +
+        "`$(date +%s)` once, and give it to each within 30 minutes. A single member, and an import from etcd, can omit it"
     ),
     Flag.optional
   ),
@@ -63,6 +63,7 @@ export const restore = Command.make(
         owner,
         meta: { ...header.snapshot, machine: header.machine, membership: Membership.ofVoters(members) },
         contents,
+        isImport: header.isImport,
         continueAfter: Option.getOrUndefined(continueAfter)
       })
     ).pipe(

@@ -310,6 +310,8 @@ export const BackupHeader = Schema.Struct({
   machine: Schema.String,
   /** The node's clock when the backup was created, in milliseconds since the epoch. */
   takenAtMillis: Schema.Finite,
+  /** The data was copied from another system, whose last revision is the last index. */
+  isImport: Schema.optionalKey(Schema.Boolean),
   /** The last index that the backup covers, and the membership there. */
   snapshot: SnapshotMeta
 })

@@ -6,7 +6,7 @@
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { newStore } from "@effect-raft/core/Identity"
-import { LogIndex, type SnapshotMeta } from "@effect-raft/core/LogEntry"
+import type { LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
 import { allMembers } from "@effect-raft/core/Membership"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -37,16 +37,17 @@ export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("
   }
 }
 
+/** How far `continueAfter` may be from the clock, so that all members can be restored with one value. */
+const toleranceMinutes = 30
+
 /**
- * `continueAfter` is too old, out of its range, or missing for a cluster of several members. Nothing was changed.
+ * `continueAfter` is not the current time, or is missing for a cluster of several members. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
  */
 export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvalid>()("ContinueAfterInvalid", {
   continueAfter: Schema.UndefinedOr(Schema.Number),
-  /** The lowest valid value. */
-  minIndex: Schema.Natural,
   /** A valid value, from the clock. */
   suggested: Schema.Natural
 }) {
@@ -54,11 +55,9 @@ export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvali
     const problem =
       this.continueAfter === undefined
         ? "several members need the same continueAfter (--continue-after)"
-        : this.continueAfter < this.minIndex
-          ? `continueAfter (--continue-after) ${this.continueAfter} is too old, so fencing tokens could repeat: ` +
-            `expected a time after the backup and within the last ${Continuation.maxAgeMinutes} minutes`
-          : `invalid continueAfter (--continue-after) ${this.continueAfter}: expected an integer up to ${Continuation.maxIndex}`
-    return `${problem}; nothing was changed. Give every member the current time in microseconds: ${this.suggested}`
+        : `continueAfter (--continue-after) ${this.continueAfter} is not the current time, so fencing tokens could repeat: ` +
+          `expected whole seconds, after the backup and within ${toleranceMinutes} minutes of now`
+    return `${problem}; nothing was changed. Give every member the current time in seconds since 1970: ${this.suggested}`
   }
 }
 
@@ -78,11 +77,13 @@ export interface RestoreOptions<E, R> {
   /** The snapshot of the state machine. If it fails, no node can start on the directory. */
   readonly contents: Stream.Stream<Uint8Array, E, R>
   /**
-   * The index after which the new log continues. It must be above every index that a client has seen, or revisions and fencing tokens
-   * would be issued twice. Default: the current time in microseconds, which is. Several members need the same number, so there it is
-   * required. A time before the backup or more than 30 minutes ago is refused.
+   * The current time in whole seconds since 1970. The index after which the new log continues is derived from it, so that
+   * no revision or fencing token is issued twice. Default: the clock. Several members need the same value, so there it is
+   * required. A time before the backup or more than 30 minutes from now is rejected.
    */
   readonly continueAfter?: number | undefined
+  /** `isImport` of the backup's header: `meta` has the last revision of another system, so no time is needed. */
+  readonly isImport?: boolean | undefined
 }
 
 /** Tests use small segments and chunks. */
@@ -93,7 +94,7 @@ export const restore = <E, R>(
   options: Settings<E, R>
 ): Effect.Effect<LogIndex, StorageError | DirectoryNotEmpty | ContinueAfterInvalid | E, LogFileSystem | R> =>
   Effect.gen(function* () {
-    const lastIndex = yield* continuationOf(options)
+    const lastIndex = yield* chooseIndex(options)
     const files = yield* LogFileSystem
     const root = yield* files.openDirectory(options.directory)
     const directory = yield* GroupDirectory.open(root, options.owner.groupId)
@@ -107,23 +108,24 @@ export const restore = <E, R>(
     return lastIndex
   })
 
-const continuationOf = Effect.fnUntraced(function* ({
+const chooseIndex = Effect.fnUntraced(function* ({
   continueAfter,
+  isImport,
   meta
-}: Pick<RestoreOptions<never, never>, "continueAfter" | "meta">) {
-  const nowMillis = yield* Clock.currentTimeMillis
-  const minIndex = Continuation.minIndex(meta, nowMillis)
-  const suggested = Continuation.indexAfter(meta, nowMillis)
+}: Pick<RestoreOptions<never, never>, "continueAfter" | "isImport" | "meta">) {
+  const nowMillis = Math.max(yield* Clock.currentTimeMillis, meta.lastTimestampMillis)
+  const suggested = Math.floor(nowMillis / 1000)
   if (continueAfter === undefined) {
-    if (allMembers(meta.membership).length === 1) return suggested
+    if (isImport === true) return Continuation.skipFrom(meta.lastIndex)
+    if (allMembers(meta.membership).length === 1) return Continuation.indexAfter(meta, nowMillis)
   } else if (
     Number.isInteger(continueAfter) &&
-    continueAfter >= minIndex &&
-    continueAfter <= Continuation.maxIndex
+    continueAfter >= Math.floor(meta.lastTimestampMillis / 1000) &&
+    Math.abs(continueAfter - suggested) <= toleranceMinutes * 60
   ) {
-    return LogIndex.make(continueAfter)
+    return Continuation.indexAfter(meta, continueAfter * 1000)
   }
-  return yield* new ContinueAfterInvalid({ continueAfter, minIndex, suggested })
+  return yield* new ContinueAfterInvalid({ continueAfter, suggested })
 })
 
 const expectEmpty = Effect.fnUntraced(function* (directory: LogDirectory) {
