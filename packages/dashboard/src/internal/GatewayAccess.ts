@@ -1,6 +1,9 @@
 /**
  * The gateway has no state machine that could say who may use its page. So it asks a node whether the same credentials
  * may see that node's dashboard.
+ *
+ * While no node answers, everybody is rejected, except two kinds of clients who must be able to start one again: those
+ * with an open page, which is checked every second, and the one whose request has stopped the last node.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -15,53 +18,74 @@ import type { Handler } from "./Routes.ts"
 
 /** `running` returns the nodes whose processes run. */
 export const make = (running: () => ReadonlyArray<{ readonly url: string }>) => {
-  /** While all nodes are down, the last user can still start one. At first that is anybody. */
-  let admitted: { readonly authorization: string | undefined } | undefined = { authorization: undefined }
+  /** The `authorization` header of each open stream. */
+  const streams = new Set<{ readonly authorization: string | undefined }>()
+  let stoppedBy: { readonly authorization: string | undefined } | undefined
+
+  const isKnown = (authorization: string | undefined): boolean =>
+    Array.from(streams).some((stream) => stream.authorization === authorization) ||
+    (stoppedBy !== undefined && stoppedBy.authorization === authorization && running().length === 0)
 
   /** The status of the first node that decides. With any other, such as 431 for a long header, it has checked no user. */
   const ask = (authorization: string | undefined) => {
     const headers = authorization === undefined ? {} : { authorization }
-    const atNodes = running().map(({ url }) =>
+    // A frozen node delays the answer only a little, and usually one node alone checks the password.
+    const atNodes = running().map(({ url }, at) =>
       HttpClient.head(url, { headers }).pipe(
         Effect.map(({ status }) => status),
         Effect.filterOrFail((status) => status === 200 || status === 401 || status === 403),
-        // Checking a password can take long on a busy machine.
-        Effect.timeout(authorization === undefined ? "1 second" : "5 seconds")
+        Effect.delay(at * 500)
       )
     )
-    return atNodes.length === 0
-      ? Effect.succeedNone
-      : Effect.provide(Effect.option(Effect.firstSuccessOf(atNodes)), FetchHttpClient.layer)
+    if (atNodes.length === 0) return Effect.succeedNone
+    // A busy machine must not lock a new client out, and a known one should not wait long for frozen nodes.
+    const timeout = isKnown(authorization) ? "3 seconds" : "10 seconds"
+    return Effect.raceAll(atNodes).pipe(
+      Effect.timeout(timeout),
+      Effect.option,
+      Effect.provide(FetchHttpClient.layer)
+    )
   }
 
-  /** `undefined` if the client is admitted. */
-  const refusalOf = (authorization: string | undefined) =>
+  /** The response for a client that is not admitted, or `undefined`. */
+  const check = (authorization: string | undefined) =>
     Effect.map(
       Effect.suspend(() => ask(authorization)),
-      (answer) => {
-        const wasAdmitted = admitted !== undefined && admitted.authorization === authorization
-        if (Option.isNone(answer)) return wasAdmitted ? undefined : unanswered
-        const status = answer.value
-        const refusal = status === 401 ? unauthenticated : status === 403 ? denied : undefined
-        if (refusal === undefined) admitted = { authorization }
-        else if (wasAdmitted || admitted?.authorization === undefined) admitted = undefined
-        return refusal
-      }
+      Option.match({
+        onNone: () => (isKnown(authorization) ? undefined : unanswered),
+        onSome: (status) => {
+          stoppedBy = undefined
+          return status === 401 ? unauthenticated : status === 403 ? denied : undefined
+        }
+      })
+    )
+
+  /** Ends when the client is no longer admitted. */
+  const untilRejected = (authorization: string | undefined) =>
+    Effect.acquireUseRelease(
+      Effect.sync(() => {
+        const stream = { authorization }
+        streams.add(stream)
+        return stream
+      }),
+      () =>
+        check(authorization).pipe(
+          Effect.delay("1 second"),
+          Effect.repeat({ while: (rejection) => rejection === undefined })
+        ),
+      (stream) => Effect.sync(() => streams.delete(stream))
     )
 
   return (handler: Handler): Handler =>
     Effect.gen(function* () {
       const { authorization } = (yield* HttpServerRequest).headers
-      const refusal = yield* refusalOf(authorization)
-      if (refusal !== undefined) return refusal
+      const rejection = yield* check(authorization)
+      if (rejection !== undefined) return rejection
       const response = yield* handler
+      stoppedBy = running().length === 0 ? { authorization } : undefined
       const { body } = response
       if (body._tag !== "Stream") return response
-      const untilRefused = refusalOf(authorization).pipe(
-        Effect.delay("1 second"),
-        Effect.repeat({ while: (later) => later === undefined })
-      )
-      const stream = Stream.interruptWhen(body.stream, untilRefused)
+      const stream = Stream.interruptWhen(body.stream, untilRejected(authorization))
       return HttpServerResponse.setBody(
         response,
         HttpBody.stream(stream, body.contentType, body.contentLength)
