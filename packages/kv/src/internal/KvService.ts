@@ -93,6 +93,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
       let rest = KeyRange.from(keys)
       let removed = 0
       while (true) {
+        // A page of long keys ends earlier.
         const { next } = yield* afterRemoving(removed, range(rest, { limit: keysOfStep, keysOnly: true }))
         const step = next === null ? rest : { from: rest.from, to: next.from }
         const { results } = yield* afterRemoving(removed, txn({ then: [Txn.delete(step)] }))

@@ -2,6 +2,7 @@
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
 import * as KeyRange from "../store/KeyRange.ts"
+import { weigh } from "../store/KvKey.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
 import type { ReadableRecords } from "../store/Records.ts"
 import * as RangeRequest from "./RangeRequest.ts"
@@ -74,7 +75,7 @@ export const read = (
       const next = sortBy === "key" ? restOf(range, last, isReversed) : null
       return { revision, count, records: RangeRequest.joined(found), more: true, next }
     }
-    const refusal = usage.answer(1, record.byteLength)
+    const refusal = usage.answer(weigh(key), record.byteLength)
     if (refusal !== undefined) return refusal
     found.push(record)
     last = key
@@ -106,6 +107,9 @@ const select = (
   const { isReversed = false, range, sortBy = "key" } = request
   const selected: Array<{ readonly key: string; readonly number: number; readonly value: Uint8Array }> = []
   for (const key of keysOf(records, range, isReversed && sortBy === "key")) {
+    // The caller has counted each key once.
+    const excess = usage.scan(weigh(key) - 1)
+    if (excess !== undefined) return excess
     const record = records.bytesOf(key)!
     if (!isBetween(RecordFormat.numberIn(record, "revision"), request.minRevision, request.maxRevision))
       continue

@@ -3,6 +3,7 @@ import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
 import type { Entry } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
+import { weigh } from "../store/KvKey.ts"
 import type { KvStore } from "../store/KvStore.ts"
 import type { Records } from "../store/Records.ts"
 import * as LeaseCommand from "./LeaseCommand.ts"
@@ -74,7 +75,7 @@ class Decisions {
     let isEmpty = true
     for (const key of RangeRead.keysOf(this.records, comparison.range)) {
       isEmpty = false
-      this.compared += 1
+      this.compared += weigh(key)
       if (this.compared > TxnCommand.maxRemovedKeys) return false
       if (!holdsFor(this.records.get(key)!, comparison)) return false
     }
@@ -133,6 +134,8 @@ class Evaluation {
   private readonly current: Records
   private readonly pending: PendingRecords
   private readonly usage = new RangeRead.Usage()
+  /** The weight of the keys in the ranges to delete. */
+  private removed = 0
 
   constructor(current: Records, pending: PendingRecords) {
     this.current = current
@@ -183,7 +186,12 @@ class Evaluation {
   private delete({ previous: hasPrevious, range }: typeof TxnCommand.DeleteOperation.Type) {
     const { writes } = this.pending
     // No put of the transaction is in this range, but deletions may overlap.
-    const keys = Array.from(RangeRead.keysOf(this.current, range)).filter((key) => !writes.has(key))
+    const keys: Array<string> = []
+    for (const key of RangeRead.keysOf(this.current, range)) {
+      this.removed += weigh(key)
+      if (this.removed > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: this.removed })
+      if (!writes.has(key)) keys.push(key)
+    }
     const previous = hasPrevious ? this.recordsOf(keys) : nothing
     if (previous instanceof Error) return previous
     for (const key of keys) writes.set(key, undefined)

@@ -6,6 +6,7 @@
  */
 import { hasLeaseEnded, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/StateMachine"
 import { reject } from "./Invalid.ts"
+import { weigh } from "./KvKey.ts"
 import { format, type LeaseId } from "./LeaseId.ts"
 
 /** The shortest and the longest duration: a second and a year. */
@@ -15,7 +16,7 @@ export const maxTtlMillis = 365 * 24 * 60 * 60 * 1000
 /** The largest number of leases. */
 export const maxLeases = 100_000
 
-/** The largest number of keys of a lease, and of keys that one command deletes because their leases have expired. */
+/** The largest number of keys of a lease, and of keys that one command deletes because their leases have expired. See `weigh`. */
 export const maxLeaseKeys = 20_000
 
 const firstGeneratedId = 0x7e00_0000_0000_0000n
@@ -36,6 +37,8 @@ export interface LeaseProblem {
 interface MutableLease extends Lease {
   renewedMillis: number
   readonly keys: Set<string>
+  /** The sum of `weigh` over its keys. */
+  weight: number
 }
 
 /** The size of a lease in a snapshot: id (int64), duration and time of the last renewal (float64). Its keys are in their records. */
@@ -73,7 +76,7 @@ export class Leases {
   }
 
   grant(id: LeaseId, ttlMillis: number, nowMillis: number): void {
-    this.leases.set(id, { id, ttlMillis, renewedMillis: nowMillis, keys: new Set() })
+    this.leases.set(id, { id, ttlMillis, renewedMillis: nowMillis, keys: new Set(), weight: 0 })
   }
 
   /** Renews a lease. Returns it, or `undefined` if it does not exist. */
@@ -101,8 +104,8 @@ export class Leases {
       const lease = this.leases.get(id)
       if (lease === undefined) return { _tag: "LeaseNotFound", lease: id }
       if (lease.keys.has(key)) continue
-      const count = (added.get(id) ?? 0) + 1
-      if (lease.keys.size + count > maxLeaseKeys) return { _tag: "LeaseFull", lease: id }
+      const count = (added.get(id) ?? 0) + weigh(key)
+      if (lease.weight + count > maxLeaseKeys) return { _tag: "LeaseFull", lease: id }
       added.set(id, count)
     }
     return undefined
@@ -112,10 +115,12 @@ export class Leases {
   attach(key: string, id: LeaseId | null): void {
     // Most stores have no leases, and then a write costs nothing more.
     if (id === null && this.ofKeys.size === 0) return
-    this.ofKeys.get(key)?.keys.delete(key)
+    const previous = this.ofKeys.get(key)
+    if (previous?.keys.delete(key) === true) previous.weight -= weigh(key)
     const lease = id === null ? undefined : this.leases.get(id)!
     if (lease === undefined) return void this.ofKeys.delete(key)
     lease.keys.add(key)
+    lease.weight += weigh(key)
     this.ofKeys.set(key, lease)
   }
 
@@ -124,8 +129,8 @@ export class Leases {
     const ended: Array<Lease> = []
     let keys = 0
     for (const lease of this.leases.values()) {
-      if (hasLeaseEnded(lease, meta) && keys + lease.keys.size <= maxLeaseKeys) {
-        keys += lease.keys.size
+      if (hasLeaseEnded(lease, meta) && keys + lease.weight <= maxLeaseKeys) {
+        keys += lease.weight
         ended.push(lease)
       }
     }
