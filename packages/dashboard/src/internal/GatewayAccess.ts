@@ -39,7 +39,7 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>) => 
     )
     if (atNodes.length === 0) return Effect.succeedNone
     // A busy machine must not lock a new client out, and a known one should not wait long for frozen nodes.
-    const timeout = isKnown(authorization) ? "3 seconds" : "10 seconds"
+    const timeout = isKnown(authorization) ? "3 seconds" : "8 seconds"
     return Effect.raceAll(atNodes).pipe(
       Effect.timeout(timeout),
       Effect.option,
