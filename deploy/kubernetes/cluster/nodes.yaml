@@ -51,6 +51,8 @@ spec:
             - --allowed-host=effect-raft-http.$(NAMESPACE).svc
             # The memory limit must be three times the quota, and 512 MiB more.
             - --quota=512
+            # More than the default, so that a busy watch survives the move of its pod.
+            - --history=64
             - --tls-cert=/tls/tls.crt
             - --tls-key=/tls/tls.key
             - --tls-ca=/tls/ca.crt

@@ -29,20 +29,18 @@ it.live(
     })
 )
 
-it.live("a quiet watch hears of progress before the history passes it, so it can resume", () =>
+it.live("a quiet watch gets no response without events, and resumes after the history has passed it", () =>
   Effect.gen(function* () {
     const { etcd, kv } = yield* Nodes.one({ historyBytes: 256 * 1024 })
     const watches = yield* Nodes.watchStream(etcd)
-    const created = yield* watches.create(prefix)
+    const start_revision = (yield* kv.put("other", key)) + 1
+    yield* kv.put("other", key)
+    yield* watches.create({ ...prefix, start_revision })
     for (let write = 0; write < 200; write++) yield* kv.put("other", new Uint8Array(2000))
     const last = yield* kv.put("a", key)
-    let resumeAt = created.header!.revision
-    for (let response = yield* watches.next; response.events.length === 0; response = yield* watches.next)
-      resumeAt = response.header!.revision
+    assert.strictEqual((yield* watches.next).events[0]?.kv?.mod_revision, last)
 
-    yield* watches.create({ ...prefix, start_revision: created.header!.revision + 1 })
-    assert.isAbove((yield* watches.next).compact_revision, 0)
-    yield* watches.create({ ...prefix, start_revision: resumeAt + 1 })
+    yield* watches.create({ ...prefix, start_revision })
     assert.strictEqual((yield* watches.next).events[0]?.kv?.mod_revision, last)
   })
 )

@@ -80,6 +80,7 @@ const backupOf = Effect.fnUntraced(function* (store: KvStore, revision: number) 
   )
   const node = Context.get(yield* Layer.build(layer), KvMachine.Node)
   store.current.revision = revision
+  store.deletions.forgetUpTo(revision)
   // The node has no peer that could differ from it.
   yield* node.read((state) => state.watches.restored(store, revision))
   const { contents, header } = yield* Backup.open((yield* node.backup).bytes)

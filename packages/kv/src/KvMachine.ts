@@ -205,10 +205,10 @@ const mebibyte = 1024 * 1024
  * @category services
  * @since 0.1.0
  */
-export class KvMachine extends Maintenance.addTo(define<KvMachine>(64 * mebibyte)) {
+export class KvMachine extends Maintenance.addTo(define<KvMachine>(16 * mebibyte)) {
   /**
    * The same machine for a node that uses up to this much memory for recent changes, which serve watches and reads at an older
-   * revision. Default: 64 MiB. Throws a `RangeError` above 1 GiB.
+   * revision. Default: 16 MiB. Throws a `RangeError` above 1 GiB.
    */
   static readonly withHistory = (size: ByteSize.Input): ReturnType<typeof define<KvMachine>> => {
     const bytes = ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))

@@ -3,6 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import type { KeyRange } from "../src/Kv.ts"
 import * as Watch from "../src/Watch.ts"
 import { KvState, structure } from "../src/internal/machine/KvState.ts"
+import { Deletions } from "../src/internal/store/Deletions.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 
 const mebibyte = 1024 * 1024
@@ -64,6 +65,67 @@ describe("a watch of a quiet range", () => {
     write(restarted, 1)
     assert.deepStrictEqual(open(restarted, { prefix: "quiet/" }, 3)(), [progress(4)])
   })
+})
+
+describe("a watch of a prefix, without history,", () => {
+  /** Two keys of the prefix, then other writes and deletions, then a restart. */
+  const afterRestart = (meanwhile: (state: KvState) => unknown = () => undefined) => {
+    const state = new KvState(mebibyte)
+    write(state, 2, (at) => `registry/config/${at}`)
+    meanwhile(state)
+    for (let at = 0; at < 3000; at++) {
+      const key = `registry/${at % 2 === 0 ? "bindings" : "events"}/${(at * 7919) % 3000}`
+      write(state, 1, () => key)
+      state.store.delete(key, state.revision + 1)
+    }
+    return restored(state)
+  }
+  const quiet = { prefix: "registry/config/" }
+  const tagsOf = (events: ReadonlyArray<Watch.Event>) => events.map(({ _tag }) => _tag)
+
+  it("continues if only other keys were written and deleted, and the summary of those stays small", () => {
+    const state = afterRestart()
+    assert.deepStrictEqual(open(state, quiet, 2)(), [progress(state.revision)])
+    assert.isBelow(state.store.deletions.encode().byteLength, 20_000)
+    assert.deepStrictEqual(tagsOf(open(state, { prefix: "registry/events/" }, 2)()), ["Compacted"])
+  })
+
+  it("gets the changes that the history has again", () => {
+    const state = afterRestart()
+    write(state, 2, (at) => `registry/config/${at + 1}`)
+    const revisions = open(state, quiet, 2)().map((event) => event._tag === "Changes" && event.revision)
+    assert.deepStrictEqual(revisions, [state.revision - 1, state.revision])
+  })
+
+  it.each<[string, (state: KvState) => unknown]>([
+    ["written", (state) => write(state, 1, () => "registry/config/0")],
+    ["deleted", (state) => state.store.delete("registry/config/0", 3)],
+    [
+      "created and deleted",
+      (state) => [write(state, 1, () => "registry/config/x"), state.store.delete("registry/config/x", 4)]
+    ]
+  ])("is compacted if a key was %s, also if it is written again later", (_, meanwhile) => {
+    const state = afterRestart(meanwhile)
+    assert.deepStrictEqual(tagsOf(open(state, quiet, 2)()), ["Compacted"])
+    write(state, 1, () => "registry/config/0")
+    assert.deepStrictEqual(tagsOf(open(state, quiet, 2)()), ["Compacted"])
+  })
+})
+
+it("the summary of deletions misses none, however often it was merged", () => {
+  const deletions = new Deletions()
+  const keys = Array.from({ length: 3000 }, (_, at) => ((at * 7919) % 2003).toString(5) + "é".repeat(at % 70))
+  for (const [at, key] of keys.entries()) deletions.add(key, at + 1)
+  for (const [at, key] of keys.entries())
+    assert.isTrue(deletions.mayHaveAfter({ from: key, to: `${key}\0` }, at), key)
+  assert.isFalse(deletions.mayHaveAfter({ from: "", to: null }, keys.length))
+})
+
+it("a watch from the revision 2 is served after a compaction at 2", () => {
+  const state = new KvState(mebibyte)
+  state.store.put("k", value, 2)
+  state.store.compactedRevision = 2
+  assert.deepNestedInclude(open(state, "k", 0)()[0], { _tag: "Changes", revision: 2 })
 })
 
 describe("a watch of one key, without history,", () => {

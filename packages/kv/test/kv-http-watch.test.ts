@@ -109,10 +109,6 @@ describe("a watch over HTTP", () => {
               data: { revision: 4, entries: [1, 2, 3].map((at) => entry(`a/${at}`, value, at)) }
             }
           ])
-          const none = yield* read(node, "/watch?prefix=c/&after=1", /]}\n\n/)
-          assert.deepStrictEqual(none, [
-            { id: "4@cccccccc", event: "reset", data: { revision: 4, entries: [] } }
-          ])
         }),
       "n1",
       1000

@@ -280,8 +280,8 @@ describe("the machine", () => {
   })
 
   describe("a snapshot with the keys a and b", () => {
-    // The header and the preamble take 44 bytes, a record 39, and a key 3.
-    const [secondRecord, firstKey] = [44 + 39, 44 + 2 * 39]
+    // The header and the preamble take 48 bytes, a record 39, and a key 3.
+    const [secondRecord, firstKey] = [48 + 39, 48 + 2 * 39]
     const whole = () => {
       const original = Fixture.make()
       for (const [at, key] of ["a", "b"].entries())
@@ -292,7 +292,7 @@ describe("the machine", () => {
       assert.throws(() => Machine.restoreFrom(Fixture.make(), pieces), Schema.SchemaError, reason)
 
     it("is refused if a key has two records", () => {
-      assertRefused([whole().copyWithin(secondRecord, 44, secondRecord)], /the key "[ab]" has two records/)
+      assertRefused([whole().copyWithin(secondRecord, 48, secondRecord)], /the key "[ab]" has two records/)
     })
 
     it.each([1.5, -1, NaN])("is refused if its header announces %d keys", (size) => {
@@ -311,7 +311,7 @@ describe("the machine", () => {
     })
 
     it("is refused if a third key follows", () => {
-      assertRefused([Buffer.concat([whole(), Uint8Array.of(1, 0), bytes("c")])], /continues after its end/)
+      assertRefused([Buffer.concat([whole(), Uint8Array.of(1, 0), bytes("c")])], /the key "c" has no record/)
     })
 
     it("is refused if a key is larger than a leaf of the key order", () => {

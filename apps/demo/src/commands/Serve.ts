@@ -79,9 +79,9 @@ const flags = {
   historyMebibytes: Flags.intBetween("history", 1, 1024).pipe(
     Flag.withMetavar("MIB"),
     Flag.withDescription(
-      "The memory for recent changes, from which watches continue and older revisions are read; 64 by default, at most 1,024. It is allocated as it is used"
+      "The memory for recent changes, from which watches continue and older revisions are read; 16 by default, at most 1,024. It is allocated as it is used"
     ),
-    Flag.withDefault(64)
+    Flag.withDefault(16)
   ),
   quotaMebibytes: Flags.intBetween("quota", 1, 2048).pipe(
     Flag.withMetavar("MIB"),

@@ -34,7 +34,7 @@ const batchBytes = 512 * 1024
 const eventBytes = 128
 /** A client that asks for fragments gets none above this, unless one event is larger. */
 const fragmentBytes = 1536 * 1024
-/** A client without `progress_notify` is told of progress only if it is this many revisions behind, or the history is about to pass it. */
+/** A client with `progress_notify` is told of progress early if it is this many revisions behind, or the history is about to pass it. */
 const farBehind = 1024
 
 /** The id of responses that belong to no single watch. */
@@ -170,7 +170,9 @@ export class Watchers {
     }
     watcher.isNew = false
     if (bytes >= batchBytes) this.ready.add(watcher)
-    if (changes.length > 0 || isNotice || revision - watcher.known >= farBehind) {
+    // Other clients rely on events in every response.
+    const isNoticeDue = watcher.request.progress_notify && (isNotice || revision - watcher.known >= farBehind)
+    if (changes.length > 0 || isNoticeDue) {
       const parts = watcher.request.fragment ? fragmentsOf(changes) : [changes]
       for (const events of parts)
         responses.push({

@@ -10,7 +10,9 @@
  * | 8 | the quota (float64) |
  * | 8 | the compacted revision (float64) |
  * | 4 | the size of the users and roles |
+ * | 4 | the size of the deletions |
  * | … | the users and roles (`AuthState`) |
+ * | … | the summary of deletions (`Deletions.encode`) |
  * | … | the leases (`Leases.encode`) |
  * | … | the records (`RecordFormat`) in the order of their hashes |
  * | … | the keys in their own order, each after its length (`KeyOrder.packed`) |
@@ -37,18 +39,28 @@ const format = 1
 /** The size of what is before the preamble. */
 const headerBytes = 24
 
-/** The quota, the compacted revision and the size of the users and roles. */
-const numbersBytes = 20
+/** The quota, the compacted revision and the sizes of the users and roles and of the deletions. */
+const numbersBytes = 24
 
 /** The state besides the records, encoded. */
-export const preambleOf = ({ auth, compactedRevision, leases, quotaBytes }: KvStore): Uint8Array => {
+export const preambleOf = ({
+  auth,
+  compactedRevision,
+  deletions,
+  leases,
+  quotaBytes
+}: KvStore): Uint8Array => {
+  const deleted = deletions.encode()
+  const leasesAt = numbersBytes + auth.bytes.byteLength + deleted.byteLength
   const encoded = leases.encode()
-  const preamble = new Uint8Array(numbersBytes + auth.bytes.byteLength + encoded.byteLength)
+  const preamble = new Uint8Array(leasesAt + encoded.byteLength)
   viewOf(preamble).setFloat64(0, quotaBytes, true)
   viewOf(preamble).setFloat64(8, compactedRevision, true)
   viewOf(preamble).setUint32(16, auth.bytes.byteLength, true)
+  viewOf(preamble).setUint32(20, deleted.byteLength, true)
   preamble.set(auth.bytes, numbersBytes)
-  preamble.set(encoded, numbersBytes + auth.bytes.byteLength)
+  preamble.set(deleted, numbersBytes + auth.bytes.byteLength)
+  preamble.set(encoded, leasesAt)
   return preamble
 }
 
@@ -234,9 +246,11 @@ export class Decoder {
     this.store.compactedRevision = readNatural(view, start + headerBytes + 8, "compacted revision")
     const rest = bytes.subarray(start + headerBytes + numbersBytes, start + length)
     const authBytes = view.getUint32(start + headerBytes + 16, true)
-    if (authBytes > rest.byteLength) return reject("the users and roles are cut off")
+    const leasesAt = authBytes + view.getUint32(start + headerBytes + 20, true)
+    if (leasesAt > rest.byteLength) return reject("the users and roles, or the deletions, are cut off")
     this.store.auth = AuthState.decode(rest.subarray(0, authBytes))
-    this.store.leases.restore(rest.subarray(authBytes))
+    this.store.deletions.restore(rest.subarray(authBytes, leasesAt))
+    this.store.leases.restore(rest.subarray(leasesAt))
     return start + length
   }
 

@@ -2,6 +2,7 @@
  * The state of the key-value machine: the newest record of each key (`RecordHeap`), the order of the keys (`KeyOrder`), and the leases.
  */
 import * as Schema from "effect/Schema"
+import { Deletions } from "./Deletions.ts"
 import type { Entry } from "./Entry.ts"
 import { KeyOrder } from "./KeyOrder.ts"
 import * as KeyText from "./KeyText.ts"
@@ -23,6 +24,12 @@ export const maxQuotaBytes = 2 * 1024 ** 3
 /** The size that all records together may have, in bytes. */
 export const QuotaBytes = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxQuotaBytes }))
 
+/**
+ * A restore or a recovery skips more revisions than this. Clients may know writes of the lost cluster in between, of
+ * which the state shows nothing.
+ */
+const restoreGap = 1_000_000
+
 export class KvStore {
   /** The most bytes that all records may take. Part of the replicated state. */
   quotaBytes: number
@@ -30,6 +37,8 @@ export class KvStore {
   compactedRevision = 0
   /** Users and roles. Part of the replicated state. */
   auth: AuthState.AuthState = AuthState.initial
+  /** Part of the replicated state. */
+  readonly deletions = new Deletions()
   private readonly heap = new RecordHeap()
   private readonly keys = new KeyOrder()
   readonly current = new CurrentState(this.heap.current(), this.keys)
@@ -65,7 +74,7 @@ export class KvStore {
 
   /** Puts a copy of `value` under `key`. The lease must exist. */
   put(key: string, value: Uint8Array, revision: number, lease: bigint | null = null): void {
-    this.current.revision = revision
+    this.advance(revision)
     this.leases.attach(key, lease)
     if (this.heap.put(key, value, revision, lease)) this.keys.add(key)
   }
@@ -85,10 +94,16 @@ export class KvStore {
   /** Removes a key. Returns whether it existed. */
   delete(key: string, revision: number): boolean {
     if (!this.heap.delete(key, revision)) return false
-    this.current.revision = revision
+    this.advance(revision)
+    this.deletions.add(key, revision)
     this.keys.delete(key)
     this.leases.attach(key, null)
     return true
+  }
+
+  private advance(revision: number): void {
+    if (revision - this.current.revision > restoreGap) this.deletions.forgetUpTo(revision - 1)
+    this.current.revision = revision
   }
 
   /** Removes a lease and its keys. */

@@ -5,7 +5,7 @@
  */
 import type { Cursor } from "@effect-raft/core/StateMachine"
 import type { Journal } from "../store/Journal.ts"
-import { type Bounds, isOneKey } from "../store/KeyRange.ts"
+import type { Bounds } from "../store/KeyRange.ts"
 import { ChangeReader } from "./ChangeReader.ts"
 import { type ListedNode, Listing } from "./Listing.ts"
 import * as WatchCodec from "./WatchCodec.ts"
@@ -14,16 +14,12 @@ import * as WatchCodec from "./WatchCodec.ts"
 export interface WatchedNode extends ListedNode {
   readonly journal: Journal
   readonly oldestState: number
+  /** The revision up to which the state shows that a range has not changed after `revision`, or `undefined`. */
+  readonly unchangedUpTo: (range: Bounds, revision: number) => number | undefined
   /** Calls `onReady` when the node has applied the revision after which the watch begins. */
   readonly awaitBeginning: (watch: Watch) => void
   readonly remove: (watch: Watch) => void
 }
-
-/**
- * The restore of a backup skips about this many revisions or more. A client that is so far behind may have seen writes that were lost, of
- * which the records show nothing.
- */
-const restoreGap = 1_000_000_000
 
 export class Watch implements Cursor<Uint8Array> {
   readonly request: WatchCodec.WatchRequest
@@ -45,7 +41,8 @@ export class Watch implements Cursor<Uint8Array> {
     this.onReady = onReady
     this.reader = new ChangeReader(request.range, node.journal, request.after)
     this.needsEntries = request.entries === "First" || request.entries === "Exact"
-    this.isTooOld = !this.needsEntries && request.after < node.store.compactedRevision - 1
+    // No write has the revision 1, which is the entry of the first leader.
+    this.isTooOld = !this.needsEntries && Math.max(request.after, 1) < node.store.compactedRevision - 1
   }
 
   get range(): Bounds {
@@ -88,22 +85,24 @@ export class Watch implements Cursor<Uint8Array> {
         this.onReady()
         return undefined
       case "Compacted":
-        if (!this.isUnchangedKey()) return this.onCompacted()
-        this.reader.skipToEnd()
-        return this.nextProgress()
+        return this.skipMissingHistory()
       default:
         this.reportsProgress = false
         return WatchCodec.encodeChanges(found.revision, found.changes, this.request.previous, found.hasMore)
     }
   }
 
-  /** Whether it watches one key, whose record shows that the client has missed nothing. A missing key may have been deleted meanwhile. */
-  private isUnchangedKey(): boolean {
+  /** The history no longer has what comes next, which does no harm if none of it concerned this range. */
+  private skipMissingHistory(): Uint8Array | undefined {
     const { journal, store } = this.node
-    const { revision } = this.reader
-    if (!isOneKey(this.range) || journal.isLost(revision)) return false
-    const written = store.current.revisionOf(this.range.from)
-    return written !== undefined && written <= revision && store.current.revision - revision < restoreGap
+    const revision = this.node.unchangedUpTo(this.range, this.reader.revision)
+    if (revision === undefined) return this.onCompacted()
+    if (revision < store.current.revision) {
+      this.reader = new ChangeReader(this.range, journal, revision)
+      return this.nextChanges()
+    }
+    this.reader.skipToEnd()
+    return this.nextProgress()
   }
 
   /** The node does not have what comes next. */

@@ -3,10 +3,14 @@
  *
  * With each change, the watches whose range has the key are looked up, and note it.
  */
+import * as RangeRead from "../machine/RangeRead.ts"
+import { maxScannedKeys } from "../machine/RangeRequest.ts"
 import { Journal } from "../store/Journal.ts"
 import type { Bounds } from "../store/KeyRange.ts"
+import * as KvKey from "../store/KvKey.ts"
 import type { KvStore } from "../store/KvStore.ts"
 import { PastRecords } from "../store/PastRecords.ts"
+import * as RecordFormat from "../store/RecordFormat.ts"
 import type { ReadableRecords } from "../store/Records.ts"
 import { Watch, type WatchedNode } from "./Watch.ts"
 import type { WatchRequest } from "./WatchCodec.ts"
@@ -64,6 +68,18 @@ export class Watches implements WatchedNode {
       : oldestState
   }
 
+  /**
+   * The revision up to which a range has not changed after `revision`: the current one, or the oldest one in the history.
+   * `undefined` if it may have changed before that, or has too many keys to look at.
+   */
+  unchangedUpTo(range: Bounds, revision: number): number | undefined {
+    const { journal, oldestState, store } = this
+    if (journal.isLost(revision) || store.deletions.mayHaveAfter(range, revision)) return undefined
+    if (hasNoWriteAfter(store.current, range, revision)) return store.current.revision
+    const past = oldestState > revision ? this.recordsAt(range, oldestState) : oldestState
+    return typeof past !== "number" && hasNoWriteAfter(past, range, revision) ? oldestState : undefined
+  }
+
   awaitBeginning(watch: Watch): void {
     this.waiting.add(watch)
   }
@@ -74,7 +90,7 @@ export class Watches implements WatchedNode {
     this.waiting.delete(watch)
   }
 
-  /** After a restart, the history begins at the last snapshot. Only a client that knows its revision can resume then. */
+  /** After a restart, the history begins at the last snapshot. A client that knows its revision can always resume then. */
   snapshotTaken(): void {
     if (this.watches.size > maxNotifiedOfSnapshot) return
     for (const watch of this.watches) watch.notifyIfBefore(this.store.current.revision)
@@ -116,4 +132,14 @@ export class Watches implements WatchedNode {
       watch.onReady()
     }
   }
+}
+
+const hasNoWriteAfter = (records: ReadableRecords, range: Bounds, revision: number): boolean => {
+  let scanned = 0
+  for (const key of RangeRead.keysOf(records, range)) {
+    scanned += KvKey.weigh(key)
+    if (scanned > maxScannedKeys || RecordFormat.numberIn(records.bytesOf(key)!, "revision") > revision)
+      return false
+  }
+  return true
 }
