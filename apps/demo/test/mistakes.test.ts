@@ -265,9 +265,7 @@ scenario(
         yield* InProcess.serve({ ...place, flags })
       }
       const isRefused = Effect.map(nodes[2]!.errorLines, (lines) =>
-        ["n1", "n2"].every((id) =>
-          lines.some((line) => String(line).includes(`node ${id} is a voter of cluster`))
-        )
+        ["n1", "n2"].every((id) => lines.some((line) => String(line).includes(`whose ${id} is at`)))
       )
       yield* until(isRefused)
       const { status, text } = yield* put(third, "key", "after")
