@@ -9,16 +9,17 @@
 import { InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeStream from "@effect/platform-node/NodeStream"
-import * as Grpc from "@grpc/grpc-js"
+import type * as Grpc from "@grpc/grpc-js"
+import type { NonEmptyReadonlyArray } from "effect/Array"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { isIP } from "node:net"
+import type { Writable } from "node:stream"
 import { checkServerIdentity } from "node:tls"
-import { EtcdError } from "./internal/protocol/EtcdError.ts"
+import { codes, EtcdError } from "./internal/protocol/EtcdError.ts"
 import * as Methods from "./internal/protocol/Methods.ts"
-import { toBuffer, write } from "./internal/protocol/Wire.ts"
 
 export { EtcdError }
 export type { Request, RequestInit, Response } from "./internal/protocol/Methods.ts"
@@ -100,6 +101,13 @@ export const make: (
         detail: `invalid value "${endpoint}": expected a URL such as ${expected}`
       })
     }
+    // Loaded on demand, because a node needs this client only to forward a change of members.
+    const grpc = yield* Effect.promise(() => import("@grpc/grpc-js"))
+    const toMetadata = (fields: Metadata = {}): Grpc.Metadata => {
+      const metadata = new grpc.Metadata()
+      for (const [name, value] of Object.entries(fields)) if (value !== undefined) metadata.set(name, value)
+      return metadata
+    }
     const pem = tls && (yield* Tls.make(tls)).pem()
     const host = address.replace(/^\[|\]?:\d+$/g, "")
     const verify: Grpc.VerifyOptions = {
@@ -110,12 +118,12 @@ export const make: (
     )
     const isSecure = pem !== undefined || scheme === "https"
     const credentials = isSecure
-      ? Grpc.credentials.createSsl(ca, key, cert, verify)
-      : Grpc.credentials.createInsecure()
+      ? grpc.credentials.createSsl(ca, key, cert, verify)
+      : grpc.credentials.createInsecure()
     // gRPC would send an IP address as the server's name, which Node refuses.
     const name = isSecure && isIP(host) !== 0 ? { "grpc.ssl_target_name_override": "address.invalid" } : {}
     const client = yield* Effect.acquireRelease(
-      Effect.sync(() => new Grpc.Client(address, credentials, { ...settings, ...name })),
+      Effect.sync(() => new grpc.Client(address, credentials, { ...settings, ...name })),
       (opened) => Effect.sync(() => opened.close())
     )
 
@@ -126,7 +134,7 @@ export const make: (
           const call = client.makeUnaryRequest(
             ...wireOf(name),
             request as object,
-            metadataOf(metadata),
+            toMetadata(metadata),
             { deadline },
             (error, response) =>
               resume(error === null ? Effect.succeed(response as never) : Effect.fail(errorOf(error)))
@@ -137,7 +145,7 @@ export const make: (
         Stream.unwrap(
           Effect.gen(function* () {
             const call = yield* Effect.acquireRelease(
-              Effect.sync(() => client.makeBidiStreamRequest(...wireOf(name), metadataOf(metadata))),
+              Effect.sync(() => client.makeBidiStreamRequest(...wireOf(name), toMetadata(metadata))),
               // Cancelling emits an error, which nobody reads any more.
               (opened) => Effect.sync(() => opened.on("error", () => undefined).cancel())
             )
@@ -176,13 +184,16 @@ const wireOf = (name: Methods.Name) => {
   ] as const
 }
 
-const metadataOf = (fields: Metadata = {}): Grpc.Metadata => {
-  const metadata = new Grpc.Metadata()
-  for (const [name, value] of Object.entries(fields)) if (value !== undefined) metadata.set(name, value)
-  return metadata
-}
+const toBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+
+/** Writes, and waits until all is sent. A stream of objects would buffer sixteen, of any size. */
+const write = (stream: Writable, chunks: NonEmptyReadonlyArray<unknown>): Effect.Effect<void> =>
+  Effect.callback((resume) => {
+    for (const chunk of chunks.slice(0, -1)) stream.write(chunk)
+    stream.write(chunks.at(-1), () => resume(Effect.void))
+  })
 
 const errorOf = (error: unknown): EtcdError => {
-  const { code = Grpc.status.UNKNOWN, details = String(error) } = error as Partial<Grpc.ServiceError>
+  const { code = codes.Unknown, details = String(error) } = error as Partial<Grpc.ServiceError>
   return new EtcdError({ code, message: details.replace(/\. Resolution note: $/, "") })
 }

@@ -129,7 +129,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
     { nodeId, cutOff: backend.cutOff, stopping }
   )
   const listener = yield* Listener.make({ listen, tls, nodeId, maxConnections, maxHeldBytes })
-  const grpc = yield* Grpc.make(routes, listener.peerAt)
+  const serveGrpc = yield* Grpc.make(routes, stopping)
   const isHealthy = Effect.filterOrFail(
     backend.node.status,
     ({ health }) => health.state === "Healthy",
@@ -148,7 +148,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
     )
   })
   port = yield* listener.listen({
-    grpc: (socket) => grpc.injectConnection(socket),
+    grpc: (socket) => serveGrpc(socket, listener.peerAt(Listener.addressOf(socket))),
     json: (socket) => void gateway.emit("connection", socket.resume())
   })
 
@@ -156,7 +156,6 @@ const make = Effect.fnUntraced(function* (options: Options) {
     Effect.gen(function* () {
       yield* listener.close
       yield* stopping.open
-      grpc.drain(shutdownMillis)
       yield* idle
       gateway.closeIdleConnections()
       yield* listener.drained

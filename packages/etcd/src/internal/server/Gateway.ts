@@ -16,7 +16,14 @@ import { isExcessiveJson } from "../protocol/FieldCount.ts"
 import * as Json from "../protocol/Json.ts"
 import * as Methods from "../protocol/Methods.ts"
 import type { Codec } from "../protocol/Table.ts"
-import { type Call, maxRequestBytes, type Peer, type Routes } from "./Handlers.ts"
+import {
+  type Call,
+  countHeaderBytes,
+  maxRequestBytes,
+  type Peer,
+  requestTimeoutMillis,
+  type Routes
+} from "./Handlers.ts"
 import type { Account } from "./Memory.ts"
 
 export interface Options {
@@ -203,6 +210,7 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
     const peer = peerOf(NodeHttpServerRequest.toIncomingMessage(request).socket)
     const account = peer.openAccount()
     NodeHttpServerRequest.toServerResponse(request).once("close", account.close)
+    account.add(request.url.length + countHeaderBytes(request.headers))
     // Otherwise a call would continue when its client has left, and could take a lock for nobody.
     return Effect.tap(Effect.interruptible(respond(request, peer, account)), ({ body }) =>
       Effect.sync(() => account.add(body._tag === "Uint8Array" ? body.contentLength : 0))
@@ -212,7 +220,7 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
   // In the server's own scope, calls would be interrupted before the orderly shutdown, because they were added later.
   const handler = yield* NodeHttpServer.makeHandler(app, { scope: yield* Scope.fork(yield* Effect.scope) })
   const server = Http.createServer(
-    { keepAliveTimeout: 75_000, headersTimeout: 60_000, requestTimeout: 60_000 },
+    { keepAliveTimeout: 75_000, headersTimeout: requestTimeoutMillis, requestTimeout: requestTimeoutMillis },
     handler
   )
   // Node enforces these timeouts only after this event.

@@ -28,7 +28,7 @@ const handshakeMillis = 60_000
 /** How HTTP/2 begins. No request of HTTP/1 does. */
 const http2Preface = Buffer.from("PRI")
 
-/** The form in which gRPC names a client. */
+/** Identifies a connection. */
 export const addressOf = ({ remoteAddress, remotePort }: Net.Socket): string =>
   `${remoteAddress}:${remotePort}`
 
