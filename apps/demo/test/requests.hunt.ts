@@ -1,10 +1,12 @@
 /**
- * Sends valid but extreme requests to every API of three real nodes. `SEED=7 ROUNDS=500 pnpm hunt requests` runs longer.
- * The requests depend on the seed; their timing does not.
+ * Fuzzes three real nodes: with transactions at the limits of the store, and with inputs that are derived from the Schemas of
+ * their routes and of the native protocol. `SEED=7 ROUNDS=500 pnpm hunt requests` runs longer. The requests depend on the
+ * seed; their timing does not.
  */
 import { expect } from "@effect/vitest"
 import type { Kv } from "@effect-raft/kv/Kv"
 import * as Txn from "@effect-raft/kv/Txn"
+import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
@@ -18,6 +20,10 @@ import * as Command from "./Command.ts"
 import * as Apis from "./fuzz/Apis.ts"
 import * as Extremes from "./fuzz/Extremes.ts"
 import { times } from "./fuzz/Extremes.ts"
+import { hasStackTrace } from "./fuzz/Library.ts"
+import * as Native from "./fuzz/Native.ts"
+import * as Routes from "./fuzz/Routes.ts"
+import { show, Values } from "./fuzz/Values.ts"
 import type { Place } from "./Serving.ts"
 import * as Serving from "./Serving.ts"
 
@@ -60,8 +66,51 @@ const fill = Effect.fnUntraced(function* (kv: Kv["Service"]) {
     )
 })
 
+/** No id of a member, because a valid change of the membership could leave the cluster without a quorum. */
+const values = new Values(seed, ["n9", "large/0", "large/", "small0", "127.0.0.1:1", 1, 5000])
+
+/** Sends each request to a random node, and on to the leader if that node says so. Returns the GETs that succeeded. */
+const fuzzRoutes = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
+  const { paths } = yield* Effect.promise(async () => {
+    const document = await fetch(`${places[0]!.url}/openapi.json`)
+    return (await document.json()) as { readonly paths: Record<string, object> }
+  })
+  expect(Object.values(paths).flatMap(Object.keys), "the routes of a node").toHaveLength(Routes.count)
+  const faults: Array<string> = []
+  const succeeded = new Set<Apis.Request>()
+  const requests = Routes.derive(values, 8 * rounds).map((request) => ({ request, ...values.pick(places) }))
+  yield* Effect.forEach(
+    requests,
+    Effect.fnUntraced(function* ({ request, url }) {
+      if (faults.length >= 5) return
+      const first = yield* Apis.send(url, request, "head")
+      const leader =
+        first.status === 421 ? (JSON.parse(first.text) as { readonly url: string | null }).url : null
+      const { status, text } = leader === null ? first : yield* Apis.send(leader, request, "head")
+      if (status === 200) succeeded.add(request)
+      if (status === 0 || status === 500 || hasStackTrace(text) || text.includes("InvariantBroken"))
+        faults.push(`${show(request)}: ${status} ${text}`)
+    }),
+    { concurrency: 4, discard: true }
+  )
+  yield* Console.log(`${requests.length} requests to ${Routes.count} routes`)
+  expect(faults).toEqual([])
+  return requests
+    .map(({ request }) => request)
+    .filter((request) => request.method === "GET" && succeeded.has(request))
+})
+
+const fuzzNative = (places: ReadonlyArray<Place>) =>
+  Effect.forEach(places, ({ clientsPort }) => Native.fuzz(clientsPort, values, rounds / 2)).pipe(
+    Effect.map((reasons) => reasons.flatMap((ofNode) => [...ofNode])),
+    Effect.provide(TcpClientTransport.layer())
+  )
+
 /** Each transaction also writes a key of its own, whose version says how often the transaction was applied. */
-const fuzz = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
+const fuzzLimits = Effect.fnUntraced(function* (
+  places: ReadonlyArray<Place>,
+  gets: ReadonlyArray<Apis.Request>
+) {
   const draw = new Extremes.Extremes(seed)
   const { apis, clients } = yield* Apis.connect(places)
   const answers = new Map<string, Apis.Outcome>()
@@ -71,14 +120,14 @@ const fuzz = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
     )
   const forASecond = Effect.timeoutOption("1 second")
 
-  for (let round = 0; round < rounds; round++) {
+  for (let round = 0; round < rounds / 4; round++) {
     const api = apis[round % apis.length]!
-    const [operations, request, range] = [draw.operations(), draw.request(), draw.range()]
+    const [operations, request, range] = [draw.operations(), draw.pick(gets), draw.range()]
     const [{ url }, kv] = [draw.pick(places), draw.pick(clients)]
     const [copies, isRead] = [draw.pick([1, 16, 64]), draw.pick([true, false])]
     // Reads may be refused, and only their cost matters here.
     const reads: ReadonlyArray<Effect.Effect<unknown>> = [
-      forASecond(Apis.send(url, request, isRead)),
+      forASecond(Apis.send(url, request, isRead ? "all" : "nothing")),
       forASecond(Effect.result(kv.range(range))),
       forASecond(Effect.result(Stream.runForEach(kv.follow(range), () => Effect.never)))
     ]
@@ -96,6 +145,8 @@ const contentsAt = Effect.fnUntraced(function* (place: Place) {
   const kv = yield* Apis.httpClient([place])
   // Nothing that was proposed earlier can be applied after this write.
   yield* patiently(kv.delete("barrier"))
+  // A lease that expires would change the entries later.
+  for (const lease of yield* patiently(kv.leases.list)) yield* Effect.result(kv.leases.revoke(lease))
   const entries = yield* patiently(Stream.runCollect(kv.entries({ prefix: "" })))
   const hash = NodeCrypto.createHash("sha256")
   for (const { key, revision, value } of entries) hash.update(`${key} ${revision}`).update(value)
@@ -105,21 +156,28 @@ const contentsAt = Effect.fnUntraced(function* (place: Place) {
 const allowedVersions = { applied: [1], none: [0], unknown: [0, 1] }
 
 Command.scenario(
-  `extreme requests get true answers, stay within the memory bound, and are replayed after a restart (seed ${seed})`,
+  `invalid and extreme requests get true answers, stop no node, stay within the memory bound, and are replayed (seed ${seed})`,
   Effect.fnUntraced(function* () {
     const places = yield* Serving.places(3)
     const nodes = yield* startAll(places)
+    const gets = yield* fuzzRoutes(places)
     yield* Effect.scoped(Effect.flatMap(Apis.nativeClient(places, true), fill))
-    const answers = yield* fuzz(places)
-
-    const { hash, versions } = yield* contentsAt(places[0]!)
+    const answers = yield* fuzzLimits(places, gets)
+    const { versions } = yield* contentsAt(places[0]!)
     const counts = { applied: 0, none: 0, unknown: 0 }
     for (const [key, outcome] of answers) {
       counts[outcome] += 1
       expect(allowedVersions[outcome], `${key} was answered "${outcome}"`).toContain(versions.get(key) ?? 0)
     }
+
+    const reasons = yield* fuzzNative(places)
+    expect(reasons).toEqual(expect.arrayContaining(["InvalidCommand", "InvalidQuery"]))
+    expect(reasons).not.toContain("InvariantBroken")
+    for (const node of nodes) expect(node.stderr().split("\n").filter(hasStackTrace)).toEqual([])
+
+    const { hash } = yield* contentsAt(places[0]!)
     const before = places.map(usageOf)
-    const show = (usages: typeof before) =>
+    const showUsage = (usages: typeof before) =>
       usages
         .map(
           (usage) =>
@@ -127,7 +185,7 @@ Command.scenario(
         )
         .join("; ")
     yield* Console.log(
-      `outcomes: ${JSON.stringify(counts)}\npeak RSS and longest block of the event loop: ${show(before)}`
+      `outcomes: ${JSON.stringify(counts)}\npeak RSS and longest block of the event loop: ${showUsage(before)}`
     )
     expect(Math.min(counts.applied, counts.none)).toBeGreaterThan(0)
 
@@ -136,7 +194,7 @@ Command.scenario(
     yield* startAll(places)
     for (const place of places) expect((yield* contentsAt(place)).hash, place.id).toBe(hash)
     const after = places.map(usageOf)
-    yield* Console.log(`after the restart: ${show(after)}`)
+    yield* Console.log(`after the restart: ${showUsage(after)}`)
     for (const { peakBytes } of [...before, ...after]) expect(peakBytes).toBeLessThan(maxRssBytes)
   }),
   rounds * 20_000

@@ -9,7 +9,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as NodeHttp from "node:http"
 import type { Place } from "../Serving.ts"
-import type { JsonRequest, Operation } from "./Extremes.ts"
+import type { Operation } from "./Extremes.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 
 /** What the answer to a write says. */
@@ -20,24 +20,45 @@ export interface Api {
   readonly txn: (operations: ReadonlyArray<Operation>) => Effect.Effect<Outcome>
 }
 
-/** Sends a request. `isRead: false` plays a client that never reads the answer. The status is 0 without an answer. */
-export const send = (url: string, { body, method, path }: JsonRequest, isRead = true) =>
+export interface Request {
+  readonly method: string
+  readonly path: string
+  readonly query?: string
+  readonly headers?: Readonly<Record<string, string>>
+  /** The content type of the body. */
+  readonly type?: string
+  readonly body?: string | Uint8Array
+}
+
+/**
+ * Sends a request. The status is 0 without an answer. Of a successful answer it reads everything, only the head, or nothing:
+ * that plays a client which hangs.
+ */
+export const send = (
+  url: string,
+  { body, headers, method, path, query, type }: Request,
+  reads: "all" | "head" | "nothing" = "all"
+) =>
   Effect.callback<{ readonly status: number; readonly text: string }>((resume) => {
-    const request = NodeHttp.request(`${url}${path}`, {
+    const request = NodeHttp.request(`${url}${path}${query ? `?${query}` : ""}`, {
       method,
-      headers: { "content-type": "application/json" },
+      headers: { ...headers, ...(type !== undefined && { "content-type": type }) },
       agent: false
     })
     const noAnswer = () => resume(Effect.succeed({ status: 0, text: "" }))
     request.on("error", noAnswer).on("response", (response) => {
       response.on("error", noAnswer)
-      if (!isRead) return
+      if (reads === "nothing") return
+      if (reads === "head" && response.statusCode === 200) {
+        resume(Effect.succeed({ status: 200, text: "" }))
+        return void request.destroy()
+      }
       let text = ""
       // Only errors are read as text, and they are short.
       response.on("data", (chunk: Buffer) => (text ||= chunk.toString("utf8", 0, 4096)))
       response.on("end", () => resume(Effect.succeed({ status: response.statusCode!, text })))
     })
-    request.end(body === undefined ? undefined : JSON.stringify(body))
+    request.end(body)
     return Effect.sync(() => request.destroy())
   })
 
@@ -77,7 +98,12 @@ const overJson = ({ id, url }: Place): Api => ({
   name: `JSON at ${id}`,
   txn: (operations) =>
     Effect.map(
-      send(url, { method: "POST", path: "/txn", body: { then: operations.map(toJson) } }),
+      send(url, {
+        method: "POST",
+        path: "/txn",
+        type: "application/json",
+        body: JSON.stringify({ then: operations.map(toJson) })
+      }),
       ({ status, text }) => {
         if (status === 200) return "applied"
         // A request that HTTP calls a client's error has had no effect either.

@@ -1,16 +1,10 @@
-/** Draws valid requests of the key-value store at and around its limits. The data stays below `maxDataBytes`. */
+/** Draws valid transactions of the key-value store at and around its limits. The data stays below `maxDataBytes`. */
 import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
 
 const largeKeys = 24
 export const largeValueBytes = 1_040_000
 export const smallKeys = 10_000
 export const maxDataBytes = 32 * 1024 * 1024
-
-export interface JsonRequest {
-  readonly method: string
-  readonly path: string
-  readonly body?: unknown
-}
 
 export interface Range {
   readonly from: string
@@ -90,35 +84,6 @@ export class Extremes {
       ],
       () => [{ _tag: "Delete", range: { from: "long/", to: "long0" } }],
       () => [nested(this.pick([7, 8, 100]))]
-    ])()
-  }
-
-  /** A request of the JSON API that changes no key. */
-  request(): JsonRequest {
-    const number = () => this.pick([0, 1, 2 ** 31, 2 ** 53 - 1])
-    const query = (fields: Readonly<Record<string, string | number>>) =>
-      new URLSearchParams(Object.entries(fields).map(([name, value]) => [name, `${value}`])).toString()
-    const name = this.pick(["constructor", "toString", "valueOf", "x".repeat(64)])
-    return this.pick<() => JsonRequest>([
-      () => ({ method: "GET", path: `/kv?${query({ ...this.range(), limit: number(), values: "text" })}` }),
-      () => ({
-        method: "GET",
-        path: `/kv?${query({ ...this.range(), revision: this.pick([number(), 100]) })}`
-      }),
-      () => ({
-        method: "GET",
-        path: `/kv/${encodeURIComponent(this.pick([...allLargeKeys, this.text(1024)]))}`
-      }),
-      () => ({ method: "GET", path: `/watch?${query({ ...this.range(), after: number() })}` }),
-      () => ({ method: "POST", path: "/leases", body: { ttlMillis: this.pick([number(), 5000]) } }),
-      () => ({ method: this.pick(["GET", "PUT", "DELETE"]), path: `/leases/${number()}` }),
-      () => ({ method: "GET", path: this.pick(["/status", "/metrics", "/readyz", "/leases", "/backup"]) }),
-      () => ({ method: "POST", path: "/leadership", body: this.pick([{}, { to: name }]) }),
-      () => ({
-        method: "POST",
-        path: "/membership",
-        body: { _tag: "AddLearner", nodeId: name, address: `127.0.0.1:${this.pick([1, 2, 3, 4])}` }
-      })
     ])()
   }
 }

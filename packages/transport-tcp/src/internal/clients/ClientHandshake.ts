@@ -27,7 +27,7 @@ import { frameTypes } from "./ClientFrame.ts"
 
 const protocol = Preamble.clientProtocol
 
-const identity = {
+export const identity = {
   clusterName: ClusterName,
   clusterId: Schema.NullOr(ClusterId),
   groupId: GroupId,
