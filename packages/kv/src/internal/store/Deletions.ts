@@ -24,7 +24,9 @@ export class Deletions {
   private revisions = new Map<string, number>()
 
   add(key: string, revision: number): void {
-    this.revisions.set(KeyText.toLatin1(key).slice(0, maxPrefixBytes), revision)
+    // A character has at least one byte. One more, so that a surrogate pair that is cut in half is beyond the prefix.
+    const prefix = KeyText.toLatin1(key.slice(0, maxPrefixBytes + 1)).slice(0, maxPrefixBytes)
+    this.revisions.set(prefix, revision)
     if (this.revisions.size > maxPrefixes) this.mergeNeighbours()
   }
 

@@ -57,20 +57,27 @@ const sequenceLength = (bytes: Uint8Array, at: number): number => {
 
 /** The last string with escapes that was converted. One write looks up its key several times. */
 let last = { text: "", bytes: new Uint8Array(0), isCanonical: true }
+/** Has `last.bytes`. Allocating a buffer takes longer than converting a key. */
+const scratch = new Uint8Array(3 * maxArguments)
 
 /** The bytes of a string. */
 export const toBytes = (text: string): Uint8Array =>
   text.isWellFormed() ? encoder.encode(text) : unescaped(text).bytes.slice()
 
+/** As `toBytes`, but the result must not be changed, and is valid only until the next call of this module. */
+export const viewBytes = (text: string): Uint8Array =>
+  text.isWellFormed() ? encoder.encode(text) : unescaped(text).bytes
+
 const unescaped = (text: string): typeof last => {
   if (text === last.text) return last
-  const bytes = new Uint8Array(3 * text.length)
+  const bytes = 3 * text.length <= scratch.length ? scratch : new Uint8Array(3 * text.length)
   const escapes: Array<number> = []
   let length = 0
   let isCanonical = true
   for (let at = 0; at < text.length; at++) {
     let code = text.codePointAt(at)!
-    if (isEscape(code)) escapes.push(length)
+    // Only an escape before a continuation byte can begin a sequence.
+    if (isEscape(code) && (text.charCodeAt(at + 1) & 0xffc0) === escapeOffset + 0x80) escapes.push(length)
     if (code <= lastAscii || isEscape(code)) {
       bytes[length++] = code & 0xff
       continue
@@ -81,9 +88,10 @@ const unescaped = (text: string): typeof last => {
     bytes[length++] = ((0xff80 >> following) & 0xff) | (code >> (6 * following))
     for (let i = following - 1; i >= 0; i--) bytes[length++] = 0x80 | ((code >> (6 * i)) & 0x3f)
   }
+  const written = bytes.subarray(0, length)
   // Escapes that form a valid sequence would be read as its character.
-  isCanonical &&= escapes.every((at) => sequenceLength(bytes, at) === 0)
-  return (last = { text, bytes: bytes.subarray(0, length), isCanonical })
+  isCanonical &&= escapes.every((at) => sequenceLength(written, at) === 0)
+  return (last = { text, bytes: written, isCanonical })
 }
 
 /** Why `fromBytes` never returns this string; `undefined` if it does. Otherwise two strings could name one key. */
@@ -95,7 +103,7 @@ export const problemWith = (text: string): string | undefined =>
 const nonAscii = /[^\0-\x7f]/
 
 /** One character for each byte, so that `<` and `startsWith` compare bytes. ASCII stays as it is. */
-export const toLatin1 = (text: string): string => (nonAscii.test(text) ? stringOf(toBytes(text)) : text)
+export const toLatin1 = (text: string): string => (nonAscii.test(text) ? stringOf(viewBytes(text)) : text)
 
 /** Compares the bytes of two strings: negative if `one` is first, 0 if they are equal. */
 export const compare = (one: string, other: string): number => {

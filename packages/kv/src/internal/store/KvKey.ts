@@ -21,7 +21,7 @@ const scratch = new Uint8Array(roomBytes)
 export const encode = (key: string, bytes: Uint8Array = scratch): number => {
   if (writePlain(key, bytes)) return key.length
   if (key.isWellFormed()) return encoder.encodeInto(key, bytes).written
-  const escaped = KeyText.toBytes(key)
+  const escaped = KeyText.viewBytes(key)
   bytes.set(escaped)
   return escaped.byteLength
 }
@@ -55,7 +55,7 @@ const maxBytesPerCharacter = 3
 export const problemWith = (key: string): string | undefined => {
   if (key.length === 0) return "a key must not be empty"
   if (key.length * maxBytesPerCharacter > maxKeyBytes) {
-    const { byteLength } = KeyText.toBytes(key)
+    const { byteLength } = KeyText.viewBytes(key)
     if (byteLength > maxKeyBytes) return tooLong(byteLength)
   }
   return KeyText.problemWith(key)
