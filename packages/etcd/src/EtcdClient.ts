@@ -6,6 +6,7 @@
  *
  * @since 0.1.0
  */
+import { RoleOf } from "@effect-raft/core/CertificateRole"
 import { InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeStream from "@effect/platform-node/NodeStream"
@@ -17,7 +18,6 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { isIP } from "node:net"
 import type { Writable } from "node:stream"
-import { checkServerIdentity } from "node:tls"
 import { codes, EtcdError } from "./internal/protocol/EtcdError.ts"
 import * as Methods from "./internal/protocol/Methods.ts"
 
@@ -108,30 +108,50 @@ export const make: (
       for (const [name, value] of Object.entries(fields)) if (value !== undefined) metadata.set(name, value)
       return metadata
     }
-    const pem = tls && (yield* Tls.make(tls)).pem()
+    const files = tls && (yield* Tls.make(tls))
     const host = address.replace(/^\[|\]?:\d+$/g, "")
-    const verify: Grpc.VerifyOptions = {
-      checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate)
-    }
-    const [ca, key, cert] = [pem?.ca, pem?.key, pem?.cert].map((text) =>
-      text === undefined ? null : Buffer.from(text)
-    )
-    const isSecure = pem !== undefined || scheme === "https"
-    const credentials = isSecure
-      ? grpc.credentials.createSsl(ca, key, cert, verify)
-      : grpc.credentials.createInsecure()
+    const checkServer = Tls.checkServer(yield* RoleOf)
+    const verify: Grpc.VerifyOptions = { checkServerIdentity: (_, peer) => checkServer(host, peer) }
+    const isSecure = files !== undefined || scheme === "https"
     // gRPC would send an IP address as the server's name, which Node refuses.
-    const name = isSecure && isIP(host) !== 0 ? { "grpc.ssl_target_name_override": "address.invalid" } : {}
-    const client = yield* Effect.acquireRelease(
-      Effect.sync(() => new grpc.Client(address, credentials, { ...settings, ...name })),
-      (opened) => Effect.sync(() => opened.close())
-    )
+    const override =
+      isSecure && isIP(host) !== 0 ? { "grpc.ssl_target_name_override": "address.invalid" } : {}
+    const open = (pem = files?.pem()) => {
+      const [ca, key, cert] = [pem?.ca, pem?.key, pem?.cert].map((text) =>
+        text === undefined ? null : Buffer.from(text)
+      )
+      const credentials = isSecure
+        ? grpc.credentials.createSsl(ca, key, cert, verify)
+        : grpc.credentials.createInsecure()
+      return { pem, client: new grpc.Client(address, credentials, { ...settings, ...override }) }
+    }
+    let connection = open()
+    yield* Effect.addFinalizer(() => Effect.sync(() => connection.client.close()))
+    /** grpc-js hides its sockets, so the server is checked again by a new connection whenever the files have changed. */
+    const connected = () => {
+      if (connection.pem !== files?.pem()) {
+        connection.client.close()
+        connection = open()
+      }
+      return connection.client
+    }
+    const untilAuthoritiesChange = Effect.suspend(() => {
+      const trusted = files?.pem().ca
+      const hasChanged = Effect.sync(() => files?.pem().ca !== trusted).pipe(Effect.delay("1 second"))
+      const message = "the trusted authorities have changed; open the stream again"
+      return files === undefined
+        ? Effect.never
+        : Effect.andThen(
+            Effect.repeat(hasChanged, { until: (changed) => changed }),
+            Effect.fail(new EtcdError({ code: codes.Unavailable, message }))
+          )
+    })
 
     return {
       call: (name, request, metadata) =>
         Effect.callback((resume) => {
           const deadline = Date.now() + timeoutMillis
-          const call = client.makeUnaryRequest(
+          const call = connected().makeUnaryRequest(
             ...wireOf(name),
             request as object,
             toMetadata(metadata),
@@ -145,7 +165,7 @@ export const make: (
         Stream.unwrap(
           Effect.gen(function* () {
             const call = yield* Effect.acquireRelease(
-              Effect.sync(() => client.makeBidiStreamRequest(...wireOf(name), toMetadata(metadata))),
+              Effect.sync(() => connected().makeBidiStreamRequest(...wireOf(name), toMetadata(metadata))),
               // Cancelling emits an error, which nobody reads any more.
               (opened) => Effect.sync(() => opened.on("error", () => undefined).cancel())
             )
@@ -157,7 +177,7 @@ export const make: (
               evaluate: () => call,
               onError: errorOf,
               closeOnDone: false
-            })
+            }).pipe(Stream.interruptWhen(untilAuthoritiesChange))
           })
         )
     }

@@ -1,12 +1,14 @@
 /**
  * HTTP clients that present a certificate.
  */
+import { RoleOf } from "@effect-raft/core/CertificateRole"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type { HttpClient } from "effect/http/HttpClient"
+import type { TLSSocket } from "node:tls"
 
 /**
  * Shares DNS lookups with the TCP transports. Otherwise the requests to one host whose name servers do not answer would
@@ -18,13 +20,24 @@ export const layer = (files: Tls.TlsFiles | undefined): Layer.Layer<HttpClient, 
     Layer.effect(
       NodeHttpClient.HttpAgent,
       Effect.gen(function* () {
-        const agents = yield* NodeHttpClient.makeAgent({ lookup: TcpTransport.lookup, keepAlive: true })
+        const agents = yield* NodeHttpClient.makeAgent({
+          lookup: TcpTransport.lookup,
+          keepAlive: true,
+          checkServerIdentity: Tls.checkServer(yield* RoleOf),
+          // A resumed session shows no certificate, so it could not be checked again.
+          maxCachedSessions: 0
+        })
         if (files === undefined) return agents
-        const { pem } = yield* Tls.make(files)
+        const { pem, supervise } = yield* Tls.make(files)
         // Node reads them for each request, and reuses a connection only if they are the same. So a renewed certificate
         // is used at once.
         for (const name of ["cert", "key", "ca"] as const)
           Object.defineProperty(agents.https.options, name, { enumerable: true, get: () => pem()[name] })
+        const connect = agents.https.createConnection.bind(agents.https)
+        agents.https.createConnection = (options) => {
+          const socket = connect(options) as TLSSocket
+          return socket.once("secureConnect", () => supervise(socket))
+        }
         return agents
       })
     )

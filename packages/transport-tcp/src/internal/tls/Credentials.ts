@@ -348,6 +348,26 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
   }
 }
 
+/**
+ * The `checkServerIdentity` of a client that reaches a node by its host name. Besides Node's check of that name, it
+ * rejects a certificate with a client's role: its owner could otherwise pose as a node and collect passwords. One
+ * without a role, such as that of a proxy, is accepted.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const checkServer =
+  (roleOf: CertificateRole.RoleOf) =>
+  (host: string, peer: Tls.PeerCertificate): Error | undefined => {
+    const certificate = new NodeCrypto.X509Certificate(peer.raw)
+    const role = roleOf(certificate) ?? "node"
+    return role === "node"
+      ? Tls.checkServerIdentity(host, peer)
+      : new Error(
+          `the server's certificate (${namesOf(certificate)}) has the role ${role}, which is for clients. Check the endpoint`
+        )
+  }
+
 /** Whether a certificate belongs to this node. */
 const isFor = (certificate: X509Certificate, nodeId: NodeId): boolean =>
   // OpenSSL ignores case, and returns the name as it is written in the certificate.
