@@ -1,6 +1,7 @@
 /** Range, Put, DeleteRange, Txn and Compact. */
 import * as Key from "@effect-raft/kv/Key"
 import type { Entry, Kv } from "@effect-raft/kv/Kv"
+import type { KvState } from "@effect-raft/kv/KvMachine"
 import type * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -74,7 +75,8 @@ const withRest = Effect.fnUntraced(function* (
   return { ...head, entries, more: page.more }
 })
 
-export const make = ({ header, headerAfter, localHeader }: Backend, access: Access) => {
+export const make = (backend: Backend, access: Access) => {
+  const { header, headerAfter, localHeader } = backend
   const largeReads = Semaphore.makeUnsafe(2)
 
   /** The store answers in pages, and etcd at once. */
@@ -155,6 +157,22 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
     }
   })
 
+  /** Most reads are of one key. Reading the state directly saves five copies of the value. */
+  const get = (request: M.RangeRequest, call: Call) =>
+    Effect.flatMap(access.readCheck(call), (check) => {
+      const bounds = Requests.boundsOf(request)
+      const lookUp = (state: KvState): Effect.Effect<Init<M.RangeResponse>, EtcdError.EtcdError> => {
+        const denial = check(state, bounds)
+        if (denial !== undefined) return Effect.fail(denial)
+        const entry = state.get(bounds.from)
+        // The value is a view of the state, which the next command may change.
+        const kvs =
+          entry === undefined ? [] : [Requests.keyValueOf({ ...entry, value: Buffer.from(entry.value) })]
+        return Effect.succeed({ header: header(state.revision), kvs, count: kvs.length })
+      }
+      return Effect.flatten(backend.read(lookUp, request.serializable ? "stale" : "linearizable"))
+    })
+
   /** A request that needs more than the store's plain commands offer. */
   const single = (request: M.RequestOp["request"], call: Call) =>
     Effect.map(txn({ compare: [], success: [{ request }], failure: [] }, call), ({ header, responses }) => ({
@@ -163,7 +181,10 @@ export const make = ({ header, headerAfter, localHeader }: Backend, access: Acce
     }))
 
   return {
-    Range: (request, call) => access.withKv(call, (kv) => range(kv, request, call)),
+    Range: (request, call) =>
+      Requests.isPlainGet(request)
+        ? get(request, call)
+        : access.withKv(call, (kv) => range(kv, request, call)),
     Put: (request, call) => {
       if (request.prev_kv || request.ignore_value || request.ignore_lease || request.key.byteLength === 0)
         return single({ _tag: "request_put", value: request }, call)

@@ -48,6 +48,14 @@ export const rangeOptionsOf = (request: M.RangeRequest): Txn.RangeOptions => ({
   ...(request.max_create_revision !== 0 && { maxCreateRevision: clamp(request.max_create_revision) })
 })
 
+/** Whether a request is for the current entry of one valid key, without an option that changes the result. */
+export const isPlainGet = (request: M.RangeRequest): boolean =>
+  request.range_end.byteLength === 0 &&
+  request.key.byteLength <= Key.maxBytes &&
+  request.revision <= 0 &&
+  mistakeInRange(request) === undefined &&
+  Object.keys(rangeOptionsOf(request)).length === 0
+
 export const mistakeInRange = (request: M.RangeRequest): EtcdError.EtcdError | undefined => {
   if (request.key.byteLength === 0) return EtcdError.emptyKey
   const isSortValid =
