@@ -605,6 +605,9 @@ importers:
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../../packages/core
+      '@effect-raft/etcd':
+        specifier: workspace:*
+        version: link:../../packages/etcd
       '@effect-raft/kv':
         specifier: workspace:*
         version: link:../../packages/kv

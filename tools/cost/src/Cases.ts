@@ -1,5 +1,6 @@
 /** The workloads. To add one, add a line to `cases`, with a new `Subject` for another machine or protocol, and record again. */
 import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as EtcdServer from "@effect-raft/etcd/EtcdServer"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -10,6 +11,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { StartNode } from "./Cluster.ts"
+import * as EtcdCalls from "./EtcdCalls.ts"
 
 /** Makes the operation with this sequence number. */
 export type Operation = (sequence: number) => Effect.Effect<unknown, Error>
@@ -80,6 +82,25 @@ const value = new Uint8Array(valueBytes)
 const put: Call<Kv["Service"]> = (kv, sequence) => kv.put(toKey(sequence), value)
 const get: Call<Kv["Service"]> = (kv, sequence) => kv.get(toKey(sequence))
 
+// The same store through etcd's API, at the leader
+
+const etcd: Subject<EtcdCalls.Client> = {
+  startNode: ({ clients, ...options }) =>
+    build(
+      KvMachine.Node,
+      EtcdServer.layer({ listen: clients }).pipe(
+        Layer.provide(Kv.layer),
+        Layer.provideMerge(NodeRaft.layer(KvMachine, { ...options, exactlyOnce: false }))
+      )
+    ),
+  connect: ([leader]) => EtcdCalls.connect(leader!)
+}
+
+const etcdPut: Call<EtcdCalls.Client> = (call, sequence) =>
+  call("Put", { key: Buffer.from(toKey(sequence)), value })
+const etcdGet: Call<EtcdCalls.Client> = (call, sequence) =>
+  call("Range", { key: Buffer.from(toKey(sequence)) })
+
 // A user's machine with Schema, and exactly-once commands
 
 class Shop extends StateMachine.Service<Shop>()("cost/Shop", {
@@ -144,5 +165,7 @@ export const cases: ReadonlyArray<Case> = [
   makeCase("counter-64", shop, increment, { callers: 64 }),
   makeCase("order-64", shop, order, { callers: 64 }),
   makeCase("sqlite-1", pairs, putRow),
-  makeCase("sqlite-64", pairs, putRow, { callers: 64 })
+  makeCase("sqlite-64", pairs, putRow, { callers: 64 }),
+  makeCase("etcd-put-64", etcd, etcdPut, { callers: 64 }),
+  makeCase("etcd-get-64", etcd, etcdGet, { callers: 64, warmUp: etcdPut })
 ]
