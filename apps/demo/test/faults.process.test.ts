@@ -135,11 +135,12 @@ describe("the dashboard of up", () => {
 })
 
 describe("serve", () => {
-  scenario("does not load the modules for faults, nor those of the page before it is opened", () =>
+  scenario("does not load grpc-js or the modules for faults, nor those of the page before it is opened", () =>
     Effect.gen(function* () {
       const [place] = yield* Serving.places(1)
       const preload = NodePath.resolve(import.meta.dirname, "LoadedModules.ts")
-      const node = yield* Serving.serveWith(place!, [], { preload })
+      const node = yield* Serving.serveWith(place!, ["--etcd", `127.0.0.1:${place!.etcdPort}`], { preload })
+      expect(node.stderr()).toMatch(/loaded .*\/etcd\/src\/EtcdServer\.ts/)
       expect(node.stderr()).toMatch(/loaded .*\/dashboard\/src\/Dashboard\.ts/)
       expect(node.stderr()).not.toMatch(
         /loaded .*\/(src\/faults\/|dashboard\/src\/internal\/(Hub|Events|Site)\.ts)/
@@ -150,7 +151,7 @@ describe("serve", () => {
           ? Effect.void
           : Effect.fail("not yet")
       ).pipe(Effect.eventually)
-      expect(node.stderr()).not.toMatch(/loaded .*\/src\/faults\//)
+      expect(node.stderr()).not.toMatch(/loaded .*\/(src\/faults|grpc-js)\//)
     })
   )
 })
