@@ -36,13 +36,7 @@ export const connect = Effect.fnUntraced(function* (address: string) {
         .on("trailers", readStatus)
         .on("error", (error) => fail(error.message))
         .resume()
-        .end(
-          frame([
-            Methods.any(name)
-              .request()
-              .encode(request as object)
-          ])
-        )
+        .end(frame([Methods.any(name).request().encode(request)]))
     })
   return client
 })
