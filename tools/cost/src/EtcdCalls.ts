@@ -8,7 +8,7 @@ import { CostError } from "./CostError.ts"
 /** Succeeds if the status is OK. The response is not decoded. */
 export type Client = <Name extends Methods.NameOf<"Unary">>(
   name: Name,
-  request: Methods.RequestInit<Name>
+  request: Methods.RequestInit<Name> & object
 ) => Effect.Effect<void, CostError>
 
 export const connect = Effect.fnUntraced(function* (address: string) {
