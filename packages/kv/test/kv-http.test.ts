@@ -4,8 +4,9 @@
  */
 import { fromReason, NoLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
-import { assert, describe, it } from "@effect/vitest"
+import { assert, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
 import * as FakeRaft from "./support/FakeRaft.ts"
 import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
 import { serving } from "./support/Serving.ts"
@@ -72,6 +73,22 @@ describe("the node", () => {
         assert.match(answer.text, /^kv_operations_total\{.*operation="get".*result="NotFound".*\} \d+$/m)
         assert.match(answer.text, /^kv_operation_duration_seconds_bucket\{.*le="0.001".*\} \d+$/m)
         assert.match(answer.text, /^kv_keys\{node="n1"\} 1$/m)
+      })
+    )
+  )
+
+  it.live("a request reuses the metric series of the previous one", () =>
+    serving(({ ask }) =>
+      Effect.gen(function* () {
+        // Effect serializes the attributes of each series that it has not resolved before.
+        using stringify = vi.spyOn(JSON, "stringify")
+        const countSeries = () =>
+          stringify.mock.calls.filter(([value]) => Predicate.hasProperty(value, "operation")).length
+        yield* ask("GET", "/kv/missing")
+        const built = countSeries()
+        yield* ask("GET", "/kv/missing")
+        assert.isAbove(built, 0)
+        assert.strictEqual(countSeries(), built)
       })
     )
   )

@@ -24,6 +24,7 @@ export const layer = HttpApiBuilder.group(
     const kv = yield* Kv
     const node = yield* KvMachine.Node
     const { nodeId } = node
+    const trackGet = Metrics.track(nodeId, "get")
     return handlers
       .handle("get", ({ headers, params, query }) =>
         Effect.flatMap(keyOf(params, query), (key) =>
@@ -35,7 +36,7 @@ export const layer = HttpApiBuilder.group(
                 onSome: (entry) => Effect.succeed(found(entry, headers["if-none-match"]))
               })
             ),
-            Metrics.track(nodeId, "get")
+            trackGet
           )
         )
       )

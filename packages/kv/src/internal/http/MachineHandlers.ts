@@ -19,19 +19,21 @@ export const layer = HttpApiBuilder.group(
   Effect.fnUntraced(function* (handlers) {
     const server = yield* NodeHttp.Server
     const { channel, config, nodeId } = yield* KvMachine.Node
+    const trackCommand = Metrics.track(nodeId, "command")
+    const trackQuery = Metrics.track(nodeId, "query")
     return handlers
       .handleRaw("propose", ({ request }) =>
         RequestBody.read(request, config.maxCommandBytes).pipe(
           Effect.flatMap((bytes) =>
             Effect.mapError(channel.propose(bytes), (error) => Failures.ofWrite(Errors.ofWrite(error)))
           ),
-          Metrics.track(nodeId, "command")
+          trackCommand
         )
       )
       .handle("ask", ({ payload, query }) =>
         channel.query(payload, query).pipe(
           Effect.mapError((error) => Failures.ofRead(Errors.ofRead(error))),
-          Metrics.track(nodeId, "query")
+          trackQuery
         )
       )
       .handle("subscribe", ({ payload }) => {

@@ -27,12 +27,13 @@ const operationSeconds = Metric.histogram("kv_operation_duration_seconds", {
   boundaries: boundsSeconds
 })
 
-/** Counts and times the operations of one kind on one node. */
+/** Counts and times the operations of one kind on one node. Call it once, because building a series takes long. */
 export const track = (node: string, operation: Operation) => {
   const attributes = { node, operation }
   const seconds = Metric.withAttributes(operationSeconds, attributes)
+  const counters: Record<string, Effect.Effect<void>> = {}
   const count = (result: string) =>
-    Metric.update(Metric.withAttributes(operationsTotal, { ...attributes, result }), 1)
+    (counters[result] ??= Metric.update(Metric.withAttributes(operationsTotal, { ...attributes, result }), 1))
   return <A, E extends { readonly error: string }, R>(effect: Effect.Effect<A, E, R>) =>
     effect.pipe(
       Effect.tapError(({ error }) => count(error)),
