@@ -1,9 +1,11 @@
 /** What the comparison with real etcd (`pnpm test:clients`) does not reach: sizes, followers, and bad input. */
 import { assert, it } from "@effect/vitest"
+import * as KvError from "@effect-raft/kv/KvError"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { EtcdError } from "../src/EtcdClient.ts"
+import * as Backend from "../src/internal/services/Backend.ts"
 import * as Nodes from "./support/Nodes.ts"
 import { bytes, text } from "./support/Nodes.ts"
 
@@ -139,3 +141,28 @@ it.live("a lease has the id that its client chose, is renewed on a stream, and t
     assert.strictEqual((yield* etcd.call("Range", { key })).count, 0)
   })
 )
+
+it.live("a lease may last as long as in etcd", () =>
+  Effect.gen(function* () {
+    const { etcd } = yield* Nodes.one()
+    const TTL = 9_000_000_000
+    const { ID } = yield* etcd.call("LeaseGrant", { TTL })
+    assert.strictEqual((yield* etcd.call("LeaseTimeToLive", { ID })).grantedTTL, TTL)
+    assert.include(
+      (yield* Effect.flip(etcd.call("LeaseGrant", { TTL: TTL + 1 }))).message,
+      "too large lease TTL"
+    )
+  })
+)
+
+it("the store's errors reach an etcd client without names from TypeScript", () => {
+  for (const reason of [
+    new KvError.RangeTooLarge({ count: 20_001 }),
+    new KvError.ResultTooLarge({ bytes: 1 }),
+    new KvError.RevisionInvalid({ revision: -1 }),
+    new KvError.LimitInvalid({ limit: -1 }),
+    new KvError.LeaseFull({ lease: 1n }),
+    new KvError.TooManyLeases()
+  ])
+    assert.notMatch(Backend.ofKv(new KvError.KvError({ reason })).message, /\b[a-z]+[A-Z]/)
+})

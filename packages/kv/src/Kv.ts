@@ -216,7 +216,7 @@ export class Kv extends Context.Service<
 
     /**
      * Requests a lease, renews it in the background, and revokes it when the Scope closes. Keys that are put with `lease.id` are deleted when the
-     * lease ends: then, or after this time if the process has crashed or cannot reach the store. From a second to a year.
+     * lease ends: then, or after this time if the process has crashed or cannot reach the store. From a second to 285 years.
      */
     readonly lease: (ttl: Duration.Input) => Effect.Effect<Lease.Lease, KvError.KvError, Scope.Scope>
 

@@ -131,8 +131,8 @@ export class LeaseInvalid extends Schema.TaggedError<LeaseInvalid>()("LeaseInval
 }) {
   override get message() {
     return Number.isNaN(this.ttlMillis)
-      ? 'The ttl of a lease is not a duration: expected one such as "10 seconds", from a second to a year'
-      : `A lease lasts from a second to a year, not ${this.ttlMillis} ms`
+      ? 'The ttl of a lease is not a duration: expected one such as "10 seconds", from a second to 285 years'
+      : `A lease lasts from a second to 285 years, not ${this.ttlMillis} ms`
   }
 }
 

@@ -31,7 +31,7 @@ import { maxLeases, maxTtlMillis, minTtlMillis } from "./internal/store/Leases.t
  * @since 0.1.0
  */
 export interface KvImport {
-  /** The lease's time begins when the restored cluster starts, and is clamped to a second up to a year. Fails with `TooManyLeases`. */
+  /** The lease's time begins when the restored cluster starts, and is clamped to a second up to 285 years. Fails with `TooManyLeases`. */
   readonly addLease: (id: Lease.Id, ttlMillis: number) => Effect.Effect<void, KvError.KvError>
   /** Its lease must be there. Fails as a put does, and with `RevisionInvalid` above the revision of the state. */
   readonly add: (entry: Entry) => Effect.Effect<void, KvError.KvError>

@@ -81,7 +81,7 @@ export interface LeaseStatus {
  */
 export interface LeaseOperations {
   /**
-   * Grants a lease of a second to a year, and returns its id. It ends when it is not renewed for so long. Fails with `LeaseExists` if you choose
+   * Grants a lease of a second to 285 years, and returns its id. It ends when it is not renewed for so long. Fails with `LeaseExists` if you choose
    * an `id` that is in use.
    */
   readonly grant: (

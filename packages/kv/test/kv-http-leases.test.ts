@@ -71,7 +71,7 @@ it.live("a lease that does not exist answers 404, and a duration that is not all
       }
       const tooShort = yield* grant(node, 10)
       assert.strictEqual(tooShort.status, 400)
-      assert.match(tooShort.text, /from a second to a year/)
+      assert.match(tooShort.text, /from a second to 285 years/)
     })
   )
 )

@@ -163,7 +163,7 @@ describe("a lease", () => {
       const reasonsOf = (call: Effect.Effect<unknown, { readonly reason: { readonly _tag: string } }>) =>
         Effect.map(Effect.flip(drive(call)), (error) => ("reason" in error ? error.reason._tag : error._tag))
       assert.strictEqual(yield* reasonsOf(kv().leases.grant(999)), "LeaseInvalid")
-      assert.strictEqual(yield* reasonsOf(kv().leases.grant("400 days")), "LeaseInvalid")
+      assert.strictEqual(yield* reasonsOf(kv().leases.grant("110000 days")), "LeaseInvalid")
       assert.strictEqual(yield* reasonsOf(kv().leases.renew(7n)), "LeaseNotFound")
       assert.strictEqual(yield* reasonsOf(kv().put("a", value, { lease: 7n })), "LeaseNotFound")
     })

@@ -25,7 +25,7 @@ const grant = Command.make(
     json,
     seconds: Flags.argument("seconds", Flags.wholeNumber("whole seconds", 0)).pipe(
       Argument.withDescription(
-        "How long the lease lasts after it was granted or renewed, not counting time without a leader: from a second to a year"
+        "How long the lease lasts after it was granted or renewed, not counting time without a leader: from a second to 285 years"
       )
     )
   },

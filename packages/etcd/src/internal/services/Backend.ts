@@ -139,10 +139,20 @@ export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
       return denials[reason.kind]
     case "Forbidden":
       return EtcdError.permissionDenied
+    // The store's messages for these two name its TypeScript API.
+    case "RevisionInvalid":
+      return EtcdError.own(
+        "InvalidArgument",
+        `invalid revision ${reason.revision}: expected a positive integer`
+      )
+    case "RangeTooLarge":
+      return EtcdError.own(
+        "ResourceExhausted",
+        `the request deletes, compares, sorts or filters too many keys (${reason.count} or more). Use smaller ranges; \`effect-raft delete --prefix\` deletes any number`
+      )
     // Limits that etcd does not have.
     case "TooManyLeases":
     case "LeaseFull":
-    case "RangeTooLarge":
     case "ResultTooLarge":
       return EtcdError.own("ResourceExhausted", message)
     default:

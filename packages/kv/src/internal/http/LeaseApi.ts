@@ -17,7 +17,7 @@ const grant = HttpApiEndpoint.post("grant", "/leases", {
   payload: Schema.Struct({
     ttlMillis: Schema.Int.annotate({
       description:
-        "How long the lease lasts after it was granted or renewed, not counting time without a leader: from a second to a year"
+        "How long the lease lasts after it was granted or renewed, not counting time without a leader: from a second to 285 years"
     })
   }),
   success,

@@ -9,9 +9,9 @@ import { reject } from "./Invalid.ts"
 import { weigh } from "./KvKey.ts"
 import { format, type LeaseId } from "./LeaseId.ts"
 
-/** The shortest and the longest duration: a second and a year. */
+/** The shortest and the longest duration: a second, and etcd's maximum of 285 years. */
 export const minTtlMillis = 1000
-export const maxTtlMillis = 365 * 24 * 60 * 60 * 1000
+export const maxTtlMillis = 9_000_000_000_000
 
 /** The largest number of leases. */
 export const maxLeases = 100_000
