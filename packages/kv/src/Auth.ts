@@ -52,6 +52,8 @@ export interface Credentials {
   readonly certificateName?: string | undefined
   /** The role that this certificate names. */
   readonly role?: Caller["role"]
+  /** The client's IP address. Passwords are checked one at a time, and addresses take turns. */
+  readonly address?: string | undefined
 }
 
 type Result<A = void> = Effect.Effect<A, AuthError | KvError>
@@ -118,8 +120,12 @@ export class Auth extends Context.Service<
       readonly revokePermission: (name: string, range: KeyRange) => Result
     }
 
-    /** Checks a password, and returns a token that every node accepts for an hour. */
-    readonly authenticate: (name: string, password: Password) => Result<string>
+    /** Checks a password, and returns a token. A node accepts it for an hour after it was issued, or last used there. */
+    readonly authenticate: (
+      name: string,
+      password: Password,
+      options?: Pick<Credentials, "address">
+    ) => Result<string>
     /** Who a client is. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
     readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError>
     /** The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect. */

@@ -204,7 +204,7 @@ describe("management", () => {
     )
   )
 
-  it.effect("a token ends with its time, and with its password; so does a watch, but not with the time", () =>
+  it.effect("a token ends an hour after its last use, and with its password; a watch only with that", () =>
     onOneNode(
       Effect.fnUntraced(function* ({ authenticate, identify, kvOf, users }) {
         yield* users.changePassword("ann", "first")
@@ -219,9 +219,11 @@ describe("management", () => {
           [asRoot, longer, "", "..."].map((forged) => identify({ token: forged }))
         )
         const watch = yield* Effect.forkChild(outcomeOf(Stream.runDrain(kvOf(caller).watch("r/a"))))
-        yield* TestClock.setTime(3_600_000 - 1)
-        yield* expectAll("ok", [identify({ token })])
-        yield* TestClock.adjust(1)
+        for (const hours of [1, 2]) {
+          yield* TestClock.setTime(hours * (3_600_000 - 1))
+          yield* expectAll("ok", [identify({ token })])
+        }
+        yield* TestClock.adjust("1 hour")
         yield* expectAll("InvalidCredentials", [identify({ token })])
         assert.isUndefined(watch.pollUnsafe())
         const next = yield* authenticate("ann", "first")

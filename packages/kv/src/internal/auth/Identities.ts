@@ -18,8 +18,12 @@ import type * as SecretsModule from "./Secrets.ts"
 
 type Check = (auth: AuthState) => Effect.Effect<User | undefined, KvError>
 
-/** Longer than etcd's five minutes, because those begin again with each use, which a signed token cannot. */
+/** Longer than etcd's five minutes, because only the node at which a token is used extends it. */
 const tokenTtlMillis = 3_600_000
+/** A token is extended at most this often, so that most calls only read `extended`. */
+const extendMillis = 60_000
+/** More tokens than a node can issue in an hour. Beyond it, the least recently extended one expires. */
+const maxExtended = 100_000
 
 const wrongPassword = "wrong user or password"
 
@@ -34,13 +38,25 @@ export const make = (
     )
 
   const byPassword =
-    (name: string, password: string | Redacted.Redacted): Check =>
+    (name: string, password: string | Redacted.Redacted, address = ""): Check =>
     ({ users }) => {
       const user = users.get(name)
-      return Effect.map(Secrets.verify(textOf(password), user?.password ?? null), (isRight) =>
-        isRight ? user : undefined
+      return Effect.map(
+        Secrets.verify(textOf(password), user?.password ?? null, [address, name]),
+        (isRight) => (isRight ? user : undefined)
       )
     }
+
+  /** The new expiry of tokens that were used at this node, earliest first. Clients of etcd rely on it, and log in only once. */
+  const extended = new Map<string, number>()
+  const extend = (token: string, nowMillis: number): void => {
+    extended.delete(token)
+    extended.set(token, nowMillis + tokenTtlMillis)
+    for (const [oldest, untilMillis] of extended) {
+      if (untilMillis > nowMillis && extended.size <= maxExtended) break
+      extended.delete(oldest)
+    }
+  }
 
   const byToken =
     (token: string): Check =>
@@ -49,8 +65,11 @@ export const make = (
         const { expiresMillis, name } = Secrets.claimsOf(token)
         const user = users.get(name)
         if (secret === null || user === undefined || user.password === null) return undefined
-        const isSigned = Secrets.isSame(token, Secrets.tokenOf(secret, user, expiresMillis))
-        return isSigned && nowMillis < expiresMillis ? user : undefined
+        if (!Secrets.isSame(token, Secrets.tokenOf(secret, user, expiresMillis))) return undefined
+        const leftMillis = (extended.get(token) ?? expiresMillis) - nowMillis
+        if (leftMillis <= 0) return undefined
+        if (leftMillis < tokenTtlMillis - extendMillis) extend(token, nowMillis)
+        return user
       })
 
   /** `undefined` while authentication is disabled. */
@@ -67,13 +86,19 @@ export const make = (
     return user ?? (yield* Errors.fail(invalidCredentials(refusal)))
   })
 
-  const identify = ({ certificateName, role, token, user }: Credentials): Effect.Effect<Caller, KvError> => {
+  const identify = ({
+    address,
+    certificateName,
+    role,
+    token,
+    user
+  }: Credentials): Effect.Effect<Caller, KvError> => {
     const owner: Caller = { name: certificateName ?? null, epoch: 0, role }
     // Behind a proxy with the certificate of a node, a user must not become a node.
     const ownRole = role === "node" ? "operator" : role
     const found =
       token === undefined
-        ? user && userBy(byPassword(user.name, user.password), wrongPassword)
+        ? user && userBy(byPassword(user.name, user.password, address), wrongPassword)
         : userBy(byToken(token), "the token is invalid or has expired")
     return found === undefined
       ? Effect.succeed(owner)
@@ -82,15 +107,17 @@ export const make = (
         )
   }
 
-  const authenticate: Auth["Service"]["authenticate"] = Effect.fnUntraced(function* (name, password) {
-    const auth = yield* read("linearizable")
-    const { secret } = auth.data
-    if (secret === null)
-      return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
-    const user = yield* byPassword(name, password)(auth)
-    if (user === undefined) return yield* Errors.fail(invalidCredentials(wrongPassword))
-    return Secrets.tokenOf(secret, user, Math.ceil((yield* Clock.currentTimeMillis) + tokenTtlMillis))
-  })
+  const authenticate: Auth["Service"]["authenticate"] = Effect.fnUntraced(
+    function* (name, password, options) {
+      const auth = yield* read("linearizable")
+      const { secret } = auth.data
+      if (secret === null)
+        return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
+      const user = yield* byPassword(name, password, options?.address)(auth)
+      if (user === undefined) return yield* Errors.fail(invalidCredentials(wrongPassword))
+      return Secrets.tokenOf(secret, user, Math.ceil((yield* Clock.currentTimeMillis) + tokenTtlMillis))
+    }
+  )
 
   return { authenticate, identify }
 }

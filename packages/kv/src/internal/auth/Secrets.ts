@@ -1,52 +1,57 @@
 /** Password hashes and tokens. It needs Node, so it is loaded on demand. */
 import * as Crypto from "node:crypto"
 import * as Effect from "effect/Effect"
-import * as Semaphore from "effect/Semaphore"
 import * as KvError from "../../KvError.ts"
 import * as Errors from "../Errors.ts"
 import { hashBytes, saltBytes, secretBytes, type User } from "./AuthState.ts"
+import * as FairQueue from "./FairQueue.ts"
 
 /** About 50 ms and 16 MiB, as long as etcd's bcrypt. Stored hashes depend on it. */
 const cost = { N: 2 ** 14, r: 8, p: 1 }
 
-/** One at a time in the process: scrypt runs in Node's four threads for files, which fsync needs too. */
-const thread = Semaphore.makeUnsafe(1)
-const maxWaiting = 64
-let waiting = 0
+/** About a minute of work, and enough for the clients of a large deployment that start together. */
+const maxWaiting = 1024
 
-const derive = (password: string, salt: Uint8Array): Effect.Effect<Uint8Array, KvError.KvError> =>
-  Effect.acquireUseRelease(
-    Effect.sync(() => ++waiting),
-    (place) =>
-      place > maxWaiting
-        ? Errors.fail(
-            new KvError.Unavailable({ detail: `${maxWaiting} passwords are waiting to be checked` })
-          )
-        : Effect.callback<Uint8Array>((resume) =>
-            Crypto.scrypt(password, salt, hashBytes, cost, (error, key) =>
-              resume(error === null ? Effect.succeed(key) : Effect.die(error))
-            )
-          ).pipe(
-            // The thread continues in any case.
-            Effect.uninterruptible,
-            thread.withPermits(1)
-          ),
-    () => Effect.sync(() => (waiting -= 1))
+/** One at a time in the process: scrypt runs in Node's four threads for files, which fsync needs too. */
+const enqueue = FairQueue.make(
+  maxWaiting,
+  Errors.fail(new KvError.Unavailable({ detail: `${maxWaiting} passwords are waiting to be checked` }))
+)
+
+const derive = (
+  password: string,
+  salt: Uint8Array,
+  source: FairQueue.Source
+): Effect.Effect<Uint8Array, KvError.KvError> =>
+  enqueue(
+    source,
+    // The thread continues in any case.
+    Effect.uninterruptible(
+      Effect.callback<Uint8Array>((resume) =>
+        Crypto.scrypt(password, salt, hashBytes, cost, (error, key) =>
+          resume(error === null ? Effect.succeed(key) : Effect.die(error))
+        )
+      )
+    )
   )
+
+/** Only root sets passwords, and it does not wait behind logins. */
+const management: FairQueue.Source = ["management", ""]
 
 export const hash = (password: string): Effect.Effect<Uint8Array, KvError.KvError> =>
   Effect.suspend(() => {
     const salt = Crypto.randomBytes(saltBytes)
-    return Effect.map(derive(password, salt), (key) => Uint8Array.of(...salt, ...key))
+    return Effect.map(derive(password, salt, management), (key) => Uint8Array.of(...salt, ...key))
   })
 
 /** Takes as long without a hash, so that the time does not show which users exist. */
 export const verify = (
   password: string,
-  stored: Uint8Array | null
+  stored: Uint8Array | null,
+  source: FairQueue.Source
 ): Effect.Effect<boolean, KvError.KvError> =>
   Effect.map(
-    derive(password, stored?.subarray(0, saltBytes) ?? new Uint8Array(saltBytes)),
+    derive(password, stored?.subarray(0, saltBytes) ?? new Uint8Array(saltBytes), source),
     (key) => stored !== null && Crypto.timingSafeEqual(key, stored.subarray(saltBytes))
   )
 

@@ -26,12 +26,13 @@ export const layer = Layer.effectDiscard(
       )
 
     const identify = Effect.fnUntraced(function* (asked: Parameters<NodeHttp.Authenticator>[0]) {
-      const { authorization, connection, owner } = asked
+      const { address, authorization, connection, owner } = asked
       const before = checked.get(connection)
       if (before?.authorization === authorization && (yield* isCurrent(before.caller))) return before.caller
       const given = credentialsIn(authorization)
       const caller = yield* auth.identify({
         ...given,
+        address,
         certificateName: owner.name ?? undefined,
         role: owner.role
       })

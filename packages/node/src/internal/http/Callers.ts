@@ -7,6 +7,7 @@ import type { RaftError } from "@effect-raft/core/RaftError"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Function from "effect/Function"
+import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as HttpBody from "effect/http/HttpBody"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
@@ -47,8 +48,12 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
     const { socket: connection = request } = request.source as { readonly socket?: object }
     // The layer that checks passwords may be built after the server listens.
     return (
-      authenticator()?.({ authorization, connection, owner }) ??
-      (isStarting() ? Effect.fail(ApiError.starting) : Effect.succeed(owner))
+      authenticator()?.({
+        authorization,
+        connection,
+        owner,
+        address: Option.getOrUndefined(request.remoteAddress)
+      }) ?? (isStarting() ? Effect.fail(ApiError.starting) : Effect.succeed(owner))
     )
   }
 

@@ -29,6 +29,8 @@ import type { Rules } from "./Rules.ts"
 export type Authenticator = (request: {
   readonly authorization: string
   readonly connection: object
+  /** The client's IP address. */
+  readonly address: string | undefined
   readonly owner: Caller
 }) => Effect.Effect<Caller, Denial | typeof Unavailable.Type>
 
