@@ -15,6 +15,16 @@ export interface Access {
     call: Call,
     use: (kv: Kv["Service"]) => Effect.Effect<A, KvError | EtcdError>
   ) => Effect.Effect<A, EtcdError>
+  /**
+   * `withKv` for the requests of a stream, whose token must be valid only when it opens. They still fail once the user is deleted
+   * or has another password.
+   */
+  readonly openStream: (
+    call: Call
+  ) => Effect.Effect<
+    <A>(use: (kv: Kv["Service"]) => Effect.Effect<A, KvError>) => Effect.Effect<A, EtcdError>,
+    EtcdError
+  >
   /** Runs methods of `Auth` on behalf of this client. */
   readonly asCaller: <A>(call: Call, effect: Effect.Effect<A, EtcdError>) => Effect.Effect<A, EtcdError>
   /** For calls that show the cluster, but no keys. */
@@ -42,6 +52,17 @@ export const make = (auth: Auth["Service"]): Access => {
 
   return {
     withKv: (call, use) => withCaller(call, (caller) => use(auth.kvOf(caller))),
+    openStream: (call) =>
+      withCaller(call, (opener) => {
+        // Each request identifies the client again, because that extends its token.
+        const caller = Effect.orElseSucceed(identify(call), () => opener)
+        return Effect.succeed(<A>(use: (kv: Kv["Service"]) => Effect.Effect<A, KvError>) =>
+          Effect.mapError(
+            Effect.flatMap(caller, (current) => use(auth.kvOf(current))),
+            ofKv
+          )
+        )
+      }),
     asCaller: (call, effect) =>
       withCaller(call, (caller) => Effect.provideService(effect, Caller.Current, caller)),
     requireUser: (call) => withCaller(call, auth.requireUser),

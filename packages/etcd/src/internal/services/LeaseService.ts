@@ -19,7 +19,7 @@ const orIfEnded = <A, B>(call: Effect.Effect<A, KvError>, answer: B): Effect.Eff
 
 export const make = (
   { headerAfter, localHeader }: Backend,
-  { withKv }: Access
+  { openStream, withKv }: Access
 ): Handlers<"LeaseGrant" | "LeaseRevoke" | "LeaseKeepAlive" | "LeaseTimeToLive" | "LeaseLeases"> => ({
   LeaseGrant: Effect.fnUntraced(function* (request, call) {
     // etcd raises a shorter time to its minimum, too.
@@ -34,13 +34,17 @@ export const make = (
     return { header: yield* headerAfter() }
   }),
   LeaseKeepAlive: (requests, call) =>
-    Stream.mapEffect(
-      requests,
-      Effect.fnUntraced(function* ({ ID }) {
-        const ttlMillis = yield* withKv(call, ({ leases }) => orIfEnded(leases.renew(ID), 0))
-        return { header: yield* localHeader, ID, TTL: Math.floor(ttlMillis / 1000) }
-      }),
-      { concurrency: maxRenewals }
+    Stream.unwrap(
+      Effect.map(openStream(call), (withStreamKv) =>
+        Stream.mapEffect(
+          requests,
+          Effect.fnUntraced(function* ({ ID }) {
+            const ttlMillis = yield* withStreamKv(({ leases }) => orIfEnded(leases.renew(ID), 0))
+            return { header: yield* localHeader, ID, TTL: Math.floor(ttlMillis / 1000) }
+          }),
+          { concurrency: maxRenewals }
+        )
+      )
     ),
   LeaseTimeToLive: Effect.fnUntraced(function* ({ ID, keys }, call) {
     const lease = yield* withKv(call, ({ leases }) => orIfEnded(leases.get(ID), undefined))
