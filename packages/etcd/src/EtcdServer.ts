@@ -22,10 +22,12 @@ import * as Layer from "effect/Layer"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as Result from "effect/Result"
-import * as EtcdError from "./internal/protocol/EtcdError.ts"
+import type { Socket } from "node:net"
 import * as Gateway from "./internal/server/Gateway.ts"
 import * as Grpc from "./internal/server/Grpc.ts"
 import * as Listener from "./internal/server/Listener.ts"
+import * as Metrics from "./internal/server/Metrics.ts"
+import * as Probes from "./internal/server/Probes.ts"
 import * as Routes from "./internal/server/Routes.ts"
 import * as Access from "./internal/services/Access.ts"
 import * as AuthService from "./internal/services/AuthService.ts"
@@ -130,25 +132,19 @@ const make = Effect.fnUntraced(function* (options: Options) {
   )
   const listener = yield* Listener.make({ listen, tls, nodeId, maxConnections, maxHeldBytes })
   const serveGrpc = yield* Grpc.make(routes, stopping)
-  const isHealthy = Effect.filterOrFail(
-    backend.node.status,
-    ({ health }) => health.state === "Healthy",
-    () => EtcdError.unhealthy
-  )
+  const peerOf = (socket: Socket) => ({
+    ...listener.peerAt(Listener.addressOf(socket)),
+    address: socket.remoteAddress
+  })
   const gateway = yield* Gateway.make({
     routes,
-    peerOf: (socket) => listener.peerAt(Listener.addressOf(socket)),
+    peerOf,
     version: MaintenanceService.version,
-    live: Effect.asVoid(backend.localHeader),
-    ready: Effect.asVoid(
-      Effect.andThen(
-        backend.read(() => undefined, "linearizable"),
-        isHealthy
-      )
-    )
+    probes: Probes.make(backend),
+    metrics: Metrics.format(backend)
   })
   port = yield* listener.listen({
-    grpc: (socket) => serveGrpc(socket, listener.peerAt(Listener.addressOf(socket))),
+    grpc: (socket) => serveGrpc(socket, peerOf(socket)),
     json: (socket) => void gateway.emit("connection", socket.resume())
   })
 

@@ -6,7 +6,6 @@ import * as Effect from "effect/Effect"
 import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Http from "node:http"
@@ -25,15 +24,15 @@ import {
   type Routes
 } from "./Handlers.ts"
 import type { Account } from "./Memory.ts"
+import type { Probe } from "./Probes.ts"
 
 export interface Options {
   readonly routes: Routes
   readonly peerOf: (socket: Socket) => Peer
   readonly version: string
-  /** Fails if the node cannot serve a linearizable read. */
-  readonly ready: Effect.Effect<void, EtcdError.EtcdError>
-  /** Fails if the node has stopped. */
-  readonly live: Effect.Effect<void, EtcdError.EtcdError>
+  readonly probes: ReadonlyMap<string, Probe>
+  /** The text of `/metrics`. */
+  readonly metrics: Effect.Effect<string>
 }
 
 /** Base64 takes a third more. */
@@ -99,12 +98,7 @@ const counted = (lines: Stream.Stream<Uint8Array>, account: Account) =>
   })
 
 /** The server does not listen: the listener passes it connections. */
-export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, version }: Options) {
-  const probe = (check: typeof live) =>
-    Effect.match(check, {
-      onSuccess: () => HttpServerResponse.text("ok\n"),
-      onFailure: ({ message }) => HttpServerResponse.text(`${message}\n`, { status: 503 })
-    })
+export const make = Effect.fnUntraced(function* ({ metrics, peerOf, probes, routes, version }: Options) {
   const pages = new Map<string, (peer: Peer) => Effect.Effect<HttpServerResponse.HttpServerResponse>>([
     [
       "/version",
@@ -113,28 +107,12 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
           HttpServerResponse.jsonUnsafe({ etcdserver: version, etcdcluster: version.replace(/\d+$/, "0") })
         )
     ],
-    ["/livez", () => probe(live)],
-    ["/readyz", () => probe(ready)],
-    [
-      "/health",
-      () =>
-        Effect.match(ready, {
-          onSuccess: () => HttpServerResponse.jsonUnsafe({ health: "true", reason: "" }),
-          onFailure: ({ message }) =>
-            HttpServerResponse.jsonUnsafe({ health: "false", reason: message }, { status: 503 })
-        })
-    ],
     [
       "/metrics",
       ({ refusal }) =>
         refusal !== undefined
           ? Effect.succeed(failure(refusal))
-          : // `etcdctl check datascale` reads the memory.
-            Effect.map(PrometheusMetrics.format(), (text) =>
-              HttpServerResponse.text(
-                `${text.trimEnd()}\nprocess_resident_memory_bytes ${process.memoryUsage.rss()}\n`
-              )
-            )
+          : Effect.map(metrics, (text) => HttpServerResponse.text(text))
     ]
   ])
 
@@ -189,6 +167,8 @@ export const make = Effect.fnUntraced(function* ({ live, peerOf, ready, routes, 
 
   const respond = (request: HttpServerRequest, peer: Peer, account: Account) => {
     const path = request.url.split("?")[0]!
+    const probe = probes.get(path)
+    if (probe !== undefined) return probe(new URLSearchParams(request.url.slice(path.length)))
     const page = pages.get(path)
     if (page !== undefined) return page(peer)
     const name = byPath.get(path.replace(/^\/v3(alpha|beta)?\//, ""))

@@ -11,6 +11,8 @@ import type { Account } from "./Memory.ts"
 export interface Peer {
   /** For each call, from its first byte. */
   readonly openAccount: () => Account
+  /** Its IP address. */
+  readonly address?: string | undefined
   /** The role of its certificate; `undefined` without TLS. */
   readonly role?: CertificateRole | undefined
   /** The owner of its certificate. */

@@ -16,12 +16,12 @@ import type { Call, Handlers, Peer, Route, Routes } from "./Handlers.ts"
 /** The most calls and streams of all clients together. */
 const maxCalls = 16_384
 
-const callsTotal = Metric.counter("etcd_calls_total", {
+const callsTotal = Metric.counter("grpc_server_handled_total", {
   description: "Calls and streams of the etcd API that have ended, by method and by gRPC status",
   incremental: true
 })
 
-const callSeconds = Metric.histogram("etcd_call_duration_seconds", {
+const callSeconds = Metric.histogram("grpc_server_handling_seconds", {
   description: "Time from a request of the etcd API to its response, in seconds, without streams",
   boundaries: [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5]
 })
@@ -52,6 +52,8 @@ const internal = EtcdError.own(
 )
 const canceled = EtcdError.make("Canceled", "context canceled")
 
+const grpcTypes = { Unary: "unary", Stream: "server_stream", Duplex: "bidi_stream" }
+
 /** These wait for other clients, so they end like streams. */
 const blocking: ReadonlyArray<Methods.Name> = ["Lock", "Campaign"]
 
@@ -63,10 +65,20 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
   const idle = yield* Latch.make(true)
 
   const routeOf = (name: Methods.Name): Route => {
-    const { kind, role } = Methods.methods[name]
+    const { kind, role, service } = Methods.methods[name]
     const group = role === "anyone" ? "checks" : "calls"
-    const attributes = { node: options.nodeId, method: name }
-    const succeeded = Metric.withAttributes(callsTotal, { ...attributes, code: "OK" })
+    const attributes = {
+      grpc_method: name.split("/")[0]!,
+      grpc_service: service,
+      grpc_type: grpcTypes[kind],
+      node: options.nodeId
+    }
+    const counters: Record<string, Metric.Counter<number>> = {}
+    const count = (grpc_code: string) =>
+      (counters[grpc_code] ??= Metric.withAttributes(callsTotal, { grpc_code, ...attributes })).updateUnsafe(
+        1,
+        context
+      )
     const seconds = Metric.withAttributes(callSeconds, attributes)
 
     const refusalOf = (call: Call) => {
@@ -82,11 +94,10 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
       open[group] -= 1
       if (open.calls + open.checks === 0) idle.openUnsafe()
       if (Exit.isSuccess(exit)) {
-        succeeded.updateUnsafe(1, context)
+        count("OK")
         return undefined
       }
-      const code = EtcdError.nameOf(statusOf(exit.cause).code)
-      Metric.withAttributes(callsTotal, { ...attributes, code }).updateUnsafe(1, context)
+      count(EtcdError.nameOf(statusOf(exit.cause).code))
       return Cause.hasDies(exit.cause)
         ? Effect.logError(`The etcd call ${name} has failed`, exit.cause)
         : undefined

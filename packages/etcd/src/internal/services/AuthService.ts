@@ -78,8 +78,8 @@ export const make = (
         Effect.map(auth.status, ({ enabled, revision }) => ({ enabled, authRevision: revision }))
       ),
     // A client sends its expired token with this call, so that is not checked.
-    Authenticate: ({ name, password }) =>
-      auth.authenticate(name, password).pipe(
+    Authenticate: ({ name, password }, { address }) =>
+      auth.authenticate(name, password, { address }).pipe(
         Effect.mapError((error) =>
           error._tag === "KvError" && error.reason._tag === "AccessDenied" ? authFailed : statusOf(error)
         ),

@@ -19,6 +19,9 @@ export const idOf = (name: string): bigint => createHash("sha256").update(name).
 const minCutOffMillis = 3000
 const checkMillis = 500
 
+/** The store counts as full when the largest request may not fit. */
+const largestBytes = 1536 * 1024
+
 export const make = Effect.gen(function* () {
   const node = yield* KvMachine.Node
   const memberId = idOf(node.nodeId)
@@ -56,6 +59,7 @@ export const make = Effect.gen(function* () {
     Effect.mapError(node.read(f, { consistency }), ofRaft)
   const localHeader = read(({ revision }) => header(revision), "stale")
   const latestHeader = read(({ revision }) => header(revision), "linearizable")
+  const usage = read((state) => state.usage(), "stale")
 
   return {
     node,
@@ -63,6 +67,12 @@ export const make = Effect.gen(function* () {
     header,
     read,
     cutOff,
+    usage,
+    /** Whether the alarm NOSPACE is raised. */
+    isFull: Effect.map(
+      usage,
+      ({ bytes, quotaBytes }) => bytes > quotaBytes - Math.min(largestBytes, quotaBytes / 10)
+    ),
     /** With the revision that this node has applied. */
     localHeader,
     /**

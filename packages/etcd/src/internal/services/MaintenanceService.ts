@@ -15,9 +15,6 @@ export const version = "3.5.30"
 const [activate, noSpace] = [1, 1]
 const [serving, notServing] = [1, 2]
 
-/** The store counts as full when the largest request may not fit. */
-const largestBytes = 1536 * 1024
-
 const noSnapshots = EtcdError.own(
   "Unimplemented",
   "the data is not in etcd's format. Use `effect-raft backup` for a copy; nodes compare their states by themselves"
@@ -29,12 +26,7 @@ export const make = (
 ): Handlers<
   "Status" | "Alarm" | "MoveLeader" | "Defragment" | "Hash" | "HashKV" | "Snapshot" | "Check" | "Watch/health"
 > => {
-  const { localHeader, memberId, node } = backend
-  const usage = backend.read((state) => state.usage(), "stale")
-  const isFull = Effect.map(
-    usage,
-    ({ bytes, quotaBytes }) => bytes > quotaBytes - Math.min(largestBytes, quotaBytes / 10)
-  )
+  const { isFull, localHeader, memberId, node, usage } = backend
   const health = Effect.sync(() => ({ status: backend.cutOff.isOpen() ? notServing : serving }))
   const refuseCopy = (_: unknown, call: Call) => Effect.andThen(access.requireRoot(call), noSnapshots)
 
