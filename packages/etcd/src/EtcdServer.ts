@@ -60,8 +60,9 @@ export interface Options {
   /** Further connections are closed. Default: a quarter of the files that the process may open, at most 10,000. */
   readonly maxConnections?: number | undefined
   /**
-   * The memory for requests in transfer and for unread responses, of all connections together. Watches wait at a third of it. At the
-   * limit, the connection that uses the most is closed. Default: 256 MiB.
+   * The memory for requests in transfer and for unread responses, of all connections together. Watches wait at a third of it. A range
+   * may take half of it, and one with a `limit` is cut short at an eighth. At the limit,
+   * the connection that uses the most is closed. Default: 256 MiB.
    */
   readonly maxHeldBytes?: ByteSize.Input | undefined
   /** How often a watch with `progress_notify` hears of the revision while nothing changes. Default: 5 seconds. */
@@ -120,7 +121,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
 
   const { idle, routes } = yield* Routes.make(
     {
-      ...KvService.make(backend, access),
+      ...KvService.make(backend, access, maxHeldBytes),
       ...WatchService.make(backend, access, progressMillis),
       ...LeaseService.make(backend, access),
       ...LockService.make(backend, access),

@@ -181,3 +181,33 @@ it.live(
       assert.include(String(yield* Effect.promise(() => once(waiting, "data"))), "etcdserver: server stopped")
     })
 )
+
+it.live("a large range is cut short if it has a limit, and otherwise complete up to half of the memory", () =>
+  Effect.gen(function* () {
+    const { etcd, kv, url } = yield* Nodes.one({ server: { maxHeldBytes: "24 MiB" } })
+    const names = Array.from({ length: 14 }, (_, at) => `a${at.toString(16)}`)
+    for (const name of names) yield* kv.put(name, new Uint8Array(1_000_000).fill(name.charCodeAt(1)))
+    const all = { key, range_end: bytes("b") }
+
+    const page = yield* etcd.call("Range", { ...all, limit: 10_000 })
+    assert.deepStrictEqual([page.kvs.length, page.more, page.count], [4, true, 14])
+    assert.include((yield* Effect.flip(etcd.call("Range", all))).message, "more than 12 MiB")
+
+    // Together they exceed the memory, so they must wait for each other.
+    const range = etcd.call("Range", { key, range_end: bytes("ab") })
+    for (const { count, header, kvs, more } of yield* Effect.all([range, range, range], { concurrency: 3 })) {
+      assert.deepStrictEqual([count, more, header?.revision], [11, false, page.header?.revision])
+      assert.deepStrictEqual(
+        kvs.map((entry) => `a${String.fromCharCode(entry.value[999_999]!)}`),
+        names.slice(0, 11)
+      )
+    }
+    const body = JSON.stringify({ key: btoa("a"), range_end: btoa("ab") })
+    const response = yield* Effect.promise(() => fetch(`${url}/v3/kv/range`, { method: "POST", body }))
+    const json = (yield* Effect.promise(() => response.json())) as {
+      count: string
+      kvs: Array<{ key: string }>
+    }
+    assert.deepStrictEqual([json.count, json.kvs.map(({ key }) => atob(key))], ["11", names.slice(0, 11)])
+  })
+)

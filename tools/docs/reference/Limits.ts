@@ -44,7 +44,6 @@ export const limits = (): string =>
       ["milliseconds to send an HTTP request", limit("node/http/HttpServer", "requestMillis"), "HTTP 408"],
       ["admin request body", limit("node/http/Guard", "maxBodyBytes"), "HTTP 413"],
       ["etcd request size", limit("etcd/server/Handlers", "maxRequestBytes"), "refused"],
-      ["etcd response size", limit("etcd/services/KvService", "maxResponseBytes"), "refused"],
       ["etcd watches per node", limit("etcd/services/Watchers", "maxWatches"), "refused"],
       ["SQL result rows", limit("sqlite/sql/Values", "maxRows"), "statement fails"],
       ["SQL result size", limit("sqlite/sql/Values", "maxResultBytes"), "statement fails"],

@@ -23,6 +23,7 @@ import {
   requestTimeoutMillis,
   type Routes
 } from "./Handlers.ts"
+import * as LargeRanges from "./LargeRanges.ts"
 import type { Account } from "./Memory.ts"
 import type { Probe } from "./Probes.ts"
 
@@ -83,6 +84,21 @@ const parseAll = (codec: Codec<object>, text: string) =>
 
 const encoder = new TextEncoder()
 const lineOf = (json: object) => encoder.encode(`${JSON.stringify(json)}\n`)
+
+/** One JSON document. A chunk is encoded when the previous one has been sent. */
+const encodeRange = (
+  { chunks, rest }: LargeRanges.LargeRange,
+  toJson: (message: object) => Record<string, unknown>
+): Stream.Stream<Uint8Array> =>
+  Stream.fromArray(chunks).pipe(
+    Stream.mapEffect((kvs, at) =>
+      Effect.map(Effect.yieldNow, () => {
+        const before = at === 0 ? `${JSON.stringify(toJson(rest)).slice(0, -1)},"kvs":[` : ","
+        const items = JSON.stringify(toJson({ kvs })["kvs"]).slice(1, -1)
+        return encoder.encode(before + items + (at === chunks.length - 1 ? "]}" : ""))
+      })
+    )
+  )
 
 /** Lines are in memory until the next ones are taken: by then they are sent. */
 const counted = (lines: Stream.Stream<Uint8Array>, account: Account) =>
@@ -145,10 +161,13 @@ export const make = Effect.fnUntraced(function* ({ metrics, peerOf, probes, rout
     const method = Methods.any(name)
     const toJson = (message: object) => Json.from(method.response().descriptor, message)
     const route = routes[name]
-    if ("unary" in route)
-      return HttpServerResponse.jsonUnsafe(
-        toJson(yield* route.unary(yield* parse(method.request(), body), call))
-      )
+    if ("unary" in route) {
+      const response = yield* route.unary(yield* parse(method.request(), body), call)
+      const range = LargeRanges.split(response)
+      if (range === undefined) return HttpServerResponse.jsonUnsafe(toJson(response))
+      account.add(range.bytes)
+      return HttpServerResponse.stream(encodeRange(range, toJson), { contentType: "application/json" })
+    }
     const requests = Stream.fromArray(yield* parseAll(method.request(), body))
     // A stream may be silent for any time.
     NodeHttpServerRequest.toIncomingMessage(request).setTimeout(0)

@@ -17,6 +17,7 @@ import {
   type Route,
   type Routes
 } from "./Handlers.ts"
+import * as LargeRanges from "./LargeRanges.ts"
 import { statusOf } from "./Routes.ts"
 
 /** The requests of streams wait in queues, and have at most two keys. */
@@ -140,7 +141,12 @@ const handle = (
   const request = Effect.flatMap(GrpcMessages.readOne(stream, account, maxBytes), decode)
   if ("unary" in route)
     return Effect.flatMap(request, (message) =>
-      Effect.map(route.unary(message, call), (response) => write(stream, encode([response])))
+      Effect.flatMap(route.unary(message, call), (response) => {
+        const range = LargeRanges.split(response)
+        if (range === undefined) return Effect.succeed(write(stream, encode([response])))
+        account.add(range.bytes)
+        return writeRange(stream, method, range)
+      })
     )
 
   // The next responses are taken when these have left the process.
@@ -166,11 +172,27 @@ const handle = (
   )
 }
 
+/** In protobuf, concatenated messages are one message, with the items of all their lists. */
+const writeRange = Effect.fnUntraced(function* (
+  stream: ServerHttp2Stream,
+  method: Method.Any,
+  { chunks, rest }: LargeRanges.LargeRange
+) {
+  const { encode } = method.response()
+  const parts = [encode(rest)]
+  for (const kvs of chunks) {
+    parts.push(encode({ kvs }))
+    yield* Effect.yieldNow
+  }
+  write(stream, GrpcMessages.makePrefix(parts.reduce((bytes, { length }) => bytes + length, 0)))
+  for (const part of parts) write(stream, part)
+})
+
 const isWritable = (stream: ServerHttp2Stream): boolean =>
   !stream.closed && !stream.destroyed && !stream.writableEnded
 
 /** If the stream has closed, `onSent` is never called: the call is about to be interrupted. */
-const write = (stream: ServerHttp2Stream, bytes: Buffer, onSent?: () => void): void => {
+const write = (stream: ServerHttp2Stream, bytes: Uint8Array, onSent?: () => void): void => {
   if (!isWritable(stream)) return
   if (!stream.headersSent) stream.respond(responseHeaders, withTrailers)
   stream.write(bytes, onSent)

@@ -37,6 +37,13 @@ export const frame = (messages: ReadonlyArray<Uint8Array>): Buffer => {
   return bytes
 }
 
+/** The prefix of a message whose chunks are written one by one. */
+export const makePrefix = (length: number): Buffer => {
+  const prefix = Buffer.alloc(prefixBytes)
+  prefix.writeUInt32BE(length, 1)
+  return prefix
+}
+
 /** Collects messages from chunks. It copies them, because a chunk keeps the whole read buffer of its socket alive. */
 class Parser {
   private readonly account: Account

@@ -4,25 +4,16 @@ import type { Entry, Kv } from "@effect-raft/kv/Kv"
 import type { KvState } from "@effect-raft/kv/KvMachine"
 import type * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
-import * as Semaphore from "effect/Semaphore"
-import * as EtcdError from "../protocol/EtcdError.ts"
+import type * as EtcdError from "../protocol/EtcdError.ts"
 import type * as M from "../protocol/KvMessages.ts"
 import type { Init } from "../protocol/Table.ts"
 import type { Call, Handlers } from "../server/Handlers.ts"
+import { countBytes, entryBytes } from "../server/LargeRanges.ts"
 import { refusalOfRole } from "../server/Routes.ts"
 import type { Access } from "./Access.ts"
 import type { Backend } from "./Backend.ts"
+import * as Ranges from "./Ranges.ts"
 import * as Requests from "./Requests.ts"
-
-/** A response is encoded at once, which blocks the node for about a millisecond per megabyte. */
-const maxResponseBytes = 64 * 1024 * 1024
-/** What an entry takes in memory besides its key and value. */
-const entryBytes = 256
-const tooLarge = EtcdError.own(
-  "ResourceExhausted",
-  "the response would take more than 64 MiB; read the range in pages, with a limit"
-)
 
 const sizeOf = (entries: ReadonlyArray<Entry>): number =>
   entries.reduce((bytes, { key, value }) => bytes + entryBytes + key.length + value.byteLength, 0)
@@ -44,65 +35,11 @@ const keeping = <A, E>({ account }: Call, bytes: number, wait: Effect.Effect<A, 
     })
   })
 
-const rangeResponseOf = ({ count, entries, more }: Txn.RangeResult) => ({
-  kvs: entries.map(Requests.keyValueOf),
-  count,
-  more
-})
-
-const isComplete = (page: Txn.RangeResult, found: number, { limit = Infinity }: Txn.RangeOptions): boolean =>
-  page.next === null || found >= limit
-
-/** Adds the further pages, at the revision of the first. */
-const withRest = Effect.fnUntraced(function* (
-  kv: Kv["Service"],
-  head: Txn.RangeResult,
-  options: Txn.RangeOptions
-) {
-  const entries = [...head.entries]
-  let page = head
-  for (
-    let bytes = sizeOf(entries);
-    !isComplete(page, entries.length, options);
-    bytes += sizeOf(page.entries)
-  ) {
-    if (bytes > maxResponseBytes) return yield* tooLarge
-    yield* Effect.yieldNow
-    const limit = options.limit === undefined ? undefined : options.limit - entries.length
-    page = yield* kv.range(page.next!, { ...options, limit, revision: head.revision, consistency: "stale" })
-    entries.push(...page.entries)
-  }
-  return { ...head, entries, more: page.more }
-})
-
-export const make = (backend: Backend, access: Access) => {
+export const make = (backend: Backend, access: Access, maxHeldBytes: number) => {
   const { header, headerAfter, localHeader } = backend
-  const largeReads = Semaphore.makeUnsafe(2)
-
-  /** The store answers in pages, and etcd at once. */
-  const read = (kv: Kv["Service"], request: M.RangeRequest) => {
-    const options = Requests.rangeOptionsOf(request)
-    const first = kv.range(Requests.boundsOf(request), {
-      ...options,
-      // In another order than that of keys, no range describes the rest.
-      complete: options.sortBy !== undefined,
-      consistency: request.serializable ? "stale" : "linearizable",
-      ...(request.revision > 0 && { revision: Requests.revisionOf(request.revision) })
-    })
-    return first.pipe(
-      Effect.flatMap((head) =>
-        isComplete(head, head.entries.length, options)
-          ? Effect.succeedSome(head)
-          : largeReads.withPermitsIfAvailable(1)(withRest(kv, head, options))
-      ),
-      // Thousands may wait, so they do not keep their first page.
-      Effect.flatMap((found) =>
-        Option.isSome(found)
-          ? Effect.succeed(found.value)
-          : largeReads.withPermit(Effect.flatMap(first, (head) => withRest(kv, head, options)))
-      )
-    )
-  }
+  const read = Ranges.make(maxHeldBytes)
+  /** A transaction is encoded at once. And it keeps its results while it reads more, so it must not make memory scarce. */
+  const maxPastBytes = maxHeldBytes / 4
 
   /** No result of a command may depend on the history, which differs between nodes. The past does not change, so it is read before. */
   const readPast = Effect.fnUntraced(function* (
@@ -110,14 +47,14 @@ export const make = (backend: Backend, access: Access) => {
     ranges: ReadonlyArray<M.RangeRequest>,
     { account }: Call
   ) {
-    const past = new Map<M.RangeRequest, Txn.RangeResult>()
+    const past = new Map<M.RangeRequest, Ranges.Found>()
     let bytes = 0
     for (const range of ranges) {
-      const result = yield* read(kv, range)
-      account.add(sizeOf(result.entries))
-      bytes += sizeOf(result.entries)
-      if (bytes > maxResponseBytes) return yield* tooLarge
-      past.set(range, result)
+      const { count, kvs, more } = yield* read(kv, range, account)
+      bytes += countBytes(kvs)
+      if (bytes > maxPastBytes) return yield* Ranges.tooLarge(maxPastBytes)
+      account.add(countBytes(kvs))
+      past.set(range, { count, kvs, more })
       // Each read searches the history.
       yield* Effect.yieldNow
     }
@@ -147,13 +84,11 @@ export const make = (backend: Backend, access: Access) => {
   const range = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.RangeRequest, call: Call) {
     const mistake = Requests.mistakeInRange(request)
     if (mistake !== undefined) return yield* mistake
-    const result = yield* read(kv, request)
+    const { revision, ...found } = yield* read(kv, request, call.account)
     return {
-      ...rangeResponseOf(result),
+      ...found,
       header:
-        request.revision > 0
-          ? yield* keeping(call, sizeOf(result.entries), localHeader)
-          : header(result.revision)
+        request.revision > 0 ? yield* keeping(call, countBytes(found.kvs), localHeader) : header(revision)
     }
   })
 
@@ -214,7 +149,7 @@ export const make = (backend: Backend, access: Access) => {
 }
 
 type Done = Txn.TxnResult<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
-type Past = ReadonlyMap<M.RangeRequest, Txn.RangeResult> | undefined
+type Past = ReadonlyMap<M.RangeRequest, Ranges.Found> | undefined
 
 const responseOf = (request: M.TxnRequest, { results, succeeded }: Done, past: Past) => ({
   succeeded,
@@ -258,7 +193,7 @@ const resultOf = (
       return {
         response: {
           _tag: "response_range",
-          value: { header, ...rangeResponseOf(past?.get(request) ?? (result as Txn.RangeResult)) }
+          value: { header, ...(past?.get(request) ?? Ranges.toFound(result as Txn.RangeResult)) }
         }
       }
   }
