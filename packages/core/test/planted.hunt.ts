@@ -1,11 +1,13 @@
 /**
- * Checks the simulator: it detects each planted bug, and reports nothing without one. `pnpm planted` updates the whole
- * table, with the rule tests and the scripts.
+ * Checks the checks: the simulator detects each planted bug, and reports nothing without it. A bug that the simulator
+ * cannot reach fails the test that it names.
  */
+import { execFile } from "node:child_process"
+import { fileURLToPath } from "node:url"
+import { promisify } from "node:util"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { bugs } from "./planted/bugs.ts"
 import * as Hunters from "./planted/Hunters.ts"
-import * as QuickHunt from "./planted/QuickHunt.ts"
 import * as TypeCheck from "./planted/TypeCheck.ts"
 
 it.each(["core", "storage-file"] as const)("%s has no type error with a planted bug", async (name) => {
@@ -21,9 +23,22 @@ describe.concurrent("planted bugs", () => {
   afterAll(() => hunters.close())
 
   it.each(bugs.filter(({ unseen }) => unseen === undefined))("$name: is detected", async (bug) => {
-    const found = await QuickHunt.hunt(hunters, bug)
-    expect(found.caught, `missed in ${found.runs} runs`).toBe(1)
-    const sound = await QuickHunt.expectSound(hunters, bug, found.firstSeed!)
-    expect(sound.properties).toEqual({})
+    const found = await hunters.hunt(bug, { firstSeed: bug.seed ?? 1, runs: 1_000 })
+    expect(found, "missed in 1,000 runs").not.toBeNull()
+    if (found!.seed > (bug.seed ?? 1) + 20)
+      console.log(`"${bug.name}" is found sooner with seed: ${found!.seed}`)
+    expect(await hunters.tryWithout(bug, { firstSeed: found!.seed, runs: 1 })).toBeNull()
   })
+})
+
+const pathTo = (file: string) => fileURLToPath(new URL(file, import.meta.url))
+
+it.each(bugs.filter(({ unseen }) => unseen !== undefined))("$name: fails $test", async ({ name, test }) => {
+  const args = ["run", "--config", pathTo("planted/vitest.config.ts"), test!]
+  const env = { ...process.env, NO_COLOR: "1", PLANTED_BUG: name }
+  const run = promisify(execFile)(pathTo("../../../node_modules/.bin/vitest"), args, {
+    env,
+    maxBuffer: 2 ** 26
+  })
+  await expect(run).rejects.toMatchObject({ stdout: expect.stringMatching(/Tests +1 failed/) as string })
 })

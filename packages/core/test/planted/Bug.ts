@@ -19,13 +19,14 @@ export interface Bug {
   readonly machine?: "Leases"
   /** Whether the nodes keep their state in simulated files. */
   readonly stateOnDisk?: true
-  /**
-   * Where the bug is rare: turns a drawn plan into one that gives it more chances. Only the quick hunt in CI
-   * uses it; the table counts plans as they are drawn.
-   */
+  /** The seed at which the hunt begins; default 1. Only a hint: after a change of the code a later one may detect it. */
+  readonly seed?: number
+  /** For a rare bug: turns a drawn plan into one that triggers it more often. */
   readonly aim?: (drawn: Plan.Plan) => Plan.Plan
-  /** Why the simulator does not meet what the bug breaks. Then it is for the other tests to catch. */
+  /** Why the simulator cannot detect the bug. Then `test` must. */
   readonly unseen?: string
+  /** The beginning of the path, below `packages`, of the tests that must fail with an `unseen` bug. */
+  readonly test?: string
 }
 
 /** The address of the file that a bug is in. */

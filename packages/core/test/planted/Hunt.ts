@@ -17,50 +17,35 @@ export interface Options {
   readonly firstSeed: number
   /** Runs at most. */
   readonly runs: number
-  /** Ends after so many runs that caught it. */
-  readonly catches: number
-  /** Plans as they are drawn; or short ones, aimed where the bug says where to. */
-  readonly plans: "Drawn" | "Quick"
 }
 
-/** What the simulator found. */
+/** The first run that failed, and the property that it violated. */
 export interface Catch {
-  readonly runs: number
-  readonly caught: number
-  readonly firstSeed: number | null
-  /** How often each property was the one that failed, by its name. */
-  readonly properties: Readonly<Record<string, number>>
+  readonly seed: number
+  readonly property: string
 }
 
-const quickMillis = 5_000
+const durationMillis = 5_000
 
-const planOf = (bug: Bug | undefined, seed: number, { plans }: Options): Plan.Plan => {
-  const stateOnDisk = bug?.stateOnDisk ?? false
-  if (plans === "Drawn") return DrawPlan.draw(String(seed), { stateOnDisk })
-  const drawn = DrawPlan.draw(String(seed), { durationMillis: quickMillis, stateOnDisk })
+const drawPlan = (bug: Bug | undefined, seed: number): Plan.Plan => {
+  const drawn = DrawPlan.draw(String(seed), { durationMillis, stateOnDisk: bug?.stateOnDisk ?? false })
   return bug?.aim?.(drawn) ?? drawn
 }
 
-const run = (bug: Bug | undefined, seed: number, options: Options): Simulation.Failed | undefined => {
+const run = (bug: Bug | undefined, seed: number): Simulation.Failed | undefined => {
   if (bug?.machine === "Leases")
     return Simulation.run(Leases, LeaseWorkload.workload, LeasePlan.draw(String(seed))).failure
   const disks = bug?.package === "storage-file" ? { disks: SimulatedFiles.make } : {}
-  return Simulation.run(Shelf, workload, planOf(bug, seed, options), disks).failure
+  return Simulation.run(Shelf, workload, drawPlan(bug, seed), disks).failure
 }
 
 /** `bug` is the one whose plans are taken, whether or not it is planted in this copy. */
-export const hunt = (bug: Bug | undefined, options: Options): Catch => {
-  const properties: Record<string, number> = {}
-  let [runs, caught] = [0, 0]
-  let firstSeed: number | null = null
-  while (runs < options.runs && caught < options.catches) {
-    const seed = options.firstSeed + runs++
-    const failure = run(bug, seed, options)
-    // Of a plan whose settings do not fit together no node starts: that finds nothing.
-    if (failure === undefined || failure.property === "InvalidOptions") continue
-    caught++
-    firstSeed ??= seed
-    properties[failure.property] = (properties[failure.property] ?? 0) + 1
+export const hunt = (bug: Bug | undefined, { firstSeed, runs }: Options): Catch | null => {
+  for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
+    const failure = run(bug, seed)
+    // No node starts with a plan whose settings do not fit together, which detects nothing.
+    if (failure !== undefined && failure.property !== "InvalidOptions")
+      return { seed, property: failure.property }
   }
-  return { runs, caught, firstSeed, properties }
+  return null
 }

@@ -20,9 +20,9 @@ export interface Order {
 
 export interface Hunters {
   /** Looks for a bug that is planted. */
-  readonly hunt: (bug: Bug, options: Options) => Promise<Catch>
+  readonly hunt: (bug: Bug, options: Options) => Promise<Catch | null>
   /** The same plans on code without a bug. */
-  readonly tryWithout: (bug: Bug, options: Options) => Promise<Catch>
+  readonly tryWithout: (bug: Bug, options: Options) => Promise<Catch | null>
   readonly close: () => void
 }
 
@@ -52,7 +52,7 @@ export const make = (width: number = availableParallelism()): Hunters => {
     else if (!isDead) idle.push(hunter)
   }
 
-  const send = async (order: Order): Promise<Catch> => {
+  const send = async (order: Order): Promise<Catch | null> => {
     const hunter = await take()
     try {
       return await ask(hunter, order)
@@ -71,7 +71,7 @@ export const make = (width: number = availableParallelism()): Hunters => {
   }
 }
 
-const ask = (hunter: ChildProcess, order: Order): Promise<Catch> =>
+const ask = (hunter: ChildProcess, order: Order): Promise<Catch | null> =>
   new Promise((resolve, reject) => {
     const onExit = (code: number | null): void => {
       reject(new Error(`the hunter of "${order.aimedAt}" ended with code ${code}`))
@@ -79,7 +79,7 @@ const ask = (hunter: ChildProcess, order: Order): Promise<Catch> =>
     hunter.once("exit", onExit)
     hunter.once("message", (answer) => {
       hunter.off("exit", onExit)
-      const { error, found } = answer as Partial<{ found: Catch; error: string }>
+      const { error, found } = answer as Partial<{ found: Catch | null; error: string }>
       if (found === undefined) reject(new Error(error))
       else resolve(found)
     })

@@ -13,6 +13,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a new leader's clock expires leases",
+    seed: 11,
     claim: "the gap between two terms does not count for a lease (docs/decisions/entry-timestamps.md)",
     file: "node/Replica.ts",
     find: "(term === last.term ? timestampMillis - last.timestampMillis : 0)",
@@ -21,6 +22,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the log's time stands still after the leader's clock was set back",
+    seed: 5,
     claim: "a lease that is not renewed expires while there is a leader (docs/decisions/entry-timestamps.md)",
     file: "consensus/Timestamps.ts",
     find: "const slowest = 1 / 2",

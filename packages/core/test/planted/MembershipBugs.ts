@@ -23,6 +23,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "two changes are in flight",
+    seed: 2,
     claim: "a change begins when the one before it is committed (thesis, 4.1)",
     file: "consensus/Reconfiguration.ts",
     find: 'return index > state.commitIndex ? { _tag: "ChangeInFlight", index } : undefined',
@@ -31,6 +32,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a joint membership is left before it is committed",
+    seed: 2,
     claim: "C-new may be appended once C-old,new is committed (paper, 6)",
     file: "consensus/Reconfiguration.ts",
     find: '  context.emit({ _tag: "MembershipAppended", requestId, index, term: state.currentTerm })\n  return append(state, next, context)',
@@ -50,6 +52,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a removed node stands for election",
+    seed: 16,
     claim: "a server that is not part of its latest configuration starts no election (thesis, 4.2.2)",
     file: "consensus/Election.ts",
     find: "if (!mayCampaign(state)) return waitWithoutLeader",
@@ -66,6 +69,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a transfer never gives up",
+    seed: 8,
     claim: "a transfer that is not done within an election timeout is abandoned (thesis, 3.10)",
     file: "consensus/LeadershipTransfer.ts",
     find: "return isLast ? abort(state, role, role.transfer, context.emit) : state",
@@ -92,6 +96,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a voter that has lost its data is heard before its demotion is committed",
+    seed: 22,
     claim: "a configuration that is not committed may be cut away (thesis, 4.1)",
     file: "node/Handshakes.ts",
     find: "if (lastCommittedAndLater(state).some(({ membership }) => Membership.isVoter(membership, peer)))",
@@ -100,6 +105,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a node that lost its data votes before it has the log again",
+    seed: 80,
     claim:
       "it is a voter by the beginning of the log, and has forgotten what it acknowledged (docs/decisions/cluster-identity.md)",
     file: "consensus/Election.ts",
@@ -109,6 +115,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a lease makes no allowance for clocks",
+    seed: 6,
     claim: "a lease relies on a bound on clock drift across servers (thesis, 6.4.1)",
     file: "consensus/Lease.ts",
     find: "electionTimeoutMillis * (1 - maxClockDriftPercent / 100)",

@@ -23,6 +23,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "any term is taken over",
+    test: "core/test/rules/message-check",
     claim: "a term that no cluster reaches is refused (docs/decisions/message-checks.md)",
     file: "consensus/MessageCheck.ts",
     find: "currentTerm + maxTermsAhead",
@@ -31,6 +32,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a committed entry can be replaced by a message",
+    test: "core/test/rules/message-check",
     claim: "a leader has all committed entries (paper, 5.4)",
     file: "consensus/LogMatching.ts",
     find: "return firstNew !== undefined && firstNew <= commitIndex",
@@ -39,6 +41,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a leader believes answers to what it has not asked",
+    test: "core/test/rules/message-check",
     claim: "a read is confirmed by answers to a round that began after it (paper, 8)",
     file: "consensus/MessageCheck.ts",
     find: "return message.round <= round && message.matchIndex <= log.lastIndex",
@@ -47,6 +50,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a reply from a previous membership counts in the current one",
+    test: "core/test/rules/",
     claim: "of a peer that comes again the leader knows nothing (docs/decisions/membership.md)",
     file: "consensus/Replication.ts",
     find: " || round < known.firstRound",

@@ -37,6 +37,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "two writes made one lose a truncation",
+    seed: 16,
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
     file: "node/LogWriter.ts",
     find: "mayCutStoredEntries && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom",
@@ -44,6 +45,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "two writes made one lose term and vote",
+    seed: 4,
     claim: "currentTerm and votedFor are persistent state (paper, figure 2)",
     file: "node/LogWriter.ts",
     find: "second.hardState ?? first.hardState",
@@ -51,6 +53,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "commands are applied before they are committed",
+    seed: 7,
     claim: "an entry is applied once it is safe to (paper, 5.3)",
     file: "node/Actor.ts",
     find: "commitIndex: after.commitIndex, snapshotIndex",
@@ -58,6 +61,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the applier leaves out an entry between two portions",
+    seed: 2,
     claim: "entries are applied in order, each once (paper, 5.3)",
     file: "node/Applier.ts",
     find: "const first = LogIndex.plus(this.appliedIndex(), 1)",
@@ -67,6 +71,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the applier applies an entry again between two portions",
+    seed: 2,
     claim: "entries are applied in order, each once (paper, 5.3)",
     file: "node/Applier.ts",
     find: "const first = LogIndex.plus(this.appliedIndex(), 1)",
@@ -76,6 +81,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a restarted node applies its log to the state from before",
+    seed: 4,
     claim: "a restarted machine begins where lastApplied says (paper, figure 2)",
     file: "node/Wiring.ts",
     find: "Applier.make(node, machine)",
@@ -84,6 +90,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a read runs before the state is fresh enough",
+    seed: 7,
     claim: "a read waits until its read index is applied (thesis, 6.4)",
     file: "calls/Reads.ts",
     find: "readIndex <= appliedIndex",
@@ -91,6 +98,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a forwarded command that arrives twice is taken twice",
+    seed: 10,
     claim: "a command that is proposed once is executed at most once (paper, 8)",
     file: "calls/ForwardDedup.ts",
     find: 'if (this.accepted.get(term)?.get(from)?.has(requestId) === true) return "Ignore"',
@@ -98,6 +106,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a leader's silence is taken for a refusal",
+    seed: 12,
     claim: "a command of which nothing is known is not tried again (docs/ARCHITECTURE.md)",
     file: "calls/Forwarding.ts",
     find: "sentMillis <= sinceMillis).forEach(failUnknown)",
@@ -107,6 +116,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "callers are forgotten when the leader steps down",
+    test: "core/test/cluster/calls-end",
     claim: "every call ends (AGENTS.md, rules)",
     file: "node/Calls.ts",
     find: "proposals.failAfter(after.commitIndex)",

@@ -8,6 +8,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "a mark is written without a flush of the state",
+    seed: 7,
     claim: "the log is compacted only as far as the state is durable (docs/decisions/state-on-disk.md)",
     find: "Effect.tapError(this.files.flush, this.stop)",
     replace: "Effect.void",
@@ -16,6 +17,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "a failed flush of the state is tried again",
+    seed: 2,
     claim: "a node whose disk failed stops (docs/ARCHITECTURE.md)",
     find: "Effect.tapError(this.files.flush, this.stop)",
     replace: "Effect.retry(this.files.flush, { times: 1 })",
@@ -24,6 +26,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "a copy is sent with the position of a later commit",
+    seed: 134,
     claim: "a snapshot contains the state as of its last index (paper, 7)",
     find: "Position.codec.decode(copy.position)",
     replace: "this.position",
@@ -32,6 +35,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "a start does not install a snapshot that was received before a crash",
+    seed: 46,
     claim: "a log begins after its snapshot or before it (paper, 7)",
     find: "disk.install(reader!, Effect.sync)",
     replace: "Effect.void",
@@ -40,6 +44,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "commands do not wait for a commit or its backpressure",
+    seed: 8,
     claim: "no entry is applied until afterCommit has completed (the module OnDisk)",
     file: "node/Applier.ts",
     find: "node.disk?.change(effect) ?? effect",

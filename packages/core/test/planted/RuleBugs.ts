@@ -8,6 +8,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   // --- terms and votes ----------------------------------------------------------------------------
   {
     name: "two votes in a term",
+    seed: 3,
     claim: "each server votes for at most one candidate in a term (paper, 5.2)",
     file: "consensus/Election.ts",
     find: "    (state.votedFor === null || state.votedFor === from) &&\n",
@@ -22,6 +23,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a write says that all before it is committed",
+    seed: 29,
     claim: "an entry is committed once a majority has it (paper, 5.3)",
     file: "consensus/StableStorage.ts",
     find: "committed: state.commitIndex,",
@@ -29,6 +31,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a restarted node takes its whole log for committed",
+    seed: 24,
     claim: "an entry is committed once a majority has it (paper, 5.3)",
     file: "consensus/NodeState.ts",
     find: "LogIndex.max(options.snapshot?.lastIndex ?? LogIndex.zero, options.committed)",
@@ -65,6 +68,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a vote for a shorter log",
+    seed: 4,
     claim: "of two logs that end in the same term the longer is more up-to-date (paper, 5.4.1)",
     file: "consensus/RaftLog.ts",
     find: "(other.lastLogTerm === log.lastTerm && other.lastLogIndex >= log.lastIndex)",
@@ -72,6 +76,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a vote for a longer log of an older term",
+    seed: 151,
     claim: "the log with the later last term is more up-to-date (paper, 5.4.1)",
     file: "consensus/RaftLog.ts",
     find: "other.lastLogTerm > log.lastTerm ||",
@@ -89,6 +94,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a late pre-vote is counted as a vote",
+    seed: 5,
     claim: "a pre-vote is not a vote (thesis, 9.6)",
     file: "consensus/Election.ts",
     find: 'if (role._tag !== "PreCandidate" || message.requestedTerm',
@@ -98,6 +104,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a stale reply is believed after a term change",
+    seed: 11,
     claim: "a reply is compared with the term in which it was asked for (paper, 5.1)",
     file: "consensus/Transition.ts",
     find: "    rejectStale(state, from, message, context.emit)\n    return undefined",
@@ -107,6 +114,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a deposed leader is obeyed",
+    seed: 69,
     claim: "a request with a stale term number is rejected (paper, 5.1)",
     file: "consensus/Transition.ts",
     find: "  if (message.term < state.currentTerm) {",
@@ -132,6 +140,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a leader counts itself before its own disk has the entry",
+    seed: 6,
     claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
     file: "consensus/Quorum.ts",
     find: "voter === state.self ? state.durability.durableIndex",
@@ -139,6 +148,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a stale append cuts the log",
+    seed: 4,
     claim: "only entries that conflict are removed (paper, 5.3 and figure 2)",
     file: "consensus/LogMatching.ts",
     find: "if (firstNew === undefined) return state",
@@ -149,6 +159,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the term of the previous entry is not looked at",
+    seed: 24,
     claim: "the consistency check compares index and term (paper, 5.3)",
     file: "consensus/LogMatching.ts",
     find: "if (term === message.prevLogTerm) return undefined",
@@ -156,6 +167,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a conflicting entry is not removed",
+    seed: 16,
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
     file: "consensus/LogMatching.ts",
     find: "firstNew <= state.log.lastIndex ? firstNew : undefined",
@@ -163,6 +175,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "what a truncation took away still counts as durable",
+    seed: 18,
     claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
     file: "consensus/StableStorage.ts",
     find: "LogIndex.min(state.durability.durableIndex, LogIndex.plus(truncateFrom, -1))",
@@ -180,6 +193,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   // --- commitment ---------------------------------------------------------------------------------
   {
     name: "an entry of an old term is committed by counting",
+    seed: 4,
     claim: "only entries of the leader's own term are committed by counting (paper, 5.4.2 and figure 8)",
     file: "consensus/Quorum.ts",
     find: " || RaftLog.termAt(state.log, held) !== state.currentTerm",
@@ -187,6 +201,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a commit index is believed beyond what was verified",
+    seed: 52,
     claim: "commitIndex = min(leaderCommit, index of last new entry) (paper, figure 2)",
     file: "consensus/Quorum.ts",
     find: "LogIndex.min(leaderCommit, verifiedIndex)",
@@ -194,6 +209,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a notice of the commit index is believed beyond what was verified",
+    test: "core/test/rules/log-matching",
     claim: "commitIndex = min(leaderCommit, index of last new entry) (paper, figure 2)",
     file: "consensus/LogMatching.ts",
     find: "Quorum.followLeaderCommit(following, message.leaderCommit, following.role.verifiedIndex)",
@@ -202,6 +218,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a new leader assumes that all peers have its log",
+    seed: 2,
     claim: "matchIndex is initialized to 0 (paper, figure 2)",
     file: "consensus/Progress.ts",
     find: "matchIndex: LogIndex.zero,\n  nextIndex: options.nextIndex,",
@@ -209,6 +226,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a leader that is refused does not back off",
+    seed: 2,
     claim: "after a rejection the leader decrements nextIndex and retries (paper, 5.3)",
     file: "consensus/Progress.ts",
     find: "nextIndex: LogIndex.max(nextIndex, LogIndex.plus(progress.matchIndex, 1)),",
@@ -216,6 +234,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a new leader appends no no-op",
+    seed: 2,
     claim: "each leader commits a blank no-op entry at the start of its term (paper, 8)",
     file: "consensus/Replication.ts",
     find: 'return appendToLog(leading, [{ kind: "NoOp", payload: new Uint8Array(0) }], context)',
@@ -223,6 +242,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "time in the log goes back with the leader's clock",
+    seed: 23,
     claim: "the timestamps of entries never decrease (docs/ARCHITECTURE.md)",
     file: "consensus/Timestamps.ts",
     find: "RaftLog.lastTimestampMillis(state.log),",
@@ -232,6 +252,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   // --- reads --------------------------------------------------------------------------------------
   {
     name: "a leader reads without asking a quorum",
+    seed: 7,
     claim: "a leader exchanges heartbeats with a majority before it answers a read (paper, 8)",
     file: "consensus/ReadIndex.ts",
     find: "read.round !== undefined && read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
@@ -240,6 +261,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a read is confirmed by an older round",
+    seed: 24,
     claim: "the round of heartbeats begins after the read has come (thesis, 6.4)",
     file: "consensus/ReadIndex.ts",
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
@@ -248,6 +270,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a follower's read request confirms the reads of others",
+    seed: 24,
     claim:
       "a question was sent after its own reads had come, but maybe before others (docs/decisions/linearizable-reads.md)",
     file: "consensus/ReadIndex.ts",
@@ -258,6 +281,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a new leader reads before its first commit",
+    seed: 134,
     claim: "a leader must know which entries are committed, at the start of its term it may not (paper, 8)",
     file: "consensus/ReadIndex.ts",
     find: "state.commitIndex < role.termStartIndex || ",
@@ -265,6 +289,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the refusal of an old term's append answers a round of that term",
+    test: "core/test/rules/read-index",
     claim: "a leader must check whether it has been deposed before it answers a read (paper, 8)",
     file: "consensus/Transition.ts",
     find: '    case "AppendEntries":\n    case "InstallSnapshot":\n      return StableStorage.sendWhenTermAndVoteAreDurable(',
@@ -280,6 +305,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a follower reads its own state without asking the leader",
+    seed: 7,
     claim: "read-only operations return no stale data (paper, 8)",
     file: "consensus/ReadIndex.ts",
     find: "  const request: ReadRequest = { requestId",
@@ -289,6 +315,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "reads are forgotten when the leader steps down",
+    test: "core/test/rules/read-index",
     claim: "every call ends (AGENTS.md, rules)",
     file: "consensus/ReadIndex.ts",
     find: 'if (readIds.length > 0) emit({ _tag: "ReadsRefused", readIds })',

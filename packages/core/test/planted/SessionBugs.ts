@@ -5,6 +5,7 @@ import type { Bug } from "./Bug.ts"
 export const sessionBugs: ReadonlyArray<Bug> = [
   {
     name: "a retry is applied twice",
+    seed: 42,
     claim: "a command whose number was executed already is answered without executing it again (thesis, 6.3)",
     file: "sessions/SessionTable.ts",
     find: "const known = replies.get(sequence)",
@@ -12,6 +13,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a session expires by local time",
+    seed: 4,
     claim: "all servers agree on when a session expires (thesis, 6.3)",
     file: "node/Applier.ts",
     find: "this.replica.apply(entry,",
@@ -20,6 +22,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a snapshot leaves the sessions out",
+    seed: 7,
     claim: "sessions are part of the replicated state (thesis, 6.3)",
     file: "sessions/SessionTable.ts",
     find: "if (this.sessions.size === 0) return undefined",
@@ -27,6 +30,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a late copy of a command that was given up is applied",
+    seed: 176,
     claim: "the client will not send a number below what it has acknowledged (thesis, 6.3)",
     file: "sessions/SessionTable.ts",
     find: "if (sequence < session.acknowledgedBelow) {",
@@ -35,6 +39,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "an expired session lives until it is looked for",
+    seed: 4,
     claim: "all servers agree on when a session expires (thesis, 6.3)",
     file: "sessions/SessionTable.ts",
     find: "if (!hasExpired(session, at)) return session",
@@ -42,6 +47,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "answers are kept for ever",
+    seed: 7,
     claim: "what the client has acknowledged is discarded (thesis, 6.3)",
     file: "sessions/SessionTable.ts",
     find: "    replies.delete(candidate)\n",
@@ -49,6 +55,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the last try speaks for all",
+    seed: 72,
     claim: "a command that may have happened did not surely not happen (RaftError.outcome)",
     file: "Session.ts",
     find: "mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error",

@@ -8,6 +8,7 @@ import type { Bug } from "./Bug.ts"
 export const snapshotBugs: ReadonlyArray<Bug> = [
   {
     name: "a snapshot drops the newer entries behind it",
+    seed: 66,
     claim: "entries after one with the same index and term are kept (paper, figure 13, step 6)",
     file: "consensus/Snapshotting.ts",
     find: "const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm",
@@ -16,6 +17,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a snapshot keeps the entries behind a conflict",
+    seed: 125,
     claim: "a log without the snapshot's last entry is discarded whole (paper, figure 13, step 7)",
     file: "consensus/Snapshotting.ts",
     find: "const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm",
@@ -24,6 +26,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "an old snapshot replaces a newer log",
+    seed: 66,
     claim: "a snapshot never replaces what is committed (paper, 7)",
     file: "consensus/Snapshotting.ts",
     find: "if (lastIndex <= state.commitIndex) return { ...state, snapshot }",
@@ -32,6 +35,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the log is compacted past the snapshot",
+    seed: 7,
     claim: "only what a snapshot on disk covers may go (paper, 7)",
     file: "consensus/Snapshotting.ts",
     find: "const index = Compaction.lastToDrop(known, { previous: state.snapshot, snapshot }, context)",
@@ -39,6 +43,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "what is not on disk is said to be installed",
+    seed: 15,
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "consensus/Snapshotting.ts",
     find: "const matchIndex = LogIndex.min(lastIndex, following.durability.durableIndex)",
@@ -47,6 +52,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a start takes a log that ends before the snapshot as it is",
+    seed: 23,
     claim: "a log begins after its snapshot or before it (paper, 7)",
     file: "consensus/Snapshotting.ts",
     find: "if (RaftLog.termAt(log, base.index) === base.term) return state",
@@ -54,6 +60,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a restarted node forgets that its snapshot is committed",
+    seed: 4,
     claim: "what a snapshot covers was committed (paper, 7)",
     file: "consensus/NodeState.ts",
     find: "LogIndex.max(options.snapshot?.lastIndex ?? LogIndex.zero, options.committed)",
@@ -62,6 +69,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the log is compacted before the snapshot is on disk",
+    seed: 7,
     claim: "a snapshot is durable before the log that it replaces goes (docs/ARCHITECTURE.md)",
     file: "snapshots/Snapshotter.ts",
     find: "yield* writer.commit\n        snapshotBytes",
@@ -69,6 +77,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a received snapshot is used before it is on disk",
+    seed: 7,
     claim: "a snapshot is durable before the log that it replaces goes (docs/ARCHITECTURE.md)",
     file: "snapshots/SnapshotReceiver.ts",
     find: "yield* writer.commit\n      yield* close",
@@ -76,6 +85,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a heartbeat below the log's beginning claims that nothing matches",
+    test: "core/test/rules/received-snapshots",
     claim: "what a snapshot covers is the leader's too (paper, 5.4.3)",
     file: "consensus/LogMatching.ts",
     find: "if (prevLogIndex < state.log.base.index) return undefined",
@@ -84,6 +94,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a leader appends after an entry that only its snapshot covers",
+    seed: 7,
     claim: "a leader that has dropped the entry sends its snapshot (paper, 7)",
     file: "consensus/Replication.ts",
     find: "nextIndex <= state.log.base.index",
@@ -91,6 +102,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a machine continues from its old state after a snapshot was installed",
+    seed: 7,
     claim: "the machine is reset from the snapshot (paper, figure 13, step 8)",
     file: "snapshots/SnapshotRestorer.ts",
     find: "prepared.restoration.finish()",
@@ -98,6 +110,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a snapshot is said to cover one entry more than it does",
+    seed: 7,
     claim: "lastIncludedIndex is the last entry that the snapshot replaces (paper, figure 13)",
     file: "snapshots/Snapshotter.ts",
     find: "const { log, lastEntry } = state\n",
@@ -106,6 +119,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "time in the log begins anew behind a snapshot",
+    seed: 10,
     claim: "the timestamps of entries never decrease (docs/ARCHITECTURE.md)",
     file: "consensus/Timestamps.ts",
     find: "state.snapshot?.lastTimestampMillis ?? 0",
@@ -114,6 +128,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a snapshot carries the newest membership, not that of its index",
+    seed: 7,
     claim: "the snapshot includes the latest configuration in the log as of last included index (paper, 7)",
     file: "snapshots/Snapshotter.ts",
     find: "membership: Configurations.at(configurations, index)",
@@ -121,6 +136,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "callers whose entries a snapshot covers are forgotten",
+    test: "core/test/applier",
     claim: "every call ends (AGENTS.md, rules)",
     file: "node/Applier.ts",
     find: "this.node.proposals.failUpTo(lastIndex)",
@@ -129,6 +145,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a leader whose disk hangs does not step down",
+    test: "core/test/rules/check-quorum",
     claim: "a leader steps down when its disk hangs (docs/ARCHITECTURE.md)",
     file: "consensus/StepDown.ts",
     find: "if (stalledMillis < state.config.electionTimeoutMillis)",

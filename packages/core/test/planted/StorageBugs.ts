@@ -18,6 +18,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a failed fsync is tried again",
+    seed: 2,
     claim:
       "after an fsync that failed the kernel takes pages for clean that the disk does not have (docs/decisions/log-on-disk.md)",
     file: "log/OpenLog.ts",
@@ -26,6 +27,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "what was read back is relied on without being written once more",
+    seed: 2,
     claim: "what a start reads may be in the page cache only (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "  if (lastWrite !== undefined) yield* OpenLog.writeAt(log, [lastWrite], position - lastWrite.byteLength)\n  yield* log.file.sync\n",
@@ -33,6 +35,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "what a write that was cut short has left is not cleared away",
+    test: "storage-file/test/torn-tail",
     claim: "behind the last record a log is empty (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "  if (tornBytes > 0) yield* log.file.write([new Uint8Array(tornBytes)], offset)\n",
@@ -41,6 +44,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment gets its name and the directory is not fsynced",
+    seed: 30,
     claim: "a name is durable after the fsync of its directory (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
     find: "SegmentHeader.nameOf(number))\n  yield* directory.sync\n",
@@ -56,6 +60,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment is written over before its old name is gone for good",
+    test: "storage-file/test/retired-segments",
     claim:
       "under its old name a file is never read with what it holds in its next life (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
@@ -75,6 +80,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "the stamp of a previous segment is taken for the current one's",
+    seed: 2,
     claim: "a write that was cut short is told from damage (docs/decisions/log-on-disk.md)",
     file: "log/TornWrite.ts",
     find: "stamps[sector] === stamp",
@@ -83,6 +89,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a damaged record is cut off",
+    test: "storage-file/test/damage",
     claim: "what was acknowledged is never thrown away (docs/decisions/log-on-disk.md)",
     file: "log/TornWrite.ts",
     find: "    if (sectorOf(endPosition - 1) > sectorOf(end - 1)) return false\n",
@@ -91,6 +98,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment is removed though an entry in it is needed",
+    seed: 9,
     claim: "only what a snapshot covers may go (paper, 7)",
     file: "log/SegmentRotation.ts",
     find: "maxIndex > extent.base.index)",
@@ -99,6 +107,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "the first record of a segment forgets the vote",
+    seed: 9,
     claim: "votedFor is persistent state (paper, figure 2)",
     file: "log/OpenLog.ts",
     find: "const opening = { hardState: log.hardState, log: log.extent }",
@@ -106,6 +115,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment is sealed before the next one is begun",
+    test: "storage-file/test/next-segment",
     claim: "after a seal nothing may be missing (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "Effect.andThen(SegmentRotation.rotate(log, recordBytes), append)",
@@ -116,6 +126,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a first record that was damaged is taken for a segment that was not begun",
+    test: "storage-file/test/next-segment",
     claim: "what was acknowledged is never thrown away (docs/decisions/log-on-disk.md)",
     file: "log/Recovery.ts",
     find: '  if (tail._tag === "Damaged") return yield* firstNotWhole(segment)\n',
@@ -124,6 +135,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a torn tail is taken for a record",
+    seed: 59,
     claim: "a record counts when its checksum does (docs/decisions/log-on-disk.md)",
     file: "log/SegmentReader.ts",
     find: "!Record.isBodyWhole(view, at, header, segmentMarks)",
@@ -131,6 +143,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "entries that were cut off come back when the log is read",
+    seed: 18,
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
     file: "log/Recovery.ts",
     find: "  RaftStorage.applyBatch(state, batch)\n",
@@ -138,6 +151,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "entries below the snapshot come back when the log is read",
+    seed: 23,
     claim: "a log begins after what its snapshot covers (paper, 7)",
     file: "log/Recovery.ts",
     find: "  replay.base = RaftStorage.extentAfter(log, batch).base\n",
@@ -145,6 +159,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "term and vote that come with entries are not written",
+    seed: 10,
     claim: "currentTerm and votedFor are persistent state (paper, figure 2)",
     file: "log/Record.ts",
     find: "(batch.hardState === undefined ? 0 : flag.hardState) |",
@@ -152,6 +167,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a snapshot gets its name before it is fsynced",
+    seed: 18,
     claim: "a snapshot that has its name is whole (docs/decisions/log-on-disk.md)",
     file: "snapshots/SnapshotFile.ts",
     find: "  yield* part.file.sync\n  return size\n",
@@ -159,6 +175,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a snapshot gets its name and the directory is not fsynced",
+    seed: 4,
     claim: "a name is durable after the fsync of its directory (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
     find: "  yield* directory.sync\n  store.newest = newest\n",
@@ -167,6 +184,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "an older snapshot takes the place of a newer one",
+    test: "storage-file/test/inspect",
     claim: "an old snapshot never removes what is newer (paper, 7)",
     file: "snapshots/Snapshots.ts",
     find: "if (newest !== undefined && header.meta.lastIndex < newest.snapshot.header.meta.lastIndex) {",
@@ -175,6 +193,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a snapshot is looked up while it gets its name",
+    test: "storage-file/test/snapshot-readers",
     claim: "a reader has the previous snapshot or the new one, whole (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
     find: "    }).pipe((open) => store.names.withPermit(open))",

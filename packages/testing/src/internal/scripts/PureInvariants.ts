@@ -1,6 +1,6 @@
 /**
- * The properties that must hold after every step (paper, figure 3), and the requirements for disks. The checks do not
- * use the rules that they check: they record leaders, votes, writes and commits themselves, and compare.
+ * The properties that must hold after every step of a script: those of the simulator, and the requirements for disks and
+ * reads, which only a script can observe exactly. The checks do not use the rules that they check.
  */
 import {
   type Action,
@@ -13,22 +13,12 @@ import type { Member, Membership } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
+import * as Figure3 from "../invariants/Figure3.ts"
 import * as LeadershipBounds from "../invariants/LeadershipBounds.ts"
 import * as MembershipSafety from "../invariants/MembershipSafety.ts"
+import * as Permanence from "../invariants/Permanence.ts"
 import type { Envelope, Observer, PureCluster } from "./PureCluster.ts"
 import type { SimulatedNode, Turn } from "./SimulatedNode.ts"
-
-/** What was recorded about an entry. Index and term identify it; the rest must be equal in all logs. */
-interface Known {
-  readonly previousTerm: number
-  readonly payload: Uint8Array
-}
-
-interface Committed {
-  readonly term: number
-  /** The term of the node that committed the entry first. Leaders of later terms must have the entry. */
-  readonly inTerm: number
-}
 
 class InvariantBroken extends Error {
   constructor(property: string, detail: string) {
@@ -38,15 +28,21 @@ class InvariantBroken extends Error {
 
 export class PureInvariants implements Observer {
   /** All committed entries, from index 1 on. */
-  readonly committed: Array<Committed> = []
-  private readonly leaders = new Map<number, NodeId>()
+  readonly committed: Array<{ readonly term: number }> = []
   private readonly votes = new Map<string, NodeId>()
-  private readonly entries = new Map<string, Known>()
   /** The terms in each node's log, recorded from its writes. */
   private readonly logs = new Map<NodeId, Array<number>>()
   /** The waiting reads of each node, with the commit index at the time of their request. */
   private readonly reads = new Map<NodeId, Map<number, number>>()
-  private readonly shared = [MembershipSafety.membershipSafety(), LeadershipBounds.readRounds()]
+  private readonly shared = [
+    Figure3.electionSafety(),
+    Figure3.leaderAppendOnly(),
+    Figure3.logMatching(),
+    Figure3.leaderCompleteness(),
+    Permanence.monotonicity(),
+    MembershipSafety.membershipSafety(),
+    LeadershipBounds.readRounds()
+  ]
   private readonly cluster: () => PureCluster
 
   constructor(cluster: () => PureCluster) {
@@ -62,8 +58,6 @@ export class PureInvariants implements Observer {
     for (const action of actions) if (action._tag === "RestoreMachine") this.checkSnapshot(node, action)
     for (const invariant of this.shared)
       invariant.onTurn?.(node.id, { nowMillis: 0, events: [event], before, after, actions })
-    this.checkTermAndVote(before, after)
-    this.checkLeader(after)
     this.checkCommit(before, after)
     for (const action of actions) this.onAnswer(node.id, action)
     this.checkWaiting(after)
@@ -95,7 +89,7 @@ export class PureInvariants implements Observer {
     if (message._tag === "RequestVote") this.checkVote(from, message.term, from)
   }
 
-  /** Log Matching: an entry has one content and one predecessor, in every log. */
+  /** A write continues the log that the earlier writes have left. */
   private onPersist(
     { id: node, snapshots, storedTerms }: SimulatedNode,
     after: NodeState.NodeState,
@@ -114,8 +108,6 @@ export class PureInvariants implements Observer {
     for (const entry of write.blocks.flatMap(LogEntry.entries)) {
       if (entry.index !== log.length + 1)
         broken("Log Matching", `${node} writes ${entry.index} after ${log.length}`)
-      const known: Known = { previousTerm: log[log.length - 1] ?? 0, payload: entry.payload }
-      this.checkEntry(`${entry.index}@${entry.term}`, known)
       log.push(entry.term)
     }
     if (write.lastIndex !== log.length)
@@ -136,25 +128,6 @@ export class PureInvariants implements Observer {
     })
   }
 
-  private checkEntry(name: string, entry: Known): void {
-    const known = this.entries.get(name)
-    if (known === undefined) this.entries.set(name, entry)
-    else if (known.previousTerm !== entry.previousTerm || !isSame(known.payload, entry.payload)) {
-      broken("Log Matching", `there are two entries ${name}`)
-    }
-  }
-
-  private checkTermAndVote(before: NodeState.NodeState, after: NodeState.NodeState): void {
-    if (after.currentTerm < before.currentTerm) broken("Terms only grow", `${after.self} goes back`)
-    if (
-      after.currentTerm === before.currentTerm &&
-      before.votedFor !== null &&
-      after.votedFor !== before.votedFor
-    ) {
-      broken("One vote per term", `${after.self} takes its vote for ${before.votedFor} back`)
-    }
-  }
-
   private checkVote(voter: NodeId, term: number, candidate: NodeId): void {
     const key = `${voter} ${term}`
     const known = this.votes.get(key) ?? candidate
@@ -163,31 +136,11 @@ export class PureInvariants implements Observer {
       broken("One vote per term", `${voter} votes for ${known} and ${candidate} in ${term}`)
   }
 
-  /** Election Safety and Leader Completeness. */
-  private checkLeader(state: NodeState.NodeState): void {
-    if (state.role._tag !== "Leader") return
-    const term = state.currentTerm
-    const known = this.leaders.get(term)
-    if (known === state.self) return
-    if (known !== undefined) broken("Election Safety", `${known} and ${state.self} both lead term ${term}`)
-    this.leaders.set(term, state.self)
-    const log = this.logs.get(state.self) ?? []
-    this.committed.forEach((entry, position) => {
-      if (entry.inTerm < term && log[position] !== entry.term) {
-        broken(
-          "Leader Completeness",
-          `${state.self} leads term ${term} without ${position + 1}@${entry.term}`
-        )
-      }
-    })
-  }
-
   /** State Machine Safety; and an entry is durable on a majority before it is committed. */
   private checkCommit(before: NodeState.NodeState, after: NodeState.NodeState): void {
     if (after.log.lastIndex < after.commitIndex)
       broken("State Machine Safety", `${after.self} removes what is committed`)
     if (after.commitIndex === before.commitIndex) return
-    if (after.commitIndex < before.commitIndex) broken("Commit never decreases", after.self)
     const log = this.logs.get(after.self) ?? []
     if (after.commitIndex > log.length) broken("State Machine Safety", `${after.self} commits past its log`)
     for (let position = before.commitIndex; position < after.commitIndex; position++) {
@@ -212,7 +165,7 @@ export class PureInvariants implements Observer {
         broken("Commit what a quorum holds", `${state.self} commits ${position + 1}@${term} held by ${held}`)
       }
     }
-    this.committed.push({ term, inTerm: state.currentTerm })
+    this.committed.push({ term })
   }
 
   private onAnswer(node: NodeId, action: Action): void {
@@ -272,6 +225,3 @@ const makesNoPromise = ({ _tag }: RaftMessage): boolean => _tag === "PreVote" ||
 const broken = (property: string, detail: string): never => {
   throw new InvariantBroken(property, detail)
 }
-
-const isSame = (a: Uint8Array, b: Uint8Array): boolean =>
-  a.byteLength === b.byteLength && a.every((byte, position) => byte === b[position])
