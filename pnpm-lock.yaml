@@ -15,9 +15,6 @@ catalogs:
     '@effect/platform-node-shared':
       specifier: 4.2.1
       version: 4.2.1
-    '@effect/sql-pg':
-      specifier: 4.2.1
-      version: 4.2.1
     '@effect/sql-sqlite-node':
       specifier: 4.2.1
       version: 4.2.1
@@ -544,9 +541,6 @@ importers:
 
   tools/bench:
     dependencies:
-      '@effect-raft/cluster':
-        specifier: workspace:*
-        version: link:../../packages/cluster
       '@effect-raft/core':
         specifier: workspace:*
         version: link:../../packages/core
@@ -565,21 +559,12 @@ importers:
       '@effect-raft/sqlite':
         specifier: workspace:*
         version: link:../../packages/sqlite
-      '@effect-raft/storage-file':
-        specifier: workspace:*
-        version: link:../../packages/storage-file
       '@effect-raft/testing':
         specifier: workspace:*
         version: link:../../packages/testing
-      '@effect-raft/transport-tcp':
-        specifier: workspace:*
-        version: link:../../packages/transport-tcp
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(redis@6.3.1)
-      '@effect/sql-pg':
-        specifier: 'catalog:'
-        version: 4.2.1(effect@4.2.1)
       effect:
         specifier: 'catalog:'
         version: 4.2.1
@@ -624,34 +609,6 @@ importers:
         specifier: 'catalog:'
         version: 4.2.1
     devDependencies:
-      '@types/node':
-        specifier: 'catalog:'
-        version: 26.6.12
-      vitest:
-        specifier: 'catalog:'
-        version: 5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1))
-
-  tools/maelstrom:
-    dependencies:
-      '@effect-raft/core':
-        specifier: workspace:*
-        version: link:../../packages/core
-      '@effect-raft/storage-file':
-        specifier: workspace:*
-        version: link:../../packages/storage-file
-      '@effect/platform-node':
-        specifier: 'catalog:'
-        version: 4.2.1(effect@4.2.1)(redis@6.3.1)
-      effect:
-        specifier: 'catalog:'
-        version: 4.2.1
-    devDependencies:
-      '@effect-raft/testing':
-        specifier: workspace:*
-        version: link:../../packages/testing
-      '@effect/vitest':
-        specifier: 'catalog:'
-        version: 4.2.1(effect@4.2.1)(vitest@5.1.2(@types/node@26.6.12)(vite@8.3.8(@types/node@26.6.12)(jiti@2.7.0)(yaml@2.9.1)))
       '@types/node':
         specifier: 'catalog:'
         version: 26.6.12
@@ -755,11 +712,6 @@ packages:
     peerDependencies:
       effect: ^4.2.1
       redis: '>=5.1.0 <7.0.0'
-
-  '@effect/sql-pg@4.2.1':
-    resolution: {integrity: sha512-C4WzGmF60i0oss4KAxw4XRgquLIx/dciz3DVFAxNluho0to5DXzfHLYXbvO00YNz/pngc3K89bTO8kmAFweV2w==}
-    peerDependencies:
-      effect: ^4.2.1
 
   '@effect/sql-sqlite-node@4.2.1':
     resolution: {integrity: sha512-0GB2+aieNykbrC2IDNURRm1elicgk7TVxXRK0kIB1c50RCrE7XaVUKtzisXFsBt5+GY92gqwx7f32h8eNjb/0Q==}
@@ -2765,10 +2717,6 @@ snapshots:
     transitivePeerDependencies:
       - bufferutil
       - utf-8-validate
-
-  '@effect/sql-pg@4.2.1(effect@4.2.1)':
-    dependencies:
-      effect: 4.2.1
 
   '@effect/sql-sqlite-node@4.2.1(effect@4.2.1)':
     dependencies:

@@ -19,7 +19,6 @@ catalog:
   "@changesets/cli": 3.2.0
   "@effect/platform-node": 4.2.1
   "@effect/platform-node-shared": 4.2.1
-  "@effect/sql-pg": 4.2.1
   "@effect/sql-sqlite-node": 4.2.1
   "@effect/tsgo": 0.67.5
   "@effect/vitest": 4.2.1

@@ -13,20 +13,25 @@ export const cases = {
   get64: { operation: "linearizable get", clients: 64 },
   failover: { blow: "kill -9", timing: "defaults" },
   idle: { servers: 3 },
-  inMemory: { inFlight: 256 }
+  httpPut: { api: "http", operation: "put", clients: 64 },
+  httpGet: { api: "http", operation: "linearizable get", clients: 64 },
+  etcdPut: { api: "etcd", operation: "put", clients: 64 },
+  etcdPut256: { api: "etcd", operation: "put", clients: 256 },
+  etcdPut64Connections: { api: "etcd", operation: "put", clients: 64, connections: 64 },
+  etcdGet: { api: "etcd", operation: "linearizable get", clients: 64 },
+  etcdTxn: { api: "etcd", operation: "kubernetes txn", clients: 64 },
+  etcdWatch: { api: "etcd", operation: "watch event" }
 } as const
 
 /** Bounds the ratio of our median to etcd's. */
 type Limit = { readonly atLeast: number } | { readonly atMost: number }
 
-export interface Row {
+interface Row {
   readonly title: string
   readonly case: Measurement.Case
   readonly figure: string
   readonly decimals?: number
   readonly limit?: Limit
-  /** "effect-raft" by default. */
-  readonly subject?: string
 }
 
 const throughput = (title: string, measured: Measurement.Case, atLeast: number): Row => ({
@@ -36,7 +41,12 @@ const throughput = (title: string, measured: Measurement.Case, atLeast: number):
   limit: { atLeast }
 })
 
-export const rows: ReadonlyArray<Row> = [
+const speedAndCost = (title: string, measured: Measurement.Case, atLeast?: number): ReadonlyArray<Row> => [
+  { title, case: measured, figure: "perSecond", ...(atLeast !== undefined && { limit: { atLeast } }) },
+  { title: "… server CPU time of each, µs", case: measured, figure: "serverCpuMicrosPerOp" }
+]
+
+const rows: ReadonlyArray<Row> = [
   throughput("puts/s, 1 client", cases.put1, 0.7),
   throughput("puts/s, 64 callers on one connection", cases.put64, 2.6),
   throughput("puts/s, 256 callers on one connection", cases.put256, 3.5),
@@ -64,29 +74,35 @@ export const rows: ReadonlyArray<Row> = [
     limit: { atMost: 1.7 }
   },
   { title: "CPU of an idle server, % of a core", case: cases.idle, figure: "cpuPercentOfACore", decimals: 1 },
-  {
-    title: "puts/s over HTTP, 64 callers (etcd: gRPC)",
-    case: cases.put64,
-    figure: "perSecond",
-    subject: "effect-raft over HTTP"
-  },
-  {
-    title: "commits/s in memory, 256 in flight",
-    case: cases.inMemory,
-    figure: "perSecond",
-    subject: "sent once"
-  }
+  { title: "RSS of three idle servers, MB", case: cases.idle, figure: "serverResidentMb" },
+  ...speedAndCost("HTTP puts/s, 64 clients (etcd: JSON gateway)", cases.httpPut),
+  ...speedAndCost("HTTP gets/s, 64 clients (etcd: JSON gateway)", cases.httpGet),
+  ...speedAndCost("etcd API: puts/s, 64 callers", cases.etcdPut, 0.8),
+  throughput("etcd API: puts/s, 256 callers", cases.etcdPut256, 0.8),
+  throughput("etcd API: puts/s, 64 connections", cases.etcdPut64Connections, 0.8),
+  ...speedAndCost("etcd API: gets/s, 64 callers", cases.etcdGet, 0.65),
+  ...speedAndCost("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn),
+  ...speedAndCost("etcd API: watch events/s, 64 streams", cases.etcdWatch)
 ]
 
 export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string =>
   markdown(
-    ["", "effect-raft", "etcd", "ratio", "budget", ""],
-    rows.map((row) => cellsOf(row, measurements)),
+    ["", "etcd", "before", "now", "before / etcd", "now / etcd", "budget", ""],
+    rows.map((row) => {
+      const of = (subject: string) => medianOf(measurements, row, subject)
+      const [etcd, before, now] = [of("etcd"), of("before"), of("now")]
+      return [
+        row.title,
+        ...[etcd, before, now].map((value) => format(value, row.decimals ?? 0)),
+        ...[before, now].map((value) => format(value / etcd, 2)),
+        ...limitCells(row, now / etcd)
+      ]
+    }),
     measurements
   )
 
 /** A table, and below it the failed operations, which would make a throughput look better or worse than it is. */
-export const markdown = (
+const markdown = (
   heading: ReadonlyArray<string>,
   body: ReadonlyArray<ReadonlyArray<string>>,
   measurements: ReadonlyArray<Measurement.Measurement>
@@ -106,33 +122,16 @@ export const markdown = (
 const isOf = (measured: Measurement.Case, one: Measurement.Measurement): boolean =>
   Measurement.describe(one.case) === Measurement.describe(measured)
 
-export const medianOf = (
-  measurements: ReadonlyArray<Measurement.Measurement>,
-  row: Row,
-  subject: string
-): number =>
+const medianOf = (measurements: ReadonlyArray<Measurement.Measurement>, row: Row, subject: string): number =>
   Summary.medianOf(
     measurements.filter((one) => one.subject === subject && isOf(row.case, one)),
     row.figure
   )
 
-const cellsOf = (row: Row, measurements: ReadonlyArray<Measurement.Measurement>): ReadonlyArray<string> => {
-  const ours = medianOf(measurements, row, row.subject ?? "effect-raft")
-  const etcd = medianOf(measurements, row, "etcd")
-  const ratio = ours / etcd
-  return [
-    row.title,
-    format(ours, row.decimals ?? 0),
-    format(etcd, row.decimals ?? 0),
-    format(ratio, 2),
-    ...limitCells(row, ratio)
-  ]
-}
-
-export const limitCells = ({ limit }: Row, ratio: number): ReadonlyArray<string> =>
+const limitCells = ({ limit }: Row, ratio: number): ReadonlyArray<string> =>
   limit === undefined ? ["", ""] : [describe(limit), verdict(ratio, limit)]
 
-export const format = (value: number, decimals: number): string =>
+const format = (value: number, decimals: number): string =>
   Number.isFinite(value) ? Summary.grouped(value, decimals) : ""
 
 const describe = (limit: Limit): string =>

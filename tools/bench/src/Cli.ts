@@ -13,70 +13,32 @@ import * as Measurement from "./Measurement.ts"
 import { BenchFailed } from "./Scenario.ts"
 import type { Bench, Finding, Scenario } from "./Scenario.ts"
 import * as Summary from "./Summary.ts"
-import { budget } from "./scenarios/BudgetRun.ts"
-import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
-import { compare } from "./scenarios/Compare.ts"
 import { charts } from "./scenarios/Charts.ts"
-import { core } from "./scenarios/Core.ts"
-import { disk } from "./scenarios/Disk.ts"
-import { simulation } from "./scenarios/Simulation.ts"
+import { compare } from "./scenarios/Compare.ts"
+import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
 import { failover } from "./scenarios/Failover.ts"
-import { groupFailover } from "./scenarios/GroupFailover.ts"
-import { groupScaling } from "./scenarios/GroupScaling.ts"
-import { groups } from "./scenarios/Groups.ts"
-import { idle } from "./scenarios/Idle.ts"
 import { largeState } from "./scenarios/LargeState.ts"
-import { memory } from "./scenarios/Memory.ts"
 import { regions } from "./scenarios/Regions.ts"
-import { restart } from "./scenarios/Restart.ts"
-import { runners } from "./scenarios/Runners.ts"
-import { scale } from "./scenarios/Scale.ts"
-import { sqliteLarge, sqlitePut } from "./scenarios/SqliteCosts.ts"
+import { sqliteLarge } from "./scenarios/SqliteLarge.ts"
 import { sqliteFaults } from "./scenarios/SqliteFaults.ts"
-import { subscriptions } from "./scenarios/Subscriptions.ts"
-import { etcdApi } from "./scenarios/EtcdApi.ts"
-import { versus } from "./scenarios/Versus.ts"
-import { watches } from "./scenarios/Watches.ts"
 
-const benchmarks: ReadonlyArray<Scenario> = [
-  budget,
-  disk,
-  versus,
-  etcdApi,
-  failover,
-  restart,
-  idle,
-  groups,
-  memory,
-  scale,
-  core,
-  subscriptions,
-  watches,
-  runners,
-  simulation
-]
-
-/** The fault runs need strace or root, and the others take minutes, so they run only when they are named. */
-const scenarios = [
-  ...benchmarks,
-  charts,
-  groupFailover,
-  groupScaling,
-  regions,
+const scenarios: ReadonlyArray<Scenario> = [
   compare,
+  charts,
+  failover,
+  regions,
+  largeState,
+  sqliteLarge,
   diskErrors,
   fullDisk,
-  largeState,
-  sqliteFaults,
-  sqliteLarge,
-  sqlitePut
+  sqliteFaults
 ]
 
 const flags = {
   names: Argument.Literals(
     "scenario",
     scenarios.map(({ name }) => name)
-  ).pipe(Argument.withDescription("What to run; all benchmarks by default"), Argument.variadic()),
+  ).pipe(Argument.withDescription("What to run; `compare` by default"), Argument.variadic()),
   quick: Flag.Boolean("quick").pipe(
     Flag.withDescription("One short round of each: whether it works, not a figure to be quoted"),
     Flag.withDefault(false)
@@ -86,7 +48,7 @@ const flags = {
       (rounds) => rounds >= 1,
       () => "a whole number of at least 1"
     ),
-    Flag.withDescription("Repetitions of each measurement; 5 by default, 3 for `budget`, 1 with --quick"),
+    Flag.withDescription("Repetitions of each measurement; 5 by default, 3 for `compare`, 1 with --quick"),
     Flag.optional
   ),
   seconds: Flag.Finite("seconds").pipe(
@@ -94,29 +56,8 @@ const flags = {
       (seconds) => seconds > 0,
       () => "a number above 0"
     ),
-    Flag.withDescription("How long one measurement takes; 4 by default, 3 for `budget`, 1 with --quick"),
+    Flag.withDescription("How long one measurement takes; 4 by default, 1.5 for `compare`, 1 with --quick"),
     Flag.optional
-  ),
-  minutes: Flag.Finite("minutes").pipe(
-    Flag.filter(
-      (minutes) => minutes > 0,
-      () => "a number above 0"
-    ),
-    Flag.withDescription(
-      "How long `memory` watches the servers, etcd for five at most; 20 by default, half a minute with --quick"
-    ),
-    Flag.optional
-  ),
-  generators: Flag.Int("generators").pipe(
-    Flag.filter(
-      (generators) => generators >= 1,
-      () => "a whole number of at least 1"
-    ),
-    Flag.withDescription(
-      "Processes that the clients of `versus` are divided among, of every system alike; 1 by default. Times are then " +
-        "those of the slowest"
-    ),
-    Flag.withDefault(1)
   ),
   only: Flag.String("only").pipe(
     Flag.withMetavar("TEXT"),
@@ -145,7 +86,7 @@ const bench = Command.make(
   flags,
   Effect.fnUntraced(function* (input) {
     const chosen =
-      input.names.length === 0 ? benchmarks : scenarios.filter(({ name }) => input.names.includes(name))
+      input.names.length === 0 ? [compare] : scenarios.filter(({ name }) => input.names.includes(name))
     let found = 0
     for (const scenario of chosen) {
       found += yield* Effect.scoped(
@@ -161,10 +102,8 @@ const bench = Command.make(
             isQuick: input.quick,
             only: input.only,
             before: Option.getOrUndefined(input.before),
-            generators: input.generators,
             rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : rounds)),
             seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : seconds)),
-            minutes: Option.getOrElse(input.minutes, () => (input.quick ? 0.5 : 20)),
             file: input.json
           })
         })

@@ -17,25 +17,25 @@ describe("the table of the budget", () => {
   const { failover, put1, put64, put64Connections } = Budget.cases
   const lines = Budget.table([
     ...rounds("etcd", put64, { perSecond: 1000, p99Millis: 10 }),
-    ...rounds("effect-raft", put64, ...[9000, 2600, 100].map((perSecond) => ({ perSecond, p99Millis: 9 }))),
+    ...rounds("now", put64, ...[9000, 2600, 100].map((perSecond) => ({ perSecond, p99Millis: 9 }))),
     ...rounds("etcd", put64Connections, { perSecond: 1000 }),
-    ...rounds("effect-raft", put64Connections, { perSecond: 1260, failed: 2 }),
-    ...rounds("effect-raft", put1, { perSecond: 500 }),
+    ...rounds("now", put64Connections, { perSecond: 1260, failed: 2 }),
+    ...rounds("now", put1, { perSecond: 500 }),
     ...rounds("etcd", failover, { longestGapMillis: 1000, failed: 300 }),
-    ...rounds("effect-raft", failover, { longestGapMillis: 50 })
+    ...rounds("now", failover, { longestGapMillis: 50 })
   ]).split("\n")
 
   it.each([
-    "| puts/s, 64 callers on one connection | 2,600 | 1,000 | 2.60 | at least 2.6 | met |",
-    "| puts/s, 64 clients with a connection each | 1,260 | 1,000 | 1.26 | at least 1.4 | **missed by 10 %** |",
-    "| p99 of a put, 64 callers, ms | 9.0 | 10.0 | 0.90 | at most 0.6 | **missed by 50 %** |",
-    "| `kill -9` of the leader to the next write, ms | 50 | 1,000 | 0.05 | at most 0.15 | met |",
-    "| puts/s, 1 client | 500 | | | at least 0.7 | not measured |"
+    "| puts/s, 64 callers on one connection | 1,000 | | 2,600 | | 2.60 | at least 2.6 | met |",
+    "| puts/s, 64 clients with a connection each | 1,000 | | 1,260 | | 1.26 | at least 1.4 | **missed by 10 %** |",
+    "| p99 of a put, 64 callers, ms | 10.0 | | 9.0 | | 0.90 | at most 0.6 | **missed by 50 %** |",
+    "| `kill -9` of the leader to the next write, ms | 1,000 | | 50 | | 0.05 | at most 0.15 | met |",
+    "| puts/s, 1 client | | | 500 | | | at least 0.7 | not measured |"
   ])("compares the ratio of the medians with the limit: %s", (line) => expect(lines).toContain(line))
 
   it("reports failed operations, except those of a failover", () => {
     expect(lines.filter((line) => line.includes("failed"))).toEqual([
-      "2 operations failed: effect-raft, operation put, clients 64, connections 64, round 1."
+      "2 operations failed: now, operation put, clients 64, connections 64, round 1."
     ])
   })
 })

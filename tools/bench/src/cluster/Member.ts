@@ -18,7 +18,7 @@ export interface MemberOptions {
   readonly logFile: string
   /** Something listens here when the process serves clients: "127.0.0.1:7101". */
   readonly clientAddress: string
-  /** A process of Node that answers the messages of `probe/Probe.ts`. */
+  /** A process of Node that answers the messages of `probe/ProbedNode.ts`. */
   readonly hasProbe: boolean
 }
 

@@ -12,7 +12,6 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientResponse from "effect/http/HttpClientResponse"
 import * as Schema from "effect/Schema"
 import { BenchFailed } from "../Scenario.ts"
-import * as ProbeModule from "../probe/ProbeModule.ts"
 import * as Cluster from "./Cluster.ts"
 import type { Timing } from "./EtcdCluster.ts"
 import * as Member from "./Member.ts"
@@ -27,13 +26,10 @@ export const make = Effect.fnUntraced(function* (options: {
   readonly program?: Program.Program
   /** Whether they serve the etcd API, which takes memory. */
   readonly hasEtcd?: boolean
-  /** Whether the probe is in each member. It looks at the clock 200 times a second. True unless told. */
-  readonly hasProbe?: boolean
   /** Handed to the Node of each member, such as `--cpu-prof`; the binary then runs from its sources. */
   readonly nodeFlags?: (id: string) => ReadonlyArray<string>
 }) {
   const fs = yield* FileSystem.FileSystem
-  const { hasProbe = true } = options
   const { command, args } =
     options.program ?? (options.nodeFlags === undefined ? yield* Program.bundled : Program.sources)
   yield* Effect.orDie(fs.makeDirectory(options.directory, { recursive: true }))
@@ -70,13 +66,10 @@ export const make = Effect.fnUntraced(function* (options: {
         "--stop-with-stdin",
         ...timing
       ],
-      env: NodeProcess.environmentWith({
-        ...process.env,
-        ...(hasProbe && { NODE_OPTIONS: `--import=${ProbeModule.address()}` })
-      }),
+      env: NodeProcess.environmentWith(process.env),
       logFile: NodePath.join(options.directory, `${id}.log`),
       clientAddress: http,
-      hasProbe
+      hasProbe: false
     })
   )
   const leader = Cluster.findLeader(members, isLeader)

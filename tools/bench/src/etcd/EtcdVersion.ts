@@ -34,15 +34,9 @@ export const isInstalled: Effect.Effect<boolean> = installed.pipe(
   Effect.map((version) => version !== undefined)
 )
 
-const requireThat = (isAccepted: (version: string) => boolean): Effect.Effect<string, BenchFailed> =>
-  Effect.flatMap(installed, (version) =>
-    version !== undefined && isAccepted(version)
-      ? Effect.as(Console.error(describe(version)), version)
-      : Effect.fail(new BenchFailed({ message: describe(version) }))
-  )
-
-/** The version; fails if there is no etcd. */
-export const requireAny = requireThat(() => true)
-
 /** The version; fails unless it is 3.5. */
-export const requireReference = requireThat(isReference)
+export const requireReference: Effect.Effect<string, BenchFailed> = Effect.flatMap(installed, (version) =>
+  version !== undefined && isReference(version)
+    ? Effect.as(Console.error(describe(version)), version)
+    : Effect.fail(new BenchFailed({ message: describe(version) }))
+)

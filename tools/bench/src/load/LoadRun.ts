@@ -46,100 +46,17 @@ export const generate = (
     return Effect.sync(() => child.kill("SIGKILL"))
   })
 
-/**
- * Runs the load from several processes at once, the clients divided among them. Times are those of the slowest: a
- * percentile of all together is no worse.
- */
-const generateTogether = (
-  spec: LoadSpec,
-  generators: number,
-  onBegun: () => void
-): Effect.Effect<LoadProgress & { readonly _tag: "Done" }, BenchFailed> => {
-  const shares = Array.from({ length: generators }, (_, at) => Math.floor((spec.clients + at) / generators))
-  const connections = Math.ceil((spec.connections ?? 1) / generators)
-  const specs = shares.filter((clients) => clients > 0).map((clients) => ({ ...spec, clients, connections }))
-  let begun = 0
-  const onOneBegun = () => {
-    begun += 1
-    if (begun === specs.length) onBegun()
-  }
-  return Effect.map(
-    Effect.forEach(specs, (one) => generate(one, { onBegun: onOneBegun }), { concurrency: "unbounded" }),
-    together
-  )
-}
-
-/** What is counted is added up; of a cost for each operation it is the mean, of anything else the worst. */
-const together = (
-  runs: ReadonlyArray<LoadProgress & { readonly _tag: "Done" }>
-): LoadProgress & { readonly _tag: "Done" } => {
-  const operations = runs.reduce((sum, run) => sum + run.operations, 0)
-  const figure = (name: string): number => {
-    const values = runs.map((run) => run.figures[name] ?? 0)
-    const sum = values.reduce((total, value) => total + value, 0)
-    if (name === "perSecond" || name === "failed") return sum
-    if (!name.endsWith("PerOp")) return Math.max(...values)
-    return runs.reduce((total, run, at) => total + values[at]! * run.operations, 0) / Math.max(1, operations)
-  }
-  const names = Object.keys(runs[0]?.figures ?? {})
-  return { _tag: "Done", operations, figures: Object.fromEntries(names.map((name) => [name, figure(name)])) }
-}
-
 /** Runs the load, and adds to its figures what an operation costs the servers. */
-export const measure = (
-  cluster: Cluster,
-  spec: LoadSpec,
-  { generators = 1 }: { readonly generators?: number } = {}
-): Effect.Effect<Readonly<Record<string, number>>, BenchFailed> =>
-  Effect.gen(function* () {
-    const pids = cluster.members.map(({ pid }) => pid())
-    const read = () => ({
-      servers: ProcessUsage.ofAll(pids),
-      disks: ProcessUsage.disks(),
-      wireBytes: ProcessUsage.wireBytes()
-    })
-    let before = read()
-    const probesBefore = yield* probeAll(cluster)
-    const begin = () => {
-      before = read()
-    }
-    const { figures, operations } = yield* generateTogether(spec, generators, begin)
-    const after = read()
-    const probesAfter = yield* probeAll(cluster)
-    const perOp = (whole: number) => whole / Math.max(1, operations)
-    return {
-      ...figures,
-      serverCpuMicrosPerOp: perOp(after.servers.cpuMicros - before.servers.cpuMicros),
-      serverResidentMb: after.servers.residentBytes / 1_000_000,
-      serverProportionalMb: after.servers.proportionalBytes / 1_000_000,
-      wireBytesPerOp: perOp(after.wireBytes - before.wireBytes),
-      diskBytesPerOp: perOp(after.disks.writtenBytes - before.disks.writtenBytes),
-      flushesPerOp: perOp(after.disks.flushes - before.disks.flushes),
-      ...probeFigures(probesBefore, probesAfter, spec.seconds + spec.warmUpSeconds)
-    }
+export const measure = Effect.fnUntraced(function* (cluster: Cluster, spec: LoadSpec) {
+  const pids = cluster.members.map(({ pid }) => pid())
+  let before = ProcessUsage.ofAll(pids)
+  const { figures, operations } = yield* generate(spec, {
+    onBegun: () => void (before = ProcessUsage.ofAll(pids))
   })
-
-type Probe = Readonly<Record<string, number>>
-
-const probeAll = (cluster: Cluster): Effect.Effect<ReadonlyArray<Probe>> =>
-  Effect.forEach(cluster.members, ({ probe }) => probe)
-
-/** The worst of the members in each. */
-const probeFigures = (
-  before: ReadonlyArray<Probe>,
-  after: ReadonlyArray<Probe>,
-  seconds: number
-): Record<string, number> => {
-  const pairs = after.flatMap((now, at) =>
-    now["gcMillis"] === undefined ? [] : [{ now, was: before[at] ?? {} }]
-  )
-  if (pairs.length === 0) return {}
-  const worst = (value: (grown: (figure: string) => number, now: Probe) => number) =>
-    Math.max(...pairs.map(({ now, was }) => value((figure) => (now[figure] ?? 0) - (was[figure] ?? 0), now)))
+  const after = ProcessUsage.ofAll(pids)
   return {
-    serverGcShare: worst((grown) => grown("gcMillis") / Math.max(1, grown("busyMillis"))),
-    serverMajorGcsPerSecond: worst((grown) => grown("majorGcs") / seconds),
-    serverLongestGcMillis: worst((_, now) => now["longestGcMillis"] ?? 0),
-    serverLongestBlockMillis: worst((_, now) => now["longestBlockMillis"] ?? 0)
-  }
-}
+    ...figures,
+    serverCpuMicrosPerOp: (after.cpuMicros - before.cpuMicros) / Math.max(1, operations),
+    serverResidentMb: after.residentBytes / 1_000_000
+  } as Readonly<Record<string, number>>
+})

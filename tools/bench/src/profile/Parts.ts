@@ -41,7 +41,3 @@ export const partOf = (url: string): string | undefined => {
 /** What no file of ours asked for: the event loop, sockets as they wake, fibers as they are resumed. */
 export const runtime = "Node and Effect by themselves"
 export const garbage = "garbage collection"
-
-/** Whether a part is code of the library. */
-export const isOurs = (part: string): boolean =>
-  ![runtime, garbage, effectsCluster, "load generator"].includes(part)

@@ -1,5 +1,5 @@
 /**
- * etcd, an earlier checkout (`--before`) and this one in one run of about six minutes. The clients are always those of this
+ * etcd, this checkout and optionally an earlier one (`--before`) in one run of about six minutes. The clients are always those of this
  * checkout.
  */
 import * as Effect from "effect/Effect"
@@ -10,26 +10,25 @@ import { type Cluster, startAll } from "../cluster/Cluster.ts"
 import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import * as Program from "../cluster/Program.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
-import * as Comparison from "../Comparison.ts"
 import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as Measurement from "../Measurement.ts"
-import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
+import { type Bench, inTurns, type Scenario } from "../Scenario.ts"
 import * as EtcdApi from "./EtcdApi.ts"
 import * as Failover from "./Failover.ts"
 import * as Idle from "./Idle.ts"
 import * as Versus from "./Versus.ts"
 
-type Programs = Readonly<Record<"before" | "now", Program.Program>>
+type Programs = { readonly before?: Program.Program; readonly now: Program.Program }
 
 export const compare: Scenario = {
   name: "compare",
-  summary: "etcd 3.5, the checkout of `--before` and this one, as a Markdown table",
-  defaults: { rounds: 2, seconds: 1.5 },
-  layout: Comparison.table,
+  summary: "this checkout beside etcd 3.5 and that of `--before`, with the floors of the budget",
+  defaults: { rounds: 3, seconds: 1.5 },
+  layout: Budget.table,
   run: Effect.fnUntraced(function* (bench) {
-    if (bench.before === undefined) return yield* new BenchFailed({ message: "`compare` needs --before DIR" })
     const etcdVersion = yield* EtcdVersion.requireReference
-    const programs = { before: yield* Program.bundle(bench.before), now: yield* Program.bundled }
+    const before = bench.before === undefined ? {} : { before: yield* Program.bundle(bench.before) }
+    const programs = { ...before, now: yield* Program.bundled }
     yield* measureOwnApis(bench, programs)
     yield* measureEtcdApi(bench, programs)
     return (
@@ -42,7 +41,7 @@ export const compare: Scenario = {
 const isChosen = (bench: Bench, measured: Measurement.Case) =>
   Measurement.describe(measured).includes(bench.only)
 
-/** The three running systems, each with a face for each protocol. */
+/** The running systems, each as a `Cluster` for each protocol. */
 const start = Effect.fnUntraced(function* (bench: Bench, programs: Programs, hasEtcd: boolean) {
   const place = (subject: string) => ({
     directory: NodePath.join(bench.directory, hasEtcd ? "etcd-api" : "own", subject),
@@ -53,7 +52,7 @@ const start = Effect.fnUntraced(function* (bench: Bench, programs: Programs, has
     { native: etcd, http: { ...etcd, protocol: "gateway" }, etcd }
   ]
   for (const [subject, program] of Object.entries(programs)) {
-    const ours = yield* RaftCluster.make({ ...place(subject), program, hasEtcd, hasProbe: false })
+    const ours = yield* RaftCluster.make({ ...place(subject), program, hasEtcd })
     yield* startAll(ours.native)
     systems.push({
       native: { ...ours.native, subject },
@@ -93,7 +92,7 @@ const measureOwnApis = Effect.fnUntraced(function* (bench: Bench, programs: Prog
   const once = { ...bench, rounds: 1 }
   if (isChosen(bench, idle)) yield* Idle.measure(once, native)
   yield* measureLoads(bench, native, [put64, put256, put64Connections, get64, put1])
-  yield* measureLoads(bench, http, [Comparison.cases.httpPut, Comparison.cases.httpGet])
+  yield* measureLoads(bench, http, [Budget.cases.httpPut, Budget.cases.httpGet])
   if (!isChosen(bench, failover)) return
   yield* inTurns(
     once,
@@ -103,9 +102,9 @@ const measureOwnApis = Effect.fnUntraced(function* (bench: Bench, programs: Prog
 
 /** On servers of their own, because this API takes memory. */
 const measureEtcdApi = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
-  const { etcdGet, etcdPut, etcdTxn, etcdWatch } = Comparison.cases
+  const { etcdGet, etcdPut, etcdPut256, etcdPut64Connections, etcdTxn, etcdWatch } = Budget.cases
   const clusters = (yield* start(bench, programs, true)).map((system) => system.etcd)
-  yield* measureLoads(bench, clusters, [etcdPut, etcdGet, etcdTxn])
+  yield* measureLoads(bench, clusters, [etcdPut, etcdPut256, etcdPut64Connections, etcdGet, etcdTxn])
   if (!isChosen(bench, etcdWatch)) return
   yield* inTurns(
     bench,

@@ -62,7 +62,7 @@ const inject = Effect.fnUntraced(function* (member: Member, directory: string, {
 })
 
 const withDiskError = Effect.fnUntraced(function* (directory: string, fault: Fault, role: string) {
-  const { http: cluster } = yield* RaftCluster.make({ directory, size: 3, hasProbe: false })
+  const { http: cluster } = yield* RaftCluster.make({ directory, size: 3 })
   const { members } = cluster
   yield* startAll(cluster)
   const leader = yield* cluster.leader
@@ -125,7 +125,7 @@ export const fullDisk: Scenario = {
     )
     yield* Effect.orDie(fs.makeDirectory(NodePath.join(disk, "n3")))
     yield* Effect.orDie(fs.symlink(NodePath.join(disk, "n3"), NodePath.join(directory, "n3")))
-    const { http: cluster } = yield* RaftCluster.make({ directory, size: 3, hasProbe: false })
+    const { http: cluster } = yield* RaftCluster.make({ directory, size: 3 })
     const [n1, n2, n3] = cluster.members as [Member, Member, Member]
     yield* startAll(cluster)
     const writes = yield* CheckedWrites.start([n1, n2])

@@ -1,55 +1,13 @@
-/** Our etcd API beside etcd, with the same client: three servers each, 64 callers at the leader. */
+/** Measures how many watch events a server of etcd's API delivers. */
 import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
-import * as NodePath from "node:path"
-import { type Cluster, startAll } from "../cluster/Cluster.ts"
-import * as EtcdCluster from "../cluster/EtcdCluster.ts"
-import * as RaftCluster from "../cluster/RaftCluster.ts"
-import * as EtcdVersion from "../etcd/EtcdVersion.ts"
-import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
+import { type Cluster } from "../cluster/Cluster.ts"
+import { type Bench, BenchFailed } from "../Scenario.ts"
 import * as Versus from "./Versus.ts"
 
-const operations = ["put", "linearizable get", "kubernetes txn"] as const
 const watchers = 64
-
-export const etcdApi: Scenario = {
-  name: "etcd-api",
-  summary: "our etcd API beside etcd: puts, gets, the transaction of Kubernetes, and watch events",
-  layout: {
-    baseline: "etcd",
-    columns: Versus.layout.columns.filter(({ figure }) =>
-      /^(perSecond|p99Millis|serverCpu|serverResident|failed)/.test(figure)
-    )
-  },
-  run: Effect.fnUntraced(function* (bench) {
-    yield* EtcdVersion.requireAny
-    const etcd = yield* EtcdCluster.make({ directory: NodePath.join(bench.directory, "etcd"), size: 3 })
-    const ours = yield* RaftCluster.make({
-      directory: NodePath.join(bench.directory, "ours"),
-      size: 3,
-      hasEtcd: true
-    })
-    const clusters = [etcd, ours.etcd]
-    for (const cluster of clusters) yield* Effect.andThen(startAll(cluster), Versus.settle(bench, cluster))
-    const variants = [...operations, "watch event" as const].flatMap((operation) =>
-      clusters.map((cluster) => ({
-        subject: cluster.subject,
-        case: { operation },
-        measure:
-          operation === "watch event"
-            ? measureEvents(bench, cluster)
-            : Versus.measure(bench, cluster, { operation, clients: 64 })
-      }))
-    )
-    yield* inTurns(
-      bench,
-      variants.filter((variant) => variant.case.operation.includes(bench.only))
-    )
-    return `For watch events, ${watchers} streams watch the puts of 4 clients, whose cost is included`
-  })
-}
 
 export const measureEvents = (bench: Bench, cluster: Cluster) =>
   Effect.gen(function* () {

@@ -73,7 +73,6 @@ export const startClusters = Effect.fnUntraced(function* (
   const ours = yield* RaftCluster.make({
     directory: NodePath.join(directory, "ours"),
     size: 3,
-    hasProbe: false,
     ...options
   })
   const etcd = (yield* EtcdVersion.isInstalled)

@@ -1,7 +1,5 @@
 /** Machines for the runs on SQLite. */
-import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
-import * as HashMap from "effect/HashMap"
 import * as Schema from "effect/Schema"
 
 const put = { key: Schema.String, value: Schema.String }
@@ -28,14 +26,5 @@ export class Ledger extends SqlMachine.Service<Ledger>()("bench/Ledger", {
         sql.run`REPLACE INTO pairs VALUES (${key}, ${value})`
       }
     }
-  }
-}) {}
-
-/** The same `Put` in memory. */
-export class Pairs extends StateMachine.Service<Pairs>()("bench/Pairs", {
-  state: Schema.HashMap(Schema.String, Schema.String),
-  initial: HashMap.empty(),
-  commands: {
-    Put: { payload: put, apply: (pairs, { key, value }) => ({ state: HashMap.set(pairs, key, value) }) }
   }
 }) {}

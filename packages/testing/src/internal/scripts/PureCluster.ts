@@ -156,9 +156,3 @@ export class PureCluster {
 
 /** Identifies the Scope of a role, with which the fibers of the role end. */
 export const roleName = (state: NodeState.NodeState): string => `${state.role._tag} ${state.currentTerm}`
-
-/** The node that leads the highest term, if any does. */
-export const leaderOf = (cluster: PureCluster): SimulatedNode | undefined =>
-  cluster.nodes
-    .filter((node) => node.isUp && node.state.role._tag === "Leader")
-    .sort((a, b) => b.state.currentTerm - a.state.currentTerm)[0]

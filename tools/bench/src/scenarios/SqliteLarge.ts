@@ -1,11 +1,10 @@
-/** What a state in SQLite costs: with 1 GB, and for a put beside a state in memory. The settings are the defaults. */
+/** What a state in SQLite costs with 1 GB. The settings are the defaults. */
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as NodeFs from "node:fs"
-import * as NodePath from "node:path"
 import * as ProcessUsage from "../cluster/ProcessUsage.ts"
-import { type Bench, BenchFailed, type Figures, inTurns, type Scenario } from "../Scenario.ts"
-import { Ledger, Pairs } from "../sqlite/Ledger.ts"
+import { type Bench, BenchFailed, type Figures, type Scenario } from "../Scenario.ts"
+import { Ledger } from "../sqlite/Ledger.ts"
 import * as LedgerCluster from "../sqlite/LedgerCluster.ts"
 import { fail } from "../sqlite/LedgerCluster.ts"
 
@@ -110,47 +109,4 @@ const large = Effect.fnUntraced(function* (bench: Bench) {
   if (elections.length > 0) return yield* fail(`There was an election during: ${elections.join("; ")}`)
   const megabytes = Math.round(NodeFs.statSync(database).size / 1e6)
   return `${rows} rows, ${megabytes} MB: no election, no failed call, equal rows. The restart took ${restartCpuMillis} ms of CPU time.`
-})
-
-export const sqlitePut: Scenario = {
-  name: "sqlite-put",
-  summary: "64 clients put 256 bytes under 10,000 keys, into SQLite and into a HashMap",
-  defaults: { rounds: 3, seconds: 4 },
-  layout: {
-    columns: [
-      { figure: "perSecond", title: "puts/s", decimals: 0 },
-      { figure: "cpuMicros", title: "CPU µs of three servers per put", decimals: 0 }
-    ]
-  },
-  run: (bench) =>
-    Effect.all([putInto(bench, "Ledger"), putInto(bench, "Pairs")]).pipe(
-      Effect.flatMap((variants) => inTurns(bench, variants)),
-      toFailure
-    )
-}
-
-const putInto = Effect.fnUntraced(function* (bench: Bench, machine: "Ledger" | "Pairs") {
-  const directory = NodePath.join(bench.directory, machine)
-  const nodes = yield* LedgerCluster.make({ directory, founders: 3, env: { MACHINE: machine } })
-  yield* startAll(nodes)
-  const { Put } =
-    machine === "Ledger"
-      ? yield* LedgerCluster.connect(Ledger, nodes)
-      : yield* LedgerCluster.connect(Pairs, nodes)
-  let puts = 0
-  const put = Effect.suspend(() =>
-    Put({ key: `key-${(++puts * 7919) % 10_000}`, value: String(puts).padEnd(256, "x") })
-  )
-  const load = Effect.raceAllFirst(Array.from({ length: 64 }, () => Effect.forever(put))).pipe(
-    Effect.timeoutOption(bench.seconds * 1000)
-  )
-  const cpuMicros = () => ProcessUsage.ofAll(nodes.map(({ pid }) => pid())).cpuMicros
-  yield* load
-  const measure = Effect.gen(function* () {
-    const before = { puts, cpuMicros: cpuMicros() }
-    yield* load
-    const count = puts - before.puts
-    return { perSecond: count / bench.seconds, cpuMicros: (cpuMicros() - before.cpuMicros) / count }
-  })
-  return { subject: machine === "Ledger" ? "SQLite" : "HashMap", case: {}, measure }
 })

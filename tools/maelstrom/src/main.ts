@@ -1,8 +1,0 @@
-#!/usr/bin/env node
-/** The binary that Maelstrom starts for each node. See docs/guides/maelstrom.md. */
-import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
-import * as NodeServices from "@effect/platform-node/NodeServices"
-import * as Effect from "effect/Effect"
-import * as Cli from "./Cli.ts"
-
-Cli.run(process.argv.slice(2)).pipe(Effect.provide(NodeServices.layer), NodeRuntime.runMain)
