@@ -74,8 +74,11 @@ const http = ({ endpoints }: LoadSpec) =>
   )
 
 /** Like a put of etcd, one whose reply is lost is not sent again. */
-const native = ({ endpoints, queryAt }: LoadSpec) =>
-  Effect.tap(overKv(NodeRaft.layerClient(KvMachine, { endpoints, queryAt, exactlyOnce: false })), connected)
+const native = ({ endpoints }: LoadSpec) =>
+  Effect.tap(
+    overKv(NodeRaft.layerClient(KvMachine, { endpoints, queryAt: "leader", exactlyOnce: false })),
+    connected
+  )
 
 /** A client connects when it is first asked. That thousands do so at once, from one process, is not what is measured. */
 const connected = (driver: Driver) =>

@@ -89,8 +89,6 @@ const operationOf = (
       return (client: number) => driverOf(client).txn!(nextKey(), value)
     case "linearizable get":
       return (client: number) => get(client, "linearizable")
-    case "stale get":
-      return (client: number) => get(client, "stale")
     case "mix 90:10":
       return (client: number): Effect.Effect<unknown, { readonly message: string }> =>
         count % 10 === 0 ? put(client) : get(client, "linearizable")

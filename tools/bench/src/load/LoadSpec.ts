@@ -5,14 +5,7 @@
 import * as Schema from "effect/Schema"
 
 /** What the clients do. A mix is nine reads to one put; a fill writes every key once and ends. Only etcd's API has the transaction. */
-export const operations = [
-  "put",
-  "linearizable get",
-  "stale get",
-  "mix 90:10",
-  "fill",
-  "kubernetes txn"
-] as const
+export const operations = ["put", "linearizable get", "mix 90:10", "fill", "kubernetes txn"] as const
 export const Operation = Schema.Literals(operations)
 export type Operation = typeof Operation.Type
 
@@ -21,8 +14,6 @@ export const LoadSpec = Schema.Struct({
   protocol: Schema.Literals(["etcd", "gateway", "http", "native", "plain http"]),
   /** Where the clients connect, the first before the others. */
   endpoints: Schema.Array(Schema.String),
-  /** The node that answers the queries of a native client. */
-  queryAt: Schema.Literals(["leader", "any"]),
   operation: Operation,
   clients: Schema.Int,
   /**

@@ -29,11 +29,8 @@ const rules: ReadonlyArray<Rule> = [
   ["load generator", /bench\/src\/(load|ClosedLoop)/]
 ]
 
-const effectsCluster = "Effect's cluster"
-
-/** The part of a file of this project or of Effect's cluster; `undefined` for other files. */
+/** The part of a file of this project; `undefined` for other files. */
 export const partOf = (url: string): string | undefined => {
-  if (/\/effect\/dist\/(cluster|rpc|workflow)\//.test(url)) return effectsCluster
   if (url.includes("node_modules/") || !url.startsWith("file:")) return undefined
   return rules.find(([, file]) => file.test(url))?.[0]
 }

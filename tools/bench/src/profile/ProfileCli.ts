@@ -57,7 +57,6 @@ const profile = Command.make(
       {
         protocol: "native",
         endpoints: [addressOf(leader)],
-        queryAt: "leader",
         operation,
         clients,
         connections,

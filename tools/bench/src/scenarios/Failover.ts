@@ -99,7 +99,6 @@ export const variantOf = (
         protocol,
         // A client that had asked the victim alone could not go elsewhere; and etcd passes writes on.
         endpoints: [...others, victim].map(addressOf),
-        queryAt: "leader",
         operation: "put",
         clients,
         paceMillis,

@@ -29,7 +29,6 @@ export const settle = (bench: Bench, cluster: Cluster) =>
     LoadRun.generate({
       protocol: cluster.protocol,
       endpoints: [cluster.addressOf(leader)],
-      queryAt: "leader",
       operation: "mix 90:10",
       clients: 64,
       valueBytes,
@@ -56,7 +55,6 @@ export const measure = Effect.fnUntraced(function* (
   const spec: LoadSpec = {
     protocol: cluster.protocol,
     endpoints: [cluster.addressOf(leader)],
-    queryAt: "leader",
     operation,
     clients,
     connections,
