@@ -183,7 +183,7 @@ export class LeaseNotFound extends Schema.TaggedError<LeaseNotFound>()("LeaseNot
  */
 export class LeaseFull extends Schema.TaggedError<LeaseFull>()("LeaseFull", { lease: LeaseId }) {
   override get message() {
-    return `Lease ${format(this.lease)} has ${maxLeaseKeys} keys, the largest number; a key counts once for each 256 characters. Request another one for more keys`
+    return `Lease ${format(this.lease)} has ${maxLeaseKeys} keys, the largest number; a key counts once for each 512 characters. Request another one for more keys`
   }
 }
 
@@ -281,7 +281,7 @@ export class RangeTooLarge extends Schema.TaggedError<RangeTooLarge>()("RangeToo
   count: Schema.Natural
 }) {
   override get message() {
-    return `The request covers ${this.count} keys; it can remove or compare ${maxRemovedKeys}, and sort or filter ${maxScannedKeys}, where a key counts once for each 256 characters. Use smaller ranges. To remove more, use deleteAll, which does it in several steps`
+    return `The request covers ${this.count} keys; it can remove or compare ${maxRemovedKeys}, and sort or filter ${maxScannedKeys}, where a key counts once for each 512 characters. Use smaller ranges. To remove more, use deleteAll, which does it in several steps`
   }
 }
 

@@ -195,8 +195,8 @@ describe("an answer", () => {
   })
 })
 
-describe("a key counts once for each 256 characters", () => {
-  /** 1,250 of these keys count as 20,000. */
+describe("a key counts once for each 512 characters", () => {
+  /** 2,500 of these keys count as 20,000. */
   const longKey = (at: number) => `${100_000 + at}`.padEnd(4096, "k")
   const storeWith = (count: number, lease: bigint | null = null) => {
     const store = new KvStore()
@@ -210,23 +210,23 @@ describe("a key counts once for each 256 characters", () => {
     ["compared", { ...txn([]), if: [{ range: all, field: "version", relation: ">", to: 0 }] }],
     ["sorted", txn([{ _tag: "Range", range: all, sortBy: "version", limit: 1 }])]
   ])("when it is %s", (_, operations) => {
-    assert.notInstanceOf(TxnApply.apply(storeWith(1250), operations, 2000), Error)
-    const store = storeWith(1251)
-    assert.propertyVal(TxnApply.apply(store, operations, 2000), "_tag", "RangeTooLarge")
-    assert.strictEqual(store.current.size, 1251)
+    assert.notInstanceOf(TxnApply.apply(storeWith(2500), operations, 3000), Error)
+    const store = storeWith(2501)
+    assert.propertyVal(TxnApply.apply(store, operations, 3000), "_tag", "RangeTooLarge")
+    assert.strictEqual(store.current.size, 2501)
   })
 
   it("in a lease, and in the leases that expire together", () => {
-    const store = storeWith(1250, 1n)
+    const store = storeWith(2500, 1n)
     const attach = txn([
       { _tag: "Put", key: "one more", value: new Uint8Array(), lease: 1n, previous: false }
     ])
-    assert.propertyVal(TxnApply.apply(store, attach, 2000), "_tag", "LeaseFull")
+    assert.propertyVal(TxnApply.apply(store, attach, 3000), "_tag", "LeaseFull")
     store.leases.grant(2n, 1000, 0)
-    store.put("short", new Uint8Array(), 2001, 2n)
+    store.put("short", new Uint8Array(), 3001, 2n)
     const later = { timestampMillis: 1e6, termStartMillis: 0, uptimeMillis: 1e6 }
     assert.lengthOf(store.leases.ended(later), 1)
-    store.delete(longKey(0), 2002)
+    store.delete(longKey(0), 3002)
     assert.lengthOf(store.leases.ended(later), 2)
   })
 })

@@ -3,43 +3,42 @@
  * one of the lone surrogates U+DC80 to U+DCFF, which no text contains (Python's `surrogateescape`, PEP 383).
  */
 
+import { Buffer, isUtf8 } from "node:buffer"
+
 const encoder = new TextEncoder()
-// Not fatal, because throwing is slow.
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 const lastAscii = 0x7f
 const escapeOffset = 0xdc00
 
-const isEscape = (code: number): boolean => code >= escapeOffset + 0x80 && code <= escapeOffset + 0xff
+const isEscape = (code: number): boolean => code >>> 7 === (escapeOffset + 0x80) >>> 7
+
+/** Keys and bounds of up to this many characters are converted in reused buffers, because allocating one takes longer. */
+const maxReusedLength = 8192
+const reusedUnits = new Uint16Array(maxReusedLength)
+const reusedBytes = new Uint8Array(3 * maxReusedLength)
 
 /** The string of any bytes. */
 export const fromBytes = (bytes: Uint8Array): string => {
-  const decoded = decoder.decode(bytes)
-  if (!decoded.includes("\ufffd")) return decoded
-  const units: Array<number> = []
-  for (let at = 0, size = bytes.length; at < size;) {
+  if (isUtf8(bytes)) return decoder.decode(bytes)
+  const size = bytes.length
+  const units = size <= maxReusedLength ? reusedUnits : new Uint16Array(size)
+  let count = 0
+  for (let at = 0; at < size;) {
     if (bytes[at]! <= lastAscii) {
-      units.push(bytes[at++]!)
+      units[count++] = bytes[at++]!
       continue
     }
     const length = sequenceLength(bytes, at)
     const end = at + Math.max(1, length)
     let code = length === 0 ? escapeOffset + bytes[at]! : bytes[at]! & (0xff >> length)
     while (++at < end) code = (code << 6) | (bytes[at]! & 0x3f)
-    if (code <= 0xffff) units.push(code)
-    else units.push(0xd800 + ((code - 0x10000) >> 10), 0xdc00 + (code & 0x3ff))
+    if (code > 0xffff) units[count++] = 0xd800 + ((code - 0x10000) >> 10)
+    units[count++] = code > 0xffff ? 0xdc00 + (code & 0x3ff) : code
   }
-  return stringOf(units)
+  // Unlike a `TextDecoder`, a Buffer keeps lone surrogates.
+  return Buffer.from(units.buffer, 0, 2 * count).toString("utf16le")
 }
-
-/** A call takes a limited number of arguments. */
-const maxArguments = 8192
-
-/** Joining a string character by character takes ten times as long, which a deletion of many keys cannot afford. */
-const stringOf = (units: Array<number> | Uint8Array): string =>
-  units.length <= maxArguments
-    ? String.fromCharCode.apply(null, units as Array<number>)
-    : stringOf(units.slice(0, units.length >> 1)) + stringOf(units.slice(units.length >> 1))
 
 /** The length of the UTF-8 sequence at `at`; 0 if it is ill-formed (Unicode, table 3-7). */
 const sequenceLength = (bytes: Uint8Array, at: number): number => {
@@ -57,8 +56,6 @@ const sequenceLength = (bytes: Uint8Array, at: number): number => {
 
 /** The last string with escapes that was converted. One write looks up its key several times. */
 let last = { text: "", bytes: new Uint8Array(0), isCanonical: true }
-/** Has `last.bytes`. Allocating a buffer takes longer than converting a key. */
-const scratch = new Uint8Array(3 * maxArguments)
 
 /** The bytes of a string. */
 export const toBytes = (text: string): Uint8Array =>
@@ -70,20 +67,27 @@ export const viewBytes = (text: string): Uint8Array =>
 
 const unescaped = (text: string): typeof last => {
   if (text === last.text) return last
-  const bytes = 3 * text.length <= scratch.length ? scratch : new Uint8Array(3 * text.length)
+  const bytes = text.length <= maxReusedLength ? reusedBytes : new Uint8Array(3 * text.length)
+  // A typed array is read several times as fast as a string.
+  const units = text.length <= maxReusedLength ? reusedUnits : new Uint16Array(text.length)
+  const count = Buffer.from(units.buffer).write(text, "utf16le") / 2
+  /** The escapes before a continuation byte. No other one can begin a sequence. */
   const escapes: Array<number> = []
   let length = 0
   let isCanonical = true
-  for (let at = 0; at < text.length; at++) {
-    let code = text.codePointAt(at)!
-    // Only an escape before a continuation byte can begin a sequence.
-    if (isEscape(code) && (text.charCodeAt(at + 1) & 0xffc0) === escapeOffset + 0x80) escapes.push(length)
-    if (code <= lastAscii || isEscape(code)) {
-      bytes[length++] = code & 0xff
+  for (let at = 0; at < count; at++) {
+    const unit = units[at]!
+    if (unit <= lastAscii || isEscape(unit)) {
+      if (unit > lastAscii && (units[at + 1]! & 0xffc0) === escapeOffset + 0x80) escapes.push(length)
+      bytes[length++] = unit & 0xff
       continue
     }
+    let code = text.codePointAt(at)!
     if (code > 0xffff) at += 1
-    else if (code >= 0xd800 && code <= 0xdfff) [code, isCanonical] = [0xfffd, false]
+    else if (code >= 0xd800 && code <= 0xdfff) {
+      code = 0xfffd
+      isCanonical = false
+    }
     const following = code < 0x800 ? 1 : code <= 0xffff ? 2 : 3
     bytes[length++] = ((0xff80 >> following) & 0xff) | (code >> (6 * following))
     for (let i = following - 1; i >= 0; i--) bytes[length++] = 0x80 | ((code >> (6 * i)) & 0x3f)
@@ -103,7 +107,11 @@ export const problemWith = (text: string): string | undefined =>
 const nonAscii = /[^\0-\x7f]/
 
 /** One character for each byte, so that `<` and `startsWith` compare bytes. ASCII stays as it is. */
-export const toLatin1 = (text: string): string => (nonAscii.test(text) ? stringOf(viewBytes(text)) : text)
+export const toLatin1 = (text: string): string => {
+  if (!nonAscii.test(text)) return text
+  const { buffer, byteLength, byteOffset } = viewBytes(text)
+  return Buffer.from(buffer, byteOffset, byteLength).toString("latin1")
+}
 
 /** Compares the bytes of two strings: negative if `one` is first, 0 if they are equal. */
 export const compare = (one: string, other: string): number => {

@@ -68,10 +68,10 @@ export const fromBytes = (bytes: Uint8Array, start: number, end: number): string
 }
 
 /**
- * How many keys this one counts as in the limits of a request and of a lease: one for each 256 characters or part of
+ * How many keys this one counts as in the limits of a request and of a lease: one for each 512 characters or part of
  * them. The work for a key grows with its length, most of all if it is not UTF-8.
  */
-export const weigh = (key: string): number => Math.ceil(key.length / 256)
+export const weigh = (key: string): number => Math.ceil(key.length / 512)
 
 /** Why a key of this size is invalid. */
 export const tooLong = (bytes: number): string =>
