@@ -1,7 +1,7 @@
 /**
- * The replicated state behind Effect's cluster, workflows and persistence.
+ * The replicated state behind Effect's cluster, workflows and persisted queues.
  *
- * `RaftCluster.layer` runs a node of it together with a runner. A process that needs only the persistence layers uses
+ * `RaftCluster.layer` runs a node of it together with a runner. A process that needs only the queues uses
  * `NodeRaft.layer(ClusterMachine, …)` or `NodeRaft.layerClient(ClusterMachine, …)`.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -12,7 +12,7 @@ import { ClusterState } from "./internal/machine/ClusterState.ts"
 import { NewReply, NewRequest, NewSignal, Reply, Request, Signal } from "./internal/machine/Message.ts"
 import { IdTaken, MessagesFull, ReplyRefused } from "./internal/machine/MessageError.ts"
 import { AddressTaken, processOf, Sender } from "./internal/machine/Runners.ts"
-import * as Persistence from "./internal/persistence/PersistenceCommands.ts"
+import * as QueueCommands from "./internal/queues/QueueCommands.ts"
 import * as Workflows from "./internal/workflows/WorkflowCommands.ts"
 
 const Strings = Schema.Array(Schema.String)
@@ -42,7 +42,7 @@ const done = (state: ClusterState) => ({ state })
 const reply = <A>(state: ClusterState, success: A) => ({ state, success })
 
 /**
- * The state machine with everything that Effect's cluster and persistence store. `NodeRaft.layer` runs a node of it.
+ * The state machine with everything that Effect's cluster and persisted queues store. `NodeRaft.layer` runs a node of it.
  *
  * @category services
  * @since 0.1.0
@@ -171,7 +171,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
       apply: (state, { beforeMillis, entityType, limit }) =>
         reply(state, state.messages.deleteFinished(entityType, beforeMillis, limit))
     },
-    ...Persistence.commands,
+    ...QueueCommands.commands,
     ...Workflows.commands
   },
   queries: {
@@ -249,7 +249,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
       read: (state, { afterMillis, runner }) =>
         state.messages.nextDelivery(state.locks.heldBy(runner), afterMillis)
     },
-    ...Persistence.queries,
+    ...QueueCommands.queries,
     ...Workflows.queries
   }
 }) {}

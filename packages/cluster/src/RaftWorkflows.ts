@@ -13,7 +13,7 @@ import * as Layer from "effect/Layer"
 import * as Predicate from "effect/Predicate"
 import { ClusterMachine } from "./ClusterMachine.ts"
 import { toDuration } from "./internal/Options.ts"
-import { toMillis } from "./internal/persistence/Calls.ts"
+import { toMillis } from "./internal/storage/Calls.ts"
 import {
   ActionRefused,
   type Count,

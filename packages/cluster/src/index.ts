@@ -2,11 +2,8 @@
  * The state machine of the cluster, and the storages for Effect, one namespace each.
  */
 export { ClusterMachine } from "./ClusterMachine.ts"
-export * as RaftCircuitBreaker from "./RaftCircuitBreaker.ts"
 export * as RaftCluster from "./RaftCluster.ts"
 export * as RaftClusterStorage from "./RaftClusterStorage.ts"
 export * as RaftPersistedQueue from "./RaftPersistedQueue.ts"
-export * as RaftPersistence from "./RaftPersistence.ts"
-export * as RaftRateLimiter from "./RaftRateLimiter.ts"
 export * as RaftWorkflows from "./RaftWorkflows.ts"
 export * as RaftWorkflowsHttp from "./RaftWorkflowsHttp.ts"

@@ -20,7 +20,7 @@ import * as DurableQueue from "effect/workflow/DurableQueue"
 import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as RaftPersistedQueue from "../src/RaftPersistedQueue.ts"
-import { QueuesFull } from "../src/internal/persistence/Queues.ts"
+import { QueuesFull } from "../src/internal/queues/Queues.ts"
 import type * as RaftMessageStorage from "../src/internal/storage/RaftMessageStorage.ts"
 import * as VirtualRunner from "./support/VirtualRunner.ts"
 

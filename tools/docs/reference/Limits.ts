@@ -47,8 +47,6 @@ export const limits = (): string =>
       ["etcd watches per node", limit("etcd/services/Watchers", "maxWatches"), "refused"],
       ["SQL result rows", limit("sqlite/sql/Values", "maxRows"), "statement fails"],
       ["SQL result size", limit("sqlite/sql/Values", "maxResultBytes"), "statement fails"],
-      ["persisted caches", limit("cluster/persistence/PersistedEntries", "maxBytes"), "`EntriesFull`"],
-      ["persisted queues", limit("cluster/persistence/Queues", "maxBytes"), "`QueuesFull`"],
-      ["rate limiter keys", limit("cluster/persistence/RateLimits", "maxBytes"), "`RateLimitsFull`"]
+      ["persisted queues", limit("cluster/queues/Queues", "maxBytes"), "`QueuesFull`"]
     ]
   )

@@ -69,17 +69,6 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
   { _tag: "ResetRequest", id: "103", expectedReplyId: "303" },
   { _tag: "DeleteEntity", entityType: "Order", entityId: "8" },
   { _tag: "DeleteFinished", entityType: "Order", beforeMillis: 1, limit: 10 },
-  {
-    _tag: "SetPersisted",
-    store: "cache",
-    entries: [
-      { key: "a", value: "1", ttlMillis },
-      { key: "b", value: "2", ttlMillis: null }
-    ]
-  },
-  { _tag: "SetPersisted", store: "other", entries: [{ key: "a", value: "3", ttlMillis: null }] },
-  { _tag: "RemovePersisted", store: "cache", key: "b" },
-  { _tag: "ClearPersisted", store: "other" },
   ...["1", "2", "3"].map((id) => ({
     _tag: "OfferElement" as const,
     queue: "mail",
@@ -109,20 +98,6 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
   },
   { _tag: "RenewConsumers", consumers: ["c1"] },
   { _tag: "CleanUpQueues", completedTtlMillis: ttlMillis, failedTtlMillis: null },
-  { _tag: "TakeFromWindow", key: "api", tokens: 1, refillMillis: 100_000, limit: 10 },
-  { _tag: "TakeFromBucket", key: "api", tokens: 2, refillMillis: 100_000, limit: 10, allowOverflow: false },
-  { _tag: "ReportRefusal", key: "api", epoch: 0, tokens: 1, retryAfterMillis: 100_000 },
-  { _tag: "TakeAdaptively", key: "api", tokens: 1, fallbackWindowMillis: 1000 },
-  {
-    _tag: "RecordOutcome",
-    key: "bank",
-    generation: 0,
-    outcome: "Failure",
-    policy: { _tag: "Consecutive", failures: 1 },
-    openMillis: 1000
-  },
-  { _tag: "AdmitCall", key: "bank" },
-  { _tag: "RenewProbe", key: "bank", generation: 38 },
   ...["401", "402", "403"].map(run),
   {
     _tag: "SaveReplies",
@@ -153,10 +128,8 @@ export const queries = [
   { _tag: "UnprocessedWithIds", ids: ["102", "103"], nowMillis: 10_000_000 },
   { _tag: "LastPosition", runner: first },
   { _tag: "NextDelivery", runner: first, afterMillis: 0 },
-  { _tag: "PersistedValues", store: "cache", keys: ["a", "b"], nowMillis: 100_000 },
   { _tag: "QueueRevision", queue: "mail" },
   { _tag: "FailedElements", queue: "mail" },
-  { _tag: "Circuit", key: "bank", nowMillis: 100_000 },
   {
     _tag: "ListWorkflows",
     name: "Trip",

@@ -8,21 +8,29 @@
 import * as Schema from "effect/Schema"
 import { Request } from "./Message.ts"
 import { Messages } from "./Messages.ts"
-import { PersistenceRecord, PersistenceState } from "../persistence/PersistenceState.ts"
+import { QueueConsumer, QueueElement } from "../queues/QueueRecords.ts"
+import { Queues } from "../queues/Queues.ts"
 import { Runner, Runners } from "./Runners.ts"
 import { ShardLock, ShardLocks } from "./ShardLocks.ts"
 
 const MessageLimit = Schema.TaggedStruct("MessageLimit", { maxBytes: Schema.Natural })
 
 /** A record of any part. */
-export const ClusterRecord = Schema.Union([Runner, ShardLock, Request, PersistenceRecord, MessageLimit])
+export const ClusterRecord = Schema.Union([
+  Runner,
+  ShardLock,
+  Request,
+  QueueConsumer,
+  QueueElement,
+  MessageLimit
+])
 export type ClusterRecord = typeof ClusterRecord.Type
 
 export class ClusterState {
   readonly locks = new ShardLocks()
   readonly runners = new Runners(this.locks)
   readonly messages = new Messages(this.locks)
-  readonly persistence = new PersistenceState()
+  readonly queues = new Queues()
   /** The limit that came with the last request. It is only shown to operators. */
   maxBytes: number | null = null
 
@@ -32,7 +40,7 @@ export class ClusterState {
       ...this.runners.records(),
       ...this.locks.records(),
       ...this.messages.records(),
-      ...this.persistence.records(),
+      ...this.queues.records(),
       ...(this.maxBytes === null ? [] : [MessageLimit.make({ maxBytes: this.maxBytes })])
     ]
   }
@@ -48,8 +56,9 @@ export class ClusterState {
       case "MessageLimit":
         this.maxBytes = record.maxBytes
         return
-      default:
-        return this.persistence.restore(record)
+      case "QueueConsumer":
+      case "QueueElement":
+        return this.queues.restore(record)
     }
   }
 }

@@ -22,7 +22,7 @@ import type * as Rpc from "effect/rpc/Rpc"
 import { CurrentAttempt } from "effect/workflow/Activity"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { isWorkflowType } from "../machine/Message.ts"
-import * as Calls from "../persistence/Calls.ts"
+import * as Calls from "./Calls.ts"
 
 /** How long it waits for any answer of the state machine: three election timeouts, by default. */
 const silenceMillis = 1500

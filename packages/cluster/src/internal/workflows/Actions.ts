@@ -185,8 +185,8 @@ const deleteRuns = (state: ClusterState, runs: ReadonlyArray<Request>): void => 
 }
 
 /** The queue must forget a failed job too, or it would ignore the next offer as a duplicate. */
-const discard = ({ messages, persistence }: ClusterState, run: Request, request: Request): void => {
+const discard = ({ messages, queues }: ClusterState, run: Request, request: Request): void => {
   const job = jobOf(request)
-  if (job !== undefined) persistence.queues.deleteFinished({ queue: job.queue, id: jobId(job.id, run.id) })
+  if (job !== undefined) queues.deleteFinished({ queue: job.queue, id: jobId(job.id, run.id) })
   messages.remove(request)
 }

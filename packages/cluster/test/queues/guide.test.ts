@@ -2,28 +2,10 @@
 // guide: layers
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import * as RaftPersistedQueue from "@effect-raft/cluster/RaftPersistedQueue"
-import * as RaftPersistence from "@effect-raft/cluster/RaftPersistence"
-import * as RaftRateLimiter from "@effect-raft/cluster/RaftRateLimiter"
 import { Effect, Layer, Schema } from "effect"
-import { Persistable, PersistedCache, PersistedQueue, Persistence, RateLimiter } from "effect/persistence"
+import { PersistedQueue } from "effect/persistence"
 
-const persistence = Layer.mergeAll(
-  Persistence.layer.pipe(Layer.provide(RaftPersistence.layer)),
-  PersistedQueue.layer.pipe(Layer.provideMerge(RaftPersistedQueue.layer)),
-  RateLimiter.layer.pipe(Layer.provide(RaftRateLimiter.layer))
-)
-// guide: end
-
-// guide: cache
-class Report extends Persistable.Class<{ payload: { month: string } }>()("Report", {
-  primaryKey: ({ month }) => month,
-  success: Schema.String
-}) {}
-
-const reports = PersistedCache.make(({ month }: Report) => computeReport(month), {
-  storeId: "reports",
-  timeToLive: () => "1 day"
-})
+const queues = PersistedQueue.layer.pipe(Layer.provideMerge(RaftPersistedQueue.layer))
 // guide: end
 
 // guide: queue
@@ -44,16 +26,9 @@ const worker = Effect.flatMap(mails, (queue) =>
 const cluster = ClusterMachine.layerMemory
 // guide: app
 const app = Layer.effectDiscard(Effect.forkScoped(worker)).pipe(
-  Layer.provideMerge(persistence),
+  Layer.provideMerge(queues),
   Layer.provideMerge(cluster)
 )
-// guide: end
-
-// guide: limit
-const login = Effect.gen(function* () {
-  const limit = yield* RateLimiter.makeWithRateLimiter
-  return yield* checkPassword.pipe(limit({ key: "login ann", limit: 5, window: "1 minute" }))
-})
 // guide: end
 
 import { assert, it } from "@effect/vitest"
@@ -61,7 +36,6 @@ import * as Deferred from "effect/Deferred"
 import { readFileSync } from "node:fs"
 
 const done: Array<string> = []
-const computeReport = (month: string) => Effect.sync(() => `${month}: ${done.push("report")}`)
 const isSent = Deferred.makeUnsafe<void>()
 const sendMail = (to: string, attempts: number) =>
   to === "unknown"
@@ -70,24 +44,14 @@ const sendMail = (to: string, attempts: number) =>
         Effect.sync(() => done.push(`${to} ${attempts}`)),
         Deferred.succeed(isSent, undefined)
       )
-const checkPassword = Effect.sync(() => done.push("password"))
 
 it.effect("the examples of the guide do what it says", () =>
   Effect.gen(function* () {
-    const get = Effect.scoped(Effect.flatMap(reports, (cache) => cache.get(new Report({ month: "May" }))))
-    assert.deepStrictEqual([yield* get, yield* get], ["May: 1", "May: 1"])
     yield* Effect.flatMap(mails, (queue) => queue.offer({ to: "unknown" }))
     yield* order
     yield* order
-    for (let i = 0; i < 5; i++) yield* login
-    const error = yield* Effect.flip(login)
-    assert.strictEqual(error.reason._tag, "RateLimitExceeded")
     yield* Deferred.await(isSent)
-    assert.deepStrictEqual(done.toSorted(), [
-      "ann@example.com 1",
-      ...Array.from({ length: 5 }, () => "password"),
-      "report"
-    ])
+    assert.deepStrictEqual(done, ["ann@example.com 1"])
   }).pipe(Effect.provide(app))
 )
 
@@ -98,6 +62,6 @@ it("the guide shows this file", () => {
     file.matchAll(/^\/\/ guide: \w+\n([^]*?)\/\/ guide: end/gm),
     ([, code]) => code!
   )
-  assert.strictEqual(examples.length, 5)
+  assert.strictEqual(examples.length, 3)
   for (const code of examples) assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
 })

@@ -2,18 +2,10 @@
 import * as SqliteClient from "@effect/sql-sqlite-node/SqliteClient"
 import * as Layer from "effect/Layer"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
-import * as Persistence from "effect/persistence/Persistence"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
-import * as RaftPersistence from "../../src/RaftPersistence.ts"
 
 const sqlite = Layer.orDie(SqliteClient.layer({ filename: ":memory:" }))
-
-export const backingStores = {
-  RaftPersistence: RaftPersistence.layer.pipe(Layer.provide(ClusterMachine.layerMemory)),
-  "Effect's in memory": Persistence.layerBackingMemory,
-  "Effect's in SQLite": Persistence.layerBackingSql.pipe(Layer.provide(sqlite))
-}
 
 /** `hasTestClock`: whether the time of the store is that of the test. SQLite has its own. */
 export const queueStores = {

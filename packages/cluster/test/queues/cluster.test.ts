@@ -1,4 +1,4 @@
-/** Effect's persistence in processes that run a node, and in others that are clients, in virtual time. */
+/** Effect's persisted queues in processes that run a node, and in others that are clients, in virtual time. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as MemoryClientTransport from "@effect-raft/core/internal/memory/MemoryClientTransport"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
@@ -12,25 +12,14 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
-import * as CircuitBreaker from "effect/persistence/CircuitBreaker"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
-import { BackingPersistence } from "effect/persistence/Persistence"
-import * as RateLimiter from "effect/persistence/RateLimiter"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
-import * as RaftCircuitBreaker from "../../src/RaftCircuitBreaker.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
-import * as RaftPersistence from "../../src/RaftPersistence.ts"
-import * as RaftRateLimiter from "../../src/RaftRateLimiter.ts"
 import type { ClusterState } from "../../src/internal/machine/ClusterState.ts"
 
 const { machine, methodsAt } = ClusterMachine.internals
 
-const stores = Layer.mergeAll(
-  PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer)),
-  RaftPersistence.layer,
-  RateLimiter.layer.pipe(Layer.provide(RaftRateLimiter.layer)),
-  RaftCircuitBreaker.layer
-)
+const stores = PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer))
 
 type Services = Layer.Success<typeof stores>
 
@@ -155,7 +144,7 @@ it.effect("another process gets the element of one that is cut off, whose result
     yield* Deferred.succeed(end, undefined)
     yield* cluster.advance("1 minute")
     const left = yield* cluster.read(({ state }) =>
-      Array.from((state as ClusterState).persistence.queues.records(), ({ _tag }) => _tag)
+      Array.from((state as ClusterState).queues.records(), ({ _tag }) => _tag)
     )
     assert.notInclude(left, "QueueElement")
     assert.deepStrictEqual(seen, ["first 1", "second 2"])
@@ -169,19 +158,6 @@ it.effect("a process that runs a node and one that is a client have the same dat
     const { services: client } = yield* cluster.addProcess
     const at = <A, E>(services: Context.Context<Services>, program: Effect.Effect<A, E, Services>) =>
       cluster.drive(Effect.provideContext(program, services), { within: "1 minute" })
-
-    const store = Effect.flatMap(BackingPersistence, ({ make }) => Effect.scoped(make("a")))
-    yield* at(
-      node,
-      Effect.flatMap(store, ({ set }) => set("k", { n: 1 }, undefined))
-    )
-    assert.deepStrictEqual(
-      yield* at(
-        client,
-        Effect.flatMap(store, ({ get }) => get("k"))
-      ),
-      { n: 1 }
-    )
 
     const queue = PersistedQueue.make({ name: "a", schema: Schema.Int })
     const taking = yield* Effect.forkIn(
@@ -197,19 +173,5 @@ it.effect("a process that runs a node and one that is a client have the same dat
       Effect.flatMap(queue, ({ offer }) => offer(7))
     )
     assert.strictEqual(yield* cluster.drive(Fiber.join(taking)), 7)
-
-    const consume = Effect.flatMap(RateLimiter.RateLimiter, (limiter) =>
-      limiter.consume({ key: "a", limit: 2, window: "1 hour" })
-    )
-    const { remaining } = yield* Effect.andThen(at(node, consume), at(client, consume))
-    assert.strictEqual(remaining, 0)
-
-    const policy = { tripPolicy: CircuitBreaker.consecutive(1), openDuration: "1 hour" } as const
-    const call = Effect.scoped(
-      Effect.flatMap(CircuitBreaker.make(policy), ({ execute }) => execute(Effect.fail("down"), { key: "a" }))
-    )
-    assert.strictEqual(yield* at(node, Effect.flip(call)), "down")
-    const refused = yield* at(client, Effect.flip(call))
-    assert.instanceOf(refused, CircuitBreaker.CircuitBreakerError)
   })
 )
