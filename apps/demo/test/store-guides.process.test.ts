@@ -52,17 +52,6 @@ scenario("a reader starts five nodes, follows the dashboard's events and kills a
   })
 )
 
-scenario("a reader traces a node and a simulation", () =>
-  Effect.gen(function* () {
-    const { directory, paste } = yield* Shell.open()
-    const page = yield* Shell.page("docs/trace.md")
-    const { output, started } = yield* paste(page.next().replace("...", Shell.singleNode))
-    expect(output).toMatch(/^\[[\d.]+,"n\d","Leader",\d+\]$/m)
-    yield* Shell.kill(started, "SIGTERM")
-    expect(NodeFs.readFileSync(NodePath.join(directory, "n1.ndjson"), "utf8")).toContain('"node":"n1"')
-  })
-)
-
 scenario("a reader finds a failed workflow and retries it", () =>
   Effect.gen(function* () {
     const { address, directory, paste } = yield* Shell.open()

@@ -15,7 +15,6 @@ import type { Workload } from "@effect-raft/testing/internal/simulation/Workload
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
-import * as TraceEvent from "../src/internal/trace/TraceEvent.ts"
 import { Journal } from "./cluster/Journal.ts"
 import * as ReducerMachine from "./fixtures/ReducerMachine.ts"
 
@@ -150,7 +149,7 @@ describe("Simulate.simulate", () => {
   it("the same plan gives the same trace and history, byte for byte", () => {
     const run = () => {
       const report = Simulation.run(Journal, workload(), DrawPlan.draw("21"), { trace: true })
-      return report.traceEvents.map(TraceEvent.toLine).join("\n") + JSON.stringify(report.history)
+      return report.trace.join("\n") + JSON.stringify(report.history)
     }
     const first = run()
     assert.isAbove(first.length, 10_000)

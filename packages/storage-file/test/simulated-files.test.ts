@@ -7,7 +7,6 @@ import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
-import * as TraceEvent from "@effect-raft/core/internal/trace/TraceEvent"
 import * as SimulatedFiles from "../src/SimulatedFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -56,11 +55,11 @@ describe("the simulator on the write-ahead log", () => {
   it("the same seed gives the same run, byte for byte", () => {
     const run = () => {
       const plan = DrawPlan.draw("7", { durationMillis: 2_000, size: 3, operationsPerSecond: 100 })
-      const { traceEvents } = Simulation.run(Total, workload, plan, {
+      const { trace } = Simulation.run(Total, workload, plan, {
         trace: true,
         disks: SimulatedFiles.make
       })
-      return traceEvents.map(TraceEvent.toLine).join("\n")
+      return trace.join("\n")
     }
     const first = run()
     assert.isAbove(first.length, 10_000)

@@ -8,7 +8,6 @@
  */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import type { RaftNode, StartError } from "@effect-raft/core/RaftNode"
-import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import type { Class } from "@effect-raft/core/StateMachine"
 import { toConfig } from "@effect-raft/core/unstable"
 import type * as Duration from "effect/Duration"
@@ -138,8 +137,6 @@ export interface Cluster<State, Command, Methods> {
 
   /** What has happened so far, as one line of text for each event. */
   readonly trace: () => ReadonlyArray<string>
-  /** The same as data. */
-  readonly traceEvents: () => ReadonlyArray<TraceEvent>
 }
 
 type Version<Name extends string = string> = Pick<
@@ -257,7 +254,6 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       until: cluster.until,
       drive: cluster.drive,
       advance: cluster.advance,
-      trace: cluster.trace,
-      traceEvents: cluster.traceEvents
+      trace: cluster.trace
     }
   })

@@ -125,13 +125,6 @@ const flags = {
     Flag.map((text) => Redacted.make(text.replace(/\r?\n$/, ""))),
     Flag.optional
   ),
-  trace: Flag.File("trace").pipe(
-    Flag.withMetavar("FILE"),
-    Flag.withDescription(
-      "Append a trace of this node to FILE, one line of JSON for each event (docs/trace.md)"
-    ),
-    Flag.optional
-  ),
   stopWithStdin: Flag.Boolean("stop-with-stdin").pipe(
     Flag.withDescription(
       "Stop when standard input ends, so that the node exits with the process that started it"

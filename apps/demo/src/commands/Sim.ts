@@ -78,7 +78,9 @@ const flags = {
   ),
   trace: Flag.String("trace").pipe(
     Flag.withMetavar("FILE"),
-    Flag.withDescription("Write the trace of the last or the failed run to FILE, as ndjson (docs/trace.md)"),
+    Flag.withDescription(
+      "Write the trace of the last or the failed run to FILE, a line for each message and decision"
+    ),
     Flag.optional
   ),
   history: Flag.String("history").pipe(

@@ -62,8 +62,6 @@ export interface NodeOptions {
   readonly insecure: boolean
   /** The password to give to the user root. */
   readonly rootPassword: Option.Option<Redacted.Redacted>
-  /** The file for the trace. */
-  readonly trace: Option.Option<string>
   /** Between this node and its transport; only for nodes of `effect-raft up`. */
   readonly gate?: LinkGate | undefined
 }
@@ -107,8 +105,7 @@ const layerOf = (options: NodeOptions) => {
   const reset = Option.match(options.rootPassword, { onNone: () => Layer.empty, onSome: RootPassword.layer })
   return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), reset).pipe(
     Layer.provide([Kv.layerWith({ quotaBytes }), options.gate?.counts ?? Layer.empty]),
-    Layer.provideMerge(nodeOf(options)),
-    Layer.provide(Option.match(options.trace, { onNone: () => Layer.empty, onSome: traceOf }))
+    Layer.provideMerge(nodeOf(options))
   )
 }
 
@@ -166,7 +163,3 @@ const layerEtcd = (options: NodeOptions) =>
 /** Without `members`, a node advertises the address at which it listens, if that is a single one. */
 const joining = ({ listen }: NodeOptions) =>
   Flags.isEveryAddress(listen) ? { join: true } : { join: true, address: Host.formatHostPort(listen) }
-
-/** A node without a trace does not load its schemas. */
-const traceOf = (path: string) =>
-  Layer.unwrap(Effect.promise(async () => (await import("./TraceFile.ts")).layer(path)))

@@ -2,7 +2,6 @@
  * The output of `effect-raft sim`: the files for trace and history, the progress line and the summary.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
-import * as RaftTrace from "@effect-raft/core/RaftTrace"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import { type CommandFailed, fail } from "../client/ExitCode.ts"
@@ -22,11 +21,7 @@ export interface Files {
 export const write = (files: Files, run: Run): Effect.Effect<void, CommandFailed, FileSystem.FileSystem> =>
   Effect.gen(function* () {
     if (files.trace !== undefined) {
-      yield* writeText(
-        "--trace",
-        files.trace,
-        run.traceEvents.map((event) => `${RaftTrace.toLine(event)}\n`).join("")
-      )
+      yield* writeText("--trace", files.trace, run.trace.map((line) => `${line}\n`).join(""))
     }
     if (files.history !== undefined) {
       const lines = yield* Effect.orDie(Linearizability.encodeKvHistory(KvWorkload.operationsOf(run.history)))

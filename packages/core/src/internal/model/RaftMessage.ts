@@ -200,7 +200,7 @@ export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
   kind: LogEntry.ProposalKind,
   /** The encoded command or session record. */
   payload: Schema.Uint8Array,
-  /** The caller's span as a W3C `traceparent`, if there is one. It has nothing to do with the trace of `docs/trace.md`. */
+  /** The caller's span as a W3C `traceparent`, if there is one. */
   traceParent: Schema.optionalKey(TraceParent)
 })
 export type ForwardProposal = typeof ForwardProposal.Type

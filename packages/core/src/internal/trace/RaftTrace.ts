@@ -2,7 +2,7 @@
  * Observes a node: its events and decisions, the messages that it sends, and the entries that it applies.
  *
  * The tracer is a `Context.Reference` that does nothing by default. The testing kit checks invariants with it, and
- * {@link TraceRecorder} writes a trace. A tracer must be fast. If it throws, the node stops. Functions that a tracer
+ * writes its trace. A tracer must be fast. If it throws, the node stops. Functions that a tracer
  * does not have cost nothing.
  */
 import * as Context from "effect/Context"

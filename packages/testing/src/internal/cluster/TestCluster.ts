@@ -35,7 +35,6 @@ import { ClusterId, ClusterName, defaultGroup, NodeId } from "@effect-raft/core/
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type * as LogIndex from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
-import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import type { StateDisk } from "../disk/StateDisk.ts"
@@ -180,8 +179,6 @@ export interface Cluster<Command, Reply, View> {
   readonly appliedAt: (index: LogIndex.LogIndex) => LogEntry | undefined
   /** The trace as text for people: one line for each event, in columns. */
   readonly trace: () => ReadonlyArray<string>
-  /** The trace as data: `TraceEvent.toLine` returns the lines of an ndjson file. */
-  readonly traceEvents: () => ReadonlyArray<TraceEvent>
   /** Never succeeds. Dies as soon as an invariant is violated. */
   readonly violated: Effect.Effect<never>
   /** Dies with the first violation, if there was one. */
@@ -424,7 +421,6 @@ export const make = <Command, Reply, View>(
       appliedIndex: (nodeId) => observer.appliedIndexOf(nodeId),
       appliedAt: (index) => observer.appliedAt(index),
       trace: () => trace.lines(),
-      traceEvents: () => trace.events,
       violated: Deferred.await(violated),
       check
     }

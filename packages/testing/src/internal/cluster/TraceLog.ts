@@ -1,94 +1,124 @@
 /**
- * Records the events of all nodes in the order in which they happen, and formats them for people: one line for each
- * event, in columns.
+ * Records what all nodes do, in the order in which it happens, and formats it for people: one line for each event, message
+ * and decision, after the node's state in columns.
  *
- * A trace depends only on the seed, so two runs of a seed can be compared byte by byte. `TraceEvent` has the same
- * events as JSON.
+ * A trace depends only on the seed, so two runs of a seed can be compared byte by byte.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
-import { detailsOf, type RaftTracer, type TracedEntries, TraceRecorder } from "@effect-raft/core/unstable"
-import type { TraceEvent } from "@effect-raft/core/RaftTrace"
+import * as LogEntry from "@effect-raft/core/LogEntry"
+import { leaderOf, type NodeState, type RaftTracer, type Step } from "@effect-raft/core/unstable"
 import type { Fate } from "../disk/FaultyDisk.ts"
 
-/** Collects events. Lines are formatted only on request. */
+/** An object whose fields are printed, after its tag if it has one. */
+type Details = { readonly _tag?: string }
+
+interface Line {
+  readonly millis: number
+  /** States are immutable, so a line keeps the one of its moment. */
+  readonly state: NodeState.NodeState
+  readonly prefix: string
+  readonly details: Details
+}
+
+/** Lines are formatted only on request, because most traces are never read. */
 export class TraceLog {
-  private readonly recorded: Array<TraceEvent> = []
-  private readonly recorders = new Map<NodeId, TraceRecorder.TraceRecorder>()
+  private readonly recorded: Array<Line> = []
+  /** The state of each running node. A node that has crashed records nothing more. */
+  private readonly running = new Map<NodeId, { state: NodeState.NodeState }>()
   private readonly nowMillis: () => number
 
   constructor(nowMillis: () => number) {
     this.nowMillis = nowMillis
   }
 
-  get events(): ReadonlyArray<TraceEvent> {
-    return this.recorded.slice()
-  }
-
   /** The last `last` lines; all by default. */
   lines(last = this.recorded.length): ReadonlyArray<string> {
-    return this.recorded.slice(Math.max(0, this.recorded.length - last)).map(toColumns)
+    return this.recorded.slice(Math.max(0, this.recorded.length - last)).map(formatLine)
   }
 
   /** Returns the tracer for a node's next run. */
   tracerOf(nodeId: NodeId): RaftTracer {
-    const { nowMillis } = this
-    const recorder = TraceRecorder.make({
-      nodeId,
-      nowMillis,
-      emit: (event) => void this.recorded.push(event)
-    })
-    this.recorders.set(nodeId, recorder)
-    return recorder
+    let run: { state: NodeState.NodeState }
+    const add = <D extends Details>(details: D, prefix = "") => {
+      if (this.running.get(nodeId) === run) this.add(run.state, details, prefix)
+    }
+    return {
+      onStart: (state) => {
+        this.running.set(nodeId, (run = { state }))
+        add({ _tag: "Started", base: state.log.base, membership: state.membership })
+      },
+      onEvent: (event) => (event._tag === "Received" ? add(event.message, `<< ${event.from} `) : add(event)),
+      onStep: (step) => {
+        run.state = step.after
+        for (const decision of decisionsIn(step)) add(decision)
+      },
+      onSend: (to, message) => add(message, `>> ${to} `),
+      onApplied: ({ index, kind, term }) => add({ _tag: "Applied", index, term, kind }),
+      onRestored: (index) => add({ _tag: "Restored", index }),
+      onStop: (reason) => add({ _tag: "Stopped", reason: reason._tag, detail: reason.message })
+    }
   }
 
   /** Records a power failure. */
   crash(nodeId: NodeId, unsynced: Fate): void {
-    this.recorders.get(nodeId)?.onCrash(unsynced)
+    const run = this.running.get(nodeId)
+    if (run !== undefined) this.add(run.state, { _tag: "Crashed", unsynced }, "")
+    this.running.delete(nodeId)
+  }
+
+  private add<D extends Details>(state: NodeState.NodeState, details: D, prefix: string): void {
+    this.recorded.push({ millis: this.nowMillis(), state, prefix, details })
   }
 }
 
-/** Time, node, role, term, vote, commit index and last index, and then the event. */
-const toColumns = (event: TraceEvent): string =>
+/** What the rules have decided in one step. Messages get their lines when they are sent. */
+function* decisionsIn({ actions, after, before }: Step) {
+  const leader = leaderOf(after)
+  if (
+    before.role._tag !== after.role._tag ||
+    before.currentTerm !== after.currentTerm ||
+    leaderOf(before) !== leader
+  )
+    yield { _tag: "RoleChanged", from: before.role._tag, leader }
+  if (before.membership !== after.membership) yield { _tag: "Configured", membership: after.membership }
+  if (before.commitIndex !== after.commitIndex) yield { _tag: "Committed", from: before.commitIndex }
+  yield* actions.filter(({ _tag }) => _tag !== "SendNow" && _tag !== "SendWhenDurable")
+}
+
+/** Time, node, role, term, vote, commit index and last index, and then what happened. */
+const formatLine = ({ details, millis, prefix, state }: Line): string =>
   [
-    event.timeMillis.toFixed(3).padStart(12),
-    event.node.padEnd(4),
-    event.role.padEnd(12),
-    `term ${event.term}`.padEnd(8),
-    `vote ${event.votedFor ?? "-"}`.padEnd(8),
-    `commit ${event.commitIndex}`.padEnd(11),
-    `last ${event.lastIndex}`.padEnd(9),
-    describe(event)
+    millis.toFixed(3).padStart(12),
+    state.self.padEnd(4),
+    state.role._tag.padEnd(12),
+    `term ${state.currentTerm}`.padEnd(8),
+    `vote ${state.votedFor ?? "-"}`.padEnd(8),
+    `commit ${state.commitIndex}`.padEnd(11),
+    `last ${state.log.lastIndex}`.padEnd(9),
+    prefix + formatFields(details)
   ].join(" ")
 
-const describe = (event: TraceEvent): string => {
-  switch (event._tag) {
-    case "Received":
-      return `<< ${event.from} ${describeRecord(event.message)}`
-    case "Sent":
-      return `>> ${event.to} ${describeRecord(event.message)}`
-    default:
-      return `${event._tag} ${describeFields(detailsOf(event))}`.trimEnd()
-  }
-}
+const formatFields = ({ _tag, ...fields }: Details): string =>
+  [
+    ...(_tag === undefined ? [] : [_tag]),
+    ...Object.entries(fields).flatMap(([name, value]) =>
+      value === undefined ? [] : [`${name}=${formatValue(value)}`]
+    )
+  ].join(" ")
 
-/** Formats an object with a tag: the tag, then the other fields. */
-const describeRecord = (record: { readonly _tag: string }): string =>
-  `${record._tag} ${describeFields(Object.entries(record).filter(([field]) => field !== "_tag"))}`.trimEnd()
-
-const describeFields = (fields: ReadonlyArray<readonly [string, unknown]>): string =>
-  fields.map(([field, value]) => `${field}=${describeValue(value)}`).join(" ")
-
-const describeValue = (value: unknown): string => {
+const formatValue = (value: unknown): string => {
   if (value === null) return "-"
-  if (Array.isArray(value)) return `[${value.map(describeValue).join(" ")}]`
   if (typeof value !== "object") return typeof value === "string" ? value : JSON.stringify(value)
-  if (isEntries(value)) return describeEntries(value)
-  if ("_tag" in value) return `(${describeRecord(value as { readonly _tag: string })})`
-  return `(${describeFields(Object.entries(value))})`
+  if (Array.isArray(value)) return `[${value.map(formatValue).join(" ")}]`
+  if (value instanceof Uint8Array) return `${value.byteLength}B`
+  if ("offsets" in value) return formatBlock(value as LogEntry.EntryBlock)
+  // A proposal also has the Deferred of its caller.
+  if ("payload" in value && !("_tag" in value)) return formatValue(value.payload)
+  return `(${formatFields(value)})`
 }
 
-const isEntries = (value: object): value is TracedEntries => "terms" in value && "first" in value
-
-/** `3..9@2,4:7` means entries 3 to 9, of term 2, and from index 7 on of term 4. */
-const describeEntries = ({ first, last, terms }: TracedEntries): string =>
-  `${first}..${last}@${terms.map((run) => (run.first === first ? run.term : `${run.term}:${run.first}`)).join(",")}`
+/** `3..9@2` means the entries 3 to 9 of term 2, and `3..9@2-4` that the last one has term 4. */
+const formatBlock = (block: LogEntry.EntryBlock): string => {
+  const terms = block.firstTerm === block.lastTerm ? block.firstTerm : `${block.firstTerm}-${block.lastTerm}`
+  return `${block.firstIndex}..${LogEntry.lastIndex(block)}@${terms}`
+}

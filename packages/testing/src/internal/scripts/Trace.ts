@@ -1,6 +1,6 @@
 /**
  * The trace of a script, with one line for each important event, in the words of the paper. `3@2` is the entry at index
- * 3 of term 2. These are sentences for people, and not the events of `docs/trace.md`.
+ * 3 of term 2.
  */
 import {
   type Action,

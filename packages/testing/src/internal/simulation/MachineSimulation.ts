@@ -1,5 +1,4 @@
 /** The simulation of a `StateMachine`: its typed workload and reports, on top of `Simulate`. */
-import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import type { Channel, Class } from "@effect-raft/core/StateMachine"
 import type { History, Reply, Tagged } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
@@ -157,7 +156,6 @@ export interface Report<State, Command> extends Omit<Simulate.Summary, "runs"> {
   readonly history: ReadonlyArray<Call<State, Command>>
   /** The trace as text and as data; empty without the option `trace`. */
   readonly trace: ReadonlyArray<string>
-  readonly traceEvents: ReadonlyArray<TraceEvent>
 }
 
 /**

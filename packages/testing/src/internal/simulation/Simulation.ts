@@ -17,7 +17,6 @@ import type * as Scope from "effect/Scope"
 import { RaftTrace } from "@effect-raft/core/unstable"
 import * as Membership from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { TraceEvent } from "@effect-raft/core/RaftTrace"
 import * as TestCluster from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
@@ -62,8 +61,6 @@ export interface Report<Command, View> {
   readonly virtualMillis: number
   /** The trace as text, if requested. */
   readonly trace: ReadonlyArray<string>
-  /** The trace as data, if requested. */
-  readonly traceEvents: ReadonlyArray<TraceEvent>
 }
 
 /**
@@ -99,8 +96,7 @@ export const run = <Command, Reply, View>(
     keepsTrace: options.trace ?? false,
     rules: options.rules,
     disks: options.disks ?? MemoryDisk.make,
-    trace: () => [],
-    traceEvents: () => []
+    trace: () => []
   }
   const { exit, events, virtualMillis } = VirtualRuntime.run(
     simulate(machine, workload, plan, notes, alongside),
@@ -114,8 +110,8 @@ export const run = <Command, Reply, View>(
   const history = notes.history()
   counters.unknownOutcomes = history.filter(({ outcome }) => outcome._tag === "Unknown").length
   const failure = Exit.isSuccess(exit) ? undefined : toFailed(exit.cause)
-  const [trace, traceEvents] = [notes.trace(), notes.traceEvents()]
-  return { plan, failure, counters, history, events, virtualMillis, trace, traceEvents }
+  const trace = notes.trace()
+  return { plan, failure, counters, history, events, virtualMillis, trace }
 }
 
 const toFailed = (cause: Cause.Cause<unknown>): Failed => {
@@ -136,7 +132,6 @@ interface RunState<Command, View> {
   readonly disks: FaultyDisk.Make
   /** Returns the trace so far. */
   trace: () => ReadonlyArray<string>
-  traceEvents: () => ReadonlyArray<TraceEvent>
 }
 
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
@@ -214,7 +209,6 @@ const simulate = <Command, Reply, View>(
       observe: (nodeId) => RaftTrace.all(watch.map((tracerOf) => tracerOf(nodeId)))
     })
     notes.trace = cluster.trace
-    notes.traceEvents = cluster.traceEvents
     yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
     const recorder = yield* History.make<Request<Command, View>, Answer>()
     notes.history = () => Effect.runSync(recorder.operations)
