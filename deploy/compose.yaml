@@ -19,6 +19,7 @@ x-node: &node
     - --directory=/var/lib/effect-raft/node
     - --listen=0.0.0.0:7001
     - --http=0.0.0.0:7101
+    - --clients=0.0.0.0:7201
     - --insecure
     - --member=n1=n1:7001
     - --member=n2=n2:7001
@@ -27,17 +28,17 @@ x-node: &node
 services:
   n1:
     <<: *node
-    command: [--node-id=n1, "--http-url=http://n1:7101"]
+    command: [--node-id=n1, "--http-url=http://n1:7101", "--clients-at=n1:7201"]
     ports: ["127.0.0.1:7101:7101"]
     volumes: ["n1:/var/lib/effect-raft"]
   n2:
     <<: *node
-    command: [--node-id=n2, "--http-url=http://n2:7101"]
+    command: [--node-id=n2, "--http-url=http://n2:7101", "--clients-at=n2:7201"]
     ports: ["127.0.0.1:7102:7101"]
     volumes: ["n2:/var/lib/effect-raft"]
   n3:
     <<: *node
-    command: [--node-id=n3, "--http-url=http://n3:7101"]
+    command: [--node-id=n3, "--http-url=http://n3:7101", "--clients-at=n3:7201"]
     ports: ["127.0.0.1:7103:7101"]
     volumes: ["n3:/var/lib/effect-raft"]
 

@@ -1,5 +1,4 @@
 import { Effect, Layer } from "effect"
-import { FetchHttpClient } from "effect/http"
 import { Kv, putText } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -9,9 +8,9 @@ import { NodeRaft } from "@effect-raft/node"
 export const node = (options: NodeRaft.Options<string>) =>
   KvHttp.layer.pipe(Layer.provideMerge(Kv.layer), Layer.provideMerge(NodeRaft.layer(KvMachine, options)))
 
-// Elsewhere: the same service over the network.
+// Elsewhere: the same service, at the addresses of the nodes' option `clients`.
 export const remote = (...endpoints: ReadonlyArray<string>) =>
-  Kv.layer.pipe(Layer.provide(KvHttp.layerClient({ endpoints })), Layer.provide(FetchHttpClient.layer))
+  Layer.provide(Kv.layer, NodeRaft.layerClient(KvMachine, { endpoints }))
 
 // Runs with either.
 export const program = Effect.gen(function* () {

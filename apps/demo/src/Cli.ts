@@ -55,7 +55,7 @@ export const run = (args: ReadonlyArray<string>) =>
       Command.runWith(withCommands(commands), { version: manifest.version })(args)
     )
   ).pipe(
-    Effect.mapError((error) => (args[0] === "lock" || args[0] === "elect" ? misuseAsNotRun(error) : error)),
+    Effect.mapError((error) => (args[0] === "lock" ? misuseAsNotRun(error) : error)),
     Effect.provide(settings)
   )
 
@@ -84,12 +84,8 @@ const loaders = {
   put: async () => (await import("./commands/Keys.ts")).put,
   get: async () => (await import("./commands/Keys.ts")).get,
   delete: async () => (await import("./commands/Keys.ts")).remove,
-  cas: async () => (await import("./commands/Keys.ts")).cas,
-  txn: async () => (await import("./commands/Txn.ts")).txn,
   watch: async () => (await import("./commands/Watch.ts")).watch,
-  lease: async () => (await import("./commands/Lease.ts")).lease,
   lock: async () => (await import("./commands/Lock.ts")).lock,
-  elect: async () => (await import("./commands/Lock.ts")).elect,
   workflows: async () => (await import("./commands/Workflows.ts")).workflows,
   status: async () => (await import("./commands/Status.ts")).status,
   member: async () => (await import("./commands/Members.ts")).member,

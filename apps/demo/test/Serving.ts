@@ -1,6 +1,11 @@
 /** Nodes that are started one by one: the `serve` command with the flags of a small cluster. */
 import * as NodePath from "node:path"
+import { Kv } from "@effect-raft/kv/Kv"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import * as Command from "./Command.ts"
@@ -18,6 +23,15 @@ export interface Place {
   /** The flags of `serve`. */
   readonly flags: ReadonlyArray<string>
 }
+
+/** The flag with which a node listens at its `clientsPort`. */
+export const clientsFlag = ({ clientsPort }: Place) => ["--clients", `127.0.0.1:${clientsPort}`]
+
+/** A native client of a node that has {@link clientsFlag}. */
+export const connect = ({ clientsPort }: Place) =>
+  Layer.build(
+    Layer.provide(Kv.layer, NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`] }))
+  ).pipe(Effect.map(Context.get(Kv)))
 
 /** The places of the nodes of a new cluster: free ports and new directories. */
 export const places = Effect.fnUntraced(function* (count: number) {

@@ -5,9 +5,7 @@ import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import * as Methods from "@effect-raft/etcd/internal/protocol/Methods"
 import * as Json from "@effect-raft/etcd/internal/protocol/Json"
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as Lease from "@effect-raft/kv/Lease"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
@@ -16,10 +14,10 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { scenario, temporaryDirectory, until } from "./Command.ts"
@@ -56,6 +54,15 @@ const setUp = Effect.fnUntraced(function* ({ call }: EtcdClient.EtcdClient) {
 const native = ({ clientsPort }: Serving.Place, tls?: Files, exactlyOnce = false) =>
   NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], tls, exactlyOnce })
 
+/** A client of Ann with default options. */
+const logIn = ({ clientsPort }: Serving.Place, password: string) => {
+  const options = { endpoints: [`127.0.0.1:${clientsPort}`], user: { name: "ann", password } }
+  return Effect.map(
+    Layer.build(Layer.provide(Kv.layer, NodeRaft.layerClient(KvMachine, options))),
+    Context.get(Kv)
+  )
+}
+
 /** The routes that answer Ann, who names no permitted key. */
 const openRoutes = [
   "/status",
@@ -69,22 +76,16 @@ const openRoutes = [
   "/openapi.json"
 ]
 
-const tryHttp = Effect.fnUntraced(function* (place: Serving.Place, ann: Files, lease: bigint) {
+const tryHttp = Effect.fnUntraced(function* (place: Serving.Place, ann: Files) {
   const ask = Requests.makeHttp(place.httpPort, ann)
   const refused = new Set<string>()
-  const questions = yield* Requests.httpQuestions(Lease.formatId(lease))
+  const questions = yield* Requests.httpQuestions
   for (const question of questions) {
     const { method, path } = question
-    // `tryMachine` sends valid bodies to these.
-    if (path === "/machine/query" || path === "/machine/subscription") refused.add(path)
     const { status, text } = yield* ask(question)
     expect(text).not.toMatch(/classified|Y2xhc3NpZmllZA/)
     if (status === 403) refused.add(path.replace(/\?.*/, ""))
-    const mayBeAnswered = openRoutes.includes(path)
-      ? /^(GET|HEAD)$/.test(method)
-      : path === "/machine/subscription"
-    // An empty transaction shows only the revision.
-    if (text.endsWith('"results":[]}') && !String(question.body).includes("then")) continue
+    const mayBeAnswered = openRoutes.includes(path) && /^(GET|HEAD)$/.test(method)
     // The others did not get as far as the check: wrong method, body or type of body.
     if (!mayBeAnswered) expect([403, 400, 405, 415], `${method} ${path}: ${text}`).toContain(status)
   }
@@ -173,11 +174,9 @@ scenario(
       ])
       const before = yield* state
 
-      yield* tryHttp(place, ann, lease)
+      yield* tryHttp(place, ann)
       yield* tryEtcd(place, ann, lease)
       yield* Effect.provide(tryMachine(lease), native(place, ann))
-      const overHttp = KvHttp.layerClient({ endpoints: [`https://127.0.0.1:${place.httpPort}`] })
-      yield* Effect.provide(tryMachine(lease), Layer.provide(overHttp, NodeHttp.layerClient(ann)))
       const inSession = (tls: Files) =>
         Effect.provide(
           KvMachine.use(({ Delete }) => Delete({ key: "none" })),
@@ -232,16 +231,22 @@ scenario("passwords and tokens work on every node, and streams that are open end
     const gateway = yield* gatewayOf(one)
     const nativeKv = Context.get(yield* Layer.build(Layer.provide(Kv.layer, native(other))), Kv)
     yield* Effect.retry(nativeKv.get("k"), Schedule.spaced(50))
+    const early = yield* logIn(other, "änn")
+    yield* early.get("k")
     const anonymous = [
-      ...(yield* Effect.forEach(
-        [`${one.url}/events`, `${gateway}/events`, `${other.url}/watch?prefix=`],
-        (url) => follow(url)
-      )),
+      ...(yield* Effect.forEach([`${one.url}/events`, `${gateway}/events`], (url) => follow(url))),
       Fiber.join(yield* Effect.forkChild(Effect.flip(Stream.runDrain(nativeKv.watch({ prefix: "" })))))
     ]
     yield* setUp(etcd)
     yield* Effect.all(anonymous)
-    expect((yield* Effect.flip(nativeKv.put("k", bytes("")))).message).toContain("accepts only certificates")
+    expect((yield* Effect.flip(nativeKv.put("k", bytes("")))).message).toContain("give a user and a password")
+    // It logged in while that had no meaning, and does so again after its first denial.
+    expect((yield* Effect.flip(early.get("k"))).reason._tag).toBe("AccessDenied")
+    expect(Option.isSome(yield* early.get("public/a"))).toBe(true)
+    const guessing = yield* logIn(other, "no")
+    const denial = { reason: { kind: "InvalidCredentials" } }
+    expect(yield* Effect.flip(guessing.get("public/a"))).toMatchObject(denial)
+    expect(yield* Effect.flip(guessing.put("k", bytes("")))).toMatchObject(denial)
 
     const { token } = yield* etcd.call("Authenticate", { name: "ann", password: "änn" })
     const [ann, root] = [basic("ann:änn"), basic("root:r:t")]
@@ -270,6 +275,7 @@ scenario("passwords and tokens work on every node, and streams that are open end
       Effect.map(InProcess.run([...args, "--endpoint", other.url, "--user", user]), ({ code }) => code)
     const backup = join(yield* temporaryDirectory, "backup")
     expect([yield* run("ann:änn", "get", "public/a"), yield* run("ann:änn", "get", "k")]).toEqual([0, 2])
+    expect([yield* run("ann:no", "get", "public/a"), yield* run("root:r:t", "put", "p", "v")]).toEqual([2, 0])
     expect([yield* run("ann:änn", "transfer"), yield* run("root:r:t", "transfer")]).toEqual([2, 0])
     expect([yield* run("ann:änn", "backup", backup), yield* run("root:r:t", "backup", backup)]).toEqual([
       2, 0
@@ -279,19 +285,13 @@ scenario("passwords and tokens work on every node, and streams that are open end
     const create = { request_union: { _tag: "create_request" as const, value: publicKeys } }
     const watch = yield* Stream.toQueue(etcd.stream("Watch", Stream.make(create), { token }), { capacity: 1 })
     expect(yield* Queue.take(watch)).toMatchObject({ created: true, canceled: false })
-    const events = yield* follow(`${other.url}/watch?prefix=public/`, ann)
-    const client = KvHttp.layerClient({ endpoints: [other.url], user: { name: "ann", password: "änn" } })
-    const kv = Context.get(
-      yield* Layer.build(Kv.layer.pipe(Layer.provide(client), Layer.provide(FetchHttpClient.layer))),
-      Kv
-    )
+    const kv = yield* logIn(other, "änn")
     const followed = yield* Stream.toQueue(kv.follow({ prefix: "public/" }), { capacity: 1 })
     yield* Queue.take(followed)
     const asRoot = { token: (yield* etcd.call("Authenticate", { name: "root", password: "r:t" })).token }
     yield* etcd.call("UserRevokeRole", { name: "ann", role: "public" }, asRoot)
     yield* etcd.call("Put", { key: bytes("public/late") }, asRoot)
     expect((yield* Queue.take(watch)).cancel_reason).toContain("permission denied")
-    expect(yield* events).toMatch(/^(?!.*late).*Access denied/s)
     expect(yield* Effect.flip(Queue.take(followed))).toMatchObject({ reason: { kind: "PermissionDenied" } })
   })
 )

@@ -9,7 +9,7 @@ import * as Pages from "./Pages.ts"
 const plantedBugs = resolve(import.meta.dirname, "../../../packages/core/test/planted/preload.ts")
 
 describe("chaos", () => {
-  for (const api of ["http", "etcd"])
+  for (const api of ["native", "etcd"])
     scenario(`finds the results of ${api} clients linearizable although nodes are killed and paused`, () =>
       Effect.gen(function* () {
         const flags = ["--nodes", "3", "--duration", "3s", "--faults", "kill,pause", "--api", api, "--json"]

@@ -34,16 +34,7 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     ["a key that is not a JSON string", ["get", "k", "--keys", "json"], "expected a JSON string"],
     ["an empty prefix as JSON", ["delete", "--keys", "json", "--prefix", '""'], "Add --all"],
     ["a key and a prefix", ["watch", "k", "--prefix", "p"], "Give either KEY or --prefix TEXT"],
-    [
-      "an endpoint that is neither HTTP nor native",
-      ["get", "k", "-e", "n1"],
-      "such as http://127.0.0.1:7101 or raft://"
-    ],
-    [
-      "HTTP and native endpoints together",
-      ["get", "k", "-e", "http://127.0.0.1:1,raft://127.0.0.1:2"],
-      "of one kind"
-    ],
+    ["a native endpoint for a key", ["get", "k", "-e", "raft://127.0.0.1:1"], "Expected: HTTP addresses"],
     [
       "a native endpoint for a backup",
       ["backup", "f", "-e", "raft://127.0.0.1:1"],
@@ -84,13 +75,6 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
       ["put", "k", "caf\u{FFFD}", "-e", "http://127.0.0.1:1"],
       "Give such a value with --file FILE, or with - on standard input"
     ],
-    ["no condition", ["cas", "k", "v", "-e", "http://127.0.0.1:1"], "--revision N or --absent"],
-    [
-      "two conditions",
-      ["cas", "k", "v", "--absent", "--revision", "1", "-e", "http://127.0.0.1:1"],
-      "--revision N or"
-    ],
-    ["revision 0", ["cas", "k", "v", "--revision", "0", "-e", "http://127.0.0.1:1"], "--revision"],
     ["a missing flag", ["serve"], "--node-id"],
     ["no members", node, "--member"],
     [
@@ -222,8 +206,6 @@ describe("help", () => {
   it.live.each([
     ["put", "key"],
     ["put", "value"],
-    ["cas", "value"],
-    ["txn", "value"],
     ["get", "key"],
     ["delete", "key"],
     ["watch", "key"]

@@ -1,4 +1,5 @@
-/** `put`, `get`, `delete`, `cas` and `status` with a running node: values as bytes, and exit codes. */
+/** `put`, `get`, `delete` and `status` with a running node: values as bytes, and exit codes. */
+import * as Lease from "@effect-raft/kv/Lease"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { scenario } from "./Command.ts"
@@ -24,16 +25,9 @@ describe("the commands of a client", () => {
       expect(stale.bytes).toEqual(Buffer.from(bytes))
 
       const [revision] = (yield* client(["get", "a key/with?signs", "--revision"])).outputLines
-      const swapped = yield* client(["cas", "a key/with?signs", "--revision", String(revision), "new"])
-      expect(swapped.code).toBe(0)
-      const again = yield* client(["cas", "a key/with?signs", "--revision", String(revision), "newer"])
-      expect(again.code).toBe(1)
-      expect(again.errorLines[0]).toContain(`nothing was written: a key/with?signs has revision`)
-      expect((yield* client(["get", "a key/with?signs"])).bytes.toString()).toBe("new")
+      expect(put.outputLines).toEqual([`revision ${String(revision)}`])
 
-      expect((yield* client(["cas", "fresh", "1", "--absent"])).code).toBe(0)
-      expect((yield* client(["cas", "fresh", "2", "--absent"])).code).toBe(1)
-
+      yield* client(["put", "fresh", "1"])
       expect((yield* client(["delete", "fresh"])).outputLines).toEqual(["deleted"])
       const gone = yield* client(["get", "fresh"])
       expect([gone.code, gone.bytes.length, gone.errorLines]).toEqual([
@@ -71,24 +65,51 @@ describe("the commands of a client", () => {
     })
   )
 
-  scenario("grant a lease, and show it with its keys until it is revoked", () =>
+  scenario("write a key with a lease", () =>
     Effect.gen(function* () {
       const [place] = yield* Serving.places(1)
-      yield* InProcess.serve(place!)
-      const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", place!.url])
-      const id = String((yield* client("lease", "grant", "60")).outputLines[0])
-      yield* client("put", "workers/7", "ready", "--lease", id)
-      expect((yield* client("lease", "list")).outputLines).toEqual([id])
-      expect((yield* client("lease", "list", "--json")).outputLines).toEqual([`{"leases":["${id}"]}`])
-      expect((yield* client("lease", "show", id)).outputLines).toEqual([
-        expect.stringMatching(/^[\d.]+ of 60 seconds remain$/),
-        "workers/7"
-      ])
-      const status = JSON.parse(String((yield* client("lease", "show", id, "--json")).outputLines)) as unknown
-      expect(status).toMatchObject({ lease: id, ttlMillis: 60_000, keys: ["workers/7"] })
-      yield* client("lease", "revoke", id)
-      const gone = yield* client("lease", "show", id)
-      expect([gone.code, gone.outputLines, gone.errorLines.length]).toEqual([1, [], 1])
+      yield* InProcess.serve(place!, Serving.clientsFlag(place!))
+      const { leases } = yield* Serving.connect(place!)
+      const id = yield* leases.grant("1 minute")
+      yield* InProcess.run(["put", "workers/7", "ready", "--lease", Lease.formatId(id), "-e", place!.url])
+      expect((yield* leases.get(id)).keys).toEqual(["workers/7"])
+    })
+  )
+
+  scenario("find the cluster's name and its leader from the HTTP URL of any node", () =>
+    Effect.gen(function* () {
+      const places = yield* Serving.places(3)
+      const flags = ["--cluster-name", "shop"]
+      yield* Effect.forEach(places, (place) => InProcess.serve(place, flags), { concurrency: 3 })
+      for (const { id, url } of places) {
+        yield* InProcess.run(["put", "k", id, "-e", url])
+        expect((yield* InProcess.run(["get", "k", "-e", url])).bytes.toString()).toBe(id)
+      }
+    })
+  )
+
+  scenario("reach a node that listens at all addresses, and has no --clients", () =>
+    Effect.gen(function* () {
+      const [place] = yield* Serving.places(1)
+      const { httpPort, url } = place!
+      const flags = place!.flags.map((flag) =>
+        flag === `127.0.0.1:${httpPort}` ? `0.0.0.0:${httpPort}` : flag
+      )
+      yield* InProcess.serve({ ...place!, flags }, ["--http-url", url, "--insecure"])
+      expect((yield* InProcess.run(["put", "k", "v", "-e", url])).code).toBe(0)
+    })
+  )
+
+  scenario("read the stale state of a node without a majority", () =>
+    Effect.gen(function* () {
+      const places = yield* Serving.places(2)
+      const [, other] = yield* Effect.forEach(places, (place) => InProcess.serve(place), { concurrency: 2 })
+      const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "-e", places[0]!.url])
+      yield* client("put", "k", "v")
+      yield* client("get", "k")
+      yield* other!.stop
+      expect((yield* client("get", "k", "--timeout", "1500")).code).toBe(3)
+      expect((yield* client("get", "k", "--consistency", "stale")).bytes.toString()).toBe("v")
     })
   )
 

@@ -56,10 +56,7 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
       ["watch", "a"]
     ]) {
       const { code, errorLines } = yield* run(...command)
-      expect([code, errorLines.join()]).toEqual([
-        2,
-        expect.stringContaining("does not serve the store's HTTP API")
-      ])
+      expect([code, errorLines.join()]).toEqual([2, expect.stringContaining("app/Counter")])
     }
 
     const first = yield* start(4)

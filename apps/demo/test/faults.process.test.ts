@@ -60,19 +60,6 @@ describe("the dashboard of up", () => {
     })
   )
 
-  scenario(
-    "ends the watch that a paused leader has served, so that a browser continues with the next one",
-    () =>
-      Effect.gen(function* () {
-        const { leader, press, url } = yield* begin
-        yield* Http.put(url, "greeting", "hello")
-        const watch = yield* Effect.promise(() => fetch(`${url}/watch?key=greeting`))
-        expect((yield* press({ _tag: "Pause", node: leader })).status).toBe(204)
-        yield* Effect.promise(() => watch.text())
-        expect((yield* Http.request("GET", `${url}/kv/greeting`)).text).toBe("hello")
-      })
-  )
-
   scenario("cuts off the leader, writes with the next one, and heals the links", () =>
     Effect.gen(function* () {
       const { leader, page, press, url } = yield* begin

@@ -83,7 +83,6 @@ scenario("behind a proxy, every command uses the path and the password of its en
     const commands = [
       [["put", "key", "value"], /^revision \d+$/],
       [["get", "key", "--json"], /"value":"value"/],
-      [["lease", "grant", "60"], /^[0-9a-f]{16}$/],
       [["status"], /n1 +voter +Leader/],
       [["member", "list"], /n1 +voter .*leader/],
       [["member", "remove", "n9"], /n9 is not a member/, 1],

@@ -13,22 +13,17 @@ const guides = resolve(import.meta.dirname, "../../../docs/guides")
 /** The commands in the second column of the tables. */
 const commandsIn = (guide: string): ReadonlyArray<string> =>
   Array.from(
-    readFileSync(resolve(guides, guide), "utf8").matchAll(/\| `((?:lease=\$\()?effect-raft [^`]*)` \|$/gm),
+    readFileSync(resolve(guides, guide), "utf8").matchAll(/\| `(effect-raft [^`]*)` \|$/gm),
     ([, command]) => command!
   )
 
 /** These run until they are stopped, need another node, or write a file. */
-const isTried = (command: string): boolean =>
-  !/^effect-raft (watch|elect|member add|transfer|backup)/.test(command)
+const isTried = (command: string): boolean => !/^effect-raft (watch|member add|transfer|backup)/.test(command)
 
 /** The arguments of a line for a shell. */
-const argumentsIn = (command: string, lease: string): ReadonlyArray<string> =>
+const argumentsIn = (command: string): ReadonlyArray<string> =>
   Array.from(
-    command
-      .replace(/^lease=\$\((.*)\)$/, "$1")
-      .replace("$lease", lease)
-      .replace("./deploy.sh", "true")
-      .matchAll(/'([^']*)'|(\S+)/g),
+    command.replace("./deploy.sh", "true").matchAll(/'([^']*)'|(\S+)/g),
     ([, quoted, plain]) => quoted ?? plain!
   ).slice(1)
 
@@ -39,15 +34,13 @@ describe("the commands in the guide for users of", () => {
         const [place] = yield* Serving.places(1)
         yield* InProcess.serve(place!)
         const commands = commandsIn(guide)
-        expect(commands.length).toBeGreaterThan(10)
+        expect(commands.length).toBeGreaterThan(5)
         const node = ConfigProvider.layer(
           ConfigProvider.fromEnv({ env: { EFFECT_RAFT_ENDPOINT: place!.url } })
         )
-        let lease = ""
         for (const command of commands.filter(isTried)) {
-          const ended = yield* Effect.provide(InProcess.run(argumentsIn(command, lease)), node)
+          const ended = yield* Effect.provide(InProcess.run(argumentsIn(command)), node)
           expect([command, ended.code, ended.errorLines]).toEqual([command, 0, []])
-          if (command.startsWith("lease=")) lease = String(ended.outputLines[0])
         }
       })
     )

@@ -10,9 +10,9 @@ import * as Serving from "./Serving.ts"
 const start = Effect.gen(function* () {
   const [place] = yield* Serving.places(1)
   const node = yield* Serving.serve(place!)
-  const runWith = (command: "lock" | "elect") => (script: string, options?: Command.StartOptions) =>
-    Command.start([command, "deploy", "--endpoint", place!.url, "--", "sh", "-c", script], "", options)
-  return { node, lock: runWith("lock"), elect: runWith("elect"), url: place!.url }
+  const lock = (script: string, options?: Command.StartOptions) =>
+    Command.start(["lock", "deploy", "--endpoint", place!.url, "--", "sh", "-c", script], "", options)
+  return { node, lock, url: place!.url }
 })
 
 /**
@@ -104,21 +104,6 @@ describe("a command with a lock", () => {
       expect(yield* running.ended).toBe(0)
       // It throws if there is no such process.
       process.kill(Number(pid), "SIGKILL")
-    })
-  )
-
-  scenario("is not started again after SIGTERM, although it was the leader's and the lock is lost", () =>
-    Effect.gen(function* () {
-      const { elect, url } = yield* start
-      const running = yield* elect(
-        "trap '' TERM; echo $EFFECT_RAFT_FENCING_TOKEN; exec sleep 1000 > /dev/null 2>&1"
-      )
-      yield* running.waitForOutput(/\d/)
-      running.kill("SIGTERM")
-      const { outputLines } = yield* InProcess.run(["lease", "list", "--endpoint", url])
-      yield* InProcess.run(["lease", "revoke", String(outputLines[0]), "--endpoint", url])
-      expect(yield* running.ended).toBe(130)
-      expect(running.stdout()).toMatch(/^\d+\n$/)
     })
   )
 

@@ -1,5 +1,6 @@
 /** How `effect-raft lock` waits, and the exit codes that are not those of its command. */
 import * as NodeFs from "node:fs"
+import * as Lease from "@effect-raft/kv/Lease"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -9,17 +10,17 @@ import * as Serving from "./Serving.ts"
 
 const start = Effect.gen(function* () {
   const [place] = yield* Serving.places(1)
-  yield* InProcess.serve(place!)
+  yield* InProcess.serve(place!, Serving.clientsFlag(place!))
   const cli = (command: string, ...args: ReadonlyArray<string>) =>
     InProcess.run([...command.split(" "), "--endpoint", place!.url, ...args])
-  const leases = Effect.map(cli("lease list"), ({ outputLines }) => outputLines.map(String))
+  const { leases } = yield* Serving.connect(place!)
   const hasQueue = (count: number) =>
     Effect.map(cli("get --prefix job/"), ({ outputLines }) => outputLines.length === count)
   /** Takes the lock `job` by hand, as the guide describes it. */
   const hold = Effect.gen(function* () {
-    const lease = String((yield* cli("lease grant 600")).outputLines[0])
-    yield* cli(`put job/${lease} other-machine --lease ${lease}`)
-    return cli(`lease revoke ${lease}`)
+    const lease = yield* leases.grant("10 minutes")
+    yield* cli(`put job/${Lease.formatId(lease)} other-machine --lease ${Lease.formatId(lease)}`)
+    return leases.revoke(lease)
   })
   return { cli, hasQueue, hold, leases, ran: `${yield* temporaryDirectory}/ran` }
 })
@@ -76,7 +77,7 @@ describe("effect-raft lock", () => {
           cli("lock job", "--", "sh", "-c", `touch ${ran}; exec sleep 1000`)
         )
         yield* until(isReady)
-        yield* cli(`lease revoke ${(yield* leases).at(-1)}`)
+        yield* leases.revoke((yield* leases.list).at(-1)!)
         return (yield* Fiber.join(running)).code
       })
       const release = yield* hold

@@ -1,6 +1,8 @@
 /** `serve --quota`, and the gauges of the store. */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as Stream from "effect/Stream"
 import { scenario, until } from "./Command.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
@@ -10,7 +12,7 @@ scenario("a node refuses writes above --quota, and has gauges for its size, leas
   Effect.gen(function* () {
     const [place] = yield* Serving.places(1)
     const { url } = place!
-    yield* InProcess.serve(place!, ["--quota", "1"])
+    yield* InProcess.serve(place!, ["--quota", "1", ...Serving.clientsFlag(place!)])
     const gauge = (name: string) =>
       Effect.map(Http.request("GET", `${url}/metrics`), ({ text }) =>
         Number(new RegExp(`^${name}\\{.*\\} (\\d+)$`, "m").exec(text)?.[1])
@@ -23,11 +25,12 @@ scenario("a node refuses writes above --quota, and has gauges for its size, leas
     expect((yield* Http.request("PUT", `${url}/kv/second`, value)).text).toContain("StoreFull")
     expect(yield* gauge("kv_size_bytes")).toBeGreaterThan(600_000)
 
-    yield* InProcess.run(["lease", "grant", "60", "--endpoint", url])
+    const kv = yield* Serving.connect(place!)
+    yield* kv.leases.grant("1 minute")
     expect(yield* gauge("kv_leases")).toBe(1)
-    const watch = yield* Effect.promise(() => fetch(`${url}/watch?prefix=a`))
+    const watch = yield* Effect.forkChild(Stream.runDrain(kv.watch({ prefix: "a" })))
     yield* untilGauge("kv_watches", 1)
-    yield* Effect.promise(() => watch.body!.cancel())
+    yield* Fiber.interrupt(watch)
     yield* untilGauge("kv_watches", 0)
   })
 )

@@ -63,16 +63,17 @@ it.live("the counter over TCP and in files keeps its value after a restart", () 
 
 it.live("the key-value program runs on a node, and over the network", () =>
   Effect.gen(function* () {
-    const port = yield* Ports.freeBase((base) => [base])
+    const port = yield* Ports.freeBase((base) => [base, base + 1])
     const onNode = yield* Layer.build(
       readmeKv.node({
         nodeId: "n1",
         members: { n1: "127.0.0.1:0" },
         directory: yield* temporaryDirectory,
-        http: `127.0.0.1:${port}`
+        http: `127.0.0.1:${port}`,
+        clients: `127.0.0.1:${port + 1}`
       })
     )
-    for (const services of [onNode, yield* Layer.build(readmeKv.remote(`http://127.0.0.1:${port}`))]) {
+    for (const services of [onNode, yield* Layer.build(readmeKv.remote(`127.0.0.1:${port + 1}`))]) {
       const { entry, result, revision } = yield* Effect.provideContext(readmeKv.program, services)
       const written = new TextEncoder().encode("hello")
       assert.deepStrictEqual(Option.getOrThrow(entry).value, written)

@@ -178,7 +178,7 @@ Command.scenario(
     yield* start(Counter as unknown as Machine, options)
     const ofClient = varyOptions(values, {
       ...Object.fromEntries(RaftClient.optionNames.map((name) => [name, Schema.Unknown])),
-      ...NodeOptions.security,
+      ...NodeOptions.client,
       exactlyOnce: RaftOptions.schemas.exactlyOnce,
       endpoints: Schema.Array(Schema.String)
     })

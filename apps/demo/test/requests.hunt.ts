@@ -142,7 +142,7 @@ const fuzzLimits = Effect.fnUntraced(function* (
 
 /** The versions of the marks, and a hash of all entries, as this node has them. */
 const contentsAt = Effect.fnUntraced(function* (place: Place) {
-  const kv = yield* Apis.httpClient([place])
+  const kv = yield* Apis.nativeClient([place], false, "any")
   // Nothing that was proposed earlier can be applied after this write.
   yield* patiently(kv.delete("barrier"))
   // A lease that expires would change the entries later.

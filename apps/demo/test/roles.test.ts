@@ -6,15 +6,12 @@ import {
 } from "@effect-raft/core/internal/ports/RaftClientTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
 import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import { scenario, temporaryDirectory, until } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
@@ -58,12 +55,11 @@ const start = Effect.gen(function* () {
       )
   })
   const read = (path: string) => Effect.forEach(asOperator, (ask) => ask({ method: "GET", path }))
-  /** Members, keys and leases, as each node sees them. */
+  /** Members and keys, as each node sees them. */
   const state = Effect.gen(function* () {
     const keys = yield* read("/kv?prefix=")
-    const leases = yield* read("/leases")
     const status = (yield* read("/status")) as ReadonlyArray<{ readonly members: unknown }>
-    return { keys, leases, members: status.map(({ members }) => members) }
+    return { keys, members: status.map(({ members }) => members) }
   })
   return { ask: asOperator[0]!, issue, operator, places, state }
 })
@@ -114,18 +110,12 @@ describe("a client", () => {
     Effect.gen(function* () {
       const { ask, issue, operator, places, state } = yield* start
       yield* ask({ method: "PUT", path: "/kv/k", body: "v" })
-      const { lease } = (yield* ask({
-        method: "POST",
-        path: "/leases",
-        type: "application/json",
-        body: JSON.stringify({ ttlMillis: 3_600_000 })
-      })) as { readonly lease: string }
       const record = SessionRecord.encode({ _tag: "Close", session: yield* openSession(places, operator) })
 
       const before = yield* state
       const reader = issue("rita", "reader")
-      const questions = yield* Requests.httpQuestions(lease)
-      const readable = /^(GET|HEAD|OPTIONS) | \/machine\/(query|subscription)$/
+      const questions = yield* Requests.httpQuestions
+      const readable = /^(GET|HEAD|OPTIONS) /
       for (const { clientsPort, httpPort } of places) {
         const asReader = Requests.makeHttp(httpPort, reader)
         yield* Effect.forEach(
@@ -152,11 +142,11 @@ describe("a client", () => {
       const { issue, places } = yield* start
       const { clientsPort, httpPort } = places[0]!
       const transfer = ["transfer"]
-      const at = (role: string | undefined, args: ReadonlyArray<string>, scheme = "https") =>
+      const at = (role: string | undefined, args: ReadonlyArray<string>) =>
         Effect.map(
           InProcess.run([
             ...args,
-            ...["--endpoint", `${scheme}://127.0.0.1:${scheme === "raft" ? clientsPort : httpPort}`],
+            ...["--endpoint", `https://127.0.0.1:${httpPort}`],
             ...flagsOf(issue(role ?? "blank", role))
           ]),
           ({ code, errorLines }) => [code, errorLines.join("\n")] as const
@@ -166,21 +156,12 @@ describe("a client", () => {
         expect.stringContaining(`has the role ${role}, and the request needs the role ${needed}`)
       ]
       expect(yield* at("writer", ["put", "k", "v"])).toEqual([0, ""])
-      expect(yield* at("writer", ["put", "k", "v"], "raft")).toEqual([0, ""])
       expect(yield* at("reader", ["get", "k"])).toEqual([0, ""])
-      expect(yield* at("reader", ["get", "k"], "raft")).toEqual([0, ""])
       expect(yield* at("reader", ["put", "k", "v"])).toEqual(refused("reader", "writer"))
-      expect(yield* at("reader", ["put", "k", "v"], "raft")).toEqual(refused("reader", "writer"))
       const tls = issue("writer", "writer")
-      const clients = [
-        ...[true, false].map((exactlyOnce) =>
-          NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], tls, exactlyOnce })
-        ),
-        Layer.provide(
-          KvHttp.layerClient({ endpoints: [`https://127.0.0.1:${httpPort}`] }),
-          NodeHttp.layerClient(tls)
-        )
-      ]
+      const clients = [true, false].map((exactlyOnce) =>
+        NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], tls, exactlyOnce })
+      )
       for (const client of clients) {
         const setQuota = KvMachine.use(({ SetQuota }) => Effect.flip(SetQuota({ bytes: 1 })))
         const { reason } = yield* Effect.provide(setQuota, client)
@@ -189,7 +170,6 @@ describe("a client", () => {
       expect(yield* at("writer", transfer)).toEqual(refused("writer", "operator"))
       expect((yield* at("operator", transfer))[0]).toBe(0)
       expect(yield* at(undefined, ["get", "k"])).toEqual([2, expect.stringContaining("has no role")])
-      expect(yield* at(undefined, ["get", "k"], "raft")).toEqual([2, expect.stringContaining("has no role")])
     })
   )
 })

@@ -10,28 +10,14 @@ import * as Layer from "effect/Layer"
 import { scenario } from "./Command.ts"
 import * as Orders from "./Orders.ts"
 import * as Shell from "./Shell.ts"
-import { root } from "./ShellBlocks.ts"
 
-const withoutNumbers = (text: string) => text.replaceAll(/(?<=:)\d+/g, "N")
-
-scenario("a reader starts the store, and uses its keys, transactions, watches and locks", () =>
+scenario("a reader starts the store, and uses its keys and locks", () =>
   Effect.gen(function* () {
     const { directory, paste, untilReady } = yield* Shell.open()
     const readme = yield* Shell.page("apps/demo/README.md")
     yield* paste(readme.next())
     yield* Effect.forEach([1, 2, 3], untilReady)
     expect((yield* paste(readme.next())).output).toMatch(/^\{"revision":\d+\}hellohello$/)
-
-    const api = yield* Shell.page("packages/kv/README.md")
-    expect((yield* paste(api.next())).output).toContain('"succeeded":')
-    expect((yield* paste("curl 127.0.0.1:7101/kv/owner")).output).toBe("me")
-    const watch = (yield* paste(api.next())).started[0]!
-    yield* paste("curl -X PUT -d blue 127.0.0.1:7101/kv/config/colour")
-    yield* paste("curl -X DELETE 127.0.0.1:7101/kv/config/colour")
-    yield* watch.waitForOutput(/"delete".*\n/)
-    const shown = NodeFs.readFileSync(NodePath.join(root, "packages/kv/README.md"), "utf8")
-    for (const event of shown.match(/^data: .*/gm)!)
-      expect(withoutNumbers(watch.stdout())).toContain(withoutNumbers(event))
 
     const script = "#!/bin/sh\necho token $EFFECT_RAFT_FENCING_TOKEN\n"
     NodeFs.writeFileSync(NodePath.join(directory, "deploy.sh"), script, { mode: 0o755 })

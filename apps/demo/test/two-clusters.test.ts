@@ -9,13 +9,11 @@ import * as Serving from "./Serving.ts"
 
 const cluster = Effect.gen(function* () {
   const [place] = yield* Serving.places(1)
-  const clients = `127.0.0.1:${place!.clientsPort}`
-  yield* InProcess.serve(place!, ["--clients", clients])
+  yield* InProcess.serve(place!)
   yield* Http.put(place!.url, "key", place!.url)
   const { text } = yield* Http.request("GET", `${place!.url}/status`)
   return {
     url: place!.url,
-    native: `raft://${clients}`,
     id: (JSON.parse(text) as { clusterId: string }).clusterId
   }
 })
@@ -39,11 +37,9 @@ scenario("commands refuse endpoints of two clusters, and --cluster-id selects on
       )
       expect(code).toBe(2)
     }
-    for (const endpoints of [`${a.url},${b.url}`, `${a.native},raft://127.0.0.1:2,${b.native}`])
-      for (const command of ["lock", "elect"]) {
-        const { code, errorLines } = yield* InProcess.run([command, "job", "-e", endpoints, "--", "true"])
-        expect([code, errorLines.join()]).toEqual([125, expect.stringContaining("different clusters")])
-      }
+    const endpoints = `${a.url},http://127.0.0.1:2,${b.url}`
+    const lock = yield* InProcess.run(["lock", "job", "-e", endpoints, "--", "true"])
+    expect([lock.code, lock.errorLines.join()]).toEqual([125, expect.stringContaining("different clusters")])
     const read = yield* InProcess.run(["get", "key", "--cluster-id", b.id, ...both])
     expect([read.code, read.bytes.toString()]).toEqual([0, b.url])
     for (const command of [
@@ -56,12 +52,10 @@ scenario("commands refuse endpoints of two clusters, and --cluster-id selects on
 
 scenario("commands exit with 2 if one node is of another cluster and the others are down", () =>
   Effect.gen(function* () {
-    const { id, native, url } = yield* cluster
+    const { id, url } = yield* cluster
     const flags = ["--cluster-id", "d".repeat(32), "--timeout", "1000"]
-    const runs = [`${url},http://127.0.0.1:2`, `${native},raft://127.0.0.1:2`].flatMap((endpoints) =>
-      ["get key", "put key x", "watch key", "lease list"].map((command) =>
-        InProcess.run([...command.split(" "), "-e", endpoints, ...flags])
-      )
+    const runs = ["get key", "put key x", "watch key"].map((command) =>
+      InProcess.run([...command.split(" "), "-e", `${url},http://127.0.0.1:2`, ...flags])
     )
     for (const { code, errorLines } of yield* Effect.all(runs, { concurrency: "unbounded" }))
       expect([code, errorLines.join()]).toEqual([2, expect.stringContaining(`belongs to cluster ${id}`)])

@@ -1,13 +1,11 @@
 /** A rolling upgrade from the last release to this binary, as docs/compatibility.md describes it, and back. */
 import { describe, expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
-import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
-import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import type { Acknowledged } from "./Acknowledged.ts"
 import * as Command from "./Command.ts"
 import { scenario, temporaryDirectory, until } from "./Command.ts"
@@ -25,15 +23,15 @@ const writeForever = Effect.fnUntraced(function* (kv: Kv["Service"], name: strin
   }
 })
 
-const storeOf = <E>(client: Layer.Layer<Kv, E>) =>
-  Effect.map(Layer.build(client), (context) => Context.get(context, Kv))
-
-const overHttp = (endpoints: ReadonlyArray<string>) =>
-  storeOf(Layer.provide(Layer.provide(Kv.layer, KvHttp.layerClient({ endpoints })), FetchHttpClient.layer))
+const connect = (places: ReadonlyArray<Serving.Place>, exactlyOnce: boolean) => {
+  const endpoints = places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
+  const client = NodeRaft.layerClient(KvMachine, { endpoints, exactlyOnce, queryAt: "any" })
+  return Effect.map(Layer.build(Layer.provide(Kv.layer, client)), Context.get(Kv))
+}
 
 /** The acknowledged keys that a node does not have, with their value and their revision or a later one. */
-const lostAt = Effect.fnUntraced(function* (url: string, written: Acknowledged) {
-  const kv = yield* overHttp([url])
+const lostAt = Effect.fnUntraced(function* (place: Serving.Place, written: Acknowledged) {
+  const kv = yield* connect([place], false)
   const entries = yield* Stream.runCollect(kv.entries({ prefix: "" }))
   const found = new Map(entries.map((entry) => [entry.key, entry]))
   return Array.from(written).filter(([key, revision]) => {
@@ -60,16 +58,9 @@ describe("a rolling upgrade", () => {
       const nodes = yield* Effect.forEach(places, (place) => serve(place, earlier), { concurrency: 3 })
 
       const urls = places.map(({ url }) => url)
-      const native = Layer.provide(
-        Kv.layer,
-        KvMachine.layerClient({
-          endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
-          exactlyOnce: true
-        })
-      )
       const clients = [
-        ["native", yield* storeOf(Layer.provide(native, TcpClientTransport.layer()))],
-        ["http", yield* overHttp(urls)]
+        ["session", yield* connect(places, true)],
+        ["plain", yield* connect(places, false)]
       ] as const
       const written: Acknowledged = new Map()
       const writing = Effect.forEach(clients, ([name, kv]) => writeForever(kv, name, written), {
@@ -94,9 +85,9 @@ describe("a rolling upgrade", () => {
       })
       yield* Effect.raceFirst(upgrade, writing)
 
-      const byHttp = [...written.keys()].filter((key) => key.startsWith("http"))
-      expect(byHttp.length).toBeGreaterThan(0)
-      for (const url of urls) expect(yield* lostAt(url, written), url).toEqual([])
+      const withoutSession = [...written.keys()].filter((key) => key.startsWith("plain"))
+      expect(withoutSession.length).toBeGreaterThan(0)
+      for (const place of places) expect(yield* lostAt(place, written), place.id).toEqual([])
       expect((yield* Http.request("GET", `${urls[0]}/kv/by`)).text).toBe("an earlier client")
     })
   )

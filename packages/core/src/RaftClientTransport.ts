@@ -28,4 +28,3 @@ export {
 } from "./internal/ports/RaftClientTransport.ts"
 export { layer as layerMemory } from "./internal/memory/MemoryClientTransport.ts"
 export { traceParentBytes } from "./internal/model/Spans.ts"
-export { make as trackMisses } from "./internal/model/Misses.ts"

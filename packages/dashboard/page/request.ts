@@ -3,7 +3,7 @@
 /** The page may be behind a proxy that serves it below a path of its own. */
 export const relative = (path: string): string => `.${path}`
 
-export type Answer<A> = { readonly result: A } | { readonly problem: string }
+export type Answer<A> = { readonly result: A } | { readonly problem: string; readonly isConflict?: true }
 
 /** The store answers within ten seconds. */
 const storeMillis = 15_000
@@ -18,7 +18,7 @@ const parse = (status: number, text: string): { readonly body: unknown } | undef
 }
 
 const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> => {
-  const consequence = init.method === "POST" ? ". The change may have been made" : ""
+  const consequence = init.method === undefined ? "" : ". The change may have been made"
   try {
     const response = await fetch(relative(path), init)
     const parsed = parse(response.status, await response.text())
@@ -27,6 +27,7 @@ const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> =
     const { body } = parsed
     if (response.ok) return { result: body as A }
     const { message, outcome } = body as { readonly message: string; readonly outcome?: string }
+    if (response.status === 412) return { problem: message, isConflict: true }
     // A proxy reports its own errors without an outcome, also after it has passed the request on.
     const isUnknown = outcome === undefined ? response.status >= 500 : outcome === "unknown"
     return { problem: isUnknown ? message + consequence : message }
@@ -48,6 +49,13 @@ export const post = <A>(path: string, body: unknown, limits: RequestInit = {}): 
     ...limits
   })
 
-/** Changes the store. */
+/** Changes a workflow. */
 export const write = <A>(path: string, body: unknown): Promise<Answer<A>> =>
   post(path, body, { signal: AbortSignal.timeout(storeMillis) })
+
+/** Writes a value to the store, or deletes it if there is none. */
+export const writeValue = <A>(path: string, value: Uint8Array<ArrayBuffer> | undefined): Promise<Answer<A>> =>
+  request(path, {
+    ...(value === undefined ? { method: "DELETE" } : { method: "PUT", body: value }),
+    signal: AbortSignal.timeout(storeMillis)
+  })

@@ -1,13 +1,13 @@
 /** The keys: a list that follows the store, and one key with its earlier values. */
 import type { JsonEntry } from "@effect-raft/kv/KvHttp"
-import type * as JsonTxn from "@effect-raft/kv/internal/http/JsonTxn"
+import type { HistoryResult, RangeResult } from "@effect-raft/kv/internal/http/RangeApi"
 import { batch, computed, effect, signal } from "@preact/signals"
 import { commitOf, knownLeaderOf } from "./frames.ts"
 import * as Request from "./request.ts"
 import { asSentence } from "./sentences.ts"
 import * as state from "./state.ts"
 
-type Range = typeof JsonTxn.RangeResult.Type
+type Range = typeof RangeResult.Type
 
 /** The beginning of the keys in the list. */
 export const search = signal("")
@@ -52,8 +52,6 @@ export interface Version {
   readonly revision: number
   /** `undefined` if the key was deleted. */
   readonly entry: JsonEntry | undefined
-  /** The lease that the key had when it was deleted here. After other deletions the lease may have ended. */
-  readonly lease?: string | null
 }
 
 /** Text, or bytes that are no text. */
@@ -92,9 +90,6 @@ export const isChanging = signal(false)
 export const report = signal("")
 
 const maxVersions = 7
-/** The server sends the changes that it remembers at once. */
-const historyMillis = 2_000
-let changes: EventSource | undefined
 /** Whether the server was asked what the key has been, which does not exist. */
 let isHistoryRead = false
 
@@ -181,7 +176,7 @@ const update = async (name: string): Promise<void> => {
     report.value = ""
   }
   if (found.entry === undefined) {
-    if (!isHistoryRead || known?.entry !== undefined) readHistory(name, known?.revision ?? 0)
+    if (!isHistoryRead || known?.entry !== undefined) await readHistory(name, known?.revision ?? 0)
     return
   }
   for (let count = 0; count < maxVersions; count++) {
@@ -193,39 +188,25 @@ const update = async (name: string): Promise<void> => {
   }
 }
 
-interface Changes {
-  readonly revision: number
-  readonly changes: ReadonlyArray<{ readonly put: JsonEntry } | { readonly delete: unknown }>
+/** Only the history tells when a key was deleted, and what it was before. */
+const readHistory = async (name: string, after: number): Promise<void> => {
+  const query = { ...inQuery("key", name), after: `${after}`, values: "text" }
+  const answer = await Request.get<typeof HistoryResult.Type>("/history", query)
+  if (key.value !== name || "problem" in answer) return
+  isHistoryRead = true
+  const { changes, revision } = answer.result
+  for (const change of changes) add({ revision: change.revision, entry: change.entry ?? undefined })
+  // The server does not remember the deletion. What this page still knows may be the last copy of the value.
+  if (changes.length === 0 && current.value?.revision === after) add({ revision, entry: undefined })
 }
 
-/**
- * Only a watch tells when a key was deleted, and what it was before. It ends soon: a browser allows six connections to a server, for all
- * of its windows, and each page keeps one.
- */
-const readHistory = (name: string, after: number): void => {
-  isHistoryRead = true
-  changes?.close()
-  const query = new URLSearchParams({ ...inQuery("key", name), after: `${after}`, values: "text" })
-  const source = new EventSource(Request.relative(`/watch?${query.toString()}`))
-  changes = source
-  source.addEventListener("message", ({ data }: MessageEvent<string>) => {
-    const { changes, revision } = JSON.parse(data) as Changes
-    for (const change of changes) add({ revision, entry: "put" in change ? change.put : undefined })
-  })
-  // The server does not remember the changes. What this page still knows may be the last copy of a value.
-  source.addEventListener("reset", ({ data }: MessageEvent<string>) => {
-    const { entries, revision } = JSON.parse(data) as Pick<Range, "entries" | "revision">
-    const [entry] = entries
-    if (entry !== undefined) add({ revision: entry.revision, entry })
-    else if (current.value !== undefined) add({ revision, entry: undefined })
-  })
-  setTimeout(() => source.close(), historyMillis)
-}
+/** The lease that the key had when it was deleted here. After other deletions the lease may have ended. */
+let deletedLease: string | null = null
 
 export const open = (name: string): void => {
   if (name === key.value) return
-  changes?.close()
   isHistoryRead = false
+  deletedLease = null
   batch(() => {
     key.value = name
     versions.value = []
@@ -235,76 +216,75 @@ export const open = (name: string): void => {
   void update(name)
 }
 
-type Outcome = Omit<typeof JsonTxn.Outcome.Type, "results"> & { readonly results: ReadonlyArray<Range> }
+type Put = Value & { readonly lease: string | null }
 
-/** A transaction, because it answers with the current value if that is not the expected one. */
-const change = async (operation: JsonTxnOperation, done: string): Promise<void> => {
+const toBytes = (value: Value): Uint8Array<ArrayBuffer> =>
+  "value" in value
+    ? new TextEncoder().encode(value.value)
+    : Uint8Array.from(atob(value.base64), (character) => character.charCodeAt(0))
+
+/** Writes or deletes a key. `expected` is the revision that it must have, or 0 if it must not exist. */
+const send = (name: string, put: Put | undefined, expected: number | undefined) => {
+  // As a JSON string, because a path cannot contain every key.
+  const query = new URLSearchParams({ keys: "json" })
+  if (expected === 0) query.set("ifAbsent", "true")
+  else if (expected !== undefined) query.set("ifMatch", `${expected}`)
+  if (put?.lease != null) query.set("lease", put.lease)
+  const path = `/kv/${encodeURIComponent(JSON.stringify(name))}?${query.toString()}`
+  return Request.writeValue<{ readonly revision: number }>(path, put && toBytes(put))
+}
+
+/** Saves a value, or deletes the key if there is none. */
+const change = async (put: Put | undefined, done: string): Promise<void> => {
   const name = key.value
   if (name === undefined) return
   const sent = drafts.value.get(name)
-  const expected = sent?.seenRevision ?? current.value?.revision ?? 0
-  isChanging.value = true
-  const answer = await Request.write<Outcome>("/txn?values=text", {
-    if: isCareful.value ? [{ key: name, revision: expected }] : [],
-    then: [operation],
-    else: [{ get: { key: name } }]
-  })
-  isChanging.value = false
+  const { lease = null, revision: currentRevision = 0 } = current.value ?? {}
+  const seen = sent?.seenRevision ?? currentRevision
+  const expected = put === undefined && seen === 0 ? currentRevision : seen
   const tell = (text: string): void => {
     if (key.value === name) report.value = text
   }
-  if ("problem" in answer) return tell(asSentence(answer.problem))
-  const { results, revision, succeeded } = answer.result
+  isChanging.value = true
+  const answer = await send(name, put, isCareful.value ? expected : undefined)
+  if ("result" in answer && put === undefined) await readHistory(name, currentRevision)
+  const found = "problem" in answer && answer.isConflict === true ? await read(name) : undefined
+  isChanging.value = false
   // The user may have gone on writing, or have opened another key.
   const written = drafts.value.get(name)
-  if (succeeded) {
-    const { put } = operation
+  if ("result" in answer) {
+    const { revision } = answer.result
     const isNewer = written !== undefined && (sent === undefined || !isSame(written.value, sent.value))
-    batch(() => {
+    return batch(() => {
       setDraft(name, isNewer ? { ...written, seenRevision: put === undefined ? 0 : revision } : undefined)
       tell(isNewer ? "" : done)
       if (key.value !== name) return
-      const lease = current.value?.lease ?? null
-      add(
-        put === undefined
-          ? { revision, entry: undefined, lease }
-          : { revision, entry: entryOf(put, revision) }
-      )
+      deletedLease = put === undefined ? lease : null
+      if (put !== undefined) add({ revision, entry: entryOf(name, put, revision) })
     })
-    return
   }
-  const entry = results[0]?.entries[0]
+  if (found === undefined || "problem" in found) return tell(asSentence(answer.problem))
+  const { entry } = found
   if (written !== undefined) setDraft(name, { ...written, seenRevision: entry?.revision ?? 0 })
+  if (entry !== undefined && key.value === name) add({ revision: entry.revision, entry })
   const now = entry === undefined ? "was deleted" : `is now “${beginningOf(valueOf(entry))}”`
   // The value is last, because it may change the direction of the text after it.
   tell(`Nothing was changed yet. Press the button again to continue, although the value ${now}`)
 }
 
-type Put = Value & { readonly key: string; readonly lease?: string }
-
-interface JsonTxnOperation {
-  readonly put?: Put
-  readonly delete?: { readonly key: string }
-}
-
-const entryOf = (put: Put, revision: number): JsonEntry => {
+const entryOf = (name: string, put: Put, revision: number): JsonEntry => {
   const { createRevision = revision, version = 0 } = current.value ?? {}
-  return { lease: null, ...put, revision, createRevision, version: version + 1 }
+  return { key: name, ...put, revision, createRevision, version: version + 1 }
 }
 
 export const save = (): Promise<void> => {
-  const value = draft.value ?? { value: "" }
-  const [last] = versions.value
-  const lease = last?.entry?.lease ?? last?.lease ?? null
   // Without its lease, the key would stay when its owner has gone.
-  return change({ put: { key: key.value ?? "", ...value, ...(lease === null ? {} : { lease }) } }, "Saved.")
+  const lease = current.value === undefined ? deletedLease : current.value.lease
+  return change({ ...(draft.value ?? { value: "" }), lease }, "Saved.")
 }
 
 export const remove = (): Promise<void> =>
-  change(
-    { delete: { key: key.value ?? "" } },
-    "Deleted. To bring it back, choose an earlier value and save it."
-  )
+  change(undefined, "Deleted. To bring it back, choose an earlier value and save it.")
 
 /** Begins to follow the store. */
 export const start = (): void => {

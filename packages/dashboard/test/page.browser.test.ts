@@ -249,8 +249,7 @@ describe("a value", () => {
     await page.getByRole("button", { name: /^stock\/pears/ }).click()
     const value = page.getByRole("textbox", { name: "Value of stock/pears" })
     await value.fill("90")
-    const put = { if: [], then: [{ put: { key: "stock/pears", value: "95" } }] }
-    await fetch(`${server.url}txn`, { method: "POST", body: JSON.stringify(put) })
+    await fetch(`${server.url}kv/"stock/pears"`, { method: "PUT", body: "95" })
     await page.getByRole("button", { name: "Save" }).click()
     await page.getByText("the value is now “95”").waitFor()
     await page.getByRole("button", { name: "Save" }).click()
@@ -261,7 +260,7 @@ describe("a value", () => {
   it("that is written while another one is saved is kept, and can be saved next", async ({ open }) => {
     const server = await serve()
     const page = await open(server.url)
-    const answer = await hold(page, /txn/)
+    const answer = await hold(page, /kv\//)
     await page.getByRole("button", { name: /^stock\/pears/ }).click()
     const value = page.getByRole("textbox", { name: "Value of stock/pears" })
     const save = page.getByRole("button", { name: "Save" })
@@ -314,12 +313,10 @@ describe("a value", () => {
   it("that another client has deleted is still known when the server has forgotten it", async ({ open }) => {
     const server = await serve()
     const page = await open(server.url)
-    const body = 'event: reset\ndata: {"revision":1147001,"entries":[\ndata: ]}\n\n'
-    await page.route(/watch/, (route) => route.fulfill({ contentType: "text/event-stream", body }))
+    await page.route(/history/, (route) => route.fulfill({ json: { revision: 1147001, changes: [] } }))
     await page.getByRole("button", { name: /^stock\/pears/ }).click()
     await page.getByRole("button", { name: "96", exact: true }).waitFor()
-    const remove = { if: [], then: [{ delete: { key: "stock/pears" } }] }
-    await fetch(`${server.url}txn`, { method: "POST", body: JSON.stringify(remove) })
+    await fetch(`${server.url}kv/"stock/pears"`, { method: "DELETE" })
     server.frame(later)
     await page.getByText("deleted", { exact: true }).waitFor()
     await page.getByRole("button", { name: "96", exact: true }).waitFor()
@@ -338,12 +335,7 @@ describe("a value", () => {
     assert.isFalse(await value.isEditable())
     await page.getByRole("button", { name: "Save" }).click()
     await page.getByText("Saved.").waitFor()
-    assert.deepStrictEqual(server.changes, [
-      [
-        "/txn",
-        { if: [{ key, revision: 9 }], then: [{ put: { key, base64: "/9j/" } }], else: [{ get: { key } }] }
-      ]
-    ])
+    assert.deepStrictEqual(server.changes, [["PUT", { key, base64: "/9j/", expected: "9" }]])
   })
 
   it("that has not arrived yet cannot be overwritten", async ({ open }) => {
@@ -371,11 +363,10 @@ describe("a value", () => {
     await page.getByRole("button", { name: "idle", exact: true }).click()
     await page.getByRole("button", { name: "Save" }).click()
     await page.getByText("Saved.").waitFor()
-    const operations = server.changes.map(([, body]) => (body as { readonly then: unknown }).then)
-    assert.deepStrictEqual(operations, [
-      [{ put: { key, value: "busy", lease: "7e0000000000000c" } }],
-      [{ delete: { key } }],
-      [{ put: { key, value: "idle", lease: "7e0000000000000c" } }]
+    assert.deepStrictEqual(server.changes, [
+      ["PUT", { key, value: "busy", lease: "7e0000000000000c", expected: "13" }],
+      ["DELETE", { key, expected: "14" }],
+      ["PUT", { key, value: "idle", lease: "7e0000000000000c", expected: "0" }]
     ])
   })
 

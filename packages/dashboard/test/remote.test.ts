@@ -20,22 +20,17 @@ const silent = (contentType: string) =>
     return Effect.succeed(HttpClientResponse.fromWeb(request, new Response(body, { headers })))
   })
 
-it.effect.each([
-  ["application/json", "Failure"],
-  ["text/event-stream", "Success"]
-] as const)(
-  "an answer of the type %s ends with a %s, because only events can continue elsewhere",
-  ([type, end]) =>
-    Effect.gen(function* () {
-      const isSilent = Latch.makeUnsafe()
-      const request = HttpServerRequest.fromWeb(new Request("http://127.0.0.1/kv"))
-      const { body } = yield* Remote.passOn(request, "http://n1", "/kv", HttpBody.empty, isSilent.await).pipe(
-        Effect.provideService(HttpClient.HttpClient, silent(type))
-      )
-      yield* isSilent.open
-      const exit = body._tag === "Stream" ? yield* Effect.exit(Stream.runDrain(body.stream)) : undefined
-      assert.strictEqual(exit?._tag, end)
-    })
+it.effect("an answer that its node has not finished ends with a failure", () =>
+  Effect.gen(function* () {
+    const isSilent = Latch.makeUnsafe()
+    const request = HttpServerRequest.fromWeb(new Request("http://127.0.0.1/kv"))
+    const { body } = yield* Remote.passOn(request, "http://n1", "/kv", HttpBody.empty, isSilent.await).pipe(
+      Effect.provideService(HttpClient.HttpClient, silent("application/json"))
+    )
+    yield* isSilent.open
+    const exit = body._tag === "Stream" ? yield* Effect.exit(Stream.runDrain(body.stream)) : undefined
+    assert.strictEqual(exit?._tag, "Failure")
+  })
 )
 
 it.effect("a change is not sent to a machine that is off, and fails with outcome none", () =>
@@ -45,11 +40,11 @@ it.effect("a change is not sent to a machine that is off, and fails with outcome
       methods.push(method)
       return Effect.never
     })
-    const request = HttpServerRequest.fromWeb(new Request("http://127.0.0.1/txn", { method: "POST" }))
+    const request = HttpServerRequest.fromWeb(new Request("http://127.0.0.1/membership", { method: "POST" }))
     const passing = yield* Remote.passOn(
       request,
       "http://n1",
-      "/txn",
+      "/membership",
       HttpBody.empty,
       Effect.sleep("30 seconds")
     ).pipe(Effect.provideService(HttpClient.HttpClient, off), Effect.forkChild({ startImmediately: true }))

@@ -11,7 +11,7 @@ describe("an answer that is not JSON", () => {
     answer(async () => new Response("<html>", { status: 502 }))
     const problem = "The answer has the status 502 and is not JSON"
     assert.deepStrictEqual(await Request.get("/kv", {}), { problem })
-    assert.deepStrictEqual(await Request.write("/txn", {}), {
+    assert.deepStrictEqual(await Request.writeValue("/kv/a", undefined), {
       problem: `${problem}. The change may have been made`
     })
   })
@@ -47,11 +47,11 @@ it("requests go below the path of the page, because a proxy may have given it on
 
 it("only a server error that says so had no effect", async () => {
   answer(async () => Response.json({ message: "upstream timed out" }, { status: 504 }))
-  assert.deepStrictEqual(await Request.write("/txn", {}), {
+  assert.deepStrictEqual(await Request.writeValue("/kv/a", undefined), {
     problem: "upstream timed out. The change may have been made"
   })
   answer(async () => Response.json({ message: "no leader", outcome: "none" }, { status: 503 }))
-  assert.deepStrictEqual(await Request.write("/txn", {}), { problem: "no leader" })
+  assert.deepStrictEqual(await Request.writeValue("/kv/a", undefined), { problem: "no leader" })
 })
 
 it("a refusal is told in the words of the server", async () => {
@@ -60,7 +60,7 @@ it("a refusal is told in the words of the server", async () => {
   answer(async () =>
     Response.json({ message: "the leader stepped down", outcome: "unknown" }, { status: 504 })
   )
-  assert.deepStrictEqual(await Request.write("/txn", {}), {
+  assert.deepStrictEqual(await Request.writeValue("/kv/a", undefined), {
     problem: "the leader stepped down. The change may have been made"
   })
 })

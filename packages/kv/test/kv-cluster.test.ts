@@ -1,6 +1,5 @@
 /**
- * The whole service on a real cluster: three nodes in this process, each with its HTTP API on a socket of its own, and
- * a client that can use all of them.
+ * The whole service on a real cluster: three nodes in this process, each with its HTTP API on a socket of its own.
  */
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
@@ -14,12 +13,10 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import { getText, Kv, putText } from "../src/Kv.ts"
+import { Kv } from "../src/Kv.ts"
 import * as KvHttp from "../src/KvHttp.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
-import * as Fixture from "./support/Fixture.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }
 
@@ -73,11 +70,6 @@ const awaitLeader = (raft: Node["raft"]) =>
     Effect.map(Option.getOrThrow)
   )
 
-const clientOf = (nodes: ReadonlyArray<Node>) =>
-  Fixture.overHttp({ endpoints: nodes.map(({ port }) => `http://127.0.0.1:${port}`) }).pipe(
-    Layer.provide(FetchHttpClient.layer)
-  )
-
 describe("a cluster", () => {
   it.live("answers any request at any node", () =>
     Effect.gen(function* () {
@@ -99,22 +91,6 @@ describe("a cluster", () => {
       const leader = yield* awaitLeader(node!.raft)
       const { text } = yield* HttpProbe.ask({ port: node!.port, path: "/metrics" })
       assert.match(text, new RegExp(`^raft_role\\{(?=.*role="Leader")(?=.*node="${leader}").*\\} 1$`, "m"))
-    }).pipe(Effect.scoped)
-  )
-
-  it.live("a client continues when the leader stops, and written values remain", () =>
-    Effect.gen(function* () {
-      const nodes = yield* startAll
-      yield* Effect.gen(function* () {
-        const before = yield* putText("a", "before")
-        const leader = yield* awaitLeader(nodes[0]!.raft)
-        yield* nodes.find(({ name }) => name === leader)!.stop
-        // Reads are always retried, so this one reaches the new leader.
-        assert.deepStrictEqual(yield* getText("a"), Option.some("before"))
-        const revision = yield* putText("a", "after", { ifMatch: before })
-        assert.isAbove(revision, before)
-        assert.deepStrictEqual(yield* getText("a"), Option.some("after"))
-      }).pipe(Effect.provide(clientOf(nodes)))
     }).pipe(Effect.scoped)
   )
 

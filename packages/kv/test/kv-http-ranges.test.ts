@@ -1,33 +1,25 @@
-/** Ranges and transactions over HTTP, as `curl` uses them. */
+/** Ranges and the history of a key over HTTP, as `curl` uses them. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { type Serving, serving } from "./support/Serving.ts"
 
 const put = ({ ask }: Serving, key: string, body = "x") => ask("PUT", `/kv/${key}`, { body })
 
-const json = { "content-type": "application/json" }
-const txn = ({ ask }: Serving, body: unknown, query = "?values=text") =>
-  ask("POST", `/txn${query}`, { headers: json, body: JSON.stringify(body) })
-
 it.live("keys that are not UTF-8 are escapes in JSON, and JSON strings in a URL with keys=json", () =>
   serving((node) =>
     Effect.gen(function* () {
       const { ask } = node
       const url = (key: string) => encodeURIComponent(JSON.stringify(key))
-      for (const key of ["a\udcff", ".."]) yield* put(node, `${url(key)}?keys=json`)
-      yield* txn(node, { then: [{ put: { key: "a\udcfe", value: "x" } }] })
+      for (const key of ["a\udcff", "a\udcfe", ".."]) yield* put(node, `${url(key)}?keys=json`)
       assert.strictEqual((yield* ask("GET", `/kv/${url("a\udcfe")}?keys=json`)).status, 200)
       assert.deepNestedInclude((yield* ask("GET", `/kv?keys=json&from=${url("a\udc80")}&limit=1`)).json, {
         "entries[0].key": "a\udcfe",
         count: 2,
         next: { keys: "json", from: JSON.stringify("a\udcfe\0") }
       })
-      for (const path of ["/kv/a?keys=json", "/kv?keys=json&prefix=1", `/kv?keys=json&prefix=${url("")}`])
-        assert.strictEqual((yield* ask("DELETE", path)).status, 400, path)
-      assert.strictEqual((yield* ask("GET", "/watch?keys=json&key=a")).status, 400)
+      for (const path of ["/kv/a?keys=json", "/kv?keys=json&prefix=1", "/history?keys=json&key=a"])
+        assert.strictEqual((yield* ask("GET", path)).status, 400, path)
       assert.deepStrictEqual((yield* ask("DELETE", `/kv/${url("..")}?keys=json`)).json, { deleted: true })
-      const deleted = yield* ask("DELETE", `/kv?keys=json&prefix=${url("a\udcff")}`)
-      assert.deepStrictEqual(deleted.json, { deleted: 1 })
     })
   )
 )
@@ -133,169 +125,50 @@ describe("GET /kv", () => {
   )
 })
 
-describe("DELETE /kv", () => {
-  it.live("removes a range, and nothing without one", () =>
+it.live("a range whose end is not UTF-8, and would be after all keys, is refused", () =>
+  serving(({ ask }) =>
+    Effect.gen(function* () {
+      assert.deepInclude((yield* ask("GET", "/kv?to=%E9")).json, { error: "BadRequest", in: "query" })
+    })
+  )
+)
+
+describe("GET /history", () => {
+  interface History {
+    readonly changes: ReadonlyArray<{ readonly revision: number; readonly entry: { value: string } | null }>
+  }
+  const readChanges = ({ ask }: Serving, query: string) =>
+    Effect.map(ask("GET", `/history?values=text&${query}`), ({ json }) =>
+      (json as History).changes.map(({ entry, revision }) => `${revision} ${entry?.value ?? "deleted"}`)
+    )
+
+  it.live("has the last eight writes and deletions of one key, also among thousands of others", () =>
     serving((node) =>
       Effect.gen(function* () {
-        const { ask } = node
-        for (const key of ["a/1", "a/2", "b"]) yield* put(node, key)
-        assert.strictEqual((yield* ask("DELETE", "/kv")).status, 400)
-        assert.deepStrictEqual((yield* ask("DELETE", "/kv?prefix=a/")).json, { deleted: 2 })
-        assert.deepStrictEqual((yield* ask("DELETE", "/kv?prefix=&all=true")).json, { deleted: 1 })
+        for (let count = 1; count <= 9; count++) yield* put(node, "a", `v${count}`)
+        for (let count = 0; count < 3_000; count++) yield* node.kv.put("ab", new Uint8Array())
+        yield* node.ask("DELETE", "/kv/a")
+        const changes = yield* readChanges(node, "key=a")
+        assert.deepStrictEqual([changes.length, changes[0], changes.at(-1)], [8, "3 v3", "3010 deleted"])
+        assert.deepStrictEqual(yield* readChanges(node, "key=a&after=8"), ["9 v9", "3010 deleted"])
+        assert.deepStrictEqual(yield* readChanges(node, "key=b"), [])
+        assert.strictEqual((yield* node.ask("GET", "/history?key=")).status, 400)
+        assert.match((yield* node.ask("GET", "/metrics")).text, /^kv_watches\{.*\} 0$/m)
       })
     )
   )
 
-  it.live("does not take an empty variable for all keys, nor does a transaction", () =>
-    serving((node) =>
-      Effect.gen(function* () {
-        yield* put(node, "a")
-        for (const range of [{ prefix: "" }, { from: "" }, { from: "", to: "b" }]) {
-          const remove = { then: [{ delete: range }] }
-          const query = Object.entries(range)
-            .map((pair) => pair.join("="))
-            .join("&")
-          const requests = [
-            node.ask("DELETE", `/kv?${query}`),
-            txn(node, remove),
-            txn(node, { then: [{ txn: remove }] })
-          ]
-          for (const { json, status } of yield* Effect.all(requests)) {
-            assert.strictEqual(status, 400)
-            assert.include(JSON.stringify(json), "set all to true")
-          }
-        }
-        const { json } = yield* txn(node, { then: [{ delete: { prefix: "", all: true } }] })
-        assert.deepNestedInclude(json, { "results[0].count": 1 })
-      })
-    )
-  )
-})
-
-describe("POST /txn", () => {
-  it.live("applies `then` if the comparisons hold, and otherwise `else`", () =>
-    serving((node) =>
-      Effect.gen(function* () {
-        const body = {
-          if: [{ key: "owner", version: 0 }],
-          then: [{ put: { key: "owner", value: "me" } }, { put: { key: "bytes", base64: "/w==" } }],
-          else: [
-            { get: { key: "owner" } },
-            {
-              txn: {
-                if: [{ key: "owner", value: "me" }],
-                then: [{ delete: { prefix: "", all: true, previous: true } }]
-              }
-            }
-          ]
-        }
-        assert.deepStrictEqual((yield* txn(node, body)).json, {
-          succeeded: true,
-          revision: 1,
-          results: [{ previous: null }, { previous: null }]
-        })
-        const entry = { revision: 1, createRevision: 1, version: 1, lease: null }
-        const owner = { key: "owner", value: "me", ...entry }
-        assert.deepStrictEqual((yield* txn(node, body)).json, {
-          succeeded: false,
-          revision: 2,
-          results: [
-            { revision: 1, entries: [owner], count: 1, next: null },
-            {
-              succeeded: true,
-              results: [{ count: 2, previous: [{ key: "bytes", base64: "/w==", ...entry }, owner] }]
-            }
-          ]
-        })
-      })
-    )
-  )
-
-  it.live("names the place where the JSON ends to be valid", () =>
-    serving(({ ask }) =>
-      Effect.gen(function* () {
-        const answer = yield* ask("POST", "/txn", { headers: json, body: '{"then":[{"get":{"key":"a"}}' })
-        assert.strictEqual(answer.status, 400)
-        assert.match(answer.text, /position 28/)
-      })
-    )
-  )
-
-  it.live("refuses a range whose end is not UTF-8, and would be after all keys", () =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        const answer = yield* ask("DELETE", "/kv?to=%E9")
-        assert.deepInclude(answer.json, { error: "BadRequest", in: "query" })
-        assert.deepStrictEqual(raft.commands, [])
-      })
-    )
-  )
-
-  it.live("refuses a body that is not UTF-8, and would have other keys", () =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        const body = Buffer.from('{"then":[{"put":{"key":"caf\u00e9","value":""}}]}', "latin1")
-        const answer = yield* ask("POST", "/txn", { headers: json, body })
-        assert.strictEqual(answer.status, 400, answer.text)
-        assert.match(answer.text, /not UTF-8/)
-        assert.deepStrictEqual(raft.commands, [])
-      })
-    )
-  )
-
-  it.live("has values in base64 without `values=text`", () =>
-    serving((node) =>
-      Effect.gen(function* () {
-        yield* txn(node, { then: [{ put: { key: "a", value: btoa("hello") } }] }, "")
-        assert.strictEqual((yield* node.ask("GET", "/kv/a")).text, "hello")
-      })
-    )
-  )
-
-  it.live.each([
-    ["a misspelt part", { them: [] }, 400, /them/],
-    [
-      "a misspelt operation",
-      { then: [{ put: { key: "a", value: "" } }, { pot: {} }] },
-      400,
-      /\["then"\]\[1\]/
-    ],
-    ["a comparison with nothing", { if: [{ key: "a" }] }, 400, /\["if"\]\[0\]/],
-    ["an invalid key", { then: [{ put: { key: "", value: "" } }] }, 400, /\["key"\]/],
-    [
-      "a key that is written twice",
-      { then: [{ put: { key: "a", value: "" } }, { delete: { key: "a" } }] },
-      400,
-      /only one revision/
-    ],
-    ["half of a character", { then: [{ put: { key: "a", value: "\ud83d" } }] }, 400, /surrogate pair/],
-    ["a lease that does not exist", { then: [{ put: { key: "a", value: "", lease: "7" } }] }, 404, /Lease 7/],
-    [
-      "too many operations",
-      { then: Array.from({ length: 129 }, () => ({ get: { key: "a" } })) },
-      413,
-      /Divide it into several/
-    ]
-  ] as const)("refuses %s, and says where it is or what to do", ([, body, status, message]) =>
-    serving((node) =>
-      Effect.gen(function* () {
-        const answer = yield* txn(node, body)
-        assert.strictEqual(answer.status, status, answer.text)
-        assert.match((answer.json as { readonly message: string }).message, message)
-        assert.deepStrictEqual(node.raft.commands.length, status === 404 ? 1 : 0)
-      })
-    )
-  )
-
-  it.live("refuses a transaction that is nested thousands deep", () =>
-    serving(({ ask }) =>
-      Effect.gen(function* () {
-        const depth = 20_000
-        const body = `${'{"then":[{"txn":'.repeat(depth)}{}${"}]}".repeat(depth)}`
-        const answer = yield* ask("POST", "/txn", { headers: json, body })
-        assert.strictEqual(answer.status, 400, answer.text)
-        assert.match((answer.json as { readonly message: string }).message, /too deeply/)
-      })
+  it.live("begins where the node's history begins", () =>
+    serving(
+      (node) =>
+        Effect.gen(function* () {
+          yield* put(node, "a", "old")
+          yield* put(node, "b", "x".repeat(2000))
+          yield* put(node, "a", "new")
+          assert.deepStrictEqual(yield* readChanges(node, "key=a"), ["3 new"])
+        }),
+      "n1",
+      1000
     )
   )
 })

@@ -12,6 +12,7 @@ import * as HttpProbe from "../../node/test/support/HttpProbe.ts"
 import { serving } from "./support/Serving.ts"
 import * as Admin from "@effect-raft/node/Admin"
 import * as OpenApi from "effect/http-api/OpenApi"
+import * as Lease from "../src/Lease.ts"
 import * as KvHttp from "../src/KvHttp.ts"
 
 describe("failures", () => {
@@ -142,17 +143,44 @@ describe("documents", () => {
   )
 })
 
+it.live("no GET adds an entry to the log", () =>
+  serving(({ ask, raft }) =>
+    Effect.gen(function* () {
+      yield* ask("PUT", "/kv/a", { body: "x" })
+      const { paths } = (yield* ask("GET", "/openapi.json")).json as { paths: Record<string, object> }
+      for (const path of Object.keys(paths).filter((each) => "get" in paths[each]!)) {
+        const asked = path.replace("{key}", "a").replace("/history", "/history?key=a")
+        assert.strictEqual((yield* ask("GET", asked)).status, 200, path)
+        assert.lengthOf(raft.commands, 1, path)
+      }
+    })
+  )
+)
+
+it.live("a key is written with a lease that exists, and a lease that does not answers 404", () =>
+  serving(({ ask, kv }) =>
+    Effect.gen(function* () {
+      const lease = Lease.formatId(yield* kv.leases.grant(60_000))
+      yield* ask("PUT", `/kv/worker?lease=${lease}`, { body: "x" })
+      assert.strictEqual((yield* ask("GET", "/kv/worker")).headers["lease"], lease)
+      const { json, status } = yield* ask("PUT", "/kv/a?lease=7", { body: "x" })
+      assert.strictEqual(status, 404)
+      assert.deepInclude(json as object, { error: "LeaseNotFound", lease: "7" })
+    })
+  )
+)
+
 describe("invalid requests", () => {
   it.live("a body is accepted only with its content type, at each path that accepts POST", () =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
         const { paths } = (yield* ask("GET", "/openapi.json")).json as { paths: Record<string, object> }
         const posts = Object.keys(paths).filter((path) => "post" in paths[path]!)
-        assert.includeMembers(posts, ["/txn", "/leases", "/machine/command"])
+        assert.includeMembers(posts, ["/membership", "/leadership"])
         for (const path of posts) {
           const answer = yield* ask("POST", path, { body: "{}" })
           assert.strictEqual(answer.status, 415, path)
-          assert.match(answer.text, /send the header .*Content-Type: application\/(json|octet-stream)/)
+          assert.match(answer.text, /send the header .*Content-Type: application\/json/)
         }
         assert.deepStrictEqual(raft.commands, [])
       })

@@ -6,13 +6,10 @@ import * as KvHttp from "../src/KvHttp.ts"
 
 it("packages/kv/README.md names each route of the store", () => {
   const readme = readFileSync(new URL("../README.md", import.meta.url), "utf8")
-  const routes = Object.entries(OpenApi.fromApi(KvHttp.api).paths)
-    // The binary routes are only for `KvHttp.layerClient`.
-    .filter(([path]) => !path.startsWith("/machine/"))
-    .flatMap(([path, methods]) =>
-      Object.keys(methods).map((method) => `${method.toUpperCase()} ${path.replace("{lease}", "ID")}`)
-    )
-  assert.isAbove(routes.length, 10)
+  const routes = Object.entries(OpenApi.fromApi(KvHttp.api).paths).flatMap(([path, methods]) =>
+    Object.keys(methods).map((method) => `${method.toUpperCase()} ${path}`)
+  )
+  assert.isAbove(routes.length, 4)
   assert.deepStrictEqual(
     routes.filter((route) => !readme.includes(`\`${route}`)),
     []

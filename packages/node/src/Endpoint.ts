@@ -1,6 +1,6 @@
 /**
- * A typed client for an `HttpApi` on one node, whose errors say whether a request may have taken effect. `Admin` and the
- * store's HTTP client are built on it.
+ * A typed client for an `HttpApi` on one node, whose errors say whether a request may have taken effect. `Admin` is built
+ * on it.
  *
  * @since 0.1.0
  */

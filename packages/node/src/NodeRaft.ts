@@ -23,6 +23,7 @@ import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import * as Redacted from "effect/Redacted"
 import type * as NodeHttp from "./NodeHttp.ts"
 import * as ClientMemory from "./internal/ClientMemory.ts"
 import * as Launch from "./internal/Launch.ts"
@@ -201,7 +202,10 @@ export const layerServices = ({
  * @category options
  * @since 0.1.0
  */
-export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {}
+export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {
+  /** The user to log in as, for a store with authentication. Without `tls`, the password is sent in plain text. */
+  readonly user?: { readonly name: string; readonly password: string | Redacted.Redacted } | undefined
+}
 
 /**
  * Connects to a cluster from a process that is not a node. Takes the class of a state machine with {@link ClientOptions},
@@ -212,18 +216,27 @@ export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {
  */
 export const layerClient = <Self, Own>(
   machine: { readonly layerClient: (options: Own) => Layer.Layer<Self, InvalidOptions, RaftClientTransport> },
-  { insecure = false, tls, ...options }: NoInfer<Own> & NodeHttp.Security
+  { insecure = false, tls, user, ...options }: NoInfer<Own> & Pick<ClientOptions, "insecure" | "tls" | "user">
 ): Layer.Layer<Self, InvalidOptions | CredentialsInvalid> =>
   Layer.provide(
     machine.layerClient(options as Own),
     Layer.unwrap(
       Effect.map(
-        OptionTypes.validate(OptionTypes.security, { insecure, tls }),
-        (): Layer.Layer<RaftClientTransport, InvalidOptions | CredentialsInvalid> =>
-          tls === undefined ? TcpClientTransport.layer({ insecure }) : TcpClientTransport.layerTls({ tls })
+        OptionTypes.validate(OptionTypes.client, { insecure, tls, user }),
+        (): Layer.Layer<RaftClientTransport, InvalidOptions | CredentialsInvalid> => {
+          const authorization = user && toAuthorization(user)
+          return tls === undefined
+            ? TcpClientTransport.layer({ insecure, authorization })
+            : TcpClientTransport.layerTls({ tls, authorization })
+        }
       )
     )
   )
+
+const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>): Redacted.Redacted => {
+  const text = typeof password === "string" ? password : Redacted.value(password)
+  return Redacted.make(`Basic ${Buffer.from(`${name}:${text}`).toString("base64")}`)
+}
 
 /**
  * Runs `app`, which contains a node, like `Layer.launch`, and logs when the node becomes the leader.

@@ -36,7 +36,7 @@ export interface Options {
   readonly listen: PeerAddress
   /**
    * The address at which clients reach the listener, to which other nodes redirect them. Default: the address of
-   * `listen`, unless that stands for every address of the machine.
+   * `listen`, unless that stands for every address of the machine. Port 0 stands for the port at which it listens.
    */
   readonly address?: PeerAddress | undefined
   /** The node's certificate; clients must present one too. Without it connections are not encrypted. */
@@ -132,7 +132,10 @@ export const make: (
         : Effect.logError(`Clients will refuse this node: ${problem}`)
     }
     const listener: ClientListener = {
-      address: options.address ?? (isEveryAddress(address) ? null : address),
+      address:
+        options.address?.replace(/:0$/, address.slice(address.lastIndexOf(":"))) ??
+        (isEveryAddress(address) ? null : address),
+      authenticateWith: (authenticate) => void (connections.authenticate = authenticate),
       serve: (group) =>
         Effect.andThen(
           reportCertificate(group.handshake().nodeId),

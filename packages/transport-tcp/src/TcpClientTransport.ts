@@ -16,6 +16,7 @@ import {
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as ClientFrame from "./internal/clients/ClientFrame.ts"
@@ -42,18 +43,25 @@ export interface Options {
   readonly keepAliveInterval?: Duration.Input | undefined
   /** A connection is closed when nothing has arrived for this long. Default: 2 seconds. */
   readonly idleTimeout?: Duration.Input | undefined
+  /**
+   * The credentials to log in with, as the value of an HTTP `Authorization` header. Without TLS they are sent in plain text.
+   * Default: none.
+   */
+  readonly authorization?: Redacted.Redacted | undefined
 }
 
 interface Settings {
   readonly keepAliveMillis: number
   readonly silenceMillis: number
   readonly security: Credentials.Security
+  readonly authorization: Redacted.Redacted | undefined
 }
 
 const settingsOf = (options: Options, security: Credentials.Security): Settings => ({
   keepAliveMillis: Duration.toMillis(options.keepAliveInterval ?? "500 millis"),
   silenceMillis: Duration.toMillis(options.idleTimeout ?? "2 seconds"),
-  security
+  security,
+  authorization: options.authorization
 })
 
 /**
@@ -113,10 +121,11 @@ const connect: (
 ) => Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope> = Effect.fnUntraced(
   function* (options, settings) {
     const { endpoint, handler } = options
+    const login = settings.authorization && { authorization: Redacted.value(settings.authorization) }
     const { connection, welcome } = yield* Effect.fromResult(Address.parse(endpoint)).pipe(
       Effect.mapError((detail) => new DialFailed({ detail, isPortClosed: false })),
       Effect.flatMap((target) => SecureSocket.dial(target, settings.security)),
-      Effect.flatMap((socket) => ClientHandshake.sendHello(socket, options)),
+      Effect.flatMap((socket) => ClientHandshake.sendHello(socket, { ...options, ...login })),
       Effect.mapError(
         ({ _tag, detail }) => new ConnectFailed({ endpoint, detail, isRefusal: _tag === "Refused" })
       )

@@ -1,4 +1,4 @@
-/** The three calls of the clients, through the store's HTTP API or through its etcd API. */
+/** The three calls of the clients, through the native protocol or through etcd's API. */
 import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import type { Entry } from "@effect-raft/kv/Kv"
 import * as Effect from "effect/Effect"
@@ -8,7 +8,7 @@ import { type CommandFailed, fail } from "../client/ExitCode.ts"
 import * as Store from "../client/Store.ts"
 import type { NodePlan } from "../cluster/ClusterPlan.ts"
 
-export const names = ["http", "etcd"] as const
+export const names = ["native", "etcd"] as const
 export type Name = (typeof names)[number]
 
 export interface Failure {
@@ -33,7 +33,7 @@ export const use = <A>(
   node: NodePlan,
   f: (api: Api) => Effect.Effect<A>
 ): Effect.Effect<A, CommandFailed> =>
-  name === "http"
+  name === "native"
     ? Store.use({ endpoints: [node.url], timeoutMillis }, f)
     : EtcdClient.make({ endpoint: Host.formatHostPort(node.etcd), timeout: timeoutMillis }).pipe(
         Effect.mapError(({ message }) => fail(message)),

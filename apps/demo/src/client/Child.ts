@@ -90,7 +90,6 @@ export const leaveSignalsTo = <E, R>(
       Effect.onInterrupt(() =>
         Effect.flatMap(ended, (exitCode) => {
           if (exitCode !== undefined) process.exitCode = exitCode
-          // If the command was stopped because the lock was lost, an election would start it again.
           return Fiber.interrupt(fiber)
         })
       ),

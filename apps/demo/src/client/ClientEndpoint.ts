@@ -1,18 +1,13 @@
 /**
  * The clients behind `--endpoint`: HTTP for `http://` and `https://`, the native protocol for `raft://`.
  */
-import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import { ClusterName, defaultGroup } from "@effect-raft/core/Identity"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as Admin from "@effect-raft/node/Admin"
-import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import type * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
-import { constVoid } from "effect/Function"
 import * as Layer from "effect/Layer"
+import type * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import type * as HttpClient from "effect/http/HttpClient"
@@ -58,7 +53,6 @@ export const layerNative = <Self, Name extends string, State, Command, Methods>(
     readonly clusterId?: string | undefined
     readonly timeoutMillis?: number | undefined
     readonly tls?: TlsFlags.Flags | undefined
-    readonly exactlyOnce: boolean
   }
 ): Layer.Layer<Self, CommandFailed> => {
   const parsed = options.endpoints.map(parse).filter((endpoint) => endpoint !== undefined)
@@ -72,62 +66,22 @@ export const layerNative = <Self, Name extends string, State, Command, Methods>(
       endpoints: parsed.map(({ address }) => address),
       clusterName,
       clusterId: options.clusterId,
-      timeout: options.timeoutMillis,
-      exactlyOnce: options.exactlyOnce
+      timeout: options.timeoutMillis
     })
     .pipe(
-      Layer.provide(transportOf(options.tls)),
+      Layer.provide(layerTcp(options.tls)),
       Layer.catch((error) =>
         Layer.effectContext(Effect.fail(error._tag === "CommandFailed" ? error : misuse(error.message)))
       )
     )
 }
 
-/** The cluster of the node at an endpoint; `null` if it does not say. Why not is left to the call that follows. */
-export const clusterAt = Effect.fnUntraced(function* (
-  endpoint: string,
-  tls: TlsFlags.Flags | undefined,
-  timeoutMillis: number
-) {
-  const native = parse(endpoint)
-  if (native === undefined) {
-    // From the header, which also a client that may not read the status gets.
-    const pin: Endpoint.Pin = { clusterId: undefined }
-    return yield* Endpoint.make(Admin.api, endpoint, pin).pipe(
-      Effect.tap(({ request }) =>
-        Effect.ignore(request(({ node }) => node.status({}), timeoutMillis, { preflight: false }))
-      ),
-      Effect.map(({ url }) => ({ url, clusterId: pin.clusterId ?? null })),
-      Effect.provide(layerHttp(tls))
+/** The native protocol over TCP, in plain text unless the flags name a certificate. */
+export const layerTcp = (flags: TlsFlags.Flags | undefined, authorization?: Redacted.Redacted) =>
+  Layer.unwrap(
+    Effect.map(TlsFlags.requireFiles(flags ?? TlsFlags.none), (tls) =>
+      tls === undefined
+        ? TcpClientTransport.layer({ insecure: true, authorization })
+        : TcpClientTransport.layerTls({ tls, authorization })
     )
-  }
-  const clusterId = yield* RaftClientTransport.use(({ connect }) =>
-    connect({
-      endpoint: native.address,
-      clusterName: ClusterName.make(native.cluster),
-      clusterId: null,
-      groupId: defaultGroup,
-      machineName: KvMachine.key,
-      handler: { onAnswers: constVoid, onLost: constVoid }
-    })
-  ).pipe(
-    Effect.map(({ handshake }) => handshake.clusterId),
-    Effect.timeout(timeoutMillis),
-    Effect.scoped,
-    Effect.provide(transportOf(tls)),
-    Effect.orElseSucceed(() => null)
   )
-  return { url: endpoint, clusterId }
-})
-
-const transportOf = (flags: TlsFlags.Flags | undefined) =>
-  flags === undefined
-    ? plain
-    : Layer.unwrap(
-        Effect.map(TlsFlags.requireFiles(flags), (tls) =>
-          tls === undefined ? plain : TcpClientTransport.layerTls({ tls })
-        )
-      )
-
-/** As with `http://`, `raft://` without a certificate means plain text. */
-const plain = TcpClientTransport.layer({ insecure: true })

@@ -33,26 +33,10 @@ export const endpoints = endpointsText.pipe(
   Flag.mapTryCatch((text) => parseEndpoints(text), messageOf)
 )
 
-/** The same, for what can be done over the native protocol too. */
-const anyEndpoints = endpointsText.pipe(
-  Flag.withDescription(
-    "The URL of any node, or of several, separated by commas: http://HOST:PORT, or raft://HOST:PORT for the native protocol " +
-      `(raft://HOST:PORT/CLUSTER if the cluster's name is not effect-raft). ${endpointsHelp}`
-  ),
-  Flag.mapTryCatch((text) => parseAnyEndpoints(text), messageOf)
-)
-
 type Endpoints = readonly [string, ...Array<string>]
 
 const parseEndpoints = (text: string): Endpoints =>
   parseAll(text, isHttpUrl, "HTTP addresses, such as http://127.0.0.1:7101")
-
-const parseAnyEndpoints = (text: string): Endpoints =>
-  parseAll(
-    text,
-    text.trimStart().startsWith("raft:") ? ClientEndpoint.is : isHttpUrl,
-    "addresses of one kind, such as http://127.0.0.1:7101 or raft://127.0.0.1:7201"
-  )
 
 const parseAll = (text: string, isGood: (url: string) => boolean, wanted: string): Endpoints => {
   const urls = text.split(",").map((part) => part.trim())
@@ -64,7 +48,7 @@ const parseAll = (text: string, isGood: (url: string) => boolean, wanted: string
   return [first, ...rest]
 }
 
-/** The nodes to ask and the time limit, for commands that need HTTP. */
+/** The nodes to ask and the time limit. */
 export const httpNodes = {
   endpoints,
   clusterId: Flag.String("cluster-id").pipe(
@@ -84,9 +68,6 @@ export const httpNodes = {
   tls: TlsFlags.flags("This client's"),
   user: UserFlag.flag
 }
-
-/** As {@link httpNodes}, for commands that read or write a key. */
-export const store = { ...httpNodes, endpoints: anyEndpoints }
 
 /** As {@link httpNodes}, for a state machine that has only the native protocol. `effect-raft up` runs none, so there is no default. */
 export const nativeNodes = {

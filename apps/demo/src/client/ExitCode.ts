@@ -12,7 +12,7 @@ import * as CliError from "effect/cli/CliError"
 
 /** Done. */
 const ok = 0
-/** The key does not exist, the condition of a `cas` did not hold, a check of the demo failed, or a node failed. */
+/** The key does not exist, a check of the demo failed, or a node failed. */
 export const failed = 1
 /** A flag, a key or a value is invalid, or the nodes refuse this client. A retry does not help. */
 export const usage = 2
@@ -22,7 +22,7 @@ export const unavailable = 3
 export const outcomeUnknown = 4
 /** The node has another state than a majority. If it is started again, it serves that state until the next comparison. */
 export const stateDiverged = 5
-/** `lock` and `elect` exit as their command does, so their own codes are high, as those of `timeout` and `env`. */
+/** `lock` exits as its command does, so its own codes are high, as those of `timeout` and `env`. */
 export const ofLock = {
   /** The command has run, and was stopped because the lock was lost. */
   lost: 123,
@@ -74,7 +74,7 @@ export class Reported extends Schema.TaggedError<Reported>()("Reported", { exitC
   override readonly [Runtime.errorReported] = false
 }
 
-/** For `lock` and `elect`, whose exit code 2 is that of their command. */
+/** For `lock`, whose exit code 2 is that of its command. */
 export const misuseAsNotRun = <E>(error: E): E | Reported =>
   !(error instanceof Reported) && codeOf(Exit.fail(error)) === usage
     ? new Reported({ exitCode: ofLock.notRun })

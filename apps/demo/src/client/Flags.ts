@@ -163,7 +163,7 @@ export const isHttpUrl = (text: string): boolean =>
 export const leaseId = (text: string): Lease.Id => {
   const id = Lease.parseId(text)
   if (id === undefined)
-    throw new Error("the id of a lease in hexadecimal, as `effect-raft lease grant` prints it")
+    throw new Error("the id of a lease in hexadecimal, as `etcdctl lease grant` prints it")
   return id
 }
 

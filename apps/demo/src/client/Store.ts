@@ -1,19 +1,21 @@
 /**
- * The key-value store for the commands, over HTTP or the native protocol. Errors carry their exit code.
+ * The key-value store for the commands, on the native client. Errors carry their exit code.
  */
+import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Admin from "@effect-raft/node/Admin"
 import type * as Endpoint from "@effect-raft/node/Endpoint"
+import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as ClientEndpoint from "./ClientEndpoint.ts"
+import * as Discovery from "./Discovery.ts"
 import * as ExitCode from "./ExitCode.ts"
 import { failureOf, type Nodes, statusMillis } from "./Operator.ts"
 import type * as TlsFlags from "./TlsFlags.ts"
@@ -35,19 +37,24 @@ export const run = <A, R>(
   graceMillis = 50
 ): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Kv>> =>
   Effect.gen(function* () {
-    yield* requireHttpForUser(nodes)
-    const { timeoutMillis } = nodes
-    const askMillis = Math.min(statusMillis, Math.floor((timeoutMillis ?? Infinity) / 2))
-    const [took, clusterId] = yield* Effect.timed(commonCluster(nodes, askMillis, graceMillis))
+    const http = yield* Layer.build(ClientEndpoint.layerHttp(nodes.tls))
+    const given = yield* Effect.provideContext(Effect.forEach(nodes.endpoints, Discovery.makeNode), http)
+    const { timeoutMillis = 10_000 } = nodes
+    const askMillis = Math.min(statusMillis, Math.floor(timeoutMillis / 2))
+    const [took, { clusterId, ordered }] = yield* Effect.timed(
+      survey(given, nodes.clusterId, askMillis, graceMillis)
+    )
     // The wait for silent nodes is a part of the timeout. A timer may be a millisecond early.
     const isSilent = clusterId === undefined && askMillis > 1 && Duration.toMillis(took) >= askMillis - 1
-    const remainingMillis =
-      isSilent && timeoutMillis !== undefined ? timeoutMillis - askMillis : timeoutMillis
-    return yield* Effect.provide(effect, layer({ ...nodes, clusterId, timeoutMillis: remainingMillis })).pipe(
+    const remainingMillis = isSilent ? timeoutMillis - askMillis : timeoutMillis
+    return yield* Effect.provide(effect, layer(ordered, { ...nodes, clusterId }, remainingMillis)).pipe(
       Effect.mapError(commandFailed),
       Effect.mapError((error) => (isSilent ? withSilence(error, askMillis) : error))
     )
-  }).pipe(Effect.mapError((error) => withTlsHint(commandFailed(error), nodes.tls)))
+  }).pipe(
+    Effect.scoped,
+    Effect.mapError((error) => withTlsHint(commandFailed(error), nodes.tls))
+  )
 
 const withSilence = (error: ExitCode.CommandFailed, millis: number): ExitCode.CommandFailed =>
   error.exitCode === ExitCode.unavailable
@@ -57,55 +64,64 @@ const withSilence = (error: ExitCode.CommandFailed, millis: number): ExitCode.Co
       })
     : error
 
-const requireHttpForUser = ({ endpoints, user }: Nodes): Effect.Effect<void, ExitCode.CommandFailed> =>
-  user !== undefined && endpoints.every(ClientEndpoint.is)
-    ? Effect.fail(
-        ExitCode.misuse(
-          "the native protocol identifies a user only by a certificate: give --tls-cert instead of --user, or an HTTP endpoint"
-        )
+const layer = (
+  nodes: ReadonlyArray<Discovery.Node>,
+  { clusterId, tls, user }: Nodes,
+  timeoutMillis: number
+) =>
+  Layer.unwrap(
+    Effect.gen(function* () {
+      // Longer than the client's default, because it includes the request for the status and the check of a password.
+      const connectTimeout = Math.max(1_000, Math.ceil(timeoutMillis / 4))
+      const hasCertificate = tls !== undefined && Option.isSome(tls.certificate)
+      const transport = Effect.map(RaftClientTransport, (tcp) =>
+        Discovery.makeTransport(nodes, tcp, { hasCertificate, timeoutMillis: connectTimeout })
       )
-    : Effect.void
-
-const layer = ({
-  clusterId,
-  endpoints,
-  timeoutMillis,
-  tls,
-  user
-}: Nodes): Layer.Layer<Kv, Endpoint.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed> =>
-  Kv.layer.pipe(
-    Layer.provide(
-      endpoints.every(ClientEndpoint.is)
-        ? // A command of the command line is a single call, for which a session would triple the log entries.
-          ClientEndpoint.layerNative(KvMachine, {
-            endpoints,
-            clusterId,
-            timeoutMillis,
-            tls,
-            exactlyOnce: false
-          })
-        : KvHttp.layerClient({ endpoints, clusterId, timeout: timeoutMillis }).pipe(
-            Layer.provide(UserFlag.layer(user)),
-            Layer.provide(ClientEndpoint.layerHttp(tls))
-          )
-    )
+      const client = KvMachine.layerClient({
+        endpoints: nodes.map(({ url }) => url),
+        clusterId,
+        timeout: timeoutMillis,
+        connectTimeout,
+        // A stale read shows the state of the node that was given.
+        queryAt: "any",
+        // Most commands make a single call, for which a session would triple the log entries.
+        exactlyOnce: false
+      })
+      const authorization = user && (yield* UserFlag.toAuthorization(user))
+      return Kv.layer.pipe(
+        Layer.provide(client),
+        Layer.provide(Layer.effect(RaftClientTransport, transport)),
+        Layer.provide(ClientEndpoint.layerTcp(tls, authorization))
+      )
+    })
   )
 
-/** The configured cluster, or else that of all endpoints that answer. */
-const commonCluster = Effect.fnUntraced(function* (nodes: Nodes, askMillis: number, graceMillis: number) {
-  const { clusterId, endpoints, tls } = nodes
-  if (clusterId !== undefined || endpoints.length === 1) return clusterId
+/**
+ * Asks all nodes at once for their cluster, unless one is configured: they must agree. Those that have answered come first in
+ * `ordered`, so that a dead node does not delay the call. Why a node does not answer is left to that call.
+ */
+const survey = Effect.fnUntraced(function* (
+  nodes: ReadonlyArray<Discovery.Node>,
+  configured: string | undefined,
+  askMillis: number,
+  graceMillis: number
+) {
+  if (configured !== undefined || nodes.length === 1) return { clusterId: configured, ordered: nodes }
   const answered = yield* Latch.make()
   const late = Effect.as(answered.whenOpen(Effect.sleep(graceMillis)), [])
-  const ask = Effect.fnUntraced(function* (endpoint: string) {
-    const answer = yield* ClientEndpoint.clusterAt(endpoint, tls, askMillis)
-    if (answer.clusterId !== null) yield* answered.open
-    return [answer]
-  })
-  const answers = yield* Effect.forEach(endpoints, (endpoint) => Effect.raceFirst(ask(endpoint), late), {
-    concurrency: 16
-  })
-  return yield* Effect.mapError(Admin.clusterOf(answers.flat()), (error) => failureOf(error))
+  const ask = (node: Discovery.Node) =>
+    Discovery.readStatus(node, askMillis).pipe(
+      Effect.map(({ clusterId }) => (clusterId === null ? [] : [{ url: node.url, clusterId }])),
+      Effect.tap((found) => (found.length > 0 ? answered.open : Effect.void)),
+      Effect.orElseSucceed(() => []),
+      Effect.raceFirst(late)
+    )
+  const answers = (yield* Effect.forEach(nodes, ask, { concurrency: 16 })).flat()
+  const rank = ({ url }: Discovery.Node) => (answers.some((answer) => answer.url === url) ? 0 : 1)
+  return {
+    clusterId: yield* Effect.mapError(Admin.clusterOf(answers), (error) => failureOf(error)),
+    ordered: nodes.toSorted((one, other) => rank(one) - rank(other))
+  }
 })
 
 /** Commands trust only public authorities if no flag names another one. */
@@ -121,11 +137,12 @@ const withTlsHint = (
     : error
 
 const commandFailed = (
-  error: KvError | Endpoint.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed
+  error: KvError | CredentialsInvalid | Endpoint.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed
 ): ExitCode.CommandFailed => {
   switch (error._tag) {
     case "CommandFailed":
       return error
+    case "CredentialsInvalid":
     case "EndpointsInvalid":
     case "InvalidOptions":
       return ExitCode.misuse(error.message)

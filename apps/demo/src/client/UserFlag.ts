@@ -41,6 +41,14 @@ const fromEnvironment = Effect.mapError(Config.Redacted("EFFECT_RAFT_PASSWORD"),
 export const passwordOf = ({ password }: User): Effect.Effect<Redacted.Redacted, CommandFailed> =>
   password === undefined ? fromEnvironment : Effect.succeed(password)
 
+/** The value of the header `Authorization`, with which the native client logs in too. */
+export const toAuthorization = (user: Credentials): Effect.Effect<Redacted.Redacted, CommandFailed> =>
+  "authorization" in user
+    ? Effect.succeed(Redacted.make(user.authorization))
+    : Effect.map(passwordOf(user), (password) =>
+        Redacted.make(`Basic ${Buffer.from(`${user.name}:${Redacted.value(password)}`).toString("base64")}`)
+      )
+
 /** Lets an HTTP client send the credentials. */
 export const layer = (
   user: Credentials | undefined
@@ -50,9 +58,7 @@ export const layer = (
     Effect.gen(function* () {
       const client = yield* HttpClient.HttpClient
       if (user === undefined) return client
-      if ("authorization" in user)
-        return HttpClient.mapRequest(client, HttpClientRequest.setHeader("authorization", user.authorization))
-      const password = yield* passwordOf(user)
-      return HttpClient.mapRequest(client, HttpClientRequest.basicAuth(user.name, password))
+      const authorization = Redacted.value(yield* toAuthorization(user))
+      return HttpClient.mapRequest(client, HttpClientRequest.setHeader("authorization", authorization))
     })
   )

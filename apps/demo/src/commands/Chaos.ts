@@ -46,8 +46,8 @@ const flags = {
     Flag.withDefault(5)
   ),
   api: Flag.Literals("api", Apis.names).pipe(
-    Flag.withDescription("The API that the clients use; http by default"),
-    Flag.withDefault("http" as const)
+    Flag.withDescription("The API that the clients use; native by default"),
+    Flag.withDefault("native" as const)
   ),
   seed: Flags.intAtLeast("seed", 0).pipe(
     Flag.withDescription(

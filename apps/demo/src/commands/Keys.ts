@@ -1,4 +1,4 @@
-/** `effect-raft put`, `get`, `delete` and `cas`. */
+/** `effect-raft put`, `get` and `delete`. */
 import * as NodeFs from "node:fs"
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
 import type { Entry, KeyRange } from "@effect-raft/kv/Kv"
@@ -24,7 +24,7 @@ import type { Nodes } from "../client/Operator.ts"
 import * as Store from "../client/Store.ts"
 
 /** The value of a write: an argument, a file, or standard input (`-`). */
-export const parameters = {
+const parameters = {
   value: Argument.String("value").pipe(
     Argument.withDescription(
       "The value as text; - reads it from standard input. " +
@@ -39,13 +39,13 @@ export const parameters = {
   )
 }
 
-export interface Parsed {
+interface Parsed {
   readonly value: Option.Option<string>
   readonly file: Option.Option<string>
 }
 
 /** The value must be given exactly once. */
-export const validate = ({ value, file }: Parsed): Effect.Effect<void, CliError.ValidationError> =>
+const validate = ({ value, file }: Parsed): Effect.Effect<void, CliError.ValidationError> =>
   Option.isSome(value) !== Option.isSome(file)
     ? Effect.void
     : Effect.fail(
@@ -53,7 +53,7 @@ export const validate = ({ value, file }: Parsed): Effect.Effect<void, CliError.
       )
 
 /** The bytes of the value. */
-export const read = Effect.fnUntraced(function* ({ value, file }: Parsed) {
+const read = Effect.fnUntraced(function* ({ value, file }: Parsed) {
   if (Option.isSome(file)) return yield* readFile(file.value)
   const text = Option.getOrElse(value, () => "")
   return text === "-" ? yield* readStdin : new TextEncoder().encode(text)
@@ -98,66 +98,10 @@ const tooLarge = (name: string) =>
     `${name} has more than ${defaultMaxValueBytes} bytes, the largest value allowed; nothing was written`
   )
 
-const revisionJson = Flags.json('Print {"revision":N}')
-
-const printRevision = (revision: number, json: boolean) =>
-  Console.log(json ? JSON.stringify({ revision }) : `revision ${revision}`)
-
-export const cas = Command.make(
-  "cas",
-  {
-    ...EndpointFlags.store,
-    ...KeyFlags.key,
-    revision: Flags.intAtLeast("revision", 1).pipe(
-      Flag.withMetavar("N"),
-      Flag.withDescription("Write only if the current value has this revision"),
-      Flag.optional
-    ),
-    absent: Flag.Boolean("absent").pipe(
-      Flag.withDescription(
-        "Write only if the key does not exist. Put this flag after VALUE, because a value such as 1 or true would be read as the flag's"
-      ),
-      Flag.withDefault(false)
-    ),
-    json: revisionJson,
-    ...parameters
-  },
-  Effect.fnUntraced(function* (input) {
-    const key = yield* KeyFlags.keyOf(input)
-    const value = yield* read(input)
-    const expected = Option.getOrNull(input.revision)
-    const result = yield* Store.use(input, (kv) => kv.compareAndSet(key, { expected, value }))
-    if (result.swapped) return yield* printRevision(result.revision, input.json)
-    return yield* fail(
-      `nothing was written: ${EntryText.ofText(key)} has ${result.revision === null ? "no value" : `revision ${result.revision}`}`
-    )
-  })
-).pipe(
-  Command.validate((input) =>
-    input.absent === Option.isNone(input.revision)
-      ? validate(input)
-      : Effect.fail(new CliError.ValidationError({ message: "Give one condition: --revision N or --absent" }))
-  ),
-  Command.withDescription(
-    `Write a value if a condition holds, and print the new revision. \`get --revision\` prints the current one. ${writerCodesHelp}`
-  ),
-  Command.withShortDescription("Write a value if a condition holds"),
-  Command.withExamples([
-    {
-      command: "effect-raft cas owner me --absent -e http://127.0.0.1:7101",
-      description: "Write only if the key does not exist"
-    },
-    {
-      command: "effect-raft cas config new --revision 12 -e http://127.0.0.1:7101",
-      description: "Write only if the value still has revision 12"
-    }
-  ])
-)
-
 export const remove = Command.make(
   "delete",
   {
-    ...EndpointFlags.store,
+    ...EndpointFlags.httpNodes,
     ...KeyFlags.keyOrPrefix,
     all: Flag.Boolean("all").pipe(
       Flag.withDescription('Needed with --prefix "", which removes all keys'),
@@ -197,7 +141,7 @@ export const remove = Command.make(
 export const get = Command.make(
   "get",
   {
-    ...EndpointFlags.store,
+    ...EndpointFlags.httpNodes,
     ...KeyFlags.keyOrPrefix,
     consistency: Flag.Literals("consistency", ["linearizable", "stale"]).pipe(
       Flag.withDescription(
@@ -206,7 +150,7 @@ export const get = Command.make(
       Flag.withDefault("linearizable")
     ),
     revisionOnly: Flag.Boolean("revision").pipe(
-      Flag.withDescription("Print the revision, for `cas`, instead of the value"),
+      Flag.withDescription("Print the revision instead of the value"),
       Flag.withDefault(false)
     ),
     json: Flags.json(
@@ -260,16 +204,16 @@ const printBytes = (bytes: Uint8Array) =>
 export const put = Command.make(
   "put",
   {
-    ...EndpointFlags.store,
+    ...EndpointFlags.httpNodes,
     ...KeyFlags.key,
     lease: Flags.lease.pipe(
       Flag.withMetavar("ID"),
       Flag.withDescription(
-        "Delete the key when this lease expires or is revoked (`effect-raft lease`). Without it, the key stays until it is deleted"
+        "Delete the key when this lease expires or is revoked (`etcdctl lease grant`). Without it, the key stays until it is deleted"
       ),
       Flag.optional
     ),
-    json: revisionJson,
+    json: Flags.json('Print {"revision":N}'),
     ...parameters
   },
   Effect.fnUntraced(function* (input) {
@@ -277,7 +221,7 @@ export const put = Command.make(
     const value = yield* read(input)
     const options = Option.match(input.lease, { onNone: () => ({}), onSome: (lease) => ({ lease }) })
     const revision = yield* Store.use(input, (kv) => kv.put(key, value, options))
-    yield* printRevision(revision, input.json)
+    yield* Console.log(input.json ? JSON.stringify({ revision }) : `revision ${revision}`)
   })
 ).pipe(
   Command.validate((input) => validate(input)),

@@ -1,26 +1,22 @@
-/** `effect-raft lock` and `elect`: run a command while this process has a lock or is the leader. */
+/** `effect-raft lock`: runs a command while this process has a lock. */
 import * as NodeOs from "node:os"
-import * as Election from "@effect-raft/kv/Election"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
-import * as Stream from "effect/Stream"
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
-import * as StandardOutput from "../StandardOutput.ts"
 import * as Child from "../client/Child.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
-import { CommandFailed, ofLock, untilStopped } from "../client/ExitCode.ts"
+import { CommandFailed, ofLock } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import { type Nodes, statusMillis } from "../client/Operator.ts"
 import * as Store from "../client/Store.ts"
 
-/** The flags and arguments of both commands. `of` is what the name names. */
-const parametersOf = (of: string) => ({
-  ...EndpointFlags.store,
+const parameters = {
+  ...EndpointFlags.httpNodes,
   ttlSeconds: Flags.secondsAtLeast("ttl", 1).pipe(
     Flag.withDescription(
       "How long others wait after this process was killed or has lost its connection; 10 by default"
@@ -34,22 +30,18 @@ const parametersOf = (of: string) => ({
     ),
     Flag.withDefault(`${NodeOs.hostname()} ${process.pid}`)
   ),
-  name: Argument.String("name").pipe(Argument.withDescription(`The name of the ${of}`))
-})
+  name: Argument.String("name").pipe(Argument.withDescription("The name of the lock"))
+}
 
 interface Input extends Nodes {
   readonly ttlSeconds: number
   readonly value: string
   readonly name: string
   readonly command: ReadonlyArray<string>
-  readonly waitSeconds?: Option.Option<number>
+  readonly waitSeconds: Option.Option<number>
 }
 
-/** Runs the command in `hold`. */
-const runIn = (
-  hold: typeof Lock.withLock,
-  { command, name, ttlSeconds, value, waitSeconds = Option.none(), ...nodes }: Input
-) => {
+const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: Input) => {
   /** Open while no command runs. */
   const idle = Latch.makeUnsafe(true)
   let exitCode: number | undefined
@@ -68,7 +60,7 @@ const runIn = (
       Effect.tap((code) => Effect.sync(() => (exitCode = code))),
       Effect.ensuring(idle.open)
     )
-  const held = hold(name, {
+  const held = Lock.withLock(name, {
     ttl: ttlSeconds * 1000,
     value,
     wait: Option.getOrElse(waitSeconds, () => Infinity) * 1000,
@@ -107,7 +99,7 @@ const codesHelp =
 export const lock = Command.make(
   "lock",
   {
-    ...parametersOf("lock"),
+    ...parameters,
     waitSeconds: Flags.secondsAtLeast("wait", 0).pipe(
       Flag.withDescription(
         "How long to wait while another process holds the lock; 0 does not wait. By default there is no limit"
@@ -119,7 +111,7 @@ export const lock = Command.make(
       Argument.variadic({ min: 1 })
     )
   },
-  (input) => runIn(Lock.withLock, input)
+  runLocked
 ).pipe(
   Command.withDescription(
     "Wait for a lock, run a command, and release the lock. If the lock is lost, because the nodes cannot be reached, the command is stopped: " +
@@ -131,50 +123,3 @@ export const lock = Command.make(
     { command: "effect-raft lock backup --wait 0 -- ./backup.sh", description: "Skip it if another one runs" }
   ])
 )
-
-export const elect = Command.make(
-  "elect",
-  {
-    ...parametersOf("election"),
-    command: Argument.String("command").pipe(
-      Argument.withDescription("The command and its arguments, after --; without it, the leader is shown"),
-      Argument.variadic()
-    ),
-    json: Flags.json(
-      'Without a command: print {"fencingToken":N,"key":KEY,"value":TEXT} for each leader, and null for none'
-    )
-  },
-  ({ json, ...input }) =>
-    input.command.length > 0
-      ? runIn(Election.runWhileLeader, input)
-      : untilStopped(
-          Store.run(
-            input,
-            Stream.runForEach(Election.observe(input.name), (leader) =>
-              StandardOutput.printLine(textOf(leader, json))
-            )
-          )
-        )
-).pipe(
-  Command.withDescription(
-    "Take part in an election, and run a command while this process is the leader. If it loses the leadership, the command is stopped, and it " +
-      "is started again when this process is the leader the next time. Without a command, print the leader, now and after each change. " +
-      commandHelp +
-      "Exit codes: that of the command; 126 it cannot be executed; 127 it was not found; 125 it cannot run for any other " +
-      "reason. Without a command: 0 stopped; 3 no node answers."
-  ),
-  Command.withShortDescription("Run a command on one of several machines"),
-  Command.withExamples([
-    {
-      command: "effect-raft elect cron -- ./jobs.sh",
-      description: "Start it on each machine; one runs the jobs"
-    },
-    { command: "effect-raft elect cron", description: "Show the leader" }
-  ])
-)
-
-const textOf = (leader: Option.Option<Election.Leader>, json: boolean): string => {
-  if (Option.isNone(leader)) return json ? "null" : "no leader"
-  const { fencingToken, key, value } = leader.value
-  return json ? JSON.stringify({ fencingToken, key, value }) : `${fencingToken}\t${value}`
-}

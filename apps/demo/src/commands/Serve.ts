@@ -57,7 +57,8 @@ const flags = {
   ),
   clients: Flags.hostPort("clients").pipe(
     Flag.withDescription(
-      "The address to listen at for native clients (docs/guides/client.md); none by default"
+      "The address to listen at for native clients (docs/guides/client.md), which include `put`, `get`, `delete`, `watch` and `lock`. " +
+        "By default any free port on the host of --http"
     ),
     Flag.optional
   ),
@@ -265,6 +266,8 @@ const everyAddressMistake = (input: {
     return words("--http", input.http, `--http-url http://HOST:${input.http.port}`)
   if (Option.isSome(input.etcd) && Flags.isEveryAddress(input.etcd.value) && Option.isNone(input.etcdUrl))
     return words("--etcd", input.etcd.value, `--etcd-url http://HOST:${input.etcd.value.port}`)
+  if (Option.isNone(input.clients) && Option.isSome(input.clientsAt))
+    return "--clients-at needs --clients, the address to listen at"
   if (Option.isNone(input.etcd) && Option.isSome(input.etcdUrl))
     return "--etcd-url needs --etcd, the address to listen at"
   return Option.isSome(input.clients) &&

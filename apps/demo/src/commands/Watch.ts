@@ -22,7 +22,7 @@ const linesOf = ({ changes, revision }: Changes, json: boolean): string =>
 export const watch = Command.make(
   "watch",
   {
-    ...EndpointFlags.store,
+    ...EndpointFlags.httpNodes,
     ...KeyFlags.keyOrPrefix,
     after: Flags.intAtLeast("after", 0).pipe(
       Flag.withMetavar("REVISION"),

@@ -25,9 +25,7 @@ const use = <A>(
       (error) => new ExitCode.CommandFailed({ message: error.message, exitCode: codeOf(error) })
     ),
     // With a session, a command that is sent again is not applied twice: a second retry would repeat a step.
-    Effect.provide(
-      Layer.provide(layer, ClientEndpoint.layerNative(ClusterMachine, { ...nodes, exactlyOnce: true }))
-    )
+    Effect.provide(Layer.provide(layer, ClientEndpoint.layerNative(ClusterMachine, nodes)))
   )
 
 const codeOf = (error: ActionError | InvalidOptions): number => {

@@ -90,7 +90,7 @@ export const failureOf = (error: { readonly message: string }): CommandFailed =>
     ? new CommandFailed({ message: error.message, exitCode: stateDiverged })
     : fail(error.message)
 
-/** Only a warning, because `curl` and native clients work. */
+/** Only a warning, because `curl` and the library's clients work. */
 const warnOfBlockedPort = ({ httpUrl }: NodeOptions): Effect.Effect<void> => {
   const port = Number(new URL(httpUrl).port)
   return Ports.isBlocked(port)
@@ -117,7 +117,7 @@ const nodeOf = (options: NodeOptions) =>
     preferredLeader: Option.getOrUndefined(options.preferredLeader),
     directory: options.directory,
     listen: Host.formatHostPort(options.listen),
-    clients: Option.getOrUndefined(clientsOf(options)),
+    clients: Option.getOrElse(clientsOf(options), () => defaultClients(options)),
     http: {
       listen: Host.formatHostPort(options.http),
       url: options.httpUrl,
@@ -143,6 +143,12 @@ const clientsOf = ({ clients, clientsAt }: NodeOptions) =>
     Option.map(clients, (at) => Host.formatHostPort(at)),
     (listen) => ({ listen, address: Option.getOrElse(clientsAt, () => listen) })
   )
+
+/** The commands use the native protocol, so a node always listens for it. They find the port in `/status`. */
+const defaultClients = ({ http, httpUrl }: NodeOptions) => ({
+  listen: Host.formatHostPort(Host.hostPortUnsafe(http.host, 0)),
+  address: Flags.isEveryAddress(http) ? `${new URL(httpUrl).hostname}:0` : undefined
+})
 
 const etcdOf = ({ etcd, etcdUrl, insecure, tls }: NodeOptions) =>
   Option.map(etcd, (at) => ({

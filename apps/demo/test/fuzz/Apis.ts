@@ -1,9 +1,7 @@
 /** The APIs of a node, as the fuzzer uses them. */
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
-import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -62,25 +60,6 @@ export const send = (
     return Effect.sync(() => request.destroy())
   })
 
-const toJson = (operation: Operation): unknown => {
-  switch (operation._tag) {
-    case "Put":
-      return {
-        put: {
-          key: operation.key,
-          value: Buffer.alloc(operation.bytes).toString("base64"),
-          previous: operation.previous
-        }
-      }
-    case "Get":
-      return { get: operation.range }
-    case "Delete":
-      return { delete: operation.range }
-    case "Txn":
-      return { txn: { if: [{ ...operation.compared, version: 0 }], then: operation.then.map(toJson) } }
-  }
-}
-
 const toTxn = (operation: Operation): Txn.Operation => {
   switch (operation._tag) {
     case "Put":
@@ -94,24 +73,6 @@ const toTxn = (operation: Operation): Txn.Operation => {
   }
 }
 
-const overJson = ({ id, url }: Place): Api => ({
-  name: `JSON at ${id}`,
-  txn: (operations) =>
-    Effect.map(
-      send(url, {
-        method: "POST",
-        path: "/txn",
-        type: "application/json",
-        body: JSON.stringify({ then: operations.map(toJson) })
-      }),
-      ({ status, text }) => {
-        if (status === 200) return "applied"
-        // A request that HTTP calls a client's error has had no effect either.
-        return text.includes('"outcome":"none"') || (status >= 400 && status < 500) ? "none" : "unknown"
-      }
-    )
-})
-
 const overClient = (name: string, kv: Kv["Service"]): Api => ({
   name,
   txn: (operations) =>
@@ -124,30 +85,27 @@ const overClient = (name: string, kv: Kv["Service"]): Api => ({
 const build = <E>(layer: Layer.Layer<Kv, E>) =>
   Effect.map(Layer.build(layer), (context) => Context.get(context, Kv))
 
-export const nativeClient = (places: ReadonlyArray<Place>, exactlyOnce: boolean) =>
+export const nativeClient = (
+  places: ReadonlyArray<Place>,
+  exactlyOnce: boolean,
+  queryAt: "leader" | "any" = "leader"
+) =>
   build(
     Layer.provide(
       Kv.layer,
       KvMachine.layerClient({
         endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
-        exactlyOnce
+        exactlyOnce,
+        queryAt
       })
     ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
 
-export const httpClient = (places: ReadonlyArray<Place>) =>
-  build(
-    Layer.provide(Kv.layer, KvHttp.layerClient({ endpoints: places.map(({ url }) => url) })).pipe(
-      Layer.provide(NodeHttpClient.layerNodeHttp)
-    )
-  )
-
 export const connect = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
   const clients = {
-    "binary over HTTP": yield* httpClient(places),
     native: yield* nativeClient(places, false),
     "native with a session": yield* nativeClient(places, true)
   }
-  const apis = [...places.map(overJson), ...Object.entries(clients).map(([name, kv]) => overClient(name, kv))]
+  const apis = Object.entries(clients).map(([name, kv]) => overClient(name, kv))
   return { apis, clients: Object.values(clients) }
 })

@@ -56,7 +56,7 @@ const fill = Effect.gen(function* () {
   return { session, applied } satisfies Store.Once
 })
 
-const paths = ["/kv?prefix=", "/kv/user/0", "/kv/missing", "/leases"]
+const paths = ["/kv?prefix=", "/kv/user/0", "/kv/missing"]
 
 await Effect.gen(function* () {
   write("session.json", yield* fill)

@@ -66,35 +66,32 @@ const json = (body: unknown) => ({ type: "application/json", body: JSON.stringif
 
 /** Bodies that the routes accept. */
 const bodies = [
-  json({ ttlMillis: 60_000 }),
-  json({ then: [{ put: { key: "k", value: btoa("changed") } }] }),
   json({ _tag: "Remove", nodeId: "n2" }),
   json({}),
   { type: "application/octet-stream", body: put }
 ]
 
-/** Every method on every path, a POST with every body. `lease` exists. */
-export const httpQuestions = (lease: string): Effect.Effect<ReadonlyArray<HttpQuestion>> =>
-  Effect.map(Effect.orDie(paths), (all) =>
+/** Every method on every path, a POST with every body. */
+export const httpQuestions: Effect.Effect<ReadonlyArray<HttpQuestion>> = Effect.map(
+  Effect.orDie(paths),
+  (all) =>
     all
       .flatMap((path) => ["membership", "leadership"].map((name) => path.replace(":operation", name)))
       .map((path) =>
         path
-          .replace(":lease", lease)
           .replace(/:file\(.*\)$/, "main.js")
           .replace(/:\w+/, "k")
+          .replace("/history", "/history?key=k")
       )
       .filter((path, at, filled) => filled.indexOf(path) === at)
       .flatMap((path) =>
         methods.flatMap((method): ReadonlyArray<HttpQuestion> =>
           method === "GET" || method === "HEAD" || method === "OPTIONS"
             ? [{ method, path }]
-            : bodies
-                .slice(method === "POST" ? 0 : -1)
-                .map((body) => ({ method, path: path === "/kv" ? "/kv?prefix=&all=true" : path, ...body }))
+            : bodies.slice(method === "POST" ? 0 : -1).map((body) => ({ method, path, ...body }))
         )
       )
-  )
+)
 
 export interface HttpAnswer {
   readonly status: number

@@ -38,7 +38,6 @@ const requestHeaders = [
   "content-type",
   "if-match",
   "if-none-match",
-  "last-event-id",
   Endpoint.clusterHeader
 ]
 const responseHeaders = [
@@ -104,16 +103,12 @@ export const passOn = (
 /** Whether a request changes nothing. */
 export const isRead = (method: string): boolean => method === "GET" || method === "HEAD"
 
-/**
- * An answer such as 204 has no body, which is not an error here. Events end with the node that sends them: a browser then connects again, and reports
- * only a connection that was broken. Other answers must not look complete if they are not.
- */
-const bodyOf = ({ headers, stream }: HttpClientResponse.HttpClientResponse, ended: Effect.Effect<void>) =>
+/** An answer such as 204 has no body, which is not an error here. Other answers must not look complete if they are not. */
+const bodyOf = ({ stream }: HttpClientResponse.HttpClientResponse, ended: Effect.Effect<void>) =>
   stream.pipe(
     Stream.interruptWhen(Effect.andThen(ended, Effect.fail({ reason: { _tag: "Incomplete" } } as const))),
     Stream.catchIf(
-      ({ reason }) =>
-        reason._tag === "EmptyBodyError" || headers["content-type"]?.startsWith("text/event-stream") === true,
+      ({ reason }) => reason._tag === "EmptyBodyError",
       () => Stream.empty
     )
   )

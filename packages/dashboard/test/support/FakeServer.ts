@@ -2,10 +2,12 @@
  * A server for the page that tells what a test wants, and records what the page asks for. Its store has some keys with a history, and takes every
  * write.
  */
+import { isUtf8 } from "node:buffer"
 import * as fs from "node:fs"
 import * as http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as path from "node:path"
+import { buffer } from "node:stream/consumers"
 import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
 import type { JsonEntry } from "@effect-raft/kv/internal/http/JsonEntry"
 
@@ -29,7 +31,7 @@ interface Write {
 
 export interface FakeServer {
   readonly url: string
-  /** The bodies of all requests that change something, with their paths. */
+  /** The bodies of all requests that change something, with their paths, or for keys with their methods. */
   readonly changes: ReadonlyArray<readonly [path: string, body: unknown]>
   /** Tells the page more. */
   readonly frame: (frame: Frame) => void
@@ -70,17 +72,30 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
     return { revision: newest, entries: entries.slice(0, limit), count: entries.length, next: null }
   }
 
-  /** Takes the transactions of the page: one comparison of a revision, and one operation. */
-  const txn = (body: Txn) => {
-    const name = body.then[0].put?.key ?? body.then[0].delete!.key
-    const current = range(new URLSearchParams({ prefix: name, limit: "1" }))
-    const [comparison] = body.if
-    if (comparison !== undefined && comparison.revision !== (current.entries[0]?.revision ?? 0))
-      return { succeeded: false, revision: current.revision, results: [current] }
+  /** Takes a PUT or DELETE of the page, whose key is a JSON string. `undefined` if its condition fails. */
+  const write = ({ pathname, searchParams: query }: URL, bytes: Buffer | undefined) => {
+    const key = JSON.parse(decodeURIComponent(pathname.slice("/kv/".length))) as string
+    const expected = query.has("ifAbsent") ? "0" : query.get("ifMatch")
+    const lease = query.get("lease")
+    const value =
+      bytes && (isUtf8(bytes) ? { value: bytes.toString() } : { base64: bytes.toString("base64") })
+    const change = { key, ...value, ...(lease !== null && { lease }) }
+    changes.push([bytes === undefined ? "DELETE" : "PUT", { ...change, expected }])
+    const current = range(new URLSearchParams({ prefix: key, limit: "1" }))
+    if (expected !== null && Number(expected) !== (current.entries[0]?.revision ?? 0)) return undefined
     const revision = current.revision + 1
-    store.push({ value: undefined, ...body.then[0].put, key: name, revision })
-    return { succeeded: true, revision, results: [{ previous: null }] }
+    store.push({ value: undefined, ...change, revision })
+    return { revision }
   }
+
+  /** It remembers only deletions. */
+  const history = (query: URLSearchParams) => ({
+    revision: store.at(-1)?.revision ?? 0,
+    changes: store
+      .filter(({ key, revision }) => key === query.get("key") && revision > Number(query.get("after")))
+      .filter(({ base64, value }) => (value ?? base64) === undefined)
+      .map(({ revision }) => ({ revision, entry: null }))
+  })
 
   const server = http.createServer((request, response) => {
     const url = new URL(request.url!, "http://server")
@@ -93,14 +108,15 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
       response.setHeader("content-type", "application/json")
       response.end(JSON.stringify(body))
     }
-    if (request.method === "POST") {
-      let text = ""
-      request.on("data", (chunk: Buffer) => (text += chunk.toString()))
-      request.on("end", () => {
-        const body: unknown = JSON.parse(text)
-        changes.push([url.pathname, body])
-        if (url.pathname === "/txn") json(txn(body as Txn))
-        else response.writeHead(204).end()
+    if (request.method !== "GET") {
+      void buffer(request).then((bytes) => {
+        if (request.method === "POST") {
+          changes.push([url.pathname, JSON.parse(bytes.toString())])
+          return void response.writeHead(204).end()
+        }
+        const written = write(url, request.method === "PUT" ? bytes : undefined)
+        response.statusCode = written === undefined ? 412 : 200
+        return json(written ?? { message: "The condition does not hold" })
       })
     } else if (url.pathname === "/events") {
       response.writeHead(200, { "content-type": "text/event-stream" })
@@ -108,9 +124,8 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
       for (const note of notes) response.write(eventOf("note", note))
       for (const frame of frames) response.write(eventOf("frame", frame))
       listeners.add(response)
-    } else if (url.pathname === "/watch") {
-      response.writeHead(200, { "content-type": "text/event-stream" }).write(": nothing changes\n\n")
-    } else if (url.pathname === "/kv") json(range(url.searchParams))
+    } else if (url.pathname === "/history") json(history(url.searchParams))
+    else if (url.pathname === "/kv") json(range(url.searchParams))
     else {
       const file = path.join(site, url.pathname === "/" ? "index.html" : path.basename(url.pathname))
       response.setHeader("content-type", types[path.extname(file)] ?? "text/plain")
@@ -138,14 +153,4 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
         server.closeAllConnections()
       })
   }
-}
-
-interface Txn {
-  readonly if: ReadonlyArray<{ readonly revision: number }>
-  readonly then: readonly [
-    {
-      readonly put?: Omit<Write, "revision">
-      readonly delete?: { readonly key: string }
-    }
-  ]
 }

@@ -9,15 +9,18 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as LeaseExpiry from "./LeaseExpiry.ts"
 import * as Quota from "./Quota.ts"
+import * as Logins from "./auth/Logins.ts"
 import type { KvState } from "./machine/KvState.ts"
 
-/** On a node: expires leases while it is the leader, and warns before the quota is reached. */
+/** On a node: expires leases while it is the leader, warns before the quota is reached, and lets clients log in. */
 export const layer = <Self, Name extends string, Command, Methods extends LeaseExpiry.Methods>(
   machine: Class<Self, Name, KvState, Command, Methods>
 ): Layer.Layer<never, never, Self | RaftNode.Of<Self>> =>
   Layer.effectDiscard(
     Effect.gen(function* () {
-      yield* Effect.forkScoped(Quota.warn(yield* machine.Node))
+      const node = yield* machine.Node
+      yield* Logins.accept(node)
+      yield* Effect.forkScoped(Quota.warn(node))
       const expiry = Leadership.run(machine, () => machine.use(LeaseExpiry.run))
       // It fails only with the node, which logs why.
       yield* Effect.forkScoped(Effect.ignore(expiry))

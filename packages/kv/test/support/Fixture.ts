@@ -10,8 +10,6 @@ import * as Stream from "effect/Stream"
 import * as Maintenance from "../../src/internal/Maintenance.ts"
 import type { WatchRequest } from "../../src/internal/watch/WatchCodec.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
-import { Kv } from "../../src/Kv.ts"
-import * as KvHttp from "../../src/KvHttp.ts"
 
 const { internals } = KvMachine
 
@@ -77,10 +75,6 @@ export const typed = (cluster: Cluster<Tagged, Encoded, History<unknown>>) => ({
     Effect.map(cluster.propose(command, at), (reply) => replyOf(command, reply)),
   read: <A>(f: (state: KvState) => A, at?: string) => cluster.read(({ state }) => f(state as KvState), at)
 })
-
-/** `Kv` through the HTTP API. */
-export const overHttp = (options: KvHttp.ClientOptions) =>
-  Layer.fresh(Layer.provide(Kv.layer, KvHttp.layerClient(options)))
 
 /** The service of a node below the methods. */
 export type Raft = ReturnType<Parameters<typeof internals.methodsAt>[0]>

@@ -17,6 +17,7 @@ export type Asking = (
 export interface Serving {
   readonly ask: Asking
   readonly raft: FakeRaft.FakeRaft
+  readonly kv: Kv["Service"]
   readonly port: number
 }
 
@@ -30,11 +31,11 @@ export const serving = <A, E>(
   return Effect.gen(function* () {
     const { port } = yield* NodeHttp.Server
     const ask: Asking = (method, path, options) => HttpProbe.ask({ port, method, path, ...options })
-    return yield* test({ ask, raft, port })
+    return yield* test({ ask, kv: yield* Kv, raft, port })
   }).pipe(
     Effect.provide(
       KvHttp.layer.pipe(
-        Layer.provide(Kv.layer),
+        Layer.provideMerge(Kv.layer),
         Layer.provideMerge(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0", url: "http://self" })),
         Layer.provide(raft.layer)
       )

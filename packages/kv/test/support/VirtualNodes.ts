@@ -27,7 +27,10 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
   })
   const close = (nodeId: NodeId) => Scope.close(listeners.get(nodeId)!, Exit.void)
 
-  const kvOf = (options: { readonly clusterId?: string }) =>
+  const kvOf = (
+    options: { readonly clusterId?: string; readonly endpoints?: ReadonlyArray<string> },
+    mapTransport = (transport: RaftClientTransport["Service"]) => transport
+  ) =>
     Layer.build(
       Kv.layer.pipe(
         Layer.provide(
@@ -38,7 +41,7 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
             ...options
           })
         ),
-        Layer.provide(Layer.succeed(RaftClientTransport, clients.transport)),
+        Layer.provide(Layer.succeed(RaftClientTransport, mapTransport(clients.transport))),
         Layer.fresh
       )
     ).pipe(Effect.map(Context.get(Kv)))

@@ -12,11 +12,21 @@ const texts = Schema.optional(Schema.Array(Schema.String))
 const count = Schema.optional(Schema.Finite)
 const checkedLater = Schema.optional(Schema.Unknown)
 
-export const security = {
+const security = {
   tls: Schema.optional(
     Schema.Struct({ certificateFile: Schema.String, keyFile: Schema.String, authorityFile: Schema.String })
   ),
   insecure: Schema.optional(Schema.Boolean)
+}
+
+export const client = {
+  ...security,
+  user: Schema.optional(
+    Schema.Struct({
+      name: Schema.String,
+      password: Schema.Union([Schema.String, Schema.Redacted(Schema.String)])
+    })
+  )
 }
 
 const listener = <Fields extends Schema.Struct.Fields>(fields: Fields) =>

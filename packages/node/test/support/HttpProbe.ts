@@ -60,31 +60,6 @@ export const ask = (question: Question): Effect.Effect<Answer> =>
     return Effect.sync(() => request.destroy())
   })
 
-/** Sends a GET whose response does not end, and waits until its text fits the pattern. Then it closes the connection, and returns the text. */
-export const readUntil = (
-  { headers = {}, path, port }: Pick<Question, "port" | "path" | "headers">,
-  pattern: RegExp
-): Effect.Effect<string> =>
-  Effect.callback((resume) => {
-    let text = ""
-    let hasFound = false
-    const fail = (error: Error) => {
-      if (!hasFound) resume(Effect.die(error))
-    }
-    const request = Http.get({ host: "127.0.0.1", port, path, headers, agent: false }, (response) => {
-      response.setEncoding("utf8").on("data", (piece: string) => {
-        text += piece
-        if (!pattern.test(text)) return
-        hasFound = true
-        request.destroy()
-        resume(Effect.succeed(text))
-      })
-      response.on("end", () => fail(new Error(`It ended without ${pattern}: ${text}`)))
-    })
-    request.on("error", fail)
-    return Effect.sync(() => request.destroy())
-  })
-
 /** Sends raw bytes on a connection. Returns everything that is received until the connection is closed. */
 export const sendRaw = (port: number, bytes: Uint8Array | string): Effect.Effect<string> =>
   Effect.callback((resume) => {

@@ -2,10 +2,8 @@
  * One face for the clients of all systems that are measured: a put, and a read of a given kind.
  */
 import { Kv } from "@effect-raft/kv/Kv"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -34,10 +32,8 @@ export const make = (spec: LoadSpec): Effect.Effect<Driver, BenchFailed, Scope.S
       return etcd(spec)
     case "gateway":
       return PlainHttp.gateway(spec.endpoints[0]!)
-    case "plain http":
-      return PlainHttp.ours(spec.endpoints[0]!)
     case "http":
-      return http(spec)
+      return PlainHttp.ours(spec.endpoints[0]!)
     case "native":
       return native(spec)
   }
@@ -64,13 +60,6 @@ const etcd = ({ clients, endpoints }: LoadSpec) =>
       get: (key, consistency) => client.get(key, { serializable: consistency === "stale" }),
       isNothing: (count) => count === 0
     })
-  )
-
-const http = ({ endpoints }: LoadSpec) =>
-  overKv(
-    KvHttp.layerClient({ endpoints: endpoints.map((endpoint) => `http://${endpoint}`) }).pipe(
-      Layer.provide(NodeHttpClient.layerUndici)
-    )
   )
 
 /** Like a put of etcd, one whose reply is lost is not sent again. */

@@ -10,8 +10,8 @@ export const Operation = Schema.Literals(operations)
 export type Operation = typeof Operation.Type
 
 export const LoadSpec = Schema.Struct({
-  /** "http" uses our client library; "plain http" and "gateway" are in `PlainHttp.ts`. */
-  protocol: Schema.Literals(["etcd", "gateway", "http", "native", "plain http"]),
+  /** "http" and "gateway" are in `PlainHttp.ts`. */
+  protocol: Schema.Literals(["etcd", "gateway", "http", "native"]),
   /** Where the clients connect, the first before the others. */
   endpoints: Schema.Array(Schema.String),
   operation: Operation,

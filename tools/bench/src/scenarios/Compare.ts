@@ -56,7 +56,7 @@ const start = Effect.fnUntraced(function* (bench: Bench, programs: Programs, has
     yield* startAll(ours.native)
     systems.push({
       native: { ...ours.native, subject },
-      http: { ...ours.http, subject, protocol: "plain http" },
+      http: { ...ours.http, subject },
       etcd: { ...ours.etcd, subject }
     })
   }

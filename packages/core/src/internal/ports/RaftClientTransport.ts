@@ -195,6 +195,19 @@ export interface ClientListener {
   readonly address: string | null
   /** Serves the clients of one more group until the Scope closes; then their connections are closed. */
   readonly serve: (group: RaftClientService["Service"]) => Effect.Effect<void, never, Scope.Scope>
+  /**
+   * Sets the function that identifies clients which connect with credentials, if the transport carries any. `owner` is the
+   * caller that the client's certificate proves, and the result while credentials are ignored. If the function fails, the
+   * client connects again.
+   */
+  readonly authenticateWith?: (
+    authenticate: (login: {
+      readonly authorization: string
+      readonly owner: Caller
+      /** The client's IP address. */
+      readonly address: string | undefined
+    }) => Effect.Effect<Caller, { readonly message: string }>
+  ) => void
 }
 
 /**

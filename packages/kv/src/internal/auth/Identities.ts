@@ -3,14 +3,15 @@
  * epoch again. What it refuses is confirmed with the leader, because the node may be behind.
  */
 import type { Caller } from "@effect-raft/core/Caller"
+import type { RaftNode } from "@effect-raft/core/RaftNode"
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
 import type { Auth, Credentials } from "../../Auth.ts"
 import type { KvError } from "../../KvError.ts"
-import type { KvMachine } from "../../KvMachine.ts"
 import * as Errors from "../Errors.ts"
+import type { KvState } from "../machine/KvState.ts"
 import { AuthError } from "./AuthError.ts"
 import type { AuthState, User } from "./AuthState.ts"
 import { invalidCredentials } from "./Rules.ts"
@@ -28,7 +29,7 @@ const maxExtended = 100_000
 const wrongPassword = "wrong user or password"
 
 export const make = (
-  node: (typeof KvMachine.Node)["Service"],
+  node: Pick<RaftNode<KvState, never>, "read">,
   Secrets: typeof SecretsModule
 ): Pick<Auth["Service"], "authenticate" | "identify"> => {
   const read = (consistency: Consistency) =>

@@ -24,12 +24,16 @@ export const invalidCredentials = (detail: string): AccessDenied =>
 const denied = ({ name }: Caller, detail: string): AccessDenied =>
   new AccessDenied({ kind: "PermissionDenied", detail: `the user ${JSON.stringify(name)} ${detail}` })
 
+/** The caller of a connection whose password or token was wrong. */
+export const rejected: Caller = { name: null, epoch: 1 }
+
 const userOf = ({ users }: AuthState, caller: Caller): User | AccessDenied => {
+  if (caller.name === null && caller.epoch !== 0) return invalidCredentials("wrong user, password or token")
   if (caller.name === null)
     return new AccessDenied({
       kind: "Unauthenticated",
       detail:
-        "authentication is enabled: give a user and a password (--user), a token, or a certificate with the user's name. The native protocol accepts only certificates"
+        "authentication is enabled: give a user and a password (--user), a token, or a certificate with the user's name"
     })
   const user = users.get(caller.name)
   if (caller.epoch !== 0 && caller.epoch !== user?.epoch)

@@ -42,7 +42,7 @@ export const Compacted = apiError(410, "Compacted", "The node does not have this
 })
 
 /** 404: the lease does not exist. */
-export const LeaseNotFound = apiError(
+const LeaseNotFound = apiError(
   404,
   "LeaseNotFound",
   "The lease has expired, was revoked, or was never granted; nothing was changed.",

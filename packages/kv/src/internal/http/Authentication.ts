@@ -5,10 +5,11 @@ import type { Consistency } from "@effect-raft/core/StateMachine"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import { Auth, type Credentials } from "../../Auth.ts"
+import { Auth } from "../../Auth.ts"
 import type { KvError } from "../../KvError.ts"
 import { KvMachine, type KvState } from "../../KvMachine.ts"
 import * as Errors from "../Errors.ts"
+import { parseAuthorization } from "../auth/Logins.ts"
 import * as Failures from "./Failures.ts"
 
 export const layer = Layer.effectDiscard(
@@ -29,7 +30,7 @@ export const layer = Layer.effectDiscard(
       const { address, authorization, connection, owner } = asked
       const before = checked.get(connection)
       if (before?.authorization === authorization && (yield* isCurrent(before.caller))) return before.caller
-      const given = credentialsIn(authorization)
+      const given = parseAuthorization(authorization)
       const caller = yield* auth.identify({
         ...given,
         address,
@@ -43,13 +44,6 @@ export const layer = Layer.effectDiscard(
     yield* server.authenticateWith((asked) => Effect.mapError(identify(asked), Failures.ofAccess))
   })
 )
-
-const credentialsIn = (authorization: string): Credentials => {
-  const [, scheme = "", value = ""] = /^(?:(basic|bearer) +)?(.*)$/is.exec(authorization) ?? []
-  if (scheme.toLowerCase() !== "basic") return { token: value }
-  const [name = "", ...password] = Buffer.from(value, "base64").toString().split(":")
-  return { user: { name, password: password.join(":") } }
-}
 
 /** Reads the node's state if `denialOf` allows it for the caller of the request. */
 export const read = <A>(

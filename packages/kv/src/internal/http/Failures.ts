@@ -3,7 +3,7 @@
  */
 import type { Forbidden } from "@effect-raft/core/RaftError"
 import { type Denial, denialOf } from "@effect-raft/node/NodeHttp"
-import * as KvError from "../../KvError.ts"
+import type * as KvError from "../../KvError.ts"
 import type * as ApiError from "./ApiError.ts"
 
 /** The body of a 400. `part` is the invalid part of the request. */
@@ -69,7 +69,7 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
       return badRequest("body", error.message)
     case "LeaseNotFound":
     case "LeaseLost":
-      return leaseNotFound(reason.lease)
+      return { error: "LeaseNotFound", message: error.message, lease: reason.lease }
     case "LeaseFull":
     case "TooManyLeases":
     case "TooManyOperations":
@@ -102,13 +102,6 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
       }
   }
 }
-
-/** The body of a 404. */
-export const leaseNotFound = (lease: bigint): typeof ApiError.LeaseNotFound.Type => ({
-  error: "LeaseNotFound",
-  message: new KvError.LeaseNotFound({ lease }).message,
-  lease
-})
 
 /** The body of a 503. */
 export const unavailable = ({ message, reason }: KvError.KvError): typeof ApiError.Unavailable.Type => ({

@@ -1,5 +1,5 @@
 /**
- * The declaration of the HTTP API. The routes, their rules, the OpenAPI document and the client are made from it.
+ * The declaration of the HTTP API. The routes, their rules and the OpenAPI document are made from it.
  */
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Schema from "effect/Schema"
@@ -11,11 +11,8 @@ import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as OpenApi from "effect/http-api/OpenApi"
 import { Revision } from "../store/Entry.ts"
 import * as ApiError from "./ApiError.ts"
-import { LeaseGroup } from "./LeaseApi.ts"
-import { MachineGroup } from "./MachineApi.ts"
 import * as Parameters from "./Parameters.ts"
 import { RangeGroup } from "./RangeApi.ts"
-import { WatchGroup } from "./WatchApi.ts"
 import { LeaseId } from "../store/LeaseId.ts"
 
 const params = {
@@ -129,13 +126,13 @@ class KeysGroup extends HttpApiGroup.make("keys")
   .annotate(HttpApi.QueryParseOptions, { onExcessProperty: "error" }) {}
 
 /**
- * The routes of the store: `/kv`, `/txn`, `/watch`, `/leases`, and `/machine` for `layerClient`.
+ * The routes of the store: `/kv/{key}`, `/kv` and `/history`.
  *
  * @category api
  * @since 0.1.0
  */
 export class KvApi extends HttpApi.make("effect-raft-kv")
-  .add(KeysGroup, RangeGroup, WatchGroup, LeaseGroup, MachineGroup)
+  .add(KeysGroup, RangeGroup)
   .annotate(NodeHttp.Access, "caller")
   .annotate(
     OpenApi.Description,

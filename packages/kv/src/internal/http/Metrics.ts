@@ -9,8 +9,7 @@ import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import { KvMachine, type KvState } from "../../KvMachine.ts"
 
-/** `command` and `query`: of an Effect client, see `MachineApi`. */
-export type Operation = "get" | "put" | "delete" | "txn" | "command" | "query"
+export type Operation = "get" | "put" | "delete"
 
 const operationsTotal = Metric.counter("kv_operations_total", {
   description: "Key-value operations served over HTTP, by kind and by how they ended",

@@ -17,17 +17,6 @@ const naturalFromText = (expected: string) =>
 /** The revision of a state, which is 0 before the first write. */
 export const StateRevisionFromText = naturalFromText("a revision (a whole number)")
 
-/** A revision, or the id of an event of a watch, which also names its cluster: `42@3f9c0a1b`. */
-export const Position = Schema.String.check(
-  Schema.isPattern(/^(0|[1-9][0-9]{0,15})(@[0-9a-f]{8})?$/, { expected: "a revision, or the id of an event" })
-)
-
-/** The parts of a {@link Position}. */
-export const positionOf = (position: string): readonly [revision: number, cluster: string | undefined] => {
-  const [revision, cluster] = position.split("@")
-  return [Number(revision), cluster]
-}
-
 /** A number of entries or bytes. */
 export const CountFromText = naturalFromText("a whole number from 0 on")
 
@@ -106,12 +95,4 @@ export const consistency = {
         "a lease; `stale` reads the state of this node"
     })
   )
-}
-
-/** Why a deletion of this range needs `all`; `undefined` if it does not. An empty variable of a script must not delete everything. */
-export const deletionMistake = ({ from, prefix, ...form }: Range, all: boolean): string | undefined => {
-  const isEmpty = (text: string | undefined) => text !== undefined && keyOf(text, form) === ""
-  return !all && (isEmpty(prefix) || isEmpty(from))
-    ? `${isEmpty(prefix) ? "an empty prefix means all keys" : "an empty from begins at the first key"}; set all to true if that is intended`
-    : undefined
 }

@@ -1,16 +1,34 @@
-/** The routes of ranges and transactions. */
-import * as NodeHttp from "@effect-raft/node/NodeHttp"
+/** The routes of ranges, and of the history of a key. */
 import * as Schema from "effect/Schema"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as OpenApi from "effect/http-api/OpenApi"
 import * as ApiError from "./ApiError.ts"
-import * as JsonTxn from "./JsonTxn.ts"
+import { JsonEntry } from "./JsonEntry.ts"
 import * as Parameters from "./Parameters.ts"
 
 const flag = (description: string) =>
   Schema.optionalKey(Schema.Literals(["true", "false"]).annotate({ description }))
+
+export const RangeResult = Schema.Struct({
+  /** The revision of the state. */
+  revision: Schema.Natural,
+  entries: Schema.Array(JsonEntry),
+  /** The number of keys in the range. */
+  count: Schema.Natural,
+  /** The rest of the range, if there are more entries: the parameters of the next request. */
+  next: Schema.NullOr(
+    Schema.Struct({ from: Schema.String, to: Schema.optionalKey(Schema.String), ...Parameters.keys })
+  )
+})
+
+export const HistoryResult = Schema.Struct({
+  /** The revision of the state. */
+  revision: Schema.Natural,
+  /** `entry` is `null` for a deletion. */
+  changes: Schema.Array(Schema.Struct({ revision: Schema.Natural, entry: Schema.NullOr(JsonEntry) }))
+})
 
 const list = HttpApiEndpoint.get("list", "/kv", {
   query: Schema.Struct({
@@ -34,49 +52,28 @@ const list = HttpApiEndpoint.get("list", "/kv", {
     countOnly: flag("Only count the keys"),
     ...Parameters.values
   }).check(Schema.makeFilter(Parameters.rangeMistake)),
-  success: JsonTxn.RangeResult,
+  success: RangeResult,
   error: [ApiError.Compacted, ApiError.Unavailable]
 }).annotate(
   OpenApi.Summary,
   "Read a range in the order of its keys. If there are more entries, `next` has the parameters for them"
 )
 
-const removeAll = HttpApiEndpoint.delete("removeAll", "/kv", {
-  query: Schema.Struct({ ...Parameters.range, all: flag("Needed if `prefix` or `from` is empty") }).check(
-    Schema.makeFilter((range) =>
-      (range.prefix ?? range.from ?? range.to) === undefined
-        ? "give prefix, or from and to"
-        : (Parameters.rangeMistake(range) ?? Parameters.deletionMistake(range, range.all === "true"))
-    )
-  ),
-  success: Schema.Struct({ deleted: Schema.Natural }),
-  error: ApiError.ofWrites
-})
-  .annotate(
-    OpenApi.Summary,
-    "Remove the keys of a range, and return their number. More than some thousand are removed in several steps"
-  )
-  .annotate(NodeHttp.Role, "writer")
+const history = HttpApiEndpoint.get("history", "/history", {
+  query: Schema.Struct({
+    key: Schema.String,
+    after: Schema.optionalKey(
+      Parameters.StateRevisionFromText.annotate({ description: "Only the changes after this revision" })
+    ),
+    ...Parameters.keys,
+    ...Parameters.values
+  }).check(Schema.makeFilter(({ key, ...form }) => Parameters.formMistake(key, form))),
+  success: HistoryResult,
+  error: ApiError.Unavailable
+}).annotate(OpenApi.Summary, "The last changes of a key that this node still has, oldest first")
 
-const txn = HttpApiEndpoint.post("txn", "/txn", {
-  query: Parameters.values,
-  payload: JsonTxn.schemas.base64,
-  success: JsonTxn.Outcome,
-  error: ApiError.ofWrites
-})
-  .annotateMerge(
-    OpenApi.annotations({
-      summary: "Apply operations together, depending on comparisons",
-      description:
-        "If all comparisons in `if` hold, the operations in `then` are applied, otherwise those in `else`. A comparison names keys and one of `value`, " +
-        "`revision`, `createRevision`, `version` and `lease`, and a `relation`, which is `=` by default. A key that does not exist has 0 in all " +
-        'numbers. An operation is a `put`, `get`, `delete` or `txn`. A `delete` with an empty `prefix` or `from` needs `"all": true`. A transaction can write a key once, and has at most 128 operations in each branch.'
-    })
-  )
-  .annotate(NodeHttp.Role, "writer")
-
-/** Several keys at once. */
+/** Several entries at once. */
 export class RangeGroup extends HttpApiGroup.make("ranges")
-  .add(list, removeAll, txn)
+  .add(list, history)
   .middleware(ApiError.RefuseBadRequests)
   .annotate(HttpApi.QueryParseOptions, { onExcessProperty: "error" }) {}

@@ -1,4 +1,4 @@
-/** The handlers of ranges and transactions. */
+/** The handlers of ranges, and of the history of a key. */
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
@@ -8,11 +8,10 @@ import { largeValueBytes } from "./Values.ts"
 import { KvMachine } from "../../KvMachine.ts"
 import type { Entry } from "../store/Entry.ts"
 import * as Failures from "./Failures.ts"
-import * as JsonTxn from "./JsonTxn.ts"
+import * as History from "./History.ts"
+import * as JsonEntry from "./JsonEntry.ts"
 import { KvApi } from "./KvApi.ts"
-import * as Metrics from "./Metrics.ts"
 import * as Parameters from "./Parameters.ts"
-import * as RequestBody from "./RequestBody.ts"
 import * as Errors from "../Errors.ts"
 
 export const layer = HttpApiBuilder.group(
@@ -20,7 +19,7 @@ export const layer = HttpApiBuilder.group(
   "ranges",
   Effect.fnUntraced(function* (handlers) {
     const kv = yield* Kv
-    const { nodeId } = yield* KvMachine.Node
+    const node = yield* KvMachine.Node
     return handlers
       .handle("list", ({ query }) => {
         const {
@@ -44,33 +43,30 @@ export const layer = HttpApiBuilder.group(
             entries: entries.map((entry) => shorten(entry, maxValueBytes))
           })),
           Effect.tap(({ entries }) => reserve(entries)),
-          Effect.map((result) => JsonTxn.ofRange(result, values)),
-          Effect.map((json) => ({ ...json, next: json.next && Parameters.ofBounds(json.next) }))
+          Effect.map(({ count, entries, next, revision }) => ({
+            revision,
+            count,
+            entries: entries.map((entry) => JsonEntry.of(entry, values)),
+            next: next && Parameters.ofBounds({ from: next.from, ...(next.to !== null && { to: next.to }) })
+          }))
         )
       })
-      .handle("removeAll", ({ query }) =>
-        Effect.mapBoth(kv.deleteAll(Parameters.rangeOf(query)), {
-          onSuccess: (deleted) => ({ deleted }),
-          onFailure: Failures.ofWrite
+      .handle(
+        "history",
+        Effect.fnUntraced(function* ({ query: { after = 0, key, values = "base64", ...form } }) {
+          const { changes, revision } = yield* Effect.mapError(
+            History.read(node, Parameters.keyOf(key, form), after),
+            Failures.ofRead
+          )
+          yield* reserve(changes.flatMap(({ change }) => (change._tag === "Put" ? [change.entry] : [])))
+          return {
+            revision,
+            changes: changes.map(({ change, revision }) => ({
+              revision,
+              entry: change._tag === "Put" ? JsonEntry.of(change.entry, values) : null
+            }))
+          }
         })
-      )
-      .handleRaw(
-        "txn",
-        Effect.fnUntraced(
-          function* ({ query: { values = "base64" }, request }) {
-            const bytes = yield* RequestBody.read(request, kv.maxValueBytes)
-            const txn = yield* Effect.try({
-              try: () => new TextDecoder("utf-8", { fatal: true }).decode(bytes),
-              catch: () => "it is not UTF-8"
-            }).pipe(
-              Effect.flatMap((text) => JsonTxn.parse(text, values)),
-              Effect.mapError((message) => Failures.badRequest("body", message))
-            )
-            const outcome = yield* Effect.mapError(kv.txn(JsonTxn.toTxn(txn)), Failures.ofWrite)
-            return JsonTxn.ofOutcome(outcome, values)
-          },
-          Metrics.track(nodeId, "txn")
-        )
       )
   })
 )

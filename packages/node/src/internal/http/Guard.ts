@@ -114,7 +114,7 @@ export const make = ({ admit, isStarting, ownNames, roleOf, table }: Options) =>
     if (forbidden !== undefined) return Effect.succeed(forbidden)
     if (path === undefined) return Effect.succeed(notUtf8("path", raw))
     const query = url.slice(raw.length)
-    // Otherwise each invalid byte would become U+FFFD, which is after almost all keys: `DELETE /kv?to=%E9` would delete them.
+    // Otherwise each invalid byte would become U+FFFD, which is after almost all keys: `GET /kv?to=%E9` would list them.
     if (RouteTable.decode(query) === undefined) return Effect.succeed(notUtf8("query", query))
     if (found === undefined) return Effect.succeed(notRouted(method, raw, table.methodsAt(path)))
     const handle = admit(request, found, withBodyLimit(found.handle))

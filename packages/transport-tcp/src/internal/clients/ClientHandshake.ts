@@ -4,7 +4,13 @@
  * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine that it
  * expects. The node answers `Welcome`, `NotOpen` if the group may still open, or `Refuse` with the reason as text.
  */
-import { type RaftClientService, refusalOf, refusalOfGroup } from "@effect-raft/core/RaftClientTransport"
+import { anonymous } from "@effect-raft/core/Caller"
+import {
+  type ClientListener,
+  type RaftClientService,
+  refusalOf,
+  refusalOfGroup
+} from "@effect-raft/core/RaftClientTransport"
 import {
   ClusterId,
   ClusterName,
@@ -34,8 +40,12 @@ export const identity = {
   machineName: Schema.String
 }
 
-/** What the client expects. `clusterId` is the cluster to which it was connected before. */
-export const Hello = SchemaFrame.make(frameTypes, "Hello", Schema.Struct(identity))
+/** What the client expects. `clusterId` is the cluster to which it was connected before. `authorization` is as the HTTP header. */
+export const Hello = SchemaFrame.make(
+  frameTypes,
+  "Hello",
+  Schema.Struct({ ...identity, authorization: Schema.optionalKey(Schema.String) })
+)
 export type Hello = SchemaFrame.Value<typeof Hello>
 
 /** What a node sends to a client that it accepts: its `ServerHandshake`, and the size of the largest answer. */
@@ -76,12 +86,15 @@ export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hel
   return { connection, welcome }
 })
 
+export type Authenticate = Parameters<NonNullable<ClientListener["authenticateWith"]>>[0]
+
 /** The node's part. Returns the group that the client has asked for. */
 export const answerHello = Effect.fnUntraced(function* (
   socket: CheckedSocket,
   groups: ReadonlySet<RaftClientService["Service"]>,
   maxAnswerBytes: number,
-  slot: Slot
+  slot: Slot,
+  authenticate: Authenticate | undefined
 ) {
   const connection = yield* open(socket)
   const refuse = (reason: string) => Handshake.refuse(connection, protocol, reason)
@@ -103,10 +116,19 @@ export const answerHello = Effect.fnUntraced(function* (
   }
   const refusal = refusalOf(hello, wanted.handshake)
   if (refusal !== undefined) return yield* refuse(refusal)
+  const { authorization } = hello
+  const owner = socket.proof.caller ?? anonymous
+  let caller = owner
+  if (authorization !== undefined) {
+    // The state machine's layer sets it after the node has started.
+    if (authenticate === undefined) return yield* notOpen("this node accepts no passwords or tokens")
+    const login = { authorization, owner, address: socket.socket.remoteAddress }
+    caller = yield* Effect.catch(authenticate(login), ({ message }) => notOpen(message))
+  }
   // After the welcome the client may send a command, and must get a notice if it is evicted.
   slot.isIdle = () => false
   yield* connection.write(Welcome.encode({ ...wanted.handshake, maxAnswerBytes }))
-  return { connection, ...wanted }
+  return { connection, ...wanted, caller, isLoginIgnored: authorization !== undefined && caller === owner }
 })
 
 /**

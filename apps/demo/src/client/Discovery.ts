@@ -1,0 +1,60 @@
+/**
+ * Connects the native client to nodes that are given by their HTTP URLs. Before each connection it asks the node's `/status`
+ * for the cluster's name and the address for clients, which can change when the node restarts.
+ */
+import { ClusterName } from "@effect-raft/core/Identity"
+import { ConnectFailed, type RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import * as Admin from "@effect-raft/node/Admin"
+import * as Endpoint from "@effect-raft/node/Endpoint"
+import * as Effect from "effect/Effect"
+
+export type Node = Endpoint.Endpoint<typeof Admin.api>
+
+export const makeNode = (url: string) => Endpoint.make(Admin.api, url)
+
+export const readStatus = ({ request }: Node, timeoutMillis: number) =>
+  request(({ node }) => node.status({}), timeoutMillis, { preflight: false })
+
+/** A transport whose endpoints are the `url`s of these nodes. Other addresses come from redirects, and go to `tcp` directly. */
+export const makeTransport = (
+  nodes: ReadonlyArray<Node>,
+  tcp: RaftClientTransport["Service"],
+  { hasCertificate, timeoutMillis }: { readonly hasCertificate: boolean; readonly timeoutMillis: number }
+): RaftClientTransport["Service"] => {
+  let clusterName: ClusterName | undefined
+
+  const resolve = Effect.fnUntraced(function* (node: Node) {
+    const fail = (detail: string, isRefusal: boolean) =>
+      new ConnectFailed({ endpoint: node.url, detail, isRefusal })
+    const status = yield* Effect.mapError(readStatus(node, timeoutMillis), (error) =>
+      fail("detail" in error ? error.detail : error.message, "kind" in error && error.kind === "Refused")
+    )
+    // Otherwise the keys and the password would travel in plain text.
+    if (node.url.startsWith("https:") && !hasCertificate)
+      return yield* fail("the native protocol needs a certificate for TLS", true)
+    const own = status.members.find(({ id }) => id === status.nodeId)
+    if (own === undefined) return yield* fail(`node ${status.nodeId} is not a member of a cluster`, false)
+    if (own.clients === null)
+      return yield* fail(`node ${own.id} runs ${status.machine}, and has no address for native clients`, true)
+    clusterName = ClusterName.make(status.clusterName)
+    return own.clients
+  })
+
+  return {
+    problemWith: () => undefined,
+    connect: Effect.fnUntraced(function* (options) {
+      const { endpoint } = options
+      const node = nodes.find(({ url }) => url === endpoint)
+      const address = node === undefined ? endpoint : yield* resolve(node)
+      return yield* Effect.mapError(
+        tcp.connect({ ...options, endpoint: address, clusterName: clusterName ?? options.clusterName }),
+        ({ detail, isRefusal }) =>
+          new ConnectFailed({
+            endpoint,
+            detail: node === undefined ? detail : `at its address for clients, ${address}: ${detail}`,
+            isRefusal
+          })
+      )
+    })
+  }
+}

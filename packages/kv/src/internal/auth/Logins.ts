@@ -1,0 +1,40 @@
+/** Identifies clients by the value of an `Authorization` header, which HTTP requests and native handshakes both carry. */
+import type { Caller } from "@effect-raft/core/Caller"
+import { RaftClientListener } from "@effect-raft/core/RaftClientTransport"
+import type { RaftNode } from "@effect-raft/core/RaftNode"
+import * as Effect from "effect/Effect"
+import type { Credentials } from "../../Auth.ts"
+import type { KvState } from "../machine/KvState.ts"
+import * as Identities from "./Identities.ts"
+import * as Rules from "./Rules.ts"
+
+/** Parses `Basic` with a password, or a token, with or without `Bearer`. */
+export const parseAuthorization = (authorization: string): Credentials => {
+  const [, scheme = "", value = ""] = /^(?:(basic|bearer) +)?(.*)$/is.exec(authorization) ?? []
+  if (scheme.toLowerCase() !== "basic") return { token: value }
+  const [name = "", ...password] = Buffer.from(value, "base64").toString().split(":")
+  return { user: { name, password: password.join(":") } }
+}
+
+/**
+ * Lets native clients log in at this node. A client with wrong credentials is connected too, so that its calls fail at once
+ * with `AccessDenied`, and it does not try them on every node.
+ */
+export const accept = Effect.fnUntraced(function* (node: Pick<RaftNode<KvState, never>, "read">) {
+  const listener = yield* RaftClientListener
+  // A node without such clients does not load `node:crypto`.
+  const identities = yield* Effect.cached(
+    Effect.uninterruptible(Effect.promise(async () => Identities.make(node, await import("./Secrets.ts"))))
+  )
+  listener?.authenticateWith?.(({ address, authorization, owner }) =>
+    identities.pipe(
+      Effect.flatMap(({ identify }) =>
+        identify({ ...parseAuthorization(authorization), address, role: owner.role })
+      ),
+      Effect.map((caller) => (caller.name === null ? owner : caller)),
+      Effect.catchReason("KvError", "AccessDenied", () =>
+        Effect.succeed<Caller>({ ...Rules.rejected, role: owner.role })
+      )
+    )
+  )
+})
