@@ -3,7 +3,8 @@
  * start, where each call that waits for a leader has a timer: afterwards this process has no more sockets and timers
  * than before, and every slot is free.
  */
-import * as Raft from "@effect-raft/core/internal/Raft"
+import * as LocalNode from "@effect-raft/core/internal/machine/LocalNode"
+import type * as RaftOptions from "@effect-raft/core/internal/machine/RaftOptions"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -19,7 +20,7 @@ import * as Schedule from "effect/Schedule"
 import * as Ports from "../src/cluster/Ports.ts"
 
 const { machine } = KvMachine.internals
-const start = (options: Raft.Options) => Raft.make(machine, options)
+const start = (options: RaftOptions.Options) => LocalNode.start(machine, options)
 const Raw = Context.Service<Effect.Success<ReturnType<typeof start>>>("test/Raw")
 const ids = ["n1", "n2", "n3"] as const
 const rounds = 100
@@ -75,7 +76,10 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
     const value = Uint8Array.of(1)
     yield* kv.put("first", value)
     const put = { _tag: "Put", key: "k", value }
-    const callsOf = (raft: (typeof Raw)["Service"]) => [raft.propose(put), raft.read(() => undefined)]
+    const callsOf = ({ channel }: LocalNode.LocalNode) => [
+      channel.propose(machine.command.encode(put)),
+      channel.local().read(() => undefined)
+    ]
     const served: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
       kv.put("k", value),
       kv.get("k"),
@@ -103,8 +107,8 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
       yield* Fiber.interruptAll(fibers)
     }
     expect(most).toBeGreaterThan(before.timers)
-    const left = Effect.gen(function* () {
-      const waiting = yield* Effect.forEach([...rafts, lonely], (raft) => raft.waiting)
+    const left = Effect.sync(() => {
+      const waiting = [...rafts, lonely].map(({ running }) => running.waiting())
       const { sockets, timers } = held()
       const slots = waiting.reduce(
         (sum, { proposals, reads, forwarded }) => sum + proposals + reads + forwarded,

@@ -1,7 +1,7 @@
 /** The simulator's check of transactions and ranges finds a store that applies only a part of some transactions. */
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert, it } from "@effect/vitest"
+import { metaAt } from "../../../packages/core/test/cluster/Meta.ts"
 import { workload } from "../src/sim/KvWorkload.ts"
 import type { KvCommand, KvState } from "@effect-raft/kv/KvMachine"
 import type { Call } from "@effect-raft/testing/RaftTest"
@@ -14,7 +14,7 @@ const verdictWith = (changed: (command: KvCommand, index: number) => KvCommand):
   const dice = new Dice()
   for (let count = 0; count < 1000; count++) {
     const input = workload.next({ dice, client: 1, count, last: history.at(-1) })
-    const meta = StateMachineContract.metaAt(count)
+    const meta = metaAt(count)
     const { _tag, value } =
       typeof input === "function"
         ? { _tag: "Done", value: input(instance.view()) }

@@ -5,8 +5,8 @@
 import { expect } from "@effect/vitest"
 import * as Backup from "@effect-raft/core/Backup"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import * as RaftClient from "@effect-raft/core/internal/RaftClient"
-import * as RaftOptions from "@effect-raft/core/internal/RaftOptions"
+import * as RemoteChannel from "@effect-raft/core/internal/client/RemoteChannel"
+import * as RaftOptions from "@effect-raft/core/internal/machine/RaftOptions"
 import * as BackupFormat from "@effect-raft/core/internal/backup/BackupFormat"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
@@ -177,7 +177,7 @@ Command.scenario(
 
     yield* start(Counter as unknown as Machine, options)
     const ofClient = varyOptions(values, {
-      ...Object.fromEntries(RaftClient.optionNames.map((name) => [name, Schema.Unknown])),
+      ...Object.fromEntries(RemoteChannel.optionNames.map((name) => [name, Schema.Unknown])),
       ...NodeOptions.client,
       exactlyOnce: RaftOptions.schemas.exactlyOnce,
       endpoints: Schema.Array(Schema.String)

@@ -270,7 +270,7 @@ it.effect("a runner names only the last acknowledgement of a stream when it read
 })
 
 it("a runner can name 300,000 messages that it has read and not answered in one query", () => {
-  const { query } = ClusterMachine.internals.machine.queries!
+  const { query } = ClusterMachine.internals.machine
   const read = {
     _tag: "Unprocessed",
     runner: "one",

@@ -10,11 +10,9 @@ import * as Scope from "effect/Scope"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as VirtualRunner from "./support/VirtualRunner.ts"
 
-const { machine, methodsAt } = ClusterMachine.internals
-
 it.effect("a runner that is cut off from the majority stops its singleton before another one starts it", () =>
   Effect.gen(function* () {
-    const cluster = yield* TestCluster.make({ machine }, { size: 3, seed: "1" })
+    const cluster = yield* TestCluster.make(ClusterMachine, { size: 3, seed: "1" })
     // The runners leave in an orderly way, which takes time.
     const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
       Effect.ignore(cluster.drive(Scope.close(opened, Exit.void), { within: "1 minute" }))
@@ -26,10 +24,7 @@ it.effect("a runner that is cut off from the majority stops its singleton before
         "task",
         Effect.acquireRelease(note(`${nodeId} begins`), () => note(`${nodeId} ends`))
       )
-      const methods = Layer.effect(
-        ClusterMachine,
-        methodsAt(() => cluster.raft(nodeId))
-      )
+      const methods = Layer.effect(ClusterMachine, cluster.connect(nodeId))
       yield* Layer.buildWithScope(
         Layer.fresh(Layer.provide(singleton, VirtualRunner.layer(nodeId, methods))),
         scope

@@ -17,8 +17,8 @@ import type { Caller } from "./Caller.ts"
 import type { ClientOptions, InvalidOptions } from "./RaftConfig.ts"
 import type { AccessDenied, RaftError } from "./RaftError.ts"
 import type * as RaftNode from "./RaftNode.ts"
-import * as MachineLayers from "./internal/MachineLayers.ts"
-import type { Channel } from "./internal/machine/Channel.ts"
+import * as MachineLayers from "./internal/machine/MachineLayers.ts"
+import type { Channel } from "./internal/calls/Channel.ts"
 import type * as D from "./internal/machine/Definition.ts"
 import type { AnyDefinition } from "./internal/machine/Implementation.ts"
 import type { Change } from "./internal/machine/StateReplay.ts"
@@ -26,7 +26,7 @@ import type { RaftClientTransport } from "./internal/ports/RaftClientTransport.t
 import type { RaftStorage } from "./internal/ports/RaftStorage.ts"
 import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
 
-export type { Channel } from "./internal/machine/Channel.ts"
+export type { Channel } from "./internal/calls/Channel.ts"
 export type {
   ApplyResult,
   CommandMethods,
@@ -47,8 +47,9 @@ export type {
   SuccessAt
 } from "./internal/machine/Definition.ts"
 export type { Change } from "./internal/machine/StateReplay.ts"
-export { CommandDefect, hasLeaseEnded, leaseRemainingMillis } from "./internal/model/Machine.ts"
-export type { ApplyMeta, LeaseTime } from "./internal/model/Machine.ts"
+export { hasLeaseEnded, leaseRemainingMillis } from "./internal/model/ApplyMeta.ts"
+export type { ApplyMeta, LeaseTime } from "./internal/model/ApplyMeta.ts"
+export { CommandDefect } from "./internal/model/Machine.ts"
 export { ofBytes as digestOf } from "./internal/model/StateDigest.ts"
 
 /**

@@ -7,10 +7,7 @@
  *
  * @since 0.1.0
  */
-export { toConfig } from "./internal/MachineLayers.ts"
-export * as Raft from "./internal/Raft.ts"
-export type { Consistency, RaftStartError } from "./internal/Raft.ts"
-export * as Session from "./internal/Session.ts"
+export { type Channel, invalidCommand } from "./internal/calls/Channel.ts"
 export type { Action, KeepSnapshotPiece, Persist, SendWhenDurable } from "./internal/consensus/Action.ts"
 export * as Configurations from "./internal/consensus/Configurations.ts"
 export * as Election from "./internal/consensus/Election.ts"
@@ -23,17 +20,24 @@ export * as RaftLog from "./internal/consensus/RaftLog.ts"
 export * as Replication from "./internal/consensus/Replication.ts"
 export * as Snapshotting from "./internal/consensus/Snapshotting.ts"
 export * as Transition from "./internal/consensus/Transition.ts"
-export { payloadOf } from "./internal/machine/Codecs.ts"
 export * as HandlerChecks from "./internal/machine/HandlerChecks.ts"
-export type { History } from "./internal/machine/History.ts"
-export type { Reply, Tagged } from "./internal/machine/Implementation.ts"
+export * as LocalNode from "./internal/machine/LocalNode.ts"
+export { connect } from "./internal/machine/MachineLayers.ts"
+export * as RaftOptions from "./internal/machine/RaftOptions.ts"
 export * as MemoryStorage from "./internal/memory/MemoryStorage.ts"
 export * as MemoryTransport from "./internal/memory/MemoryTransport.ts"
 export type { MemoryPeer, MemoryPeers } from "./internal/memory/MemoryTransport.ts"
 export { StoreId } from "./internal/model/ClusterIdentity.ts"
 export * as LogEntry from "./internal/model/LogEntry.ts"
 export * as LogIndex from "./internal/model/LogIndex.ts"
-export { CommandFailed, type Instance, type Machine, restoreFrom } from "./internal/model/Machine.ts"
+export {
+  CommandFailed,
+  type CommandResult,
+  type Instance,
+  type Machine,
+  restoreFrom,
+  type Tagged
+} from "./internal/model/Machine.ts"
 export * as Membership from "./internal/model/Membership.ts"
 export type { Configuration } from "./internal/model/Membership.ts"
 export * as RaftMessage from "./internal/model/RaftMessage.ts"
@@ -51,8 +55,9 @@ export * as Term from "./internal/model/Term.ts"
 export { RaftRules, type Rules } from "./internal/node/Node.ts"
 export * as Replica from "./internal/node/Replica.ts"
 export { encodeReply } from "./internal/node/Replica.ts"
-export * as SessionOperations from "./internal/sessions/SessionOperations.ts"
-export type { Applied } from "./internal/sessions/SessionOperations.ts"
+export type { RunningNode } from "./internal/node/RunningNode.ts"
+export * as LocalChannel from "./internal/server/LocalChannel.ts"
+export * as Session from "./internal/sessions/Session.ts"
 export * as SessionRecord from "./internal/sessions/SessionRecord.ts"
 export type { SessionAnswer } from "./internal/sessions/SessionRecord.ts"
 export * as RaftTrace from "./internal/trace/RaftTrace.ts"

@@ -6,7 +6,7 @@ import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../src/StateMachine.ts"
 import * as DroppedMessages from "../src/internal/node/DroppedMessages.ts"
-import * as MachineCluster from "@effect-raft/testing/internal/cluster/MachineCluster"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Bank } from "./machine/Bank.ts"
 
 /** The current values of a node's series, by name and further attributes: `raft_role Leader`. */
@@ -56,7 +56,7 @@ it.effect("a message counts as dropped if the mailbox has no room for it, and is
 describe("the metrics of a node", () => {
   it.effect("show its role, log, peers and proposals, until it stops", () =>
     Effect.gen(function* () {
-      const cluster = yield* MachineCluster.make(Bank, { size: 3, seed: "1" })
+      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "1" })
       const leader = yield* cluster.awaitLeader()
       for (let i = 0; i < 5; i++) yield* cluster.at(leader).Deposit({ to: "ann", amount: 1 })
       const { appliedIndex, commitIndex, lastIndex, term } = yield* cluster.node(leader).status
@@ -90,7 +90,7 @@ describe("the metrics of a node", () => {
 
   it.effect("show a proposal that is not committed, and count it as unknown after the timeout", () =>
     Effect.gen(function* () {
-      const cluster = yield* MachineCluster.make(Bank, { size: 3, seed: "2" })
+      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "2" })
       const leader = yield* cluster.awaitLeader()
       cluster.network.isolate(leader)
       const error = yield* Effect.flip(cluster.at(leader).Deposit({ to: "ann", amount: 1 }))
@@ -104,7 +104,7 @@ describe("the metrics of a node", () => {
       const lines: Array<string> = []
       const logger = Logger.make(({ message }) => void lines.push(String(message)))
       yield* Effect.gen(function* () {
-        const cluster = yield* MachineCluster.make(Careless, { size: 3, seed: "4" })
+        const cluster = yield* TestCluster.make(Careless, { size: 3, seed: "4" })
         const leader = yield* cluster.awaitLeader()
         const error = yield* Effect.flip(cluster.at(leader).Fail())
         assert.strictEqual(error.reason._tag, "CommandFailed")
@@ -123,7 +123,7 @@ describe("the metrics of a node", () => {
     const lines: Array<string> = []
     return Effect.gen(function* () {
       const config = { snapshotEveryEntries: 20, snapshotTrailingEntries: 0 }
-      const cluster = yield* MachineCluster.make(Bank, { size: 3, seed: "4", config })
+      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "4", config })
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       const miss = Effect.fnUntraced(function* (commands: number) {
@@ -156,7 +156,7 @@ describe("the metrics of a node", () => {
 
   it.effect("have the size of the newest snapshot and the time to write it", () =>
     Effect.gen(function* () {
-      const cluster = yield* MachineCluster.make(Bank, {
+      const cluster = yield* TestCluster.make(Bank, {
         size: 1,
         seed: "3",
         config: { snapshotEveryEntries: 5 }

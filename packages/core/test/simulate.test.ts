@@ -9,20 +9,30 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as StateMachine from "../src/StateMachine.ts"
 import * as Feed from "./client/Feed.ts"
 import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
-import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
-import { Journal } from "./cluster/Journal.ts"
-import * as ReducerMachine from "./fixtures/ReducerMachine.ts"
+import { append, Journal } from "./cluster/Journal.ts"
 
-const workload = <View>(): Workload<string, View> => ({
-  next: ({ client, count }) => ({ _tag: "Propose", command: `${client}.${count}` })
-})
+const workload = {
+  next: ({ client, count }: { readonly client: number; readonly count: number }) =>
+    append(`${client}.${count}`)
+}
 
-const counting = { command: Schema.String, reply: Schema.Int, state: Schema.Int, initial: 0 } as const
+class Counting extends StateMachine.Service<Counting>()("test/Counting", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (total) => ({ state: total + 1, success: total })
+    }
+  }
+}) {}
 
 let calls = 0
 
@@ -30,29 +40,47 @@ let calls = 0
 const rarelyOne = () => (++calls % 101 === 0 ? 1 : 0)
 
 /** Its replies depend on random numbers. */
-class Dicing extends ReducerMachine.Service("test/Dicing", {
-  ...counting,
-  apply: (total, command) => {
-    const next = total + command.length + rarelyOne()
-    return { state: next, reply: next }
+class Dicing extends StateMachine.Service<Dicing>()("test/Dicing", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (total, { text }) => ({ state: total + 1, success: text.length + rarelyOne() })
+    }
   }
 }) {}
 
 /** Its replies depend on the order of a set that is not part of the state. */
 const seenHere = new Set<string>()
-class Remembering extends ReducerMachine.Service("test/Remembering", {
-  ...counting,
-  apply: (total, command) => {
-    seenHere.add(command)
-    const place = [...seenHere].indexOf(command) + (seenHere.size > 20 ? seenHere.size : 0)
-    return { state: total + 1, reply: place }
+class Remembering extends StateMachine.Service<Remembering>()("test/Remembering", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (total, { text }) => {
+        seenHere.add(text)
+        const place = [...seenHere].indexOf(text) + (seenHere.size > 20 ? seenHere.size : 0)
+        return { state: total + 1, success: place }
+      }
+    }
   }
 }) {}
 
 /** Its state depends on random numbers, and its replies do not. */
-class Drifting extends ReducerMachine.Service("test/Drifting", {
-  ...counting,
-  apply: (total) => ({ state: total + rarelyOne(), reply: 0 })
+class Drifting extends StateMachine.Service<Drifting>()("test/Drifting", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (total) => ({ state: total + rarelyOne(), success: 0 })
+    }
+  }
 }) {}
 
 const failureOf = (exit: Exit.Exit<unknown>): Simulate.SimulationFailed => {
@@ -65,54 +93,52 @@ const failureOf = (exit: Exit.Exit<unknown>): Simulate.SimulationFailed => {
 describe("Simulate.simulate", () => {
   it.effect("accepts a deterministic machine", () =>
     Effect.gen(function* () {
-      const summary = yield* Simulate.simulate(Journal, workload<ReadonlyArray<string>>(), {
+      const summary = yield* Simulate.simulate(Counting, workload, {
         seed: 100,
-        runs: 3
+        runs: 3,
+        duration: "3 seconds",
+        operationsPerSecond: 50
       })
       assert.strictEqual(summary.runs, 3)
       assert.isAbove(summary.counters.committed, 0)
     })
   )
 
-  for (const machine of [Dicing, Remembering]) {
-    it.effect(`a machine that uses data that is not replicated is detected (${machine.machine.name})`, () =>
+  for (const machine of [Dicing, Remembering as unknown as typeof Dicing]) {
+    it.effect(`a machine that uses data that is not replicated is detected (${machine.key})`, () =>
       Effect.gen(function* () {
-        const exit = yield* Effect.exit(
-          Simulate.simulate(machine, workload<number>(), { seed: 1, runs: 20, size: 3 })
-        )
+        const exit = yield* Effect.exit(Simulate.simulate(machine, workload, { seed: 1, runs: 20, size: 3 }))
         const failed = failureOf(exit)
         // The sessions compare replies too, and may come first.
-        assert.include(["Divergence", "Sessions"], failed.property)
+        assert.include(["Divergence", "Sessions"], failed.report.failure?.property)
         assert.match(
           failed.message,
           /test\/\w+ diverged at index \d+: the reply is \d+ on n\d and \d+ on n\d|repeats the reply of index \d+/
         )
-        assert.include(failed.message, `seed ${failed.seed}`)
+        assert.include(failed.message, `seed ${failed.report.seed}`)
       })
     )
   }
 
   it.effect("a machine whose replies are equal but whose state is not is detected", () =>
     Effect.gen(function* () {
-      const exit = yield* Effect.exit(
-        Simulate.simulate(Drifting, workload<number>(), { seed: 1, runs: 20, size: 3 })
-      )
+      const exit = yield* Effect.exit(Simulate.simulate(Drifting, workload, { seed: 1, runs: 20, size: 3 }))
       const failed = failureOf(exit)
-      assert.strictEqual(failed.property, "Divergence")
-      assert.match(failed.message, /the digest of the state is \d+ on n\d and \d+ on n\d/)
+      assert.strictEqual(failed.report.failure?.property, "Divergence")
+      assert.match(failed.message, /state is \d+ on n\d and \d+ on n\d/)
     })
   )
 
   it("without faults there is one leader, and no command has an unknown outcome", () => {
     const plan = DrawPlan.draw("1", { faults: "none", durationMillis: 2_000, heartbeatIntervalMillis: 50 })
-    const { counters, failure, history } = Simulation.run(Journal, workload(), plan)
+    const { counters, failure, history } = Simulation.run(Journal, workload, plan)
     assert.isUndefined(failure)
     assert.deepStrictEqual([counters.leaders, counters.unknownOutcomes], [1, 0])
     assert.isAbove(history.length, 100)
   })
 
   it("reports a failure of the user's check as a failure of the history", () => {
-    const wrong = { ...workload<ReadonlyArray<string>>(), check: () => "the user does not like it" }
+    const wrong = { ...workload, check: () => "the user does not like it" }
     const report = Simulation.run(Journal, wrong, DrawPlan.draw("1", { durationMillis: 1_000 }))
     assert.strictEqual(report.failure?.property, "History")
     assert.strictEqual(report.failure?.message, "the user does not like it")
@@ -122,18 +148,20 @@ describe("Simulate.simulate", () => {
     const report = Simulation.run(
       Feed.Feed,
       {
-        ...workload<ReadonlyArray<string>>(),
-        subscribers: ({ nodeIds, subscribe }) =>
+        ...workload,
+        subscribers: ({ at, nodeIds }) =>
           Effect.gen(function* () {
             const received: Array<string> = []
-            yield* subscribe(nodeIds[0]!, Feed.requestFrom(0)).pipe(
-              Stream.runForEach((item) => Effect.sync(() => void received.push(Feed.textOf(item)))),
-              Effect.forkScoped
-            )
+            yield* at(nodeIds[0]!)
+              .Items(() => ({ from: 0 }))
+              .pipe(
+                Stream.runForEach((item) => Effect.sync(() => void received.push(Feed.textOf(item)))),
+                Effect.forkScoped
+              )
             return (expected) =>
-              Effect.sync(() => {
+              Effect.map(Effect.orDie(Stream.runCollect(expected.Items(() => ({ from: 0 })))), (items) => {
                 assert.isAbove(received.length, 10)
-                assert.deepStrictEqual(received, expected(Feed.requestFrom(0)).map(Feed.textOf))
+                assert.deepStrictEqual(received, items.map(Feed.textOf))
                 return "they do not like it"
               })
           })
@@ -148,7 +176,7 @@ describe("Simulate.simulate", () => {
 
   it("the same plan gives the same trace and history, byte for byte", () => {
     const run = () => {
-      const report = Simulation.run(Journal, workload(), DrawPlan.draw("21"), { trace: true })
+      const report = Simulation.run(Journal, workload, DrawPlan.draw("21"), { trace: true })
       return report.trace.join("\n") + JSON.stringify(report.history)
     }
     const first = run()

@@ -9,16 +9,15 @@ import type { SnapshotStore } from "../src/RaftStorage.ts"
 import type { SnapshotMeta } from "../src/internal/model/Snapshot.ts"
 import * as Replica from "../src/internal/node/Replica.ts"
 import * as SnapshotRestorer from "../src/internal/snapshots/SnapshotRestorer.ts"
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
-import { Journal } from "./cluster/Journal.ts"
+import { append, Journal } from "./cluster/Journal.ts"
+import { metaAt } from "./cluster/Meta.ts"
 import * as Build from "./rules/Build.ts"
 import { index } from "./rules/Harness.ts"
 
 /** The state of a machine that has applied these commands. */
 const journal = (...commands: ReadonlyArray<string>): Uint8Array => {
-  const machine = Journal.machine.make()
-  for (const [position, command] of commands.entries())
-    machine.apply(command, StateMachineContract.metaAt(position))
+  const machine = Journal.internals.machine.make()
+  for (const [position, command] of commands.entries()) machine.apply(append(command), metaAt(position))
   return Uint8Array.from(Array.from(machine.snapshot()).flatMap((piece) => Array.from(piece)))
 }
 
@@ -29,7 +28,7 @@ const snapshotAt = (lastIndex: number, id: string): SnapshotMeta => ({
 
 /** A restorer and a disk to which the test adds snapshots. It counts the bytes that are read. */
 const setUp = () => {
-  const replica = Replica.make(Journal.machine)
+  const replica = Replica.make(Journal.internals.machine)
   const disk = { snapshot: undefined as { meta: SnapshotMeta; bytes: Uint8Array } | undefined, readBytes: 0 }
   const snapshots: SnapshotStore = {
     writer: () => Effect.die(new Error("the test does not write here")),
@@ -65,10 +64,10 @@ it.effect("a snapshot whose pieces have all arrived is not read from the disk", 
     const { arrive, disk, replica, restorer } = setUp()
     const meta = snapshotAt(4, "a")
     arrive(meta, bytes, 0, byteLength)
-    assert.deepStrictEqual(replica.view(), [])
+    assert.deepStrictEqual(replica.view().state, [])
     disk.snapshot = { meta, bytes }
     const seen: Array<unknown> = []
-    yield* restorer.restore(index(4), (restored) => void seen.push(restored, replica.view()))
+    yield* restorer.restore(index(4), (restored) => void seen.push(restored, replica.view().state))
     assert.deepStrictEqual(seen, [{ meta, sizeBytes: byteLength }, commands])
     assert.strictEqual(disk.readBytes, 0)
   })
@@ -81,7 +80,7 @@ it.effect("a snapshot that is not on the disk is not restored from its pieces", 
     disk.snapshot = { meta: snapshotAt(3, "b"), bytes: journal("other") }
     const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
     assert.strictEqual(failure._tag, "MachineFailure")
-    assert.deepStrictEqual(replica.view(), [])
+    assert.deepStrictEqual(replica.view().state, [])
   })
 )
 
@@ -118,7 +117,7 @@ for (const { arrivals, what } of [
       for (const [from, to] of arrivals) arrive(meta, bytes, from, to)
       disk.snapshot = { meta, bytes }
       yield* restorer.restore(index(4), constVoid)
-      assert.deepStrictEqual(replica.view(), commands)
+      assert.deepStrictEqual(replica.view().state, commands)
       assert.strictEqual(disk.readBytes, byteLength)
     })
   )
@@ -133,7 +132,7 @@ it.effect("a newer snapshot replaces an incomplete one", () =>
     arrive(meta, newer, 0, newer.byteLength)
     disk.snapshot = { meta, bytes: newer }
     yield* restorer.restore(index(5), constVoid)
-    assert.deepStrictEqual(replica.view(), [...commands, "five"])
+    assert.deepStrictEqual(replica.view().state, [...commands, "five"])
     assert.strictEqual(disk.readBytes, 0)
   })
 )
@@ -146,7 +145,7 @@ it.effect("the pieces of another snapshot do not complete a snapshot", () =>
     arrive(snapshotAt(4, "b"), journal("one", "two", "three", "FOUR"), 21, byteLength)
     disk.snapshot = { meta, bytes }
     yield* restorer.restore(index(4), constVoid)
-    assert.deepStrictEqual(replica.view(), commands)
+    assert.deepStrictEqual(replica.view().state, commands)
   })
 )
 
@@ -157,7 +156,7 @@ it.effect("the snapshot on the disk is read if the pieces are those of another o
     const other = journal("one", "two", "three", "FOUR")
     disk.snapshot = { meta: snapshotAt(4, "b"), bytes: other }
     yield* restorer.restore(index(4), constVoid)
-    assert.deepStrictEqual(replica.view(), ["one", "two", "three", "FOUR"])
+    assert.deepStrictEqual(replica.view().state, ["one", "two", "three", "FOUR"])
   })
 )
 
@@ -184,6 +183,6 @@ it.effect("invalid pieces are reported at the installation and change nothing", 
     disk.snapshot = { meta, bytes: broken }
     const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
     assert.strictEqual(failure._tag, "MachineFailure")
-    assert.deepStrictEqual(replica.view(), [])
+    assert.deepStrictEqual(replica.view().state, [])
   })
 )

@@ -3,7 +3,6 @@ import * as Caller from "@effect-raft/core/Caller"
 import * as Machine from "@effect-raft/core/internal/model/Machine"
 import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -11,6 +10,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
+import { metaAt } from "../../core/test/cluster/Meta.ts"
 import { Auth, type AuthError } from "../src/Auth.ts"
 import { Kv } from "../src/Kv.ts"
 import type { KvError } from "../src/KvError.ts"
@@ -243,13 +243,13 @@ describe("the replicated state", () => {
   it("is in snapshots and digests, with keys that are not UTF-8", () => {
     const copy = Fixture.make()
     for (const [at, change] of [{ _tag: "AddRole", role: "app" } as const, grant("\udcff")].entries())
-      copy.apply({ _tag: "AuthChange", change }, StateMachineContract.metaAt(at))
+      copy.apply({ _tag: "AuthChange", change }, metaAt(at))
     const restored = Fixture.make()
-    const empty = restored.digest!()()
+    const empty = restored.digest()()
     Machine.restoreFrom(restored, copy.snapshot())
     assert.strictEqual(restored.view().store.auth.roles.get("app")?.permissions[0]?.range.from, "\udcff")
-    assert.strictEqual(restored.digest!()(), copy.digest!()())
-    assert.notStrictEqual(restored.digest!()(), empty)
+    assert.strictEqual(restored.digest()(), copy.digest()())
+    assert.notStrictEqual(restored.digest()(), empty)
   })
 
   it("is limited in size", () => {
@@ -276,7 +276,7 @@ describe("a node whose state is behind", () => {
     const follower = cluster.nodeIds.find((id) => id !== leader)!
     const authAt = (nodeId: NodeId) =>
       Layer.build(
-        Auth.layer.pipe(Layer.provide(Kv.layer), Layer.provide(Fixture.layerOn(() => cluster.raft(nodeId))))
+        Auth.layer.pipe(Layer.provide(Kv.layer), Layer.provide(Fixture.layerOn(cluster, nodeId)))
       ).pipe(Effect.map(Context.get(Auth)))
     const [atLeader, atFollower] = [yield* authAt(leader), yield* authAt(follower)]
     yield* cluster.drive(setUp(atLeader))

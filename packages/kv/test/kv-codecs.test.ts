@@ -1,8 +1,8 @@
 /** The binary form of commands and replies, invalid bytes, and the limits of keys. */
 import * as Machine from "@effect-raft/core/internal/model/Machine"
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
+import { metaAt } from "../../core/test/cluster/Meta.ts"
 import * as KeyCodecs from "../src/internal/machine/KeyCodecs.ts"
 import * as KvKey from "../src/internal/store/KvKey.ts"
 import * as Commands from "./support/Commands.ts"
@@ -33,7 +33,7 @@ describe("the codecs", () => {
     }
   )
 
-  it("a command that could not be decoded is not encoded, because all nodes would stop at its entry", () => {
+  it("an invalid revision or lease cannot be decoded, so a node keeps its command out of the log", () => {
     const value = new Uint8Array()
     for (const revision of [0, -1, 1.5, Number.NaN, 2 ** 53]) {
       const condition = { _tag: "IfMatch", revision } as const
@@ -42,7 +42,7 @@ describe("the codecs", () => {
         { _tag: "Put", key: "a", value, lease: 0n },
         { _tag: "Delete", key: "a", condition }
       ] as const)
-        assert.throws(() => encode(command), Schema.SchemaError)
+        assert.throws(() => Fixture.machine.command.decode(encode(command)), Schema.SchemaError)
     }
   })
 
@@ -109,7 +109,7 @@ describe("keys", () => {
       const command = { _tag: "Put", key, value: bytes("x") } as const
       const instance = Fixture.make()
       const decoded = codec.decode(encode(command)) as KvCommand
-      instance.apply(decoded, StateMachineContract.metaAt(0))
+      instance.apply(decoded, metaAt(0))
       const pieces = Array.from(instance.snapshot())
       assert.isTrue(Buffer.concat(pieces).includes(key), "all of the key is kept")
       const restored = Fixture.make()

@@ -1,9 +1,9 @@
-/** The key-value machine: replies compared with a plain Map, the contract of state machines, and snapshots. */
+/** The key-value machine: replies compared with a plain Map, and snapshots. */
 import * as Machine from "@effect-raft/core/internal/model/Machine"
-import * as StateMachineContract from "@effect-raft/testing/internal/contracts/MachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
+import { metaAt } from "../../core/test/cluster/Meta.ts"
 import type { KvCommand, KvState } from "../src/KvMachine.ts"
 import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
@@ -32,20 +32,12 @@ const model = () => {
   return { map, apply }
 }
 
-describe("the machine's contract", () => {
-  for (const { name, check } of StateMachineContract.cases) {
-    it.prop(name, [Arbitrary.array(Commands.command, { maxLength: 40 })], ([commands]) =>
-      check(machine, commands)
-    )
-  }
-})
-
 describe("the machine", () => {
   it.prop("replies like a plain map", [Arbitrary.array(Commands.write, { maxLength: 40 })], ([commands]) => {
     const instance = Fixture.make()
     const { apply, map } = model()
     commands.forEach((command, position) => {
-      const meta = StateMachineContract.metaAt(position)
+      const meta = metaAt(position)
       assert.deepStrictEqual(instance.apply(command, meta), apply(command, meta.index))
     })
     assert.strictEqual(instance.view().size, map.size)
@@ -55,7 +47,7 @@ describe("the machine", () => {
   it("a key's revision is the log index of its last write", () => {
     const instance = Fixture.make()
     const put = (key: string, position: number) =>
-      instance.apply({ _tag: "Put", key, value: bytes("v") }, StateMachineContract.metaAt(position))
+      instance.apply({ _tag: "Put", key, value: bytes("v") }, metaAt(position))
     put("a", 4)
     put("b", 6)
     put("a", 9)
@@ -65,8 +57,7 @@ describe("the machine", () => {
 
   it("an entry counts the writes since its key was created, also after a restore", () => {
     const instance = Fixture.make()
-    const apply = (command: KvCommand, position: number) =>
-      instance.apply(command, StateMachineContract.metaAt(position))
+    const apply = (command: KvCommand, position: number) => instance.apply(command, metaAt(position))
     const put = { _tag: "Put", key: "a", value: bytes("v") } as const
     const numbersOf = ({ view }: typeof instance) => {
       const { createRevision, revision, version } = view().get("a")!
@@ -87,7 +78,7 @@ describe("the machine", () => {
   it("the state has the revision of the last change, also after a restore", () => {
     const instance = Fixture.make()
     const revisionAfter = (command: KvCommand, position: number) => {
-      instance.apply(command, StateMachineContract.metaAt(position))
+      instance.apply(command, metaAt(position))
       const restored = Fixture.make()
       Machine.restoreFrom(restored, instance.snapshot())
       assert.strictEqual(restored.view().revision, instance.view().revision)
@@ -104,8 +95,7 @@ describe("the machine", () => {
 
   it("a failed condition changes nothing and returns the current revision", () => {
     const instance = Fixture.make()
-    const apply = (command: KvCommand, position: number) =>
-      instance.apply(command, StateMachineContract.metaAt(position))
+    const apply = (command: KvCommand, position: number) => instance.apply(command, metaAt(position))
     apply({ _tag: "Put", key: "a", value: bytes("first") }, 0)
     const late = { _tag: "Put", key: "a", value: bytes("late") } as const
     assert.deepStrictEqual(apply({ ...late, condition: { _tag: "IfAbsent" } }, 1), {
@@ -130,7 +120,7 @@ describe("the machine", () => {
     const instance = Fixture.make()
     const put: KvCommand = { _tag: "Put", key: "a", value: bytes("kept") }
     const payload = Buffer.from(machine.command.encode(put))
-    instance.apply(machine.command.decode(payload) as KvCommand, StateMachineContract.metaAt(0))
+    instance.apply(machine.command.decode(payload) as KvCommand, metaAt(0))
     payload.fill(0)
     assert.deepStrictEqual(instance.view().get("a")?.value, bytes("kept"))
   })
@@ -138,8 +128,8 @@ describe("the machine", () => {
   it("the pieces of a snapshot are bounded, and a value larger than a piece survives", () => {
     const instance = Fixture.make()
     const large = Uint8Array.from({ length: 2 * KvSnapshot.maxPieceBytes + 17 }, (_, at) => at % 251)
-    instance.apply({ _tag: "Put", key: "large", value: large }, StateMachineContract.metaAt(0))
-    instance.apply({ _tag: "Put", key: "small", value: bytes("x") }, StateMachineContract.metaAt(1))
+    instance.apply({ _tag: "Put", key: "large", value: large }, metaAt(0))
+    instance.apply({ _tag: "Put", key: "small", value: bytes("x") }, metaAt(1))
     const pieces = Array.from(instance.snapshot())
     assert.isAbove(pieces.length, 2)
     for (const piece of pieces) assert.isAtMost(piece.byteLength, KvSnapshot.maxPieceBytes)
@@ -156,7 +146,7 @@ describe("the machine", () => {
       const value = new Uint8Array(KvSnapshot.maxPieceBytes - 39 - left).fill(left)
       const instance = Fixture.make()
       for (const [position, key] of ["a", "b"].entries()) {
-        instance.apply({ _tag: "Put", key, value }, StateMachineContract.metaAt(position))
+        instance.apply({ _tag: "Put", key, value }, metaAt(position))
         const pieces = Array.from(instance.snapshot())
         for (const piece of pieces) assert.isAtMost(piece.byteLength, KvSnapshot.maxPieceBytes)
         const restored = Fixture.make()
@@ -176,13 +166,13 @@ describe("the machine", () => {
     const write = (key: number, position: number) =>
       instance.apply(
         { _tag: "Put", key: `k${key}`, value: new Uint8Array(valueBytes).fill(position % 251) },
-        StateMachineContract.metaAt(position)
+        metaAt(position)
       )
     for (let key = 0; key < keys; key++) write(key, key)
     const before = Array.from(instance.snapshot())
     const taken = instance.snapshot()
     for (let key = 0; key < keys; key += 2) write(key, keys + key)
-    instance.apply({ _tag: "Delete", key: "k1" }, StateMachineContract.metaAt(2 * keys))
+    instance.apply({ _tag: "Delete", key: "k1" }, metaAt(2 * keys))
     const pieces = Array.from(taken)
     assert.isTrue(Buffer.concat(pieces).equals(Buffer.concat(before)))
     const restored = Fixture.make()
@@ -198,7 +188,7 @@ describe("the machine", () => {
     const write = (instance: ReturnType<typeof Fixture.make>, key: number) =>
       instance.apply(
         { _tag: "Put", key: `k${key}`, value: new Uint8Array(1000).fill(position % 251) },
-        StateMachineContract.metaAt(position++)
+        metaAt(position++)
       )
     const instance = Fixture.make()
     for (let key = 0; key < keys; key++) write(instance, key)
@@ -223,7 +213,7 @@ describe("the machine", () => {
 
   it("copies with the same contents have the same digest, whatever their history is", () => {
     const digestOf = (copy: ReturnType<typeof Fixture.make>): number => {
-      const steps = copy.digest!()
+      const steps = copy.digest()
       for (let step = 0; step < 10_000; step++) {
         const digest = steps()
         if (digest !== undefined) return digest
@@ -232,10 +222,10 @@ describe("the machine", () => {
     }
     const original = Fixture.make()
     const put = (copy: typeof original, key: number, index: number, value = `${index}`) =>
-      copy.apply({ _tag: "Put", key: `key ${key}`, value: bytes(value) }, StateMachineContract.metaAt(index))
+      copy.apply({ _tag: "Put", key: `key ${key}`, value: bytes(value) }, metaAt(index))
     for (let index = 1; index <= 9000; index++) put(original, (index * 7) % 5000, index)
     for (let key = 0; key < 4000; key++)
-      original.apply({ _tag: "Delete", key: `key ${key}` }, StateMachineContract.metaAt(9001 + key))
+      original.apply({ _tag: "Delete", key: `key ${key}` }, metaAt(9001 + key))
     const restored = Fixture.make()
     Machine.restoreFrom(restored, original.snapshot())
     for (const copy of [original, restored])
@@ -243,7 +233,7 @@ describe("the machine", () => {
 
     assert.strictEqual(digestOf(original), digestOf(restored))
     const before = digestOf(original)
-    const begun = original.digest!()
+    const begun = original.digest()
     put(original, 1, 30_000, "another value")
     assert.notStrictEqual(digestOf(original), digestOf(restored))
     // The digest is that of the state at its beginning.
@@ -256,7 +246,7 @@ describe("the machine", () => {
     const instance = Fixture.make()
     for (let key = 0; key < 3000; key++) {
       const command = { _tag: "Put", key: `k${key}`, value: new Uint8Array(8) } as const
-      instance.apply(command, StateMachineContract.metaAt(key))
+      instance.apply(command, metaAt(key))
     }
     const taken = instance.snapshot()
     assert.isNotEmpty(Array.from(taken))
@@ -285,7 +275,7 @@ describe("the machine", () => {
     const whole = () => {
       const original = Fixture.make()
       for (const [at, key] of ["a", "b"].entries())
-        original.apply({ _tag: "Put", key, value: bytes("") }, StateMachineContract.metaAt(at))
+        original.apply({ _tag: "Put", key, value: bytes("") }, metaAt(at))
       return Buffer.concat(Array.from(original.snapshot()))
     }
     const assertRefused = (pieces: ReadonlyArray<Uint8Array>, reason: RegExp) =>
@@ -323,10 +313,10 @@ describe("the machine", () => {
 
   it("a snapshot that is truncated or has additional bytes is refused, and the state does not change", () => {
     const original = Fixture.make()
-    original.apply({ _tag: "Put", key: "a", value: bytes("value") }, StateMachineContract.metaAt(0))
+    original.apply({ _tag: "Put", key: "a", value: bytes("value") }, metaAt(0))
     const whole = Array.from(original.snapshot())[0]!
     const instance = Fixture.make()
-    instance.apply({ _tag: "Put", key: "own", value: bytes("mine") }, StateMachineContract.metaAt(0))
+    instance.apply({ _tag: "Put", key: "own", value: bytes("mine") }, metaAt(0))
     for (let length = 0; length < whole.byteLength; length++) {
       assert.throws(() => Machine.restoreFrom(instance, [whole.subarray(0, length)]), Schema.SchemaError)
     }

@@ -8,7 +8,6 @@ import * as Stream from "effect/Stream"
 import { Kv } from "../src/Kv.ts"
 import * as Lock from "../src/Lock.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
-import type { KvState } from "../src/KvMachine.ts"
 
 /** Clients ask the first node first, and another one is the leader. */
 const start = Effect.gen(function* () {
@@ -16,7 +15,7 @@ const start = Effect.gen(function* () {
   const cluster = yield* VirtualNodes.make("lagging", 64 * 1024 * 1024)
   const [sick, leader] = cluster.nodeIds as [NodeId, NodeId]
   const first = yield* cluster.awaitLeader()
-  if (first !== leader) yield* cluster.drive(cluster.raft(first).transferLeadership({ to: leader }))
+  if (first !== leader) yield* cluster.drive(cluster.node(first).transferLeadership({ to: leader }))
   const writer = yield* cluster.kvAt(leader)
   /** More than the leader sends to a follower that acknowledges nothing. */
   const fallBehind = Effect.gen(function* () {
@@ -67,7 +66,7 @@ it.effect("a waiter that has no other node leaves the queue, so that the next on
 
 it.effect("a watch of quiet keys learns the node's last revision before it ends", () =>
   Effect.gen(function* () {
-    const { advance, drive, fallBehind, kvAt, raft, sick } = yield* start
+    const { advance, drive, fallBehind, kvAt, node, sick } = yield* start
     let known = 0
     const watch = (yield* kvAt(sick)).watch("config", { progress: true })
     const end = yield* fork(
@@ -76,6 +75,6 @@ it.effect("a watch of quiet keys learns the node's last revision before it ends"
     yield* advance("1 second")
     yield* fallBehind
     yield* drive(Fiber.join(end))
-    assert.strictEqual(known, (yield* raft(sick).readStale(({ state }) => (state as KvState).revision)).value)
+    assert.strictEqual(known, yield* node(sick).read((state) => state.revision, { consistency: "stale" }))
   })
 )

@@ -14,14 +14,9 @@ import * as Fixture from "./support/Fixture.ts"
 
 /** A cluster whose nodes provide `Kv`. */
 const start = Effect.gen(function* () {
-  const cluster = Fixture.typed(yield* TestCluster.make(KvMachine.internals, { size: 3, seed: "leases" }))
+  const cluster = Fixture.withPropose(yield* TestCluster.make(KvMachine, { size: 3, seed: "leases" }))
   for (const nodeId of cluster.nodeIds)
-    yield* Layer.build(
-      Layer.provide(
-        Kv.layer,
-        Fixture.layerOn(() => cluster.raft(nodeId))
-      )
-    )
+    yield* Layer.build(Layer.provide(Kv.layer, Fixture.layerOn(cluster, nodeId)))
   const grant = (ttlMillis: number) =>
     Effect.map(cluster.propose({ _tag: "LeaseGrant", ttlMillis }), (reply) =>
       typeof reply.value === "bigint" ? reply.value : assert.fail(reply._tag)
@@ -81,7 +76,7 @@ describe("a lease that is not renewed", () => {
       for (let seconds = 5; seconds <= 45; seconds += 5) {
         yield* cluster.advance("5 seconds")
         if (seconds < 30) assert.isTrue(yield* cluster.has("a"))
-        yield* cluster.drive(cluster.raft(yield* cluster.awaitLeader()).transferLeadership())
+        yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership())
       }
       yield* cluster.awaitLeader()
       assert.isFalse(yield* cluster.has("a"))

@@ -14,16 +14,14 @@ const mebibyte = 1024 * 1024
 /** The leader runs with a quota of 1 MiB, one follower with 2 MiB, and the other one without. */
 const start = Effect.gen(function* () {
   const config = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
-  const cluster = Fixture.typed(
-    yield* TestCluster.make(KvMachine.internals, { size: 3, seed: "quota", config })
-  )
+  const cluster = Fixture.withPropose(yield* TestCluster.make(KvMachine, { size: 3, seed: "quota", config }))
   const small = yield* cluster.awaitLeader()
   const [large, unset] = cluster.nodeIds.filter((nodeId) => nodeId !== small) as [NodeId, NodeId]
   for (const [nodeId, options] of [
     [small, { quotaBytes: mebibyte }],
     [large, { quotaBytes: 2 * mebibyte }]
   ] as const)
-    yield* Layer.build(Kv.layerWith(options).pipe(Layer.provide(Fixture.layerOn(() => cluster.raft(nodeId)))))
+    yield* Layer.build(Kv.layerWith(options).pipe(Layer.provide(Fixture.layerOn(cluster, nodeId))))
   yield* cluster.advance("200 millis")
   const put = (key: string) =>
     Effect.map(cluster.propose({ _tag: "Put", key, value: new Uint8Array(100 * 1024) }), ({ _tag }) => _tag)
@@ -36,12 +34,12 @@ const start = Effect.gen(function* () {
 
 it.effect("all nodes refuse the same writes whatever their settings are, also after a snapshot", () =>
   Effect.gen(function* () {
-    const { advance, drive, fill, large, nodeIds, put, raft, read, restart, small, unset } = yield* start
+    const { advance, drive, fill, large, nodeIds, put, node, read, restart, small, unset } = yield* start
     assert.deepStrictEqual((yield* fill).slice(9), ["Done", "StoreFull", "StoreFull"])
     yield* advance("1 second")
     yield* restart(unset)
     yield* advance("1 second")
-    assert.isAbove((yield* raft(unset).log).baseIndex, 2, "only its snapshot has the quota")
+    assert.isAbove((yield* node(unset).log).baseIndex, 2, "only its snapshot has the quota")
     assert.strictEqual(yield* put("more"), "StoreFull")
     for (const nodeId of nodeIds)
       assert.deepStrictEqual(yield* read((view) => [view.size, view.usage().quotaBytes], nodeId), [
@@ -49,7 +47,7 @@ it.effect("all nodes refuse the same writes whatever their settings are, also af
         mebibyte
       ])
 
-    yield* drive(raft(small).transferLeadership({ to: large }))
+    yield* drive(node(small).transferLeadership({ to: large }))
     yield* advance("200 millis")
     assert.strictEqual(yield* put("more"), "Done")
   })

@@ -2,11 +2,11 @@
  * What went wrong in other stores, according to public bug reports, tried here. Each test names one or two of them.
  */
 import * as Machine from "@effect-raft/core/internal/model/Machine"
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
+import { metaAt } from "../../core/test/cluster/Meta.ts"
 import { Kv } from "../src/Kv.ts"
 import type { KvCommand } from "../src/KvMachine.ts"
 import * as Txn from "../src/Txn.ts"
@@ -21,14 +21,12 @@ const start = (historyBytes?: number) => {
   return {
     ...instance,
     /** Applies a command, whose revision is `revision`. */
-    at: (revision: number, command: KvCommand) =>
-      instance.apply(command, StateMachineContract.metaAt(revision - 1)),
-    put: (revision: number, key = "a") =>
-      instance.apply({ _tag: "Put", key, value }, StateMachineContract.metaAt(revision - 1)),
+    at: (revision: number, command: KvCommand) => instance.apply(command, metaAt(revision - 1)),
+    put: (revision: number, key = "a") => instance.apply({ _tag: "Put", key, value }, metaAt(revision - 1)),
     /** Begins a watch, and returns a function for its next item. */
     watch: (after: number, entries: WatchCodec.WatchRequest["entries"] = "None") => {
       const request = Fixture.watchRequest({ range: all, after, entries, previous: false })
-      const subscription = instance.subscribe!(request, () => undefined)
+      const subscription = instance.subscribe(request, () => undefined)
       return () => {
         const item = subscription.next()
         return item === undefined ? undefined : WatchCodec.decode(item)

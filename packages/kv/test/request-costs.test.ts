@@ -16,10 +16,10 @@ const tooLong = /the bound of a range takes 8193 bytes/
 
 it("a bound that is too long is refused in a transaction, a query and a watch", () => {
   const txn = { _tag: "Txn", if: [], then: [{ _tag: "Delete", range, previous: false }], else: [] } as const
-  const { command, queries } = Fixture.machine
+  const { command } = Fixture.machine
   assert.throws(() => command.encode(txn), tooLong)
   const query = { _tag: "Range", range }
-  assert.throws(() => queries!.query.encode(query), tooLong)
+  assert.throws(() => Fixture.machine.query.encode(query), tooLong)
   // As a client without these checks encodes it.
   class Unchecked extends StateMachine.Service<Unchecked>()("Unchecked", {
     state: structure,
@@ -37,7 +37,7 @@ it("a bound that is too long is refused in a transaction, a query and a watch", 
     }
   }) {}
   const request = Fixture.watchRequest({ range, after: 0, entries: "None", previous: false }, Unchecked)
-  assert.throws(() => Fixture.make().subscribe!(request, () => {}), tooLong)
+  assert.throws(() => Fixture.make().subscribe(request, () => {}), tooLong)
 })
 
 it("a command with many changes wakes a watch a bounded number of times, and each watch gets its changes once", () => {

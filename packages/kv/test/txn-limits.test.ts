@@ -1,6 +1,6 @@
 /** The limits of transactions and ranges: what is above them is refused, and nothing is changed. */
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
+import { metaAt } from "../../core/test/cluster/Meta.ts"
 import type { KvCommand } from "../src/KvMachine.ts"
 import * as RangeRequest from "../src/internal/machine/RangeRequest.ts"
 import * as TxnApply from "../src/internal/machine/TxnApply.ts"
@@ -29,7 +29,7 @@ const txn = (
 const storeOf = (keys: number, valueBytes: number) => {
   const instance = Fixture.make()
   let position = 0
-  const apply = (command: KvCommand) => instance.apply(command, StateMachineContract.metaAt(position++))
+  const apply = (command: KvCommand) => instance.apply(command, metaAt(position++))
   for (let key = 0; key < keys; key++)
     apply({ _tag: "Put", key: `k${100_000 + key}`, value: new Uint8Array(valueBytes) })
   return { apply, view: instance.view() }

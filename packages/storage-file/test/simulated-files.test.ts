@@ -2,55 +2,54 @@
  * The simulator on the write-ahead log: whole clusters of nodes on files that lose and tear writes, and fail. All
  * checks pass, all kinds of failures occur, and a seed gives the same run again.
  */
-import * as Machine from "../../core/test/fixtures/MachineClass.ts"
+import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as SimulatedFiles from "../src/SimulatedFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
-import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 
-class Total extends Machine.Service("test/Total", {
-  command: Schema.String,
-  reply: Schema.Int,
-  make: Machine.reducer({
-    state: Schema.Int,
-    initial: 0,
-    apply: (total, command: string) => ({ state: total + command.length, reply: total + command.length })
-  })
+class Total extends StateMachine.Service<Total>()("test/Total", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (total, { text }) => ({ state: total + text.length, success: total + text.length })
+    }
+  }
 }) {}
 
-const workload: Workload<string, number> = {
-  next: ({ client, count }) => ({ _tag: "Propose", command: `${client}.${count}.`.padEnd(count % 700, "x") })
+const workload: Workload<number, StateMachine.CommandOf<typeof Total>> = {
+  next: ({ client, count }) => ({ _tag: "Append", text: `${client}.${count}.`.padEnd(count % 700, "x") })
 }
 
 describe("the simulator on the write-ahead log", () => {
-  it.effect("all checks pass with torn, failing and full disks", () =>
-    Effect.gen(function* () {
-      const { counters } = yield* Simulate.simulate(Total, workload, {
-        seed: 1,
-        runs: 40,
-        durationMillis: 5_000,
-        operationsPerSecond: 50,
-        disks: SimulatedFiles.make
-      })
-      for (const met of [
-        "tornWrites",
-        "failedFsyncs",
-        "failedWrites",
-        "segmentsRolled",
-        "segmentsRemoved",
-        "segmentsReused",
-        "tailsCut",
-        "recoveries",
-        "snapshotsInstalled"
-      ] as const) {
-        assert.isAbove(counters[met], 0, met)
-      }
-    })
-  )
+  it("all checks pass with torn, failing and full disks", () => {
+    let summary = Simulate.emptySummary(1)
+    for (let seed = 1; seed <= 40; seed++) {
+      const plan = DrawPlan.draw(`${seed}`, { durationMillis: 5_000, operationsPerSecond: 50 })
+      const report = Simulation.run(Total, workload, plan, { disks: SimulatedFiles.make })
+      assert.isUndefined(report.failure, `seed ${seed}`)
+      summary = Simulate.addToSummary(summary, { ...report, seed, operations: report.history.length })
+    }
+    for (const met of [
+      "tornWrites",
+      "failedFsyncs",
+      "failedWrites",
+      "segmentsRolled",
+      "segmentsRemoved",
+      "segmentsReused",
+      "tailsCut",
+      "recoveries",
+      "snapshotsInstalled"
+    ] as const) {
+      assert.isAbove(summary.counters[met], 0, met)
+    }
+  })
 
   it("the same seed gives the same run, byte for byte", () => {
     const run = () => {

@@ -9,31 +9,28 @@
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import type { RaftNode, StartError } from "@effect-raft/core/RaftNode"
 import type { Class } from "@effect-raft/core/StateMachine"
-import { toConfig } from "@effect-raft/core/unstable"
+import { RaftOptions } from "@effect-raft/core/unstable"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type { Fate, FaultyDisk, LinkSettings } from "./Faults.ts"
-import * as MachineCluster from "./internal/cluster/MachineCluster.ts"
-import type { NotReached } from "./internal/cluster/TestCluster.ts"
+import * as TestCluster from "./internal/cluster/TestCluster.ts"
+import type { NotReached } from "./internal/cluster/Nodes.ts"
 import * as LinkFaults from "./internal/network/LinkFaults.ts"
 
-export { NotReached } from "./internal/cluster/TestCluster.ts"
+export { NotReached } from "./internal/cluster/Nodes.ts"
 export {
-  type Answer,
-  type Call,
-  type Read,
+  addToSummary,
+  emptySummary,
   type Report,
   type RunOptions,
   simulate,
   type SimulateOptions,
   simulateSeed,
   SimulationFailed,
-  type Streams,
-  type Turn,
-  type Workload
-} from "./internal/simulation/MachineSimulation.ts"
-export { addToSummary, emptySummary, type Summary } from "./internal/simulation/Simulate.ts"
+  type Summary
+} from "./internal/simulation/Simulate.ts"
+export type { Answer, Call, Read, Streams, Turn, Workload } from "./internal/simulation/Workload.ts"
 
 /**
  * The settings of a cluster; all have a default.
@@ -188,9 +185,9 @@ export const make = <Self, Name extends string, State, Command, Methods>(
   Effect.gen(function* () {
     const { disk, invariant, seed = "1", size = 3, spares = 0, startWith = machine, trace = true } = options
     const deployed = new Map<string, Version>()
-    const config = yield* toConfig(options.config)
+    const config = yield* RaftOptions.toConfig(options.config)
     const settings = {
-      invariant,
+      checks: { invariant, mustNotThrow: false },
       size,
       spares,
       seed,
@@ -198,7 +195,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       config,
       network: LinkFaults.resolve(options.network ?? {})
     }
-    const cluster = yield* MachineCluster.make(
+    const cluster = yield* TestCluster.make(
       machine,
       disk === undefined ? settings : { ...settings, disk },
       (nodeId) => deployed.get(nodeId) ?? startWith

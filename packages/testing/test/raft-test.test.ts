@@ -1,6 +1,6 @@
 /** The public cluster and simulation, with a machine that has a declared error. */
 import { StateMachine } from "@effect-raft/core"
-import { type Faults, RaftTest, StateMachineContract } from "@effect-raft/testing"
+import { type Faults, RaftTest } from "@effect-raft/testing"
 import { assert, describe, it } from "@effect/vitest"
 import { Cause, Clock, Duration, Effect, Exit, Schema, Stream } from "effect"
 
@@ -155,9 +155,4 @@ describe("RaftTest.simulate", () => {
       assert.isAbove(compared, 0)
     })
   )
-})
-
-describe("StateMachineContract", () => {
-  for (const { check, name } of StateMachineContract.cases(Evens))
-    it.prop(name, [StateMachineContract.commands(Evens)], ([commands]) => check(commands))
 })

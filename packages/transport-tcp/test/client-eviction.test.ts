@@ -1,8 +1,7 @@
 /** A listener that has reached `maxConnections` evicts the connection that has been idle longest. */
 import * as Net from "node:net"
-import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import { ClusterId } from "@effect-raft/core/Identity"
-import * as RaftClient from "@effect-raft/core/internal/RaftClient"
+import * as RemoteChannel from "@effect-raft/core/internal/client/RemoteChannel"
 import type { ClientRequest, RaftClientService } from "@effect-raft/core/RaftClientTransport"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -113,11 +112,10 @@ it.live("a command without a session that crosses the eviction is sent again, an
   Effect.gen(function* () {
     const { address, connect, taken } = yield* start(1)
     const proxy = yield* makeProxy(address)
-    const { bytes } = BinaryCodec
-    const client = yield* RaftClient.make(
-      { name: welcome.machineName, command: bytes, reply: bytes, queries: undefined },
-      { endpoints: [proxy.address], clusterName: welcome.clusterName }
-    )
+    const client = yield* RemoteChannel.make(welcome.machineName, {
+      endpoints: [proxy.address],
+      clusterName: welcome.clusterName
+    })
     yield* client.propose(empty)
     yield* Queue.take(taken)
     proxy.crossNext()

@@ -1,12 +1,12 @@
 /** Subscriptions over real sockets: killed nodes, clients that do not read, and clients that only receive. */
 import * as Net from "node:net"
-import * as Raft from "@effect-raft/core/internal/Raft"
-import * as RaftClient from "@effect-raft/core/internal/RaftClient"
+import * as LocalNode from "@effect-raft/core/internal/machine/LocalNode"
 import type { AcceptOptions, ClientAnswer, RaftClientService } from "@effect-raft/core/RaftClientTransport"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/model/NodeId"
+import { makeClient } from "../../core/test/client/ClientTest.ts"
 import * as Feed from "../../core/test/client/Feed.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -54,7 +54,7 @@ const startNode = Effect.fnUntraced(function* (
     Layer.merge(Layer.succeed(RaftTransport, transport), MemoryStorage.layer),
     scope
   )
-  const { clientService } = yield* Raft.make(Feed.Feed.machine, {
+  const { clientService } = yield* LocalNode.start(Feed.Feed.internals.machine, {
     nodeId,
     members,
     config: { electionTimeoutMillis: 1000 }
@@ -79,8 +79,8 @@ const startNode = Effect.fnUntraced(function* (
   return node
 })
 
-const makeClient = (nodes: ReadonlyArray<Node>) =>
-  RaftClient.make(Feed.Feed.machine, { endpoints: nodes.map(({ address }) => address) }).pipe(
+const connect = (nodes: ReadonlyArray<Node>) =>
+  makeClient(Feed.Feed, { endpoints: nodes.map(({ address }) => address) }).pipe(
     Effect.provide(TcpClientTransport.layer())
   )
 
@@ -89,10 +89,10 @@ describe("subscriptions over TCP", () => {
     Effect.gen(function* () {
       const opened: Opened = []
       const nodes = yield* startCluster(5, opened)
-      const client = yield* makeClient(nodes)
+      const client = yield* connect(nodes)
       const seen: Array<string> = []
       const arrived = yield* Queue.unbounded<string>()
-      const reading = yield* client.subscribe({ request: () => Feed.requestFrom(seen.length) }).pipe(
+      const reading = yield* client.channel.subscribe({ request: () => Feed.requestFrom(seen.length) }).pipe(
         Stream.runForEach((item) =>
           Effect.sync(() => {
             const text = Feed.textOf(item)
@@ -106,7 +106,7 @@ describe("subscriptions over TCP", () => {
       const stopped: Array<string> = []
       for (let at = 0; at < 200; at++) {
         written.push(`${at}`)
-        yield* client.propose(`${at}`)
+        yield* client.Append({ text: `${at}` })
         if (at !== 60 && at !== 130) continue
         yield* Queue.take(arrived)
         const serving = opened.at(-1)!
@@ -123,12 +123,12 @@ describe("subscriptions over TCP", () => {
   it.live("a client that reads nothing does not make the node take all items", () =>
     Effect.gen(function* () {
       const nodes = yield* startCluster(1)
-      const client = yield* makeClient(nodes)
+      const client = yield* connect(nodes)
       const itemBytes = 100_000
-      for (let at = 0; at < 50; at++) yield* client.propose("x".repeat(itemBytes))
+      for (let at = 0; at < 50; at++) yield* client.Append({ text: "x".repeat(itemBytes) })
       Feed.counts.takenBytes = 0
       yield* openStreams(nodes[0]!.address, 20)
-      const read = client
+      const read = client.channel
         .subscribe({ request: () => Feed.requestFrom(0) })
         .pipe(Stream.take(50), Stream.runCount)
       // Connections take turns, so the client that does not read could have received as much.
@@ -187,7 +187,7 @@ const openStreams = (address: string, count: number) =>
         clusterName,
         clusterId: null,
         groupId: defaultGroup,
-        machineName: Feed.Feed.machine.name
+        machineName: Feed.Feed.internals.machine.name
       })
       const items = Array.from({ length: count }, (_, id) =>
         ClientFrame.requestToItem({

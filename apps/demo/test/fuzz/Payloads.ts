@@ -21,10 +21,10 @@ export const encoded = (implementation: Implementation, values: Values, count: n
       return [...values.sample(intact, count), ...damaged]
     })
   return {
-    commands: encodeAll(commands, implementation.encodeCommand),
-    queries: encodeAll(queries, implementation.machine.queries!.query.encode),
+    commands: encodeAll(commands, implementation.machine.command.encode),
+    queries: encodeAll(queries, implementation.machine.query.encode),
     streams: encodeAll(streams, implementation.streamRequest)
   }
 }
 
-type Encode = Implementation["encodeCommand"]
+type Encode = Implementation["machine"]["command"]["encode"]

@@ -4,11 +4,10 @@
  * A recording is repeated with the current binary. Old commands must give the same replies and the same state as then, or nodes that
  * read an old log differ from those that have read it before.
  */
-import type { RemoteMachine } from "@effect-raft/core/internal/model/Machine"
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { restoreFrom } from "@effect-raft/core/internal/model/Machine"
+import { type Machine, restoreFrom, type Tagged } from "@effect-raft/core/internal/model/Machine"
 import { Term } from "@effect-raft/core/internal/model/Term"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -40,9 +39,9 @@ export interface Repeated {
   readonly record: () => Recording
 }
 
-interface Calls<Command, Query> {
-  readonly commands: ReadonlyArray<Command>
-  readonly queries: ReadonlyArray<Query>
+interface Calls {
+  readonly commands: ReadonlyArray<Tagged>
+  readonly queries: ReadonlyArray<Tagged>
   readonly subscriptions: ReadonlyArray<Uint8Array>
 }
 
@@ -56,22 +55,18 @@ const metaAt = (index: number) => ({
   machineVersion: 0
 })
 
-const repeated = <Command, Reply, View, Query, Answer>(
-  machine: RemoteMachine<Command, Reply, View, Query, Answer>,
-  calls: Calls<Command, Query>
-): Repeated => {
-  const { answer, query } = machine.queries!
+const repeated = (machine: Machine, calls: Calls): Repeated => {
+  const { query } = machine
 
   const apply: Repeated["apply"] = ({ commands, subscriptions }) => {
     const instance = machine.make()
     const replies = commands.map(({ bytes }, position) => {
       const encoded = fromHex(bytes)
       const reply = instance.apply(machine.command.decode(encoded), metaAt(position + 1), encoded)
-      const { bytes: replyBytes } = reencode(machine.reply, machine.reply.encode(reply))
-      return { ...reencode(machine.command, encoded), reply: replyBytes }
+      return { ...reencode(machine.command, encoded), reply: toHex(machine.encodeReply(reply)) }
     })
     const received = subscriptions.map(({ request }) => {
-      const subscription = instance.subscribe!(fromHex(request), () => undefined)
+      const subscription = instance.subscribe(fromHex(request), () => undefined)
       const items: Array<string> = []
       for (let item = subscription.next(); item !== undefined; item = subscription.next())
         items.push(toHex(item))
@@ -88,8 +83,8 @@ const repeated = <Command, Reply, View, Query, Answer>(
     restoreFrom(instance, pieces, { index: calls.commands.length, version: 0 })
     return {
       queries: queries.map(({ bytes }) => {
-        const encoded = machine.ask!(instance.view(), fromHex(bytes))
-        return { ...reencode(query, fromHex(bytes)), answer: reencode(answer, encoded).bytes }
+        const encoded = machine.ask(instance.view(), fromHex(bytes))
+        return { ...reencode(query, fromHex(bytes)), answer: toHex(encoded) }
       })
     }
   }

@@ -1,7 +1,10 @@
 /** A node of the key-value store with its data in a directory, and its HTTP API. It has no peers. */
-import * as Raft from "@effect-raft/core/internal/Raft"
+import * as LocalNode from "@effect-raft/core/internal/machine/LocalNode"
+import { connect } from "@effect-raft/core/internal/machine/MachineLayers"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
+import type { SessionId } from "@effect-raft/core/internal/model/SessionId"
+import * as Session from "@effect-raft/core/internal/sessions/Session"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { type KvCommand, KvMachine } from "@effect-raft/kv/KvMachine"
@@ -15,19 +18,29 @@ import * as Context from "effect/Context"
 export const nodeId = "n1"
 export const member = { id: nodeId, address: "127.0.0.1:7001" }
 
-/** The service below the methods, which sends a command with a given session and sequence number. */
-export const Raw = Context.Service<Fixture.Raft>("test/Raw")
+/** The node below the methods, whose channel sends a command with a given session and sequence number. */
+export const Raw = Context.Service<LocalNode.LocalNode>("test/Raw")
+
+const services = Effect.gen(function* () {
+  const node = yield* Raw
+  const { implementation, makeMethods } = KvMachine.internals
+  const channel = yield* connect(implementation, node.channel, { exactlyOnce: false })
+  return Fixture.layerWith(
+    makeMethods(channel),
+    () => LocalNode.toRaftNode(implementation, node, channel) as never
+  )
+})
 
 /** The node, with small files. It takes a snapshot after every 20 entries, and keeps 5 of them in its log. */
 export const layer = (directory: string) =>
   KvHttp.layer.pipe(
     Layer.provideMerge(Kv.layer),
     Layer.provideMerge(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0" })),
-    Layer.provideMerge(Layer.unwrap(Effect.map(Raw, (raft) => Fixture.layerOn(() => raft)))),
+    Layer.provideMerge(Layer.unwrap(services)),
     Layer.provideMerge(
       Layer.effect(
         Raw,
-        Raft.make(Fixture.machine, {
+        LocalNode.start(Fixture.machine, {
           nodeId,
           members: { [nodeId]: member.address },
           config: ResolvedConfig.make({ snapshotEveryEntries: 20, snapshotTrailingEntries: 5 })
@@ -75,11 +88,15 @@ export interface Once {
   readonly applied: { readonly index: number; readonly term: number; readonly reply: Fixture.Reply }
 }
 
+export const openSession = Raw.use(({ channel }) => Session.send(channel, { _tag: "Open" }))
+
 /** Sends `repeatable` as the first command of a session. */
-export const sendOnce = (session: Parameters<(typeof Raw)["Service"]["sessions"]["close"]>[0]) =>
-  Effect.map(
-    Raw.use(({ sessions }) =>
-      sessions.propose({ session, sequence: 0, acknowledgedBelow: 0, command: repeatable })
+export const sendOnce = (session: SessionId) => {
+  const command = Fixture.machine.command.encode(repeatable)
+  return Effect.map(
+    Raw.use(({ channel }) =>
+      Session.send(channel, { _tag: "Command", session, sequence: 0, acknowledgedBelow: 0, command })
     ),
-    (applied) => ({ ...applied, reply: Fixture.replyOf(repeatable, applied.reply) })
+    ({ index, reply, term }) => ({ index, term, reply: Fixture.replyOf(repeatable, reply) })
   )
+}

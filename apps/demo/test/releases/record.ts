@@ -7,6 +7,7 @@
 import * as fs from "node:fs"
 import * as path from "node:path"
 import { Kv } from "@effect-raft/kv/Kv"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as ClientFormats from "./ClientFormats.ts"
@@ -40,13 +41,13 @@ const text = (value: string) => new TextEncoder().encode(value)
 /** Writes keys and a session, of which a part is in a snapshot and the rest in the log. */
 const fill = Effect.gen(function* () {
   const kv = yield* Kv
-  const raft = yield* Store.Raw
-  const { session } = yield* raft.sessions.open
+  const node = yield* KvMachine.Node
+  const { session } = yield* Store.openSession
   const applied = yield* Store.sendOnce(session)
   const lease = yield* kv.leases.grant("1 hour")
   yield* kv.put("worker", text("n1"), { lease })
   for (let at = 0; at < 20; at++) yield* kv.put(`user/${at}`, text(`value ${at}`))
-  yield* Effect.repeat(raft.log, {
+  yield* Effect.repeat(node.log, {
     until: ({ baseIndex }) => baseIndex > 0,
     schedule: Schedule.spaced("10 millis")
   })

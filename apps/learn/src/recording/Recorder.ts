@@ -15,6 +15,8 @@ import {
 } from "./Recording.ts"
 
 export interface Options {
+  /** The text of a command, given the payload of its entry. */
+  readonly decodeCommand: (payload: Uint8Array) => string
   /** Whether nodes time out by themselves, so that their deadlines are worth recording. */
   readonly hasTimers: boolean
   /** A message that is lost at once ends this long after it was sent, so that it can be seen. */
@@ -62,7 +64,7 @@ export class Recorder<Key> {
       commitIndex: state.commitIndex,
       baseIndex: state.log.base.index,
       lastIndex: state.log.lastIndex,
-      entries: known?.state.log === state.log ? last!.entries : endOf(state.log)
+      entries: known?.state.log === state.log ? last!.entries : endOf(state.log, this.options)
     }
     if (known === undefined) {
       this.nodes.set(state.self, { moments: [moment], state })
@@ -80,7 +82,14 @@ export class Recorder<Key> {
     this.recorded = undefined
     this.inFlight.set(key, this.flights.length)
     const times = { sentMillis, dueMillis, endMillis: undefined }
-    this.flights.push({ from, to, message, entries: entriesOf(message), ...times, isLost: false })
+    this.flights.push({
+      from,
+      to,
+      message,
+      entries: entriesOf(message, this.options),
+      ...times,
+      isLost: false
+    })
   }
 
   /** A message arrived or was lost. Only the first copy of a duplicated message counts. */
@@ -124,21 +133,21 @@ const votesOf = (role: RoleState): ReadonlyArray<NodeId> =>
 const deadlineOf = (role: RoleState): number | undefined =>
   role._tag === "Leader" ? undefined : role.electionDeadlineMillis
 
-const endOf = (log: RaftLog.RaftLog): ReadonlyArray<Entry> => {
+const endOf = (log: RaftLog.RaftLog, options: Options): ReadonlyArray<Entry> => {
   const count = Math.min(maxRecordedEntries, log.lastIndex - log.base.index)
   return Array.from({ length: count }, (_, at) =>
-    toEntry(RaftLog.entryAt(log, LogIndex.plus(log.lastIndex, at + 1 - count)))
+    toEntry(RaftLog.entryAt(log, LogIndex.plus(log.lastIndex, at + 1 - count)), options)
   )
 }
 
-const entriesOf = (message: RaftMessage): ReadonlyArray<Entry> =>
-  message._tag === "AppendEntries" ? message.blocks.flatMap(LogEntry.entries).map(toEntry) : []
+const entriesOf = (message: RaftMessage, options: Options): ReadonlyArray<Entry> =>
+  message._tag === "AppendEntries"
+    ? message.blocks.flatMap(LogEntry.entries).map((entry) => toEntry(entry, options))
+    : []
 
-const decoder = new TextDecoder()
-
-const toEntry = ({ index, kind, payload, term }: LogEntry.LogEntry): Entry => ({
+const toEntry = ({ index, kind, payload, term }: LogEntry.LogEntry, { decodeCommand }: Options): Entry => ({
   index,
   term,
   kind,
-  text: kind === "Command" ? decoder.decode(payload) : ""
+  text: kind === "Command" ? decodeCommand(payload) : ""
 })

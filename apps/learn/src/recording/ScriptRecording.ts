@@ -71,7 +71,11 @@ const sectionsOf = (text: string) => {
 /** Lets time pass between steps in which something happened. */
 class StepRecorder implements ScriptObserver {
   nowMillis = 0
-  readonly recorder = new Recorder<Envelope>({ hasTimers: false, lostAfterMillis: stepMillis })
+  readonly recorder = new Recorder<Envelope>({
+    decodeCommand: (payload) => new TextDecoder().decode(payload),
+    hasTimers: false,
+    lostAfterMillis: stepMillis
+  })
   private hasChanged = false
   private apart: ScriptedCluster["apart"] = []
 

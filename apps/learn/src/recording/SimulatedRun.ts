@@ -12,8 +12,6 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as References from "effect/References"
 import * as Schema from "effect/Schema"
-import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
-import { type Machine, restoration } from "@effect-raft/core/internal/model/Machine"
 import type { NodeState } from "@effect-raft/core/internal/consensus/NodeState"
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import type { RaftTracer } from "@effect-raft/core/internal/trace/RaftTrace"
@@ -22,6 +20,7 @@ import { reliable } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
 import { Recorder } from "./Recorder.ts"
 import type { Recording } from "./Recording.ts"
+import { decodeWord, Words } from "./Words.ts"
 
 const Settings = Schema.Struct({
   /** Number of nodes, with the ids n1, n2, … */
@@ -95,7 +94,11 @@ export class SimulatedRun {
     this.seed = seed
     this.settings = settings
     this.acts = [...acts]
-    this.recorder = new Recorder({ hasTimers: true, lostAfterMillis: settings.delayMillis[1] })
+    this.recorder = new Recorder({
+      decodeCommand: decodeWord,
+      hasTimers: true,
+      lostAfterMillis: settings.delayMillis[1]
+    })
     this.execution = VirtualRuntime.start(
       Effect.flatMap(Queue.unbounded<Act>(), (queue) => {
         this.queue = queue
@@ -149,29 +152,26 @@ const simulate = (
     const clock = yield* Clock.Clock
     const nowMillis = () => clock.currentTimeMillisUnsafe()
     const { delayMillis, electionTimeoutMillis, heartbeatIntervalMillis, loss, size } = settings
-    const cluster = yield* TestCluster.make(
-      { machine },
-      {
-        size,
-        seed,
-        trace: false,
-        network: {
-          ...reliable,
-          requestDelayMillis: delayMillis,
-          replyDelayMillis: delayMillis,
-          requestLoss: loss,
-          replyLoss: loss,
-          inOrder: true
-        },
-        config: { electionTimeoutMillis, heartbeatIntervalMillis },
-        observe: () => tracerOf(recorder, nowMillis),
-        observeNetwork: (event) => {
-          const key = `${event.from}>${event.to} ${event.number}`
-          if (event._tag === "Sent") recorder.sent(event.atMillis, key, event)
-          else recorder.ended(event.atMillis, key, { isLost: event._tag === "Lost" })
-        }
+    const cluster = yield* TestCluster.make(Words, {
+      size,
+      seed,
+      trace: false,
+      network: {
+        ...reliable,
+        requestDelayMillis: delayMillis,
+        replyDelayMillis: delayMillis,
+        requestLoss: loss,
+        replyLoss: loss,
+        inOrder: true
+      },
+      config: { electionTimeoutMillis, heartbeatIntervalMillis },
+      observe: () => tracerOf(recorder, nowMillis),
+      observeNetwork: (event) => {
+        const key = `${event.from}>${event.to} ${event.number}`
+        if (event._tag === "Sent") recorder.sent(event.atMillis, key, event)
+        else recorder.ended(event.atMillis, key, { isLost: event._tag === "Lost" })
       }
-    )
+    })
     const partition = (apart: ReadonlyArray<NodeId>) =>
       Effect.sync(() => {
         cluster.network.partition([apart])
@@ -181,7 +181,7 @@ const simulate = (
       switch (act._tag) {
         case "Propose":
           // The recording shows what becomes of the command; its client would see the error.
-          return Effect.ignore(Effect.suspend(() => cluster.raft(act.node).propose(act.command)))
+          return Effect.ignore(Effect.suspend(() => cluster.methods(act.node).Add({ word: act.command })))
         case "Crash":
           return cluster.kill(act.node)
         case "Restart":
@@ -218,28 +218,6 @@ const tracerOf = (recorder: Recorder<string>, nowMillis: () => number): RaftTrac
     },
     onStop: () => {
       if (state !== undefined) recorder.node(nowMillis(), state, false)
-    }
-  }
-}
-
-const encoder = new TextEncoder()
-const decoder = new TextDecoder()
-
-const count = BinaryCodec.fromSchema(Schema.Int)
-
-/** A machine whose commands are words, and whose state is their number. */
-const machine: Machine<string, number, number> = {
-  name: "recording/Words",
-  // As plain text, so that the recording can show a command without a schema.
-  command: { encode: (word) => encoder.encode(word), decode: (bytes) => decoder.decode(bytes) },
-  reply: count,
-  make: () => {
-    let words = 0
-    return {
-      apply: () => ++words,
-      view: () => words,
-      snapshot: () => [count.encode(words)],
-      restore: () => restoration((snapshot) => void (words = count.decode(snapshot)))
     }
   }
 }

@@ -15,36 +15,27 @@ import * as Scope from "effect/Scope"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
-import type { ClusterState } from "../../src/internal/machine/ClusterState.ts"
-
-const { machine, methodsAt } = ClusterMachine.internals
 
 const stores = PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer))
 
 type Services = Layer.Success<typeof stores>
 
 const start = Effect.fnUntraced(function* (seed: string) {
-  const cluster = yield* TestCluster.make({ machine }, { size: 3, seed })
+  const cluster = yield* TestCluster.make(ClusterMachine, { size: 3, seed })
   // Closing a process takes time, which passes only if the test advances it.
   const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
     Effect.ignore(cluster.drive(Scope.close(opened, Exit.void), { within: "1 minute" }))
   )
   const networks: Array<MemoryClientTransport.MemoryClientTransport> = []
   const connect = (network: MemoryClientTransport.MemoryClientTransport, nodeId: NodeId) =>
-    network.listen(nodeId, cluster.raft(nodeId).clientService)
+    network.listen(nodeId, cluster.node(nodeId).clientService)
 
   /** The stores in a process that reaches the state machine in this way. */
   const servicesOf = (access: Layer.Layer<ClusterMachine, unknown>) =>
     Layer.buildWithScope(Layer.fresh(Layer.provide(stores, access)), scope)
 
   /** The process that runs a node. */
-  const atNode = (nodeId: NodeId) =>
-    servicesOf(
-      Layer.effect(
-        ClusterMachine,
-        methodsAt(() => cluster.raft(nodeId))
-      )
-    )
+  const atNode = (nodeId: NodeId) => servicesOf(Layer.effect(ClusterMachine, cluster.connect(nodeId)))
 
   /** Another process, with its own connections to the nodes. */
   const addProcess = Effect.gen(function* () {
@@ -143,9 +134,7 @@ it.effect("another process gets the element of one that is cut off, whose result
     yield* first!.reconnect
     yield* Deferred.succeed(end, undefined)
     yield* cluster.advance("1 minute")
-    const left = yield* cluster.read(({ state }) =>
-      Array.from((state as ClusterState).queues.records(), ({ _tag }) => _tag)
-    )
+    const left = yield* cluster.read((state) => Array.from(state.queues.records(), ({ _tag }) => _tag))
     assert.notInclude(left, "QueueElement")
     assert.deepStrictEqual(seen, ["first 1", "second 2"])
   })

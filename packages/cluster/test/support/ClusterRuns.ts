@@ -11,7 +11,7 @@
  * - The same question to an entity has one answer, also if several runners have worked on it. No request has two final replies.
  * - Every workflow that was accepted ends, when there are no more faults.
  */
-import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
@@ -33,12 +33,9 @@ import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
-import type { ClusterState } from "../../src/internal/machine/ClusterState.ts"
 import { isSettled, isWorkflowRun, type Request } from "../../src/internal/machine/Message.ts"
 import type { Options } from "../../src/RaftClusterStorage.ts"
 import * as VirtualRunner from "./VirtualRunner.ts"
-
-const { machine, methodsAt, nodeOf } = ClusterMachine.internals
 
 const runners = 3
 const singletons = 3
@@ -117,11 +114,7 @@ const OrderLive = Order.toLayer(
   })
 )
 
-interface RaftNodes {
-  readonly nodeIds: ReadonlyArray<NodeId>
-  readonly leaders: () => ReadonlyArray<NodeId>
-  readonly raft: (nodeId: NodeId) => ReturnType<Parameters<typeof methodsAt>[0]>
-}
+type RaftNodes = ClusterOf<typeof ClusterMachine>
 
 const alongside = (seen: Seen, seed: string, options: Options) => (cluster: RaftNodes) =>
   Effect.gen(function* () {
@@ -137,17 +130,14 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
       let isCrashed = false
       const client = Layer.effect(
         ClusterMachine,
-        Effect.map(
-          methodsAt(() => cluster.raft(node)),
-          (methods) => VirtualRunner.silentWhile(methods, () => isCrashed)
-        )
+        Effect.map(cluster.connect(node), (methods) => VirtualRunner.silentWhile(methods, () => isCrashed))
       )
       // After a crash, the next process of a node continues at once. That of a client waits until its locks end.
       const machineLayer =
         at % 2 === 0
           ? Layer.merge(
               client,
-              Layer.sync(ClusterMachine.Node, () => nodeOf(cluster.raft(node)) as never)
+              Layer.sync(ClusterMachine.Node, () => cluster.node(node))
             )
           : client
       const tasks = Array.from({ length: singletons }, (_, i) =>
@@ -268,7 +258,7 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
     })
     const client = Layer.effect(
       ClusterMachine,
-      methodsAt(() => leaderOf(cluster))
+      Effect.suspend(() => cluster.connect(leaderOf(cluster)))
     )
     const last = Layer.merge(OrderLive, Oracle.toLayer({ Ask: () => Effect.succeed("last") })).pipe(
       Layer.provide(VirtualRunner.layer("last", client, config, options))
@@ -283,10 +273,10 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
   })
 
 /** Another node may have been removed from the cluster. */
-const leaderOf = ({ leaders, nodeIds, raft }: RaftNodes) => raft(leaders()[0] ?? nodeIds[0]!)
+const leaderOf = ({ leaders, nodeIds }: RaftNodes) => leaders()[0] ?? nodeIds[0]!
 
 const requestsOf = (cluster: RaftNodes): ReadonlyArray<Request> => {
-  const read = leaderOf(cluster).read(({ state }) => Array.from((state as ClusterState).messages.records()), {
+  const read = cluster.node(leaderOf(cluster)).read((state) => Array.from(state.messages.records()), {
     consistency: "stale"
   })
   return Effect.runSync(Effect.orDie(read))
@@ -307,12 +297,9 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
     // Locks rely on clocks that run at most 1 % fast.
     const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }
     const { failure } = Simulation.run(
-      { machine },
+      ClusterMachine,
       {
-        next: ({ client, count }) => ({
-          _tag: "Propose",
-          command: { _tag: "ReleaseAllShards", address: `client ${client} ${count}` }
-        })
+        next: ({ client, count }) => ({ _tag: "ReleaseAllShards", address: `client ${client} ${count}` })
       },
       plan,
       {},

@@ -3,37 +3,46 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
-import type { RaftStartError } from "../../src/internal/Raft.ts"
-import * as RaftClient from "../../src/internal/RaftClient.ts"
+import type { StartError } from "../../src/RaftNode.ts"
+import type { Class } from "../../src/StateMachine.ts"
+import * as RemoteChannel from "../../src/internal/client/RemoteChannel.ts"
 import { RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import type { InvalidOptions } from "../../src/RaftConfig.ts"
+import type { Internals } from "../../src/internal/machine/MachineLayers.ts"
 import { clientAttribute } from "../../src/internal/server/ClientService.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { type ClusterOptions, clusterTestOf } from "../cluster/ClusterTest.ts"
 import { Tally } from "./Tally.ts"
-import type { RemoteMachineClass } from "../fixtures/MachineClass.ts"
 
-export type TallyCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
-type TallyQuery = Parameters<NonNullable<typeof Tally.machine.queries>["query"]["encode"]>[0]
+export type TallyCluster = TestCluster.ClusterOf<typeof Tally>
 
-export type TallyClient = Effect.Success<
-  ReturnType<typeof RaftClient.make<string, number, TallyQuery, number>>
->
+/** The methods of a remote client without a session, and the channel below them. */
+export type Client<Methods = Tally["Service"]> = Methods & { readonly channel: RemoteChannel.RemoteChannel }
+
+export const makeClient = <Methods>(
+  { internals }: { readonly internals: Internals<Methods> },
+  options: RemoteChannel.Options
+) =>
+  Effect.map(RemoteChannel.make(internals.machine.name, options), (channel): Client<Methods> => ({
+    ...internals.makeMethods(channel),
+    channel
+  }))
 
 /** Remote access to the nodes of a cluster. */
-export interface RemoteAccess<Client = TallyClient> {
+export interface RemoteAccess<Methods = Tally["Service"]> {
   readonly clientNetwork: MemoryClientTransport.MemoryClientTransport
   /** A client that knows all nodes, or those given. */
   readonly client: (
-    options?: Partial<RaftClient.Options>
-  ) => Effect.Effect<Client, InvalidOptions, Scope.Scope>
+    options?: Partial<RemoteChannel.Options>
+  ) => Effect.Effect<Client<Methods>, InvalidOptions, Scope.Scope>
   /** Closes the node to clients, but not to its peers. */
   readonly close: (nodeId: NodeId) => Effect.Effect<void>
   /** Crashes the node and closes its client connections. */
   readonly kill: (nodeId: NodeId) => Effect.Effect<void>
-  readonly start: (nodeId: NodeId) => Effect.Effect<void, RaftStartError>
+  readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
 }
 
 /** 200 calls, two milliseconds apart, during which the leader crashes. Returns the outcome of each. */
@@ -61,13 +70,13 @@ export const addressOf = (nodeId: NodeId) => `clients-${nodeId}`
 
 /** Tests on clusters of a machine whose nodes all accept clients. */
 export const clientTestOf =
-  <Command, Reply, View, Query, Answer>(machine: RemoteMachineClass<Command, Reply, View, Query, Answer>) =>
+  <Self, Name extends string, State, Command, Methods>(machine: Class<Self, Name, State, Command, Methods>) =>
   <E>(
     name: string,
     options: ClusterOptions,
     body: (
-      cluster: TestCluster.Cluster<Command, Reply, View>,
-      remote: RemoteAccess<RaftClient.RaftClient<Command, Reply, Query, Answer>>
+      cluster: TestCluster.Cluster<State, Command, Methods>,
+      remote: RemoteAccess<Methods>
     ) => Effect.Effect<void, E, Scope.Scope>
   ): void =>
     clusterTestOf(machine)(
@@ -79,10 +88,10 @@ export const clientTestOf =
 /** A test on a cluster of tallies. */
 export const clientTest = clientTestOf(Tally)
 
-const remoteAccessTo = <Command, Reply, View, Query, Answer>(
-  { machine }: RemoteMachineClass<Command, Reply, View, Query, Answer>,
-  cluster: TestCluster.Cluster<Command, Reply, View>
-): Effect.Effect<RemoteAccess<RaftClient.RaftClient<Command, Reply, Query, Answer>>, never, Scope.Scope> =>
+const remoteAccessTo = <Methods>(
+  machine: { readonly internals: Internals<Methods> },
+  cluster: Nodes
+): Effect.Effect<RemoteAccess<Methods>, never, Scope.Scope> =>
   Effect.gen(function* () {
     const clientNetwork = yield* MemoryClientTransport.make
     const scope = yield* Effect.scope
@@ -92,7 +101,7 @@ const remoteAccessTo = <Command, Reply, View, Query, Answer>(
       const listener = yield* Scope.fork(scope)
       open.set(nodeId, listener)
       yield* Scope.provide(
-        clientNetwork.listen(addressOf(nodeId), cluster.raft(nodeId).clientService),
+        clientNetwork.listen(addressOf(nodeId), cluster.local(nodeId).clientService),
         listener
       )
     })
@@ -105,7 +114,7 @@ const remoteAccessTo = <Command, Reply, View, Query, Answer>(
     return {
       clientNetwork,
       client: (options) =>
-        RaftClient.make(machine, {
+        makeClient(machine, {
           endpoints: cluster.nodeIds.map(addressOf),
           clusterName: "test",
           ...options

@@ -1,13 +1,17 @@
 /** A state machine with subscriptions: it keeps all commands, and each is an item for its subscribers. */
+import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
-import * as Machine from "../fixtures/MachineClass.ts"
-import { type Instance, restoration, type Subscription } from "../../src/internal/model/Machine.ts"
+import * as BinaryCodec from "../../src/BinaryCodec.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 
 const utf8 = new TextEncoder()
 const fromUtf8 = new TextDecoder()
 
 /** The request for all commands from a position on. */
-export const requestFrom = (position: number): Uint8Array => utf8.encode(`${position}`)
+export const requestFrom = (from: number): Uint8Array => {
+  const request = { _tag: "Items", from }
+  return Feed.internals.implementation.streamRequest(request)
+}
 
 export const textOf = (item: Uint8Array): string => fromUtf8.decode(item)
 
@@ -24,55 +28,73 @@ export const counts = {
 /** The command at which a subscription fails. */
 export const poison = "poison"
 
-const make = (): Instance<string, number, ReadonlyArray<string>> => {
-  let items: Array<Uint8Array> = []
-  const subscribers = new Set<() => void>()
-  const wake = () => {
-    for (const onReady of subscribers) onReady()
-  }
-  const texts = () => items.map(textOf)
-  return {
-    apply: (command) => {
-      items.push(utf8.encode(command))
-      wake()
-      return items.length
-    },
-    view: texts,
-    snapshot: () => [utf8.encode(JSON.stringify(texts()))],
-    restore: () =>
-      restoration((snapshot) => {
-        items = (JSON.parse(textOf(snapshot)) as Array<string>).map((text) => utf8.encode(text))
-        wake()
-      }),
-    subscribe: (request, onReady): Subscription => {
-      let position = Number(textOf(request))
-      if (!Number.isInteger(position)) throw new Error("expected a position")
-      subscribers.add(onReady)
-      counts.open += 1
-      return {
-        next: () => {
-          const item = items[position]
-          if (item === undefined) {
-            counts.askedInVain += 1
-            return undefined
-          }
-          if (textOf(item) === poison) throw new Error("the next item is poison")
-          position += 1
-          counts.takenBytes += item.byteLength
-          return item
-        },
-        close: () => {
-          subscribers.delete(onReady)
-          counts.open -= 1
-        }
+interface State {
+  items: Array<Uint8Array>
+  readonly subscribers: Set<() => void>
+}
+
+const wake = (state: State): State => {
+  for (const onReady of state.subscribers) onReady()
+  return state
+}
+
+const structure: StateMachine.Structure<State> = {
+  snapshot: (state) => [utf8.encode(JSON.stringify(textsIn(state)))],
+  restore: () => {
+    const chunks: Array<Uint8Array> = []
+    return {
+      add: (chunk) => void chunks.push(chunk),
+      finish: (state) => {
+        state.items = (JSON.parse(textOf(Bytes.concat(chunks))) as Array<string>).map((text) =>
+          utf8.encode(text)
+        )
+        return wake(state)
       }
     }
   }
 }
 
-export class Feed extends Machine.Service("test/Feed", {
-  command: Schema.String,
-  /** How many commands there are, this one included. */
-  reply: Schema.Int,
-  make
+export const textsIn = ({ items }: State): ReadonlyArray<string> => items.map(textOf)
+
+export class Feed extends StateMachine.Service<Feed>()("test/Feed", {
+  state: structure,
+  initial: (): State => ({ items: [], subscribers: new Set() }),
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      /** How many commands there are, this one included. */
+      success: Schema.Int,
+      apply: (state, { text }) => ({ success: state.items.push(utf8.encode(text)), state: wake(state) })
+    }
+  },
+  streams: {
+    Items: {
+      payload: { from: Schema.Finite },
+      success: Schema.Uint8Array,
+      codecs: { success: BinaryCodec.bytes },
+      open: (state, { from }, onReady) => {
+        if (!Number.isInteger(from)) throw new Error("expected a position")
+        let position = from
+        state.subscribers.add(onReady)
+        counts.open += 1
+        return {
+          next: () => {
+            const item = state.items[position]
+            if (item === undefined) {
+              counts.askedInVain += 1
+              return undefined
+            }
+            if (textOf(item) === poison) throw new Error("the next item is poison")
+            position += 1
+            counts.takenBytes += item.byteLength
+            return item
+          },
+          close: () => {
+            state.subscribers.delete(onReady)
+            counts.open -= 1
+          }
+        }
+      }
+    }
+  }
 }) {}

@@ -1,18 +1,24 @@
 /** The state machine of the client tests: it counts, and has queries. */
 import * as Schema from "effect/Schema"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 
-export class Tally extends ReducerMachine.Service("test/Tally", {
-  command: Schema.String.check(Schema.isMaxLength(20_000)),
-  /** The number of commands, including this one. */
-  reply: Schema.Int,
+export class Tally extends StateMachine.Service<Tally>()("test/Tally", {
   state: Schema.Array(Schema.String),
   initial: [],
-  apply: (all, command) => ({ state: [...all, command], reply: all.length + 1 }),
+  commands: {
+    Append: {
+      payload: { text: Schema.String.check(Schema.isMaxLength(20_000)) },
+      /** The number of commands, including this one. */
+      success: Schema.Int,
+      apply: (all, { text }) => ({ state: [...all, text], success: all.length + 1 })
+    }
+  },
   queries: {
-    query: Schema.TaggedUnion({ Count: {}, Times: { command: Schema.String } }),
-    answer: Schema.Int,
-    ask: (all, query) =>
-      query._tag === "Count" ? all.length : all.filter((command) => command === query.command).length
+    Count: { success: Schema.Int, read: (all) => all.length },
+    Times: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      read: (all, { text }) => all.filter((other) => other === text).length
+    }
   }
 }) {}

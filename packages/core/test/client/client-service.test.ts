@@ -1,23 +1,25 @@
 /** The client service of a node: limits, clients that disconnect, and invalid requests. */
+import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { ClientAnswer, ClientRequest, Room } from "../../src/RaftClientTransport.ts"
 import { Overloaded } from "../../src/RaftError.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 import { clientAttribute } from "../../src/internal/server/ClientService.ts"
 import { leaderOf } from "../../src/internal/consensus/NodeState.ts"
 import { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { Term } from "../../src/internal/model/Term.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
-import { addressOf, clientTest, clientTestOf, type TallyCluster } from "./ClientTest.ts"
+import { encodeText } from "../cluster/Journal.ts"
+import { addressOf, clientTest, clientTestOf } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 
-const connect = (cluster: TallyCluster, nodeId: NodeId, room: () => Room = () => "Now") => {
+const connect = (cluster: Nodes, nodeId: NodeId, room: () => Room = () => "Now") => {
   const answers: Array<ClientAnswer> = []
   const connection = cluster
-    .raft(nodeId)
+    .local(nodeId)
     .clientService.accept({ room, answer: (answer) => void answers.push(answer) })
   return {
     answers,
@@ -27,8 +29,8 @@ const connect = (cluster: TallyCluster, nodeId: NodeId, room: () => Room = () =>
   }
 }
 
-const command = Tally.machine.command.encode("x")
-const count = Tally.machine.queries!.query.encode({ _tag: "Count" })
+const command = encodeText("x")
+const count = Tally.internals.machine.query.encode({ _tag: "Count" })
 
 const propose = (id: number): ClientRequest => ({ _tag: "Propose", id, command })
 const query = (id: number): ClientRequest => ({
@@ -103,11 +105,11 @@ clientTest("the reads of a client that disconnects are cancelled without an answ
     const { answers, end, take } = connect(cluster, leader)
     take([query(1), propose(2), query(3)])
     yield* cluster.advance(20)
-    assert.strictEqual((yield* cluster.raft(leader).waiting).reads, 1, "a batch of queries is one read")
+    assert.strictEqual(cluster.local(leader).running.waiting().reads, 1, "a batch of queries is one read")
     end()
-    assert.strictEqual((yield* cluster.raft(leader).waiting).reads, 0)
+    assert.strictEqual(cluster.local(leader).running.waiting().reads, 0)
     yield* cluster.advance(3000)
-    assert.deepStrictEqual(yield* cluster.raft(leader).waiting, { proposals: 0, reads: 0, forwarded: 0 })
+    assert.deepStrictEqual(cluster.local(leader).running.waiting(), { proposals: 0, reads: 0, forwarded: 0 })
     assert.deepStrictEqual(answers, [])
   })
 )
@@ -133,7 +135,7 @@ clientTest(
         connections.map(({ answers }) => answers),
         [[], [], []]
       )
-      assert.strictEqual(yield* cluster.propose("the first that is written", next), 1)
+      assert.strictEqual(yield* cluster.at(next).Append({ text: "the first that is written" }), 1)
     })
 )
 
@@ -160,22 +162,28 @@ clientTest(
         [4, "InvalidCommand"],
         [5, "InvalidCommand"]
       ])
-      assert.strictEqual(yield* cluster.propose("the node is well", leader), 1)
+      assert.strictEqual(yield* cluster.at(leader).Append({ text: "the node is well" }), 1)
     })
 )
 
 /** Its queries throw values that are not errors. */
-class Moody extends ReducerMachine.Service("test/Moody", {
-  command: Schema.Int,
-  reply: Schema.Int,
+class Moody extends StateMachine.Service<Moody>()("test/Moody", {
   state: Schema.Int,
   initial: 0,
-  apply: (total, by) => ({ state: total + by, reply: total + by }),
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (total) => ({ state: total + 1, success: total + 1 })
+    }
+  },
   queries: {
-    query: Schema.NullOr(Schema.String),
-    answer: Schema.Int,
-    ask: (_, reason) => {
-      throw reason
+    Throw: {
+      payload: { thrown: Schema.NullOr(Schema.String) },
+      success: Schema.Int,
+      read: (_, { thrown }): number => {
+        throw thrown
+      }
     }
   }
 }) {}
@@ -188,11 +196,11 @@ clientTestOf(Moody)(
       const client = yield* remote.client()
       for (const thrown of ["not today", null]) {
         for (const consistency of ["linearizable", "stale"] as const) {
-          const { message } = yield* cluster.drive(Effect.flip(client.query(thrown, { consistency })))
+          const { message } = yield* cluster.drive(Effect.flip(client.Throw({ thrown }, { consistency })))
           assert.include(message, `${thrown}`)
         }
       }
-      assert.strictEqual(yield* cluster.drive(client.propose(1)), 1)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" })), 1)
     })
 )
 
@@ -203,10 +211,10 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const leaderAt = cluster.raft(follower).attributesOf(leader)[clientAttribute]
+      const leaderAt = cluster.node(follower).attributesOf(leader)[clientAttribute]
       assert.isDefined(leaderAt)
-      assert.strictEqual(cluster.raft(follower).clientService.handshake().leaderAt, leaderAt)
-      assert.isNull(cluster.raft(leader).clientService.handshake().leaderAt)
+      assert.strictEqual(cluster.node(follower).clientService.handshake().leaderAt, leaderAt)
+      assert.isNull(cluster.node(leader).clientService.handshake().leaderAt)
       const { answers, take } = connect(cluster, follower)
       take([propose(1)])
       yield* cluster.until("it is answered", () => answers.length === 1)
@@ -276,7 +284,7 @@ clientTest(
       const { answers, take } = connect(cluster, leader)
       take([awaitLeader(leader)])
       yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
-      yield* Effect.ignore(cluster.drive(cluster.raft(leader).propose("x")))
+      yield* Effect.ignore(cluster.drive(cluster.methods(leader).Append({ text: "x" })))
       yield* cluster.until("the query that waits is answered", () => answers.length === 1)
       take([awaitLeader(other)])
       assert.deepStrictEqual(placesIn(answers), ["StorageFailure", "StorageFailure"])
@@ -290,10 +298,10 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const { clientService } = cluster.raft(follower)
+      const { clientService } = cluster.node(follower)
       assert.strictEqual(clientService.handshake().leaderAt, addressOf(leader))
       yield* cluster.disk.failNextWrite(cluster.ownerOf(follower))
-      yield* cluster.propose("x", leader)
+      yield* cluster.at(leader).Append({ text: "x" })
       yield* cluster.until("the follower has stopped", () => clientService.handshake().leaderAt === null)
     })
 )
@@ -305,17 +313,19 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      yield* cluster.propose("all have this", leader)
+      yield* cluster.at(leader).Append({ text: "all have this" })
       yield* cluster.advance(200)
       cluster.network.isolate(follower)
-      yield* cluster.propose("the follower has not heard of this", leader)
+      yield* cluster.at(leader).Append({ text: "the follower has not heard of this" })
       cluster.network.heal()
       const { answers, take } = connect(cluster, follower)
       take([query(1)])
       yield* cluster.until("it is answered", () => answers.length === 1)
       const [answer] = answers
       assert.strictEqual(
-        answer?._tag === "Done" ? Tally.machine.queries!.answer.decode(answer.bytes) : answer,
+        answer?._tag === "Done"
+          ? Tally.internals.implementation.decodeAnswer("Count", answer.bytes).value
+          : answer,
         2
       )
     })
@@ -327,7 +337,8 @@ clientTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const large = Tally.machine.queries!.query.encode({ _tag: "Times", command: "x".repeat(100_000) })
+      const times = { _tag: "Times", text: "x".repeat(100_000) }
+      const large = Tally.internals.machine.query.encode(times)
       const greedy = connect(cluster, leader, () => "Later")
       const send = (client: typeof greedy, id: number) =>
         client.take([{ _tag: "Query", id, consistency: "stale", query: large }])

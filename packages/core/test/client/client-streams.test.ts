@@ -6,18 +6,19 @@ import {
   type ClientAnswer,
   creditOf
 } from "../../src/internal/ports/RaftClientTransport.ts"
+import { encodeText } from "../cluster/Journal.ts"
 import * as Feed from "./Feed.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clientTestOf } from "./ClientTest.ts"
 
 const feedTest = clientTestOf(Feed.Feed)
 
-type FeedCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
+type FeedCluster = TestCluster.ClusterOf<typeof Feed.Feed>
 
 /** A connection to the only node. Returns what was answered, and the connection. */
 const connect = (cluster: FeedCluster, options: Partial<AcceptOptions> = {}) => {
   const answers: Array<ClientAnswer> = []
-  const { clientService } = cluster.raft(cluster.nodeIds[0]!)
+  const { clientService } = cluster.node(cluster.nodeIds[0]!)
   const connection = clientService.accept({ answer: (answer) => void answers.push(answer), ...options })
   return {
     ...{ answers, connection },
@@ -35,7 +36,7 @@ const propose = (cluster: FeedCluster, commands: ReadonlyArray<string>) =>
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
     yield* cluster.drive(
-      Effect.forEach(commands, (command) => cluster.raft(cluster.nodeIds[0]!).propose(command), {
+      Effect.forEach(commands, (command) => cluster.methods(cluster.nodeIds[0]!).Append({ text: command }), {
         concurrency: "unbounded"
       })
     )
@@ -48,7 +49,7 @@ feedTest("the node sends items while the stream has credit", { size: 1 }, (clust
     subscribe(7, 0)
     yield* cluster.advance(10)
     assert.deepStrictEqual(answers, [])
-    const one = creditOf(Feed.requestFrom(0))
+    const one = creditOf(new Uint8Array(1))
     connection.take([{ _tag: "Credit", id: 7, creditBytes: 1 }])
     yield* cluster.advance(10)
     assert.deepStrictEqual(itemsIn(answers), ["7:a"])
@@ -95,7 +96,7 @@ feedTest("streams take turns, and replies are sent in between", { size: 1 }, (cl
     greedy.subscribe(1, 100_000_000)
     greedy.subscribe(2, 100_000_000)
     modest.subscribe(3, 200)
-    const command = Feed.Feed.machine.command.encode("y")
+    const command = encodeText("y")
     greedy.connection.take([{ _tag: "Propose", id: 4, command }])
     yield* cluster.until("everything is sent", () => greedy.answers.length === 2 * (count + 1) + 1)
     const tags = itemsIn(greedy.answers)

@@ -3,12 +3,12 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
-import * as RaftClient from "../../src/internal/RaftClient.ts"
+import * as RemoteChannel from "../../src/internal/client/RemoteChannel.ts"
 import { RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import { ClusterId } from "../../src/internal/model/ClusterIdentity.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import { encodeText } from "../cluster/Journal.ts"
 import { addressOf, clientTest, type TallyCluster, whileLeaderCrashes } from "./ClientTest.ts"
-import { Tally } from "./Tally.ts"
 
 const others = (cluster: TallyCluster, nodeId: NodeId) =>
   cluster.nodeIds.filter((other) => other !== nodeId) as [NodeId, NodeId]
@@ -22,8 +22,8 @@ clientTest("a client finds the leader from any one endpoint", { size: 3 }, (clus
     yield* cluster.awaitLeader()
     for (const [place, nodeId] of cluster.nodeIds.entries()) {
       const client = yield* remote.client({ endpoints: [addressOf(nodeId)] })
-      assert.strictEqual(yield* cluster.drive(client.propose(`from ${nodeId}`)), place + 1)
-      assert.strictEqual(yield* cluster.drive(client.query({ _tag: "Count" })), place + 1)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: `from ${nodeId}` })), place + 1)
+      assert.strictEqual(yield* cluster.drive(client.Count()), place + 1)
     }
   })
 )
@@ -31,7 +31,7 @@ clientTest("a client finds the leader from any one endpoint", { size: 3 }, (clus
 clientTest("a client waits for the first leader", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {
     const client = yield* remote.client()
-    assert.strictEqual(yield* cluster.drive(client.propose("early")), 1)
+    assert.strictEqual(yield* cluster.drive(client.Append({ text: "early" })), 1)
   })
 )
 
@@ -39,7 +39,7 @@ clientTest("a client skips endpoints without a node", { size: 3 }, (cluster, rem
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const client = yield* remote.client({ endpoints: ["nowhere", "elsewhere", addressOf(leader)] })
-    assert.strictEqual(yield* cluster.drive(client.propose("x")), 1)
+    assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" })), 1)
   })
 )
 
@@ -50,9 +50,9 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const client = yield* remote.client()
-      yield* cluster.drive(client.propose("before"))
+      yield* cluster.drive(client.Append({ text: "before" }))
       yield* remote.kill(leader)
-      assert.strictEqual(yield* cluster.drive(client.propose("after")), 2)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "after" })), 2)
       assert.notStrictEqual(yield* cluster.awaitLeader(), leader)
     })
 )
@@ -63,8 +63,8 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const client = yield* remote.client()
-      const outcomes = yield* whileLeaderCrashes(cluster, remote, client.propose)
-      const all = yield* cluster.drive(client.query({ _tag: "Count" }))
+      const outcomes = yield* whileLeaderCrashes(cluster, remote, (text) => client.Append({ text }))
+      const all = yield* cluster.drive(client.Count())
       const next = yield* cluster.awaitLeader()
       const applied = yield* cluster.read((state) => state, next)
       assert.strictEqual(applied.length, all)
@@ -88,11 +88,11 @@ clientTest(
       const [only] = cluster.nodeIds as [NodeId]
       yield* cluster.awaitLeader()
       const client = yield* remote.client()
-      yield* cluster.drive(client.propose("first"))
-      const command = yield* Effect.forkChild(Effect.result(client.propose("second")), {
+      yield* cluster.drive(client.Append({ text: "first" }))
+      const command = yield* Effect.forkChild(Effect.result(client.Append({ text: "second" })), {
         startImmediately: true
       })
-      const query = yield* Effect.forkChild(Effect.result(client.query({ _tag: "Count" })), {
+      const query = yield* Effect.forkChild(Effect.result(client.Count()), {
         startImmediately: true
       })
       // Both requests were sent, and neither answer has arrived.
@@ -111,12 +111,12 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const client = yield* remote.client({ timeoutMillis: 1000 })
-      yield* cluster.drive(client.propose("x"))
+      yield* cluster.drive(client.Append({ text: "x" }))
       for (const follower of others(cluster, leader)) yield* remote.kill(follower)
-      const sent = yield* settle(cluster, client.propose("sent"))
+      const sent = yield* settle(cluster, client.Append({ text: "sent" }))
       assert.isTrue(Result.isFailure(sent) && sent.failure.outcome === "unknown")
       yield* remote.kill(leader)
-      const unsent = yield* settle(cluster, client.propose("unsent"))
+      const unsent = yield* settle(cluster, client.Append({ text: "unsent" }))
       assert.isTrue(Result.isFailure(unsent) && unsent.failure.reason._tag === "Unreachable")
       assert.isTrue(Result.isFailure(unsent) && unsent.failure.outcome === "none")
     })
@@ -131,7 +131,7 @@ clientTest(
       const [follower] = others(cluster, leader)
       yield* remote.close(leader)
       const client = yield* remote.client({ endpoints: [addressOf(follower)], timeoutMillis: 1000 })
-      const outcome = yield* settle(cluster, client.propose("x"))
+      const outcome = yield* settle(cluster, client.Append({ text: "x" }))
       assert.isTrue(Result.isFailure(outcome))
       assert.include(
         Result.isFailure(outcome) ? outcome.failure.message : "",
@@ -148,9 +148,9 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const [follower] = others(cluster, leader)
       yield* remote.close(leader)
-      yield* remote.clientNetwork.listen("published", cluster.raft(leader).clientService)
+      yield* remote.clientNetwork.listen("published", cluster.node(leader).clientService)
       const client = yield* remote.client({ endpoints: [addressOf(follower), "published"] })
-      assert.strictEqual(yield* cluster.drive(client.propose("x")), 1)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" })), 1)
     })
 )
 
@@ -158,7 +158,7 @@ clientTest("a call fails immediately if all nodes refuse the client", { size: 3 
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
     const client = yield* remote.client({ clusterName: "another" })
-    const refused = yield* Effect.result(client.propose("x"))
+    const refused = yield* Effect.result(client.Append({ text: "x" }))
     assert.isTrue(Result.isFailure(refused) && /belongs to cluster test/.test(refused.failure.message))
   })
 )
@@ -169,14 +169,14 @@ clientTest(
   (cluster, { clientNetwork }) =>
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
-      const client = yield* RaftClient.make(
-        { ...Tally.machine, name: "app/Stock" },
-        { endpoints: cluster.nodeIds.map(addressOf), clusterName: "test" }
-      ).pipe(Effect.provideService(RaftClientTransport, clientNetwork.transport))
-      const { message } = yield* cluster.drive(Effect.flip(client.propose("x")))
+      const client = yield* RemoteChannel.make("app/Stock", {
+        endpoints: cluster.nodeIds.map(addressOf),
+        clusterName: "test"
+      }).pipe(Effect.provideService(RaftClientTransport, clientNetwork.transport))
+      const { message } = yield* cluster.drive(Effect.flip(client.propose(encodeText("x"))))
       assert.include(message, "runs the state machine test/Tally, but the client expects app/Stock")
       assert.include(message, "Set the client's groupId")
-      assert.strictEqual(yield* cluster.propose("y"), 1)
+      assert.strictEqual(yield* cluster.at().Append({ text: "y" }), 1)
     })
 )
 
@@ -186,17 +186,19 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const nodeId = yield* cluster.awaitLeader()
-      const { clientService } = cluster.raft(nodeId)
+      const { clientService } = cluster.node(nodeId)
       const client = yield* remote.client()
-      yield* cluster.drive(client.propose("x"))
+      yield* cluster.drive(client.Append({ text: "x" }))
       yield* remote.close(nodeId)
       yield* remote.clientNetwork.listen(addressOf(nodeId), {
         ...clientService,
         handshake: () => ({ ...clientService.handshake(), clusterId: ClusterId.make("d".repeat(32)) })
       })
-      const { message } = yield* cluster.drive(Effect.flip(client.propose("y")), { within: "30 seconds" })
+      const { message } = yield* cluster.drive(Effect.flip(client.Append({ text: "y" })), {
+        within: "30 seconds"
+      })
       assert.include(message, `belongs to cluster ${"d".repeat(32)}, but the client expects cluster`)
-      assert.strictEqual(yield* cluster.propose("z"), 2)
+      assert.strictEqual(yield* cluster.at().Append({ text: "z" }), 2)
     })
 )
 
@@ -206,14 +208,16 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const nodeId = yield* cluster.awaitLeader()
-      const { clientService } = cluster.raft(nodeId)
+      const { clientService } = cluster.node(nodeId)
       yield* remote.close(nodeId)
       yield* remote.clientNetwork.listen(addressOf(nodeId), {
         ...clientService,
         handshake: () => ({ ...clientService.handshake(), clusterId: null })
       })
       const client = yield* remote.client()
-      const { message } = yield* cluster.drive(Effect.flip(client.propose("y")), { within: "30 seconds" })
+      const { message } = yield* cluster.drive(Effect.flip(client.Append({ text: "y" })), {
+        within: "30 seconds"
+      })
       assert.include(message, "belongs to no cluster yet")
     })
 )
@@ -222,16 +226,16 @@ clientTest("calls beyond maxCalls fail immediately, without an effect", { size: 
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const client = yield* remote.client({ maxCalls: 10 })
-    yield* cluster.drive(client.propose("x"))
+    yield* cluster.drive(client.Append({ text: "x" }))
     for (const follower of others(cluster, leader)) yield* remote.kill(follower)
     const calls = yield* Effect.forEach(Array.from({ length: 10 }), () =>
-      Effect.forkChild(client.propose("y"), { startImmediately: true })
+      Effect.forkChild(client.Append({ text: "y" }), { startImmediately: true })
     )
-    const refused = yield* Effect.result(client.propose("z"))
+    const refused = yield* Effect.result(client.Append({ text: "z" }))
     assert.isTrue(Result.isFailure(refused) && refused.failure.reason._tag === "Overloaded")
-    assert.strictEqual(yield* client.callsUnderWay, 10)
+    assert.strictEqual(client.channel.pendingCalls(), 10)
     for (const call of calls) yield* Fiber.interrupt(call)
-    assert.strictEqual(yield* client.callsUnderWay, 0)
+    assert.strictEqual(client.channel.pendingCalls(), 0)
   })
 )
 
@@ -244,7 +248,9 @@ clientTest(
       const client = yield* remote.client()
       // The client respects the node's limit, so all of them succeed, four at a time.
       const counts = yield* cluster.drive(
-        Effect.forEach(Array.from({ length: 20 }), () => client.propose("x"), { concurrency: "unbounded" })
+        Effect.forEach(Array.from({ length: 20 }), () => client.Append({ text: "x" }), {
+          concurrency: "unbounded"
+        })
       )
       assert.deepStrictEqual(
         counts,
@@ -258,11 +264,11 @@ clientTest("an isolated follower answers stale queries", { size: 3 }, (cluster, 
     const leader = yield* cluster.awaitLeader()
     const [follower] = others(cluster, leader)
     const writer = yield* remote.client()
-    yield* cluster.drive(writer.propose("x"))
+    yield* cluster.drive(writer.Append({ text: "x" }))
     yield* cluster.until("the follower has applied it", () => cluster.applied(follower).length > 1)
     const reader = yield* remote.client({ endpoints: [addressOf(follower)], queryAt: "any" })
     cluster.network.isolate(follower)
-    assert.strictEqual(yield* cluster.drive(reader.query({ _tag: "Count" }, { consistency: "stale" })), 1)
+    assert.strictEqual(yield* cluster.drive(reader.Count(undefined, { consistency: "stale" })), 1)
   })
 )
 
@@ -274,11 +280,11 @@ clientTest("a deposed leader answers no linearizable query", { size: 3 }, (clust
       queryAt: "any",
       timeoutMillis: 2000
     })
-    assert.strictEqual(yield* cluster.drive(reader.query({ _tag: "Count" })), 0)
+    assert.strictEqual(yield* cluster.drive(reader.Count()), 0)
     cluster.network.isolate(deposed)
     yield* cluster.awaitLeader({ among: others(cluster, deposed) })
     const writer = yield* remote.client({ endpoints: others(cluster, deposed).map(addressOf) })
-    yield* cluster.drive(writer.propose("x"))
-    assert.isTrue(Result.isFailure(yield* settle(cluster, reader.query({ _tag: "Count" }))))
+    yield* cluster.drive(writer.Append({ text: "x" }))
+    assert.isTrue(Result.isFailure(yield* settle(cluster, reader.Count())))
   })
 )

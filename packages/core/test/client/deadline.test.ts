@@ -1,5 +1,4 @@
 /** A client's `timeout` limits a whole call: connecting, opening a session, waiting, and all attempts. */
-import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -11,10 +10,10 @@ import * as TestClock from "effect/testing/TestClock"
 import { ConnectFailed, RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import type { RaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as RaftClient from "../../src/internal/RaftClient.ts"
-import * as Session from "../../src/internal/Session.ts"
 import { Journal } from "../cluster/Journal.ts"
-import { clientTest } from "./ClientTest.ts"
+import * as LocalSessions from "../sessions/LocalSessions.ts"
+import { intercept, makeProposer } from "../sessions/LocalSessions.ts"
+import { clientTest, makeClient } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 
 class Total extends StateMachine.Service<Total>()("test/Total", {
@@ -64,14 +63,14 @@ it.effect(
   "a timeout below that for connecting ends a command and a subscription, and names the silent node",
   () =>
     Effect.gen(function* () {
-      const client = yield* RaftClient.make(Tally.machine, { endpoints: ["a"], timeoutMillis: 300 })
+      const client = yield* makeClient(Tally, { endpoints: ["a"], timeoutMillis: 300 })
       const expected = {
         message: "No node accepted the request within 300 ms: a did not answer",
         outcome: "none",
         millis: 300
       } as const
-      assert.deepStrictEqual(yield* run(failure(client.propose("x"))), expected)
-      const items = client.subscribe({ request: () => new Uint8Array() })
+      assert.deepStrictEqual(yield* run(failure(client.Append({ text: "x" }))), expected)
+      const items = client.channel.subscribe({ request: () => new Uint8Array() })
       assert.deepStrictEqual(yield* run(failure(Stream.runDrain(items))), expected)
     }).pipe(Effect.provide(transport(() => Effect.never)))
 )
@@ -79,9 +78,9 @@ it.effect(
 it.effect("a command that waits behind others fails at its deadline without effect, although they end", () =>
   Effect.gen(function* () {
     const limits = { timeoutMillis: 400_000, maxReplies: 1, maxReplyBytes: 1_000 }
-    const { operations } = LocalSessions.make(Journal.machine, { limits })
-    const propose = yield* Session.proposer(
-      { ...operations, propose: (request) => Effect.delay(operations.propose(request), 900) },
+    const { channel } = LocalSessions.make(Journal.internals.machine, { limits })
+    const propose = yield* makeProposer(
+      intercept(channel, "Command", (attempt) => Effect.delay(attempt, 900)),
       { timeoutMillis: 2000 }
     )
     for (const text of ["a", "b", "c"]) yield* Effect.forkChild(propose(text), { startImmediately: true })
@@ -99,15 +98,16 @@ for (const [state, outcome] of [
     (cluster, remote) =>
       Effect.gen(function* () {
         const leader = yield* cluster.awaitLeader()
-        const { clientService } = cluster.raft(leader)
+        const { clientService } = cluster.node(leader)
         const silent = { take: () => undefined, resume: () => undefined, end: () => undefined }
         if (outcome === "unknown")
           yield* remote.clientNetwork.listen("other", { ...clientService, accept: () => silent })
-        const { sessions } = yield* remote.client()
+        const first = yield* remote.client()
         const other = yield* remote.client({ endpoints: ["other"], timeoutMillis: 2000 })
-        const opened = yield* cluster.drive(sessions.open)
-        const propose = yield* Session.proposer(
-          { ...other.sessions, open: Effect.delay(Effect.succeed(opened), 1500), close: () => Effect.void },
+        const opened = yield* cluster.drive(first.channel.proposeRecord({ _tag: "Open" }))
+        const slowOpen = intercept(other.channel, "Open", () => Effect.delay(Effect.succeed(opened), 1500))
+        const propose = yield* makeProposer(
+          intercept(slowOpen, "Close", () => Effect.succeed({ _tag: "Done" })),
           { timeoutMillis: 2000 }
         )
         const failed = yield* cluster.drive(failure(propose("x")), { within: "1 minute" })

@@ -6,10 +6,10 @@ import * as Exit from "effect/Exit"
 import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftClient from "../../src/internal/RaftClient.ts"
 import { RaftClientTransport } from "../../src/RaftClientTransport.ts"
-import * as Session from "../../src/internal/Session.ts"
-import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
+import * as LocalSessions from "../sessions/LocalSessions.ts"
+import { intercept, openSession } from "../sessions/LocalSessions.ts"
+import { makeClient } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 
 const defect = new Error("a bug")
@@ -24,11 +24,11 @@ const timesLogged = Effect.fnUntraced(function* <E, R>(body: Effect.Effect<void,
 
 it.effect("a defect of the transport ends waiting calls, later calls and subscriptions", () =>
   Effect.gen(function* () {
-    const client = yield* RaftClient.make(Tally.machine, { endpoints: ["a"] })
+    const client = yield* makeClient(Tally, { endpoints: ["a"] })
     const calls = [
-      client.propose("waiting"),
-      client.propose("later"),
-      Stream.runDrain(client.subscribe({ request: () => new Uint8Array(0) }))
+      client.Append({ text: "waiting" }),
+      client.Append({ text: "later" }),
+      Stream.runDrain(client.channel.subscribe({ request: () => new Uint8Array(0) }))
     ]
     for (const call of calls) {
       const fiber = yield* Effect.forkChild(call, { startImmediately: true })
@@ -49,8 +49,8 @@ it.effect("a defect of the transport ends waiting calls, later calls and subscri
 it.effect("a session logs a defect of its keep-alive, and tries again", () =>
   Effect.gen(function* () {
     const limits = { timeoutMillis: 4_000, maxReplies: 4, maxReplyBytes: 1_000 }
-    const { operations } = LocalSessions.make(Tally.machine, { limits })
-    yield* Session.open({ ...operations, keepAlive: () => Effect.die(defect) })
+    const { channel } = LocalSessions.make(Tally.internals.machine, { limits })
+    yield* openSession(intercept(channel, "KeepAlive", () => Effect.die(defect)))
     yield* TestClock.adjust(3_500)
   }).pipe(
     timesLogged,

@@ -3,14 +3,13 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
-import * as RaftClient from "../../src/internal/RaftClient.ts"
 import { RaftClientListener, RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import { clientAttribute } from "../../src/internal/server/ClientService.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "../cluster/ClusterTest.ts"
-import { addressOf } from "./ClientTest.ts"
+import { addressOf, makeClient } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 
 const seed = "a leader that is stopped"
@@ -33,13 +32,13 @@ it.effect("the commands of remote clients succeed while the leader is stopped", 
         })
       )
       const leader = yield* cluster.awaitLeader()
-      const client = yield* RaftClient.make(Tally.machine, {
+      const client = yield* makeClient(Tally, {
         endpoints: cluster.nodeIds.map(addressOf),
         clusterName: "test"
       }).pipe(Effect.provideService(RaftClientTransport, transport))
       const calls = yield* Effect.forEach(
         Array.from({ length: 100 }, (_, place) => place),
-        (place) => Effect.forkChild(Effect.delay(Effect.result(client.propose(`${place}`)), place))
+        (place) => Effect.forkChild(Effect.delay(Effect.result(client.Append({ text: `${place}` })), place))
       )
       yield* cluster.advance(50)
       yield* cluster.stop(leader)

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
-import type { TallyClient, TallyCluster } from "./ClientTest.ts"
+import type { Client, TallyCluster } from "./ClientTest.ts"
 import { clientTest } from "./ClientTest.ts"
 
 const rounds = 100
@@ -31,14 +31,14 @@ type Calls = ReadonlyArray<Effect.Effect<unknown, unknown>>
 
 const localCalls = (cluster: TallyCluster): Calls =>
   cluster.nodeIds.flatMap((nodeId) => [
-    cluster.raft(nodeId).propose("x"),
-    cluster.raft(nodeId).read((state) => state.length)
+    cluster.methods(nodeId).Append({ text: "x" }),
+    cluster.node(nodeId).read((state) => state.length)
   ])
 
-const remoteCalls = (client: TallyClient): Calls => [
-  client.propose("y"),
-  client.query({ _tag: "Count" }),
-  client.query({ _tag: "Count" }, { consistency: "stale" })
+const remoteCalls = (client: Client): Calls => [
+  client.Append({ text: "y" }),
+  client.Count(),
+  client.Count(undefined, { consistency: "stale" })
 ]
 
 /** Starts many calls and interrupts them, each time at another stage. */
@@ -61,7 +61,7 @@ const interruptMany = Effect.fnUntraced(function* (
 })
 
 const waiting = (cluster: TallyCluster) =>
-  Effect.forEach(cluster.nodeIds, (nodeId) => cluster.raft(nodeId).waiting)
+  Effect.forEach(cluster.nodeIds, (nodeId) => Effect.sync(cluster.local(nodeId).running.waiting))
 
 const idle = { proposals: 0, reads: 0, forwarded: 0 }
 
@@ -72,7 +72,7 @@ clientTest(
     const { alive, service } = countFibers()
     return Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      yield* cluster.propose("first", leader)
+      yield* cluster.at(leader).Append({ text: "first" })
       const fibersBefore = alive()
       // A slot is free as soon as its caller was interrupted; the slot of a forwarded command at the leader when the
       // command is applied.
@@ -98,10 +98,12 @@ clientTest(
     return Effect.gen(function* () {
       yield* cluster.awaitLeader()
       const client = yield* remote.client()
-      yield* cluster.drive(client.propose("first"))
+      yield* cluster.drive(client.Append({ text: "first" }))
       const fibersBefore = alive()
       assert.isAbove(fibersBefore, 0)
-      const isFree = Effect.map(client.callsUnderWay, (calls) => assert.strictEqual(calls, 0))
+      const isFree = Effect.map(Effect.sync(client.channel.pendingCalls), (calls) =>
+        assert.strictEqual(calls, 0)
+      )
       yield* interruptMany(cluster, remoteCalls(client), isFree)
       yield* cluster.advance(1000)
       assert.deepStrictEqual(yield* waiting(cluster), [idle, idle, idle])

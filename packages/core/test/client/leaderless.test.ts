@@ -7,22 +7,23 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
+import { encodeText } from "../cluster/Journal.ts"
 import { addressOf, clientTest, type TallyCluster } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 
-const propose: ClientRequest = { _tag: "Propose", id: 1, command: Tally.machine.command.encode("x") }
+const propose: ClientRequest = { _tag: "Propose", id: 1, command: encodeText("x") }
 const query: ClientRequest = {
   _tag: "Query",
   id: 2,
   consistency: "linearizable",
-  query: Tally.machine.queries!.query.encode({ _tag: "Count" })
+  query: Tally.internals.machine.query.encode({ _tag: "Count" })
 }
 
 /** Sends requests to a node, and collects the answers. */
 const sendTo = (cluster: TallyCluster, nodeId: NodeId, requests: ReadonlyArray<ClientRequest>) => {
   const answers: Array<ClientAnswer> = []
   const connection = cluster
-    .raft(nodeId)
+    .node(nodeId)
     .clientService.accept({ answer: (answer) => void answers.push(answer) })
   connection.take(requests)
   return answers
@@ -42,10 +43,15 @@ clientTest("a client's commands succeed as soon as there is a new leader", { siz
           endpoints: [...cluster.nodeIds.slice(turn), ...cluster.nodeIds.slice(0, turn)].map(addressOf)
         })
       )
-      yield* cluster.drive(Effect.forEach(clients, (client) => client.propose("before"), { discard: true }))
+      yield* cluster.drive(
+        Effect.forEach(clients, (client) => client.Append({ text: "before" }), { discard: true })
+      )
       yield* remote.kill(leader)
       yield* cluster.drive(
-        Effect.forEach(clients, (client) => client.propose("after"), { concurrency: 3, discard: true }),
+        Effect.forEach(clients, (client) => client.Append({ text: "after" }), {
+          concurrency: 3,
+          discard: true
+        }),
         { within: "10 millis" }
       )
       yield* remote.start(leader)
@@ -59,7 +65,7 @@ clientTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const leave = cluster.raft(leader).changeMembership({ _tag: "Remove", nodeId: leader })
+      const leave = cluster.node(leader).changeMembership({ _tag: "Remove", nodeId: leader })
       yield* cluster.drive(leave)
       yield* cluster.until("it has stepped down", () => cluster.state(leader).role._tag === "Follower")
       const answers = sendTo(cluster, leader, [propose, query])
@@ -131,13 +137,13 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const [survivor, other] = followersOf(cluster, leader)
       const client = yield* remote.client({ timeoutMillis: 5000 })
-      yield* cluster.drive(client.propose("before"))
+      yield* cluster.drive(client.Append({ text: "before" }))
       yield* remote.kill(other)
       yield* remote.kill(leader)
       const calls = [
-        client.propose("after"),
-        client.query({ _tag: "Count" }),
-        Stream.runDrain(client.subscribe({ request: () => new Uint8Array(0) }))
+        client.Append({ text: "after" }),
+        client.Count(),
+        Stream.runDrain(client.channel.subscribe({ request: () => new Uint8Array(0) }))
       ]
       for (const call of calls) {
         const { message } = yield* cluster.drive(Effect.flip(call), { within: "30 seconds" })

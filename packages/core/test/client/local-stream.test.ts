@@ -10,10 +10,13 @@ import { clusterTestOf } from "../cluster/ClusterTest.ts"
 
 const feedTest = clusterTestOf(Feed.Feed)
 
-type FeedCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
+type FeedCluster = TestCluster.ClusterOf<typeof Feed.Feed>
 
 const subscribe = (cluster: FeedCluster, from = 0) =>
-  cluster.raft(cluster.nodeIds[0]!).subscribe(Feed.requestFrom(from)).pipe(Stream.map(Feed.textOf))
+  cluster
+    .methods(cluster.nodeIds[0]!)
+    .Items(() => ({ from }))
+    .pipe(Stream.map(Feed.textOf))
 
 const start = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { startImmediately: true })
 
@@ -24,11 +27,11 @@ feedTest("a program gets the items of its node in order, and closes the stream",
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
     Feed.counts.open = 0
-    yield* cluster.propose("a")
+    yield* cluster.at().Append({ text: "a" })
     const reading = yield* start(subscribe(cluster).pipe(Stream.take(3), Stream.runCollect))
-    yield* cluster.propose("b")
+    yield* cluster.at().Append({ text: "b" })
     assert.strictEqual(Feed.counts.open, 1)
-    yield* cluster.propose("c")
+    yield* cluster.at().Append({ text: "c" })
     assert.deepStrictEqual(yield* cluster.drive(Fiber.join(reading)), ["a", "b", "c"])
     assert.strictEqual(Feed.counts.open, 0)
   })
@@ -38,7 +41,7 @@ feedTest("a slow program gets everything, and the node waits for it", { size: 1 
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
     const written = Array.from({ length: 50 }, (_, at) => `${at}${"x".repeat(10_000)}`)
-    for (const command of written) yield* cluster.propose(command)
+    for (const command of written) yield* cluster.at().Append({ text: command })
     Feed.counts.takenBytes = 0
     const seen: Array<string> = []
     let aheadBytes = 0

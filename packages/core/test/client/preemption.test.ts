@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Scheduler from "effect/Scheduler"
 import * as Stream from "effect/Stream"
-import * as Session from "../../src/internal/Session.ts"
+import { makeProposer } from "../sessions/LocalSessions.ts"
 import * as Feed from "./Feed.ts"
 import { addressOf, clientTestOf } from "./ClientTest.ts"
 
@@ -17,9 +17,9 @@ for (const steps of [3, 4, 7, 16]) {
         const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, steps)
         yield* cluster.awaitLeader()
         const client = yield* preempted(remote.client())
-        const exactlyOnce = yield* preempted(Session.proposer(client.sessions))
+        const exactlyOnce = yield* preempted(makeProposer(client.channel))
         const seen: Array<string> = []
-        yield* client.subscribe({ request: () => Feed.requestFrom(seen.length) }).pipe(
+        yield* client.channel.subscribe({ request: () => Feed.requestFrom(seen.length) }).pipe(
           Stream.runForEach((item) => Effect.sync(() => seen.push(Feed.textOf(item)))),
           preempted,
           Effect.forkScoped
@@ -30,12 +30,14 @@ for (const steps of [3, 4, 7, 16]) {
             for (let turn = at % 30; turn > 0; turn--) yield* Effect.yieldNow
             if (at % 17 === 16)
               for (const nodeId of cluster.nodeIds) remote.clientNetwork.cut(addressOf(nodeId))
-            return yield* Effect.result(at % 2 === 0 ? exactlyOnce(`${at}`) : client.propose(`${at}`))
+            return yield* Effect.result(
+              at % 2 === 0 ? exactlyOnce(`${at}`) : client.Append({ text: `${at}` })
+            )
           })
         const calls = Array.from({ length: 120 }, (_, at) => call(at))
         const outcomes = yield* cluster.drive(preempted(Effect.all(calls, { concurrency: "unbounded" })))
         yield* cluster.advance(100)
-        const applied = yield* cluster.read((commands) => commands)
+        const applied = yield* cluster.read(Feed.textsIn)
         assert.strictEqual(new Set(applied).size, applied.length)
         for (const [at, outcome] of outcomes.entries()) {
           if (Result.isSuccess(outcome)) assert.include(applied, `${at}`)
@@ -43,7 +45,7 @@ for (const steps of [3, 4, 7, 16]) {
         }
         yield* cluster.until("all items have arrived", () => seen.length >= applied.length)
         assert.deepStrictEqual(seen, applied)
-        assert.strictEqual(yield* client.callsUnderWay, 0)
+        assert.strictEqual(client.channel.pendingCalls(), 0)
         assert.isAtMost(remote.clientNetwork.connections(), 2)
       })
   )

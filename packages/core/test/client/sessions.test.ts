@@ -3,9 +3,9 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
-import * as Session from "../../src/internal/Session.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
+import { openSession } from "../sessions/LocalSessions.ts"
 import { addressOf, clientTest, whileLeaderCrashes } from "./ClientTest.ts"
 
 clientTest(
@@ -16,9 +16,9 @@ clientTest(
       const [only] = cluster.nodeIds as [NodeId]
       yield* cluster.awaitLeader()
       const client = yield* remote.client()
-      const session = yield* cluster.drive(Session.open(client.sessions))
+      const session = yield* cluster.drive(openSession(client.channel))
       for (let i = 0; i < 20; i++) {
-        const call = yield* Effect.forkChild(session.propose(`${i}`), { startImmediately: true })
+        const call = yield* Effect.forkChild(session.append(`${i}`), { startImmediately: true })
         // The connection breaks at each stage: before the request arrives, before the answer is sent, and before it
         // arrives.
         for (let turn = 0; turn < i; turn++) yield* Effect.yieldNow
@@ -26,7 +26,7 @@ clientTest(
         assert.strictEqual(yield* cluster.drive(Fiber.join(call)), i + 1)
       }
       // Opens a connection on which the session can be closed, because no time passes after this.
-      assert.strictEqual(yield* cluster.drive(session.propose("20")), 21)
+      assert.strictEqual(yield* cluster.drive(session.append("20")), 21)
       const applied = yield* cluster.read((state) => state, only)
       assert.deepStrictEqual(
         applied,
@@ -39,8 +39,8 @@ clientTest("a session continues after its leader was killed", { size: 3 }, (clus
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
     const client = yield* remote.client()
-    const session = yield* cluster.drive(Session.open(client.sessions))
-    const outcomes = yield* whileLeaderCrashes(cluster, remote, session.propose)
+    const session = yield* cluster.drive(openSession(client.channel))
+    const outcomes = yield* whileLeaderCrashes(cluster, remote, session.append)
     assert.isTrue(outcomes.every(Result.isSuccess))
     const applied = yield* cluster.read((state) => state, yield* cluster.awaitLeader())
     assert.strictEqual(applied.length, 200)
@@ -62,7 +62,7 @@ clientTest(
         maxSessions: 1e9
       })
       const refusals: Array<string> = []
-      const connection = cluster.raft(only).clientService.accept({
+      const connection = cluster.node(only).clientService.accept({
         answer: (answer) => refusals.push(answer._tag === "Failed" ? answer.reason._tag : answer._tag)
       })
       connection.take([

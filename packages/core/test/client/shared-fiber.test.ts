@@ -1,4 +1,5 @@
 /** The commands of one frame share a fiber at the leader. Each keeps its own outcome, and the log keeps their order. */
+import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { assert } from "@effect/vitest"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as Effect from "effect/Effect"
@@ -7,19 +8,19 @@ import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 import { leaderOf } from "../../src/internal/consensus/NodeState.ts"
-import * as Session from "../../src/internal/Session.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
-import { clientTest, clientTestOf, type TallyCluster } from "./ClientTest.ts"
-import { Tally } from "./Tally.ts"
+import { encodeText } from "../cluster/Journal.ts"
+import { openSession } from "../sessions/LocalSessions.ts"
+import { clientTest, clientTestOf } from "./ClientTest.ts"
 
 const slow = LinkFaults.resolve({ requestDelay: [5, 5], replyDelay: [5, 5], inOrder: true })
 
-const connect = (cluster: TallyCluster, nodeId: NodeId) => {
+const connect = (cluster: Nodes, nodeId: NodeId) => {
   const answers: Array<ClientAnswer> = []
   const connection = cluster
-    .raft(nodeId)
+    .local(nodeId)
     .clientService.accept({ answer: (answer) => void answers.push(answer) })
   return {
     connection,
@@ -32,19 +33,22 @@ const frame = (...commands: ReadonlyArray<string>): Array<ClientRequest & { _tag
   commands.map((command, i) => ({
     _tag: "Propose",
     id: i + 1,
-    command: Tally.machine.command.encode(command)
+    command: encodeText(command)
   }))
 
-class Picky extends ReducerMachine.Service("test/Picky", {
-  command: Schema.String,
-  reply: Schema.Int,
+class Picky extends StateMachine.Service<Picky>()("test/Picky", {
   state: Schema.Array(Schema.String),
   initial: [],
-  apply: (all, command) => {
-    if (command === "throw") throw new Error("as asked")
-    return { state: [...all, command], reply: all.length + 1 }
-  },
-  queries: { query: Schema.Int, answer: Schema.Int, ask: (all) => all.length }
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (all, { text }) => {
+        if (text === "throw") throw new Error("as asked")
+        return { state: [...all, text], success: all.length + 1 }
+      }
+    }
+  }
 }) {}
 
 clientTestOf(Picky)("a command that throws or is invalid fails alone", { size: 3 }, (cluster) =>
@@ -130,9 +134,9 @@ clientTest("a connection that ends leaves none of its commands waiting", { size:
     const { connection, outcomes } = connect(cluster, leader)
     connection.take(frame("a", "b", "c"))
     yield* cluster.advance(5)
-    assert.strictEqual((yield* cluster.raft(leader).waiting).proposals, 3)
+    assert.strictEqual(cluster.local(leader).running.waiting().proposals, 3)
     connection.end()
-    assert.strictEqual((yield* cluster.raft(leader).waiting).proposals, 0)
+    assert.strictEqual(cluster.local(leader).running.waiting().proposals, 0)
     assert.deepStrictEqual(outcomes(), [])
   })
 )
@@ -157,10 +161,10 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const client = yield* remote.client()
       const scope = yield* Scope.make()
-      const session = yield* cluster.drive(Scope.provide(Session.open(client.sessions), scope))
+      const session = yield* cluster.drive(Scope.provide(openSession(client.channel), scope))
       const commands = Array.from({ length: 20 }, (_, i) => `${i}`)
       const calls = yield* Effect.forEach(commands, (command) =>
-        Effect.forkChild(session.propose(command), { startImmediately: true })
+        Effect.forkChild(session.append(command), { startImmediately: true })
       )
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       const { lastIndex } = cluster.state(follower).log
@@ -180,13 +184,16 @@ clientTest(
 
 let decodes = 0
 const Counted = Schema.String.check(Schema.makeFilter(() => ++decodes > 0))
-class Counting extends ReducerMachine.Service("test/Counting", {
-  command: Counted,
-  reply: Schema.Int,
+class Counting extends StateMachine.Service<Counting>()("test/Counting", {
   state: Schema.Array(Schema.String),
   initial: [],
-  apply: (all, command) => ({ state: [...all, command], reply: all.length + 1 }),
-  queries: { query: Schema.Int, answer: Schema.Int, ask: (all) => all.length }
+  commands: {
+    Append: {
+      payload: { text: Counted },
+      success: Schema.Int,
+      apply: (all, { text }) => ({ state: [...all, text], success: all.length + 1 })
+    }
+  }
 }) {}
 
 clientTestOf(Counting)(
@@ -228,5 +235,19 @@ clientTest(
       yield* Effect.yieldNow
       yield* cluster.kill(follower)
       assert.deepStrictEqual(outcomes(), ["1 ShuttingDown", "2 ShuttingDown"])
+    })
+)
+
+clientTestOf(Counting)(
+  "the leader decodes a command of its own process once, as it does a client's",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const channel = cluster.channel(yield* cluster.awaitLeader())
+      for (const exactlyOnce of [false, true]) {
+        decodes = 0
+        yield* cluster.drive(channel.propose(encodeText("a"), { exactlyOnce }))
+        assert.strictEqual(decodes, 1)
+      }
     })
 )

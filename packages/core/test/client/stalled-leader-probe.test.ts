@@ -12,7 +12,7 @@ import { addressOf, clientTest, type TallyCluster } from "./ClientTest.ts"
 /** A node of the cluster that accepts all clients, and then sends nothing. */
 const frozenIn = (cluster: TallyCluster) => ({
   handshake: (): ServerHandshake => ({
-    ...cluster.raft(cluster.nodeIds[0]!).clientService.handshake(),
+    ...cluster.node(cluster.nodeIds[0]!).clientService.handshake(),
     nodeId: "n0",
     leaderAt: null
   }),
@@ -27,9 +27,9 @@ clientTest(
       yield* cluster.awaitLeader()
       yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
       const client = yield* remote.client({ endpoints: ["frozen", ...cluster.nodeIds.map(addressOf)] })
-      yield* Effect.forkScoped(client.propose("lost"))
+      yield* Effect.forkScoped(client.Append({ text: "lost" }))
       yield* cluster.advance("150 millis")
-      const count = yield* cluster.drive(client.propose("x"), { within: "50 millis" })
+      const count = yield* cluster.drive(client.Append({ text: "x" }), { within: "50 millis" })
       assert.strictEqual(count, 1)
     })
 )
@@ -39,7 +39,7 @@ clientTest(
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
-      const { clientService } = cluster.raft(yield* cluster.awaitLeader())
+      const { clientService } = cluster.node(yield* cluster.awaitLeader())
       let admitted = 0
       yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
       yield* remote.clientNetwork.listen("leader", {
@@ -50,14 +50,17 @@ clientTest(
         }
       })
       const client = yield* remote.client({ endpoints: ["frozen", "leader"] })
-      yield* Effect.forkScoped(client.propose("lost"))
+      yield* Effect.forkScoped(client.Append({ text: "lost" }))
       yield* cluster.advance("150 millis")
       for (const [at, command] of ["x", "y"].entries()) {
-        assert.strictEqual(yield* cluster.drive(client.propose(command), { within: "50 millis" }), at + 1)
+        assert.strictEqual(
+          yield* cluster.drive(client.Append({ text: command }), { within: "50 millis" }),
+          at + 1
+        )
       }
       // It stays connected and asks no other node.
       yield* cluster.advance("1 second")
-      assert.strictEqual(yield* cluster.drive(client.propose("z")), 3)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "z" })), 3)
       assert.strictEqual(admitted, 1)
     })
 )
@@ -83,13 +86,13 @@ clientTest(
         })
       })
       const client = yield* remote.client({ endpoints: ["silent", addressOf(leader)] })
-      const refused = yield* Effect.forkScoped(client.propose("x"))
+      const refused = yield* Effect.forkScoped(client.Append({ text: "x" }))
       yield* cluster.advance("150 millis")
-      assert.strictEqual(yield* cluster.drive(client.propose("y")), 1)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 1)
       for (const refuse of refusals) refuse()
       yield* cluster.until("the refused call is served", () => refused.pollUnsafe() !== undefined)
       assert.deepStrictEqual(refused.pollUnsafe(), Exit.succeed(2))
-      assert.strictEqual(yield* cluster.drive(client.propose("z")), 3)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "z" })), 3)
     })
 )
 
@@ -103,7 +106,7 @@ clientTest(
       yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
       for (const other of [leader, follower!]) {
         const client = yield* remote.client({ endpoints: ["frozen", addressOf(other)] })
-        assert.strictEqual(yield* cluster.drive(client.query({ _tag: "Count" }), { within: "150 millis" }), 0)
+        assert.strictEqual(yield* cluster.drive(client.Count(), { within: "150 millis" }), 0)
       }
     })
 )
@@ -113,7 +116,7 @@ clientTest(
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
-      const { clientService } = cluster.raft(yield* cluster.awaitLeader())
+      const { clientService } = cluster.node(yield* cluster.awaitLeader())
       const slowly: Array<() => void> = []
       let probes = 0
       yield* remote.clientNetwork.listen("other", {
@@ -135,7 +138,7 @@ clientTest(
       })
       const client = yield* remote.client({ endpoints: ["slow", "other"] })
       for (let count = 1; count <= 50; count++) {
-        const call = yield* Effect.forkScoped(client.propose("x"))
+        const call = yield* Effect.forkScoped(client.Append({ text: "x" }))
         yield* cluster.advance(200)
         for (const answer of slowly.splice(0)) answer()
         yield* cluster.until("it is answered", () => call.pollUnsafe() !== undefined)
@@ -149,13 +152,13 @@ clientTest("a client reconnects if its connection to the leader breaks", { size:
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
-    yield* remote.clientNetwork.listen("leader", cluster.raft(leader).clientService)
+    yield* remote.clientNetwork.listen("leader", cluster.node(leader).clientService)
     const client = yield* remote.client({ endpoints: ["frozen", "leader", addressOf(leader)] })
-    yield* Effect.forkScoped(client.propose("lost"))
+    yield* Effect.forkScoped(client.Append({ text: "lost" }))
     yield* cluster.advance("150 millis")
-    yield* cluster.drive(client.propose("x"))
+    yield* cluster.drive(client.Append({ text: "x" }))
     assert.strictEqual(remote.clientNetwork.cut("leader"), 1)
-    assert.strictEqual(yield* cluster.drive(client.propose("y")), 2)
+    assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 2)
   })
 )
 
@@ -166,11 +169,11 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const client = yield* remote.client({ endpoints: cluster.nodeIds.map(addressOf) })
-      yield* cluster.drive(client.propose("x"))
+      yield* cluster.drive(client.Append({ text: "x" }))
       // Nothing can be committed until one of the two is back, which is sooner than the leader steps down.
       const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
       for (const follower of followers) cluster.network.cut({ from: leader, to: follower })
-      const slow = yield* Effect.forkScoped(client.propose("y"))
+      const slow = yield* Effect.forkScoped(client.Append({ text: "y" }))
       yield* cluster.advance("300 millis")
       assert.isUndefined(slow.pollUnsafe())
       cluster.network.heal()

@@ -6,16 +6,15 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import type { RaftClient } from "../../src/internal/RaftClient.ts"
 import type { RaftError } from "../../src/RaftError.ts"
 import * as Feed from "./Feed.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { addressOf, clientTestOf } from "./ClientTest.ts"
+import { addressOf, type Client, clientTestOf } from "./ClientTest.ts"
 
 const feedTest = clientTestOf(Feed.Feed)
 
-type FeedClient = RaftClient<string, number, never, never>
-type FeedCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
+type FeedClient = Client<Feed.Feed["Service"]>
+type FeedCluster = TestCluster.ClusterOf<typeof Feed.Feed>
 
 /** A subscriber that remembers what it has seen, and continues from there. */
 const subscriber = (client: FeedClient, beforeEach: Effect.Effect<void> = Effect.void) => {
@@ -25,7 +24,7 @@ const subscriber = (client: FeedClient, beforeEach: Effect.Effect<void> = Effect
     requests.push(seen.length)
     return Feed.requestFrom(seen.length)
   }
-  const run: Effect.Effect<void, RaftError> = client.subscribe({ request }).pipe(
+  const run: Effect.Effect<void, RaftError> = client.channel.subscribe({ request }).pipe(
     Stream.runForEach((item) =>
       Effect.andThen(
         beforeEach,
@@ -51,14 +50,14 @@ feedTest("every item arrives once and in order while nodes are killed", { size: 
     const count = 200
     for (let at = 0; at < count; at++) {
       // With an unknown outcome a command may be there or not; the subscriber must agree with the state.
-      yield* Effect.result(cluster.drive(client.propose(`${at}`), { within: "30 seconds" }))
+      yield* Effect.result(cluster.drive(client.Append({ text: `${at}` }), { within: "30 seconds" }))
       if (at % 20 !== 10) continue
       const killed = cluster.nodeIds[((at / 10 - 1) / 2) % 3]!
       yield* remote.kill(killed)
       yield* cluster.advance(at * 5)
       yield* remote.start(killed)
     }
-    const written = yield* cluster.read((commands) => commands)
+    const written = yield* cluster.read(Feed.textsIn)
     assert.isAtLeast(written.length, count - 10)
     yield* cluster.until("all items have arrived", () => seen.length >= written.length)
     assert.deepStrictEqual(seen, written)
@@ -73,12 +72,12 @@ feedTest("a subscription continues at another node when its node stops", { size:
     const client = yield* remote.client()
     const { requests, run, seen } = subscriber(client)
     yield* start(run)
-    yield* cluster.propose("a")
+    yield* cluster.at().Append({ text: "a" })
     yield* cluster.until("it arrives", () => seen.length === 1)
     for (const nodeId of cluster.nodeIds) {
       yield* cluster.stop(nodeId)
       yield* remote.close(nodeId)
-      yield* cluster.propose(`without ${nodeId}`)
+      yield* cluster.at().Append({ text: `without ${nodeId}` })
       yield* cluster.until("it arrives", () => seen.at(-1) === `without ${nodeId}`)
       yield* remote.start(nodeId)
     }
@@ -97,7 +96,7 @@ feedTest("a subscription leaves a node that has lost the leader", { size: 3 }, (
       cluster.network.isolate(nodeId)
       const among = cluster.nodeIds.filter((other) => other !== nodeId)
       const leader = yield* cluster.awaitLeader({ among })
-      yield* cluster.propose(`without ${nodeId}`, leader)
+      yield* cluster.at(leader).Append({ text: `without ${nodeId}` })
       yield* cluster.until("it arrives", () => seen.at(-1) === `without ${nodeId}`)
       cluster.network.heal()
     }
@@ -111,7 +110,7 @@ feedTest("a slow consumer gets everything, and the node waits for it", { size: 1
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
     const client = yield* remote.client()
-    for (let at = 0; at < 100; at++) yield* cluster.propose(`${at}${kilobytes(20)}`)
+    for (let at = 0; at < 100; at++) yield* cluster.at().Append({ text: `${at}${kilobytes(20)}` })
     Feed.counts.takenBytes = 0
     const { run, seen } = subscriber(client, Effect.sleep(10))
     yield* start(run)
@@ -137,14 +136,14 @@ feedTest(
       const client = yield* remote.client()
       const { requests, run, seen } = subscriber(client, Effect.sleep(10))
       yield* start(run)
-      for (let at = 0; at < 50; at++) yield* cluster.propose(`${at}`)
+      for (let at = 0; at < 50; at++) yield* cluster.at().Append({ text: `${at}` })
       while (seen.length < 50) {
         remote.clientNetwork.cut(addressOf(cluster.nodeIds[0]!))
         yield* cluster.advance(35)
       }
-      yield* cluster.propose("last")
+      yield* cluster.at().Append({ text: "last" })
       yield* cluster.until("the last one arrives", () => seen.includes("last"))
-      assert.deepStrictEqual(seen, yield* cluster.read((commands) => commands))
+      assert.deepStrictEqual(seen, yield* cluster.read(Feed.textsIn))
       assert.isAtLeast(requests.length, 2)
     })
 )
@@ -159,9 +158,9 @@ feedTest(
       Feed.counts.takenBytes = 0
       const stopped = subscriber(client, Effect.never)
       yield* start(stopped.run)
-      yield* cluster.propose(kilobytes(20))
+      yield* cluster.at().Append({ text: kilobytes(20) })
       yield* cluster.until("an item was taken", () => Feed.counts.takenBytes > 0)
-      for (let at = 0; at < 100; at++) yield* cluster.propose(kilobytes(20))
+      for (let at = 0; at < 100; at++) yield* cluster.at().Append({ text: kilobytes(20) })
       assert.isAtMost(Feed.counts.takenBytes, 600_000)
       const other = subscriber(client)
       yield* start(other.run)
@@ -174,12 +173,12 @@ feedTest("the node closes a subscription when its consumer ends", { size: 1 }, (
     yield* cluster.awaitLeader()
     const client = yield* remote.client()
     Feed.counts.open = 0
-    yield* cluster.propose("a")
+    yield* cluster.at().Append({ text: "a" })
     const request = () => Feed.requestFrom(0)
-    const taken = client.subscribe({ request }).pipe(Stream.take(1), Stream.runCollect)
+    const taken = client.channel.subscribe({ request }).pipe(Stream.take(1), Stream.runCollect)
     assert.deepStrictEqual((yield* cluster.drive(taken)).map(Feed.textOf), ["a"])
     const waiting = yield* start(
-      client.subscribe({ request: () => Feed.requestFrom(1) }).pipe(Stream.runDrain)
+      client.channel.subscribe({ request: () => Feed.requestFrom(1) }).pipe(Stream.runDrain)
     )
     yield* cluster.until("one is open", () => Feed.counts.open === 1)
     yield* Fiber.interrupt(waiting)
@@ -195,11 +194,11 @@ feedTest("a request that the machine refuses fails with its message", { size: 1 
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
     const client = yield* remote.client()
-    const refused = client.subscribe({ request: () => new Uint8Array([120]) }).pipe(Stream.runDrain)
+    const refused = client.channel.subscribe({ request: () => Feed.requestFrom(0.5) }).pipe(Stream.runDrain)
     assert.match((yield* failureOf(cluster, refused)).message, /expected a position/)
     const { run, seen } = subscriber(client)
     const reading = yield* start(Effect.result(run))
-    for (const command of ["a", Feed.poison, "b"]) yield* cluster.propose(command)
+    for (const command of ["a", Feed.poison, "b"]) yield* cluster.at().Append({ text: command })
     const ended = yield* cluster.drive(Fiber.join(reading))
     assert.isTrue(Result.isFailure(ended) && ended.failure.reason._tag === "InvalidQuery")
     assert.deepStrictEqual(seen, ["a"])
@@ -222,7 +221,7 @@ feedTest(
       yield* Fiber.interrupt(reading)
       const next = subscriber(client)
       yield* start(next.run)
-      yield* cluster.propose("a")
+      yield* cluster.at().Append({ text: "a" })
       yield* cluster.until("there is room again", () => next.seen.length === 1)
       assert.deepStrictEqual(first.seen, [])
     })
@@ -234,7 +233,7 @@ feedTest("without any node a subscription fails after the timeout", { size: 3 },
     const client = yield* remote.client({ timeoutMillis: 3000 })
     const { run, seen } = subscriber(client)
     const reading = yield* start(Effect.result(run))
-    yield* cluster.propose("a")
+    yield* cluster.at().Append({ text: "a" })
     yield* cluster.until("it arrives", () => seen.length === 1)
     yield* cluster.advance("10 seconds")
     for (const nodeId of cluster.nodeIds) yield* remote.kill(nodeId)

@@ -3,17 +3,16 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
-import * as RaftClient from "../../src/internal/RaftClient.ts"
 import { ConnectFailed, RaftClientTransport } from "../../src/RaftClientTransport.ts"
 import { StateDiverged } from "../../src/RaftError.ts"
 import { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import { clientTest } from "./ClientTest.ts"
+import { clientTest, makeClient } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 
 it.effect("a client stops connecting when all its calls have timed out, until the next call", () =>
   Effect.gen(function* () {
     let dials = 0
-    const client = yield* RaftClient.make(Tally.machine, { endpoints: ["a", "b"], timeoutMillis: 1000 }).pipe(
+    const client = yield* makeClient(Tally, { endpoints: ["a", "b"], timeoutMillis: 1000 }).pipe(
       Effect.provideService(RaftClientTransport, {
         problemWith: () => undefined,
         connect: ({ endpoint }) =>
@@ -25,7 +24,7 @@ it.effect("a client stops connecting when all its calls have timed out, until th
     )
     const callAll = Effect.gen(function* () {
       const calls = yield* Effect.forEach(Array.from({ length: 1000 }), () =>
-        Effect.forkChild(Effect.flip(client.propose("x")))
+        Effect.forkChild(Effect.flip(client.Append({ text: "x" })))
       )
       // The last attempt to connect may begin with the last timeout.
       yield* TestClock.adjust("2 seconds")
@@ -45,7 +44,7 @@ clientTest(
   { size: 1 },
   (cluster, remote) =>
     Effect.gen(function* () {
-      const { clientService } = cluster.raft(yield* cluster.awaitLeader())
+      const { clientService } = cluster.node(yield* cluster.awaitLeader())
       const reason = new StateDiverged({ index: LogIndex.make(1), others: [] })
       yield* remote.clientNetwork.listen("diverged", {
         ...clientService,
@@ -59,13 +58,13 @@ clientTest(
       })
       yield* remote.clientNetwork.listen("other", clientService)
       const client = yield* remote.client({ endpoints: ["diverged", "other"] })
-      assert.strictEqual(yield* cluster.drive(client.propose("x")), 1)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" })), 1)
     })
 )
 
 clientTest("a call after a refusal by all nodes tries all nodes again", { size: 1 }, (cluster, remote) =>
   Effect.gen(function* () {
-    const { clientService } = cluster.raft(yield* cluster.awaitLeader())
+    const { clientService } = cluster.node(yield* cluster.awaitLeader())
     const strange = {
       ...clientService,
       handshake: () => ({ ...clientService.handshake(), machineName: "test/Other" })
@@ -73,8 +72,8 @@ clientTest("a call after a refusal by all nodes tries all nodes again", { size: 
     yield* remote.clientNetwork.listen("first", strange)
     yield* remote.clientNetwork.listen("second", strange)
     const client = yield* remote.client({ endpoints: ["first", "second"] })
-    yield* cluster.drive(Effect.flip(client.propose("x")))
+    yield* cluster.drive(Effect.flip(client.Append({ text: "x" })))
     yield* remote.clientNetwork.listen("second", clientService)
-    assert.strictEqual(yield* cluster.drive(client.propose("y")), 1)
+    assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 1)
   })
 )

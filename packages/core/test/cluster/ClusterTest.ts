@@ -8,11 +8,11 @@ import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import type { Machine } from "../../src/internal/model/Machine.ts"
+import type { Class } from "../../src/StateMachine.ts"
 import { Journal } from "./Journal.ts"
 
 export type ClusterOptions = Omit<TestCluster.Options, "seed">
-export type JournalCluster = TestCluster.Cluster<string, number, ReadonlyArray<string>>
+export type JournalCluster = TestCluster.ClusterOf<typeof Journal>
 
 const traceLines = Number(process.env["RAFT_TRACE_LINES"] ?? 40)
 
@@ -28,11 +28,11 @@ export const virtually = <A, E>(seed: string, body: Effect.Effect<A, E, Scope.Sc
 
 /** Tests on clusters of a machine. */
 export const clusterTestOf =
-  <Command, Reply, View>(machine: { readonly machine: Machine<Command, Reply, View> }) =>
+  <Self, Name extends string, State, Command, Methods>(machine: Class<Self, Name, State, Command, Methods>) =>
   <E>(
     name: string,
     options: ClusterOptions,
-    body: (cluster: TestCluster.Cluster<Command, Reply, View>) => Effect.Effect<void, E, Scope.Scope>
+    body: (cluster: TestCluster.Cluster<State, Command, Methods>) => Effect.Effect<void, E, Scope.Scope>
   ): void => {
     const seed = `${process.env["RAFT_SEED"] ?? ""}${name}`
     it.effect(name, () =>

@@ -3,13 +3,28 @@
  * what was applied, in which order, and how often.
  */
 import * as Schema from "effect/Schema"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 
-export class Journal extends ReducerMachine.Service("test/Journal", {
-  command: Schema.String,
-  /** The number of commands before this one. */
-  reply: Schema.Int,
+export class Journal extends StateMachine.Service<Journal>()("test/Journal", {
   state: Schema.Array(Schema.String),
   initial: [],
-  apply: (journal, command) => ({ state: [...journal, command], reply: journal.length })
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      /** The number of commands before this one. */
+      success: Schema.Int,
+      apply: (journal, { text }) => ({ state: [...journal, text], success: journal.length })
+    }
+  }
 }) {}
+
+export const append = (text: string) => ({ _tag: "Append", text }) as const
+
+/** The bytes of an `Append`, which are the same for all test machines that have this command. */
+export const encodeText = (text: string): Uint8Array => Journal.internals.machine.command.encode(append(text))
+
+export const decodeText = (bytes: Uint8Array): string =>
+  (Journal.internals.machine.command.decode(bytes) as StateMachine.CommandOf<typeof Journal>).text
+
+export const decodeCount = (reply: Uint8Array): number =>
+  Journal.internals.implementation.decodeReply("Append", reply).value as number

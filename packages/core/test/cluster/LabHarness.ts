@@ -17,14 +17,14 @@ import { assert } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
-import type { EntryId } from "../../src/internal/Raft.ts"
+import type { EntryId } from "../../src/internal/model/LogEntry.ts"
 import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import * as LogIndexModule from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { isReply, RaftMessage } from "../../src/internal/model/RaftMessage.ts"
 import type { Term } from "../../src/internal/model/Term.ts"
 import { type ClusterOptions, clusterTest, type JournalCluster } from "./ClusterTest.ts"
-import { Journal } from "./Journal.ts"
+import { append, decodeText } from "./Journal.ts"
 
 /** How many servers applied a command at an index, and which. */
 export interface Committed {
@@ -125,13 +125,13 @@ const make = (cluster: JournalCluster): Lab => {
     if (entry?.kind !== "Command") return { count: 0, command: undefined }
     return {
       count: servers.filter((server) => cluster.appliedIndex(server) >= index).length,
-      command: Journal.machine.command.decode(entry.payload)
+      command: decodeText(entry.payload)
     }
   }
 
   const submit = (server: NodeId, command: string) =>
     isUp(server)
-      ? Effect.catch(cluster.raft(server).submit(command), () => Effect.undefined)
+      ? Effect.catch(cluster.node(server).submit(append(command)), () => Effect.undefined)
       : Effect.undefined
 
   const submitAtLeader = (server: NodeId, command: string) =>
@@ -189,7 +189,7 @@ const make = (cluster: JournalCluster): Lab => {
       cluster
         .applied(server)
         .filter((entry) => entry.kind === "Command")
-        .map((entry) => Journal.machine.command.decode(entry.payload)),
+        .map((entry) => decodeText(entry.payload)),
     placeOf: (index) => {
       let place = 0
       for (let at = LogIndexModule.zero; at < index; at = next(at)) {
@@ -198,7 +198,7 @@ const make = (cluster: JournalCluster): Lab => {
       return place
     },
     journal: (server) =>
-      Effect.orDie(cluster.raft(server).read((journal) => journal, { consistency: "stale" })),
+      Effect.orDie(cluster.node(server).read((journal) => journal, { consistency: "stale" })),
     logBytes: (server) =>
       Effect.map(cluster.disk.durable(cluster.ownerOf(server)), ({ blocks }) =>
         blocks.reduce((sum, block) => sum + block.bytes.byteLength, 0)

@@ -41,12 +41,12 @@ export const elect = (cluster: JournalCluster) =>
 
 export const proposeMany = (cluster: JournalCluster, count: number, at: NodeId) =>
   Effect.gen(function* () {
-    for (let i = 0; i < count; i++) yield* cluster.propose(`command ${i}`, at)
+    for (let i = 0; i < count; i++) yield* cluster.at(at).Append({ text: `command ${i}` })
   })
 
 /** The state of a node's machine. */
 export const journalOf = (cluster: JournalCluster, nodeId: NodeId) =>
-  cluster.raft(nodeId).read((journal) => journal, { consistency: "stale" })
+  cluster.node(nodeId).read((journal) => journal, { consistency: "stale" })
 
 export const baseOf = (cluster: JournalCluster, nodeId: NodeId) => cluster.state(nodeId).log.base.index
 

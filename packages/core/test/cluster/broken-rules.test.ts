@@ -8,7 +8,7 @@ import * as Transition from "../../src/internal/consensus/Transition.ts"
 import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
-import { Journal } from "./Journal.ts"
+import { append, Journal } from "./Journal.ts"
 
 type Rules = NonNullable<TestCluster.Options["rules"]>
 
@@ -65,7 +65,7 @@ const runWithFaults = (rules: Rules | undefined, seed: string) =>
 
       for (let round = 0; round < 40; round++) {
         yield* cluster.advance(yield* Random.nextIntBetween(1, 1000))
-        for (const nodeId of nodeIds) yield* Effect.ignore(cluster.raft(nodeId).submit(`${round}`))
+        for (const nodeId of nodeIds) yield* Effect.ignore(cluster.node(nodeId).submit(append(`${round}`)))
         yield* cluster.advance(yield* Random.nextIntBetween(1, 8))
         const [leader] = cluster.leaders()
         const fault = yield* Random.nextIntBetween(0, 3)

@@ -9,11 +9,12 @@ import * as Scheduler from "effect/Scheduler"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as Machine from "../fixtures/MachineClass.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 import * as Transition from "../../src/internal/consensus/Transition.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { clusterTest, clusterTestOf, type JournalCluster } from "./ClusterTest.ts"
+import { append } from "./Journal.ts"
 
 const firstIndex = LogIndex.plus(LogIndex.zero, 1)
 
@@ -26,14 +27,14 @@ type Calls = Readonly<Record<"propose" | "read" | "committed" | "changes", Fiber
 /** One waiting call of each kind. */
 const callsAt = (cluster: JournalCluster, nodeId: NodeId) =>
   Effect.gen(function* () {
-    const raft = cluster.raft(nodeId)
+    const node = cluster.node(nodeId)
     const start = <A>(call: Effect.Effect<A, RaftError>) =>
       Effect.forkChild(ending(call), { startImmediately: true })
     return {
-      propose: yield* start(raft.propose("waiting")),
-      read: yield* start(raft.read((journal) => journal.length)),
-      committed: yield* start(Stream.runDrain(raft.committed({ from: firstIndex }))),
-      changes: yield* start(Stream.runDrain(raft.changes))
+      propose: yield* start(cluster.methods(node.nodeId).Append({ text: "waiting" })),
+      read: yield* start(node.read((journal) => journal.length)),
+      committed: yield* start(Stream.runDrain(node.committed({ from: firstIndex }))),
+      changes: yield* start(Stream.runDrain(node.statusChanges))
     } satisfies Calls
   })
 
@@ -49,7 +50,7 @@ const endings = (calls: Calls): Readonly<Record<string, string>> =>
 const isolatedLeader = (cluster: JournalCluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    yield* cluster.propose("before", leader)
+    yield* cluster.at(leader).Append({ text: "before" })
     cluster.network.isolate(leader)
     return leader
   })
@@ -77,10 +78,10 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const raft = cluster.raft(leader)
+      const node = cluster.node(leader)
       const start = <A, E>(call: Effect.Effect<A, E>) => Effect.forkChild(call, { startImmediately: true })
-      yield* start(Effect.andThen(raft.submit("last"), cluster.stop(leader)))
-      const other = yield* start(ending(raft.propose("in the same turn")))
+      yield* start(Effect.andThen(node.submit(append("last")), cluster.stop(leader)))
+      const other = yield* start(ending(cluster.methods(node.nodeId).Append({ text: "in the same turn" })))
       yield* cluster.advance("1 millis")
       assert.strictEqual(yield* Fiber.join(other), "OutcomeUnknown")
     })
@@ -115,9 +116,13 @@ clusterTest("a failed disk ends every call with StorageFailure", { size: 3 }, (c
       committed: "StorageFailure",
       changes: "StorageFailure"
     })
-    const raft = cluster.raft(leader)
-    assert.strictEqual(yield* ending(raft.failure), "StorageFailure")
-    for (const call of [raft.propose("late"), raft.submit("late"), raft.read((journal) => journal.length)]) {
+    const node = cluster.node(leader)
+    assert.strictEqual(yield* ending(node.failure), "StorageFailure")
+    for (const call of [
+      cluster.methods(node.nodeId).Append({ text: "late" }),
+      node.submit(append("late")),
+      node.read((journal) => journal.length)
+    ]) {
       assert.strictEqual(yield* ending(Effect.asVoid<unknown, RaftError, never>(call)), "StorageFailure")
     }
   })
@@ -131,7 +136,7 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const removed = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
-      const change = cluster.raft(leader).changeMembership({ _tag: "Remove", nodeId: removed })
+      const change = cluster.node(leader).changeMembership({ _tag: "Remove", nodeId: removed })
       assert.strictEqual(yield* cluster.drive(ending(change)), "OutcomeUnknown")
     })
 )
@@ -168,11 +173,15 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       for (const nodeId of cluster.nodeIds)
         if (nodeId !== leader) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
-      const call = cluster.raft(leader).propose("x")
+      const call = cluster.methods(leader).Append({ text: "x" })
       const error = yield* cluster.drive(Effect.flip(call), { within: requestTimeout })
       assert.deepInclude(error.reason, { _tag: "OutcomeUnknown", index: LogIndex.plus(firstIndex, 1) })
       assert.deepStrictEqual(cluster.leaders(), [leader])
-      assert.deepStrictEqual(yield* cluster.raft(leader).waiting, { proposals: 0, reads: 0, forwarded: 0 })
+      assert.deepStrictEqual(cluster.local(leader).running.waiting(), {
+        proposals: 0,
+        reads: 0,
+        forwarded: 0
+      })
     })
 )
 
@@ -182,7 +191,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* isolatedLeader(cluster)
-      const call = ending(cluster.raft(leader).propose("x"))
+      const call = ending(cluster.methods(leader).Append({ text: "x" }))
       assert.strictEqual(yield* cluster.drive(call, { within: requestTimeout }), "OutcomeUnknown")
       assert.strictEqual(cluster.state(leader).role._tag, "Leader")
     })
@@ -194,7 +203,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* isolatedLeader(cluster)
-      const call = yield* Effect.forkChild(ending(cluster.raft(leader).propose("x")), {
+      const call = yield* Effect.forkChild(ending(cluster.methods(leader).Append({ text: "x" })), {
         startImmediately: true
       })
       yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((nodeId) => nodeId !== leader) })
@@ -205,20 +214,27 @@ clusterTest(
     })
 )
 
+/** Not a Schema, so that an exception of the handler stops the node. */
+const oneByte: StateMachine.Structure<number> = {
+  snapshot: (length) => [Uint8Array.of(length)],
+  restore: () => {
+    let length = 0
+    return { add: ([byte]) => void (length = byte!), finish: () => length }
+  }
+}
+
 /** A machine that changes its state in place, so that its state is unknown after an exception. */
-class Fuse extends Machine.Service("test/Fuse", {
-  command: Schema.Int,
-  reply: Schema.Int,
-  make: () => {
-    let length = 3
-    return {
-      apply: (by) => {
+class Fuse extends StateMachine.Service<Fuse>()("test/Fuse", {
+  state: oneByte,
+  initial: () => 3,
+  commands: {
+    Add: {
+      payload: { by: Schema.Int },
+      success: Schema.Int,
+      apply: (length, { by }) => {
         if (length === by) throw new Error("it blew up")
-        return (length -= by)
-      },
-      view: () => length,
-      snapshot: () => [Uint8Array.of(length)],
-      restore: () => Machine.restoration(([byte]) => void (length = byte!))
+        return { state: length - by, success: length - by }
+      }
     }
   }
 }) {}
@@ -226,9 +242,9 @@ class Fuse extends Machine.Service("test/Fuse", {
 clusterTestOf(Fuse)("a state machine that fails ends every call", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    const raft = cluster.raft(leader)
+    const node = cluster.node(leader)
     const calls = yield* Effect.forEach([1, 1, 1, 1], (by) =>
-      Effect.forkChild(ending(raft.propose(by)), { startImmediately: true })
+      Effect.forkChild(ending(cluster.methods(leader).Add({ by })), { startImmediately: true })
     )
     yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
       within: "50 millis"
@@ -240,8 +256,8 @@ clusterTestOf(Fuse)("a state machine that fails ends every call", { size: 3 }, (
       "OutcomeUnknown",
       "OutcomeUnknown"
     ])
-    assert.strictEqual(yield* ending(raft.failure), "MachineFailure")
-    assert.strictEqual(yield* ending(raft.propose(1)), "MachineFailure")
+    assert.strictEqual(yield* ending(node.failure), "MachineFailure")
+    assert.strictEqual(yield* ending(cluster.methods(node.nodeId).Add({ by: 1 })), "MachineFailure")
   })
 )
 
@@ -278,7 +294,7 @@ clusterTest("a forwarded proposal ends with the node that waits for it", { size:
     const leader = yield* cluster.awaitLeader()
     const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
     cluster.network.cut({ from: leader, to: follower })
-    const call = yield* Effect.forkChild(ending(cluster.raft(follower).propose("x")), {
+    const call = yield* Effect.forkChild(ending(cluster.methods(follower).Append({ text: "x" })), {
       startImmediately: true
     })
     yield* cluster.advance("10 millis")
@@ -293,13 +309,15 @@ clusterTest("a proposal that is about to be forwarded ends with its node", { siz
     for (let steps = 3; steps <= 8; steps++) {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      yield* cluster.propose("before", follower)
+      yield* cluster.at(follower).Append({ text: "before" })
       const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, steps)
       // One after the other, so that the node stops between any two steps of a call.
       const calls = yield* Effect.forEach(
         Array.from({ length: 30 }, (_, times) => Effect.repeat(Effect.yieldNow, { times })),
         (delay) =>
-          Effect.forkChild(Effect.andThen(delay, preempted(ending(cluster.raft(follower).propose("x")))))
+          Effect.forkChild(
+            Effect.andThen(delay, preempted(ending(cluster.methods(follower).Append({ text: "x" }))))
+          )
       )
       yield* Effect.repeat(Effect.yieldNow, { times: 15 })
       yield* preempted(cluster.stop(follower))
@@ -314,9 +332,10 @@ clusterTest("a proposal that is about to be forwarded ends with its node", { siz
 clusterTest("a call that waits for a leader ends with its node", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const nodeId = cluster.nodeIds[0]!
-    const raft = cluster.raft(nodeId)
-    const calls = yield* Effect.forEach([raft.propose("x"), raft.read((journal) => journal.length)], (call) =>
-      Effect.forkChild(ending(call), { startImmediately: true })
+    const node = cluster.node(nodeId)
+    const calls = yield* Effect.forEach(
+      [cluster.methods(node.nodeId).Append({ text: "x" }), node.read((journal) => journal.length)],
+      (call) => Effect.forkChild(ending(call), { startImmediately: true })
     )
     yield* cluster.stop(nodeId)
     assert.deepStrictEqual(yield* Fiber.joinAll(calls), ["ShuttingDown", "ShuttingDown"])
@@ -326,9 +345,11 @@ clusterTest("a call that waits for a leader ends with its node", { size: 3 }, (c
 clusterTest("interrupting a caller before its turn cancels the command", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    const call = yield* Effect.forkChild(cluster.raft(leader).propose("never"), { startImmediately: true })
+    const call = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "never" }), {
+      startImmediately: true
+    })
     yield* Fiber.interrupt(call)
-    yield* cluster.propose("x", leader)
+    yield* cluster.at(leader).Append({ text: "x" })
     assert.deepStrictEqual(yield* cluster.read((journal) => journal), ["x"])
   })
 )
@@ -341,7 +362,7 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       for (const nodeId of cluster.nodeIds) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
       const [first, second] = yield* Effect.forEach(["first", "second"], (command) =>
-        Effect.forkChild(cluster.raft(leader).propose(command), { startImmediately: true })
+        Effect.forkChild(cluster.methods(leader).Append({ text: command }), { startImmediately: true })
       ) as Effect.Effect<[Fiber.Fiber<number, RaftError>, Fiber.Fiber<number, RaftError>]>
       yield* cluster.advance("10 millis")
       yield* Fiber.interrupt(first)
@@ -355,11 +376,11 @@ clusterTest("an interrupted read is dropped after the request timeout", { size: 
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-    yield* cluster.propose("x", follower)
+    yield* cluster.at(follower).Append({ text: "x" })
     // The follower receives the leader's messages, but its requests are lost.
     cluster.network.cut({ from: follower, to: leader })
     const read = yield* Effect.forkChild(
-      cluster.raft(follower).read((journal) => journal.length),
+      cluster.node(follower).read((journal) => journal.length),
       {
         startImmediately: true
       }

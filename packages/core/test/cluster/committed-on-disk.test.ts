@@ -10,7 +10,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      for (const command of ["a", "b", "c", "d"]) yield* cluster.propose(command, leader)
+      for (const command of ["a", "b", "c", "d"]) yield* cluster.at(leader).Append({ text: command })
       yield* cluster.advance("1 second")
       for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
 
@@ -18,12 +18,12 @@ clusterTest(
       yield* cluster.start(alone)
       yield* cluster.advance("10 millis")
       // The last write was made before its own entry was committed.
-      const journal = yield* cluster.raft(alone).readStale((view) => view)
-      assert.deepStrictEqual(journal.value, ["a", "b", "c"])
+      const journal = cluster.stateOf(alone)
+      assert.deepStrictEqual(journal, ["a", "b", "c"])
       assert.strictEqual(cluster.leaders().length, 0)
 
       for (const nodeId of others) yield* cluster.start(nodeId)
-      assert.strictEqual(yield* cluster.propose("e"), 4)
+      assert.strictEqual(yield* cluster.at().Append({ text: "e" }), 4)
       assert.deepStrictEqual(yield* cluster.read((view) => view, alone), ["a", "b", "c", "d", "e"])
     })
 )

@@ -9,11 +9,11 @@ import { Journal } from "./Journal.ts"
 const run = (seed: string) =>
   Effect.gen(function* () {
     const cluster = yield* TestCluster.make(Journal, { size: 3, seed, network: LinkFaults.unreliable })
-    yield* cluster.propose("a", yield* cluster.awaitLeader())
+    yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: "a" })
     yield* cluster.kill(yield* cluster.awaitLeader())
-    yield* cluster.propose("b", yield* cluster.awaitLeader())
+    yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: "b" })
     for (const nodeId of cluster.nodeIds) if (!cluster.isUp(nodeId)) yield* cluster.start(nodeId)
-    yield* cluster.propose("c", yield* cluster.awaitLeader())
+    yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: "c" })
     yield* cluster.advance("1 second")
     return cluster.trace().join("\n")
   }).pipe(Effect.scoped, Effect.provide(TestClock.layer({ warningDelay: "1 minute" }), { local: true }))

@@ -38,10 +38,10 @@ for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
     (cluster) =>
       Effect.gen(function* () {
         const [candidate, voter, other] = cluster.nodeIds as [NodeId, NodeId, NodeId]
-        yield* hang(cluster, voter)
         yield* cluster.start(candidate)
         yield* cluster.advance("600 millis")
         yield* cluster.start(voter)
+        yield* hang(cluster, voter)
         yield* cluster.until("the vote is decided", () => cluster.state(voter).votedFor === candidate)
         const { currentTerm } = cluster.state(voter)
 
@@ -77,8 +77,8 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const [candidate, voter] = cluster.nodeIds as [NodeId, NodeId]
-      yield* hang(cluster, candidate)
       yield* cluster.start(candidate)
+      yield* hang(cluster, candidate)
       yield* cluster.advance("600 millis")
       yield* cluster.start(voter)
       yield* cluster.until("it is a candidate", () => cluster.state(candidate).role._tag === "Candidate")
@@ -93,7 +93,9 @@ clusterTest("a single node reports no success before the entry is durable", { si
   Effect.gen(function* () {
     const only = yield* cluster.awaitLeader()
     yield* hang(cluster, only)
-    const call = yield* Effect.forkChild(cluster.raft(only).propose("x"), { startImmediately: true })
+    const call = yield* Effect.forkChild(cluster.methods(only).Append({ text: "x" }), {
+      startImmediately: true
+    })
     yield* cluster.advance("2 seconds")
     assert.isUndefined(call.pollUnsafe())
     assert.deepStrictEqual(
@@ -111,10 +113,12 @@ for (const leaderHangs of [true, false]) {
   clusterTest(`three nodes report no success while ${disks} hang`, { size: 3 }, (cluster) =>
     Effect.gen(function* () {
       const { leader, followers } = yield* elect(cluster)
-      yield* cluster.propose("before", leader)
+      yield* cluster.at(leader).Append({ text: "before" })
       const [first, second] = leaderHangs ? [leader, followers[0]] : followers
       yield* hang(cluster, first, second)
-      const call = yield* Effect.forkChild(cluster.raft(leader).propose("x"), { startImmediately: true })
+      const call = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "x" }), {
+        startImmediately: true
+      })
       yield* cluster.advance("400 millis")
       assert.isUndefined(call.pollUnsafe())
 
@@ -135,7 +139,7 @@ clusterTest(
     Effect.gen(function* () {
       const { leader, followers } = yield* elect(cluster)
       yield* hang(cluster, leader)
-      const call = cluster.raft(leader).propose("x")
+      const call = cluster.methods(leader).Append({ text: "x" })
       assert.strictEqual(yield* cluster.drive(call, { within: "50 millis" }), 0)
       assert.isBelow(yield* durableIndex(cluster, leader), cluster.state(leader).log.lastIndex)
 
@@ -152,7 +156,7 @@ clusterTest("a follower answers heartbeats while its disk hangs", { size: 3 }, (
     const { currentTerm } = cluster.state(leader)
     const [slow, quick] = followers
     yield* hang(cluster, slow)
-    yield* cluster.propose("x", leader)
+    yield* cluster.at(leader).Append({ text: "x" })
     yield* cluster.kill(quick)
     // Only the slow follower is left to answer the leader's heartbeats.
     yield* cluster.advance("3 seconds")
@@ -160,7 +164,9 @@ clusterTest("a follower answers heartbeats while its disk hangs", { size: 3 }, (
     assert.strictEqual(cluster.state(slow).currentTerm, currentTerm)
     assert.strictEqual(cluster.state(slow).role._tag, "Follower")
 
-    const call = yield* Effect.forkChild(cluster.raft(leader).propose("y"), { startImmediately: true })
+    const call = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "y" }), {
+      startImmediately: true
+    })
     yield* cluster.advance("100 millis")
     assert.isUndefined(call.pollUnsafe())
     yield* release(cluster, slow)
@@ -172,7 +178,7 @@ clusterTest("a leader sends heartbeats while its disk hangs", { size: 3 }, (clus
   Effect.gen(function* () {
     const { leader } = yield* elect(cluster)
     yield* hang(cluster, leader)
-    yield* Effect.forkChild(cluster.raft(leader).propose("x"), { startImmediately: true })
+    yield* Effect.forkChild(cluster.methods(leader).Append({ text: "x" }), { startImmediately: true })
     yield* cluster.advance("20 millis")
     cluster.network.resetTraffic()
     yield* cluster.advance("400 millis")
@@ -186,10 +192,10 @@ clusterTest("a follower whose disk failed stops, and the others continue", { siz
   Effect.gen(function* () {
     const { leader, followers } = yield* elect(cluster)
     yield* cluster.disk.failNextWrite(cluster.ownerOf(followers[0]))
-    yield* cluster.propose("x", leader)
-    const failure = yield* cluster.drive(Effect.flip(cluster.raft(followers[0]).failure))
+    yield* cluster.at(leader).Append({ text: "x" })
+    const failure = yield* cluster.drive(Effect.flip(cluster.node(followers[0]).failure))
     assert.strictEqual(failure.reason._tag, "StorageFailure")
-    assert.strictEqual(yield* cluster.propose("y", leader), 1)
+    assert.strictEqual(yield* cluster.at(leader).Append({ text: "y" }), 1)
 
     // On a disk that works again it catches up.
     yield* cluster.restart(followers[0])

@@ -11,6 +11,7 @@ import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import type { RaftMessage } from "../../src/internal/model/RaftMessage.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
+import { append } from "./Journal.ts"
 
 /** What `message` confirms to `to` although `disk` does not have it. */
 const brokenPromise = (disk: RecoveredState, to: NodeId, message: RaftMessage): string | undefined => {
@@ -75,7 +76,8 @@ for (const [round, { what, config }] of [plain, plain, plain, compacting, compac
         observed = cluster
         for (let step = 0; step < 60; step++) {
           for (const nodeId of cluster.nodeIds) yield* slowDown(cluster, nodeId)
-          for (const nodeId of cluster.nodeIds) yield* Effect.ignore(cluster.raft(nodeId).submit(`${step}`))
+          for (const nodeId of cluster.nodeIds)
+            yield* Effect.ignore(cluster.node(nodeId).submit(append(`${step}`)))
           yield* cluster.advance(yield* Random.nextIntBetween(1, 400))
           const [victim] = (yield* Random.shuffle(cluster.nodeIds)) as [NodeId]
           const fault = yield* Random.nextIntBetween(0, 5)

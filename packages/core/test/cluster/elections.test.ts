@@ -9,6 +9,7 @@ import type { Term } from "../../src/internal/model/Term.ts"
 import type { MemoryNetwork } from "@effect-raft/testing/internal/network/MemoryNetwork"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 import * as FakeNode from "./FakeNode.ts"
+import { append } from "./Journal.ts"
 
 const othersThan = (cluster: JournalCluster, node: NodeId) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== node) as [NodeId, NodeId]
@@ -20,7 +21,7 @@ const staysStable = (cluster: JournalCluster, leader: NodeId, seconds: number) =
   Effect.gen(function* () {
     const { currentTerm } = cluster.state(leader)
     for (let second = 0; second < seconds; second++) {
-      yield* cluster.propose(`second ${second}`, leader)
+      yield* cluster.at(leader).Append({ text: `second ${second}` })
       yield* cluster.advance("1 second")
     }
     assert.strictEqual(cluster.leaders()[0], leader)
@@ -68,7 +69,7 @@ clusterTest("a node with a very high term rejoins, and the others make progress"
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const [away] = othersThan(cluster, leader)
-    yield* cluster.propose("before", leader)
+    yield* cluster.at(leader).Append({ text: "before" })
     yield* cluster.stop(away)
     // As a node without PreVote might have left it behind.
     yield* Effect.scoped(
@@ -79,7 +80,7 @@ clusterTest("a node with a very high term rejoins, and the others make progress"
     yield* cluster.start(away)
     yield* cluster.advance("5 seconds")
     const now = yield* cluster.awaitLeader({ within: "1 second" })
-    assert.strictEqual(yield* cluster.propose("after", now), 1)
+    assert.strictEqual(yield* cluster.at(now).Append({ text: "after" }), 1)
     yield* cluster.until("it catches up", () =>
       cluster.nodeIds.every((nodeId) => cluster.applied(nodeId).length === cluster.applied(now).length)
     )
@@ -188,12 +189,12 @@ for (const preVote of [true, false]) {
           yield* cluster.advance("10 seconds")
           const { currentTerm } = cluster.state(leader)
           assert.strictEqual(cluster.state(stale).currentTerm > currentTerm, !preVote)
-          yield* cluster.propose("x", leader)
+          yield* cluster.at(leader).Append({ text: "x" })
           yield* cluster.until("it is everywhere else", () => cluster.applied(upToDate).length === 2)
           yield* cluster.kill(leader)
           cluster.network.rejoin(stale)
           yield* cluster.awaitLeader({ among: [upToDate], within: "4 seconds" })
-          assert.strictEqual(yield* cluster.propose("y", upToDate), 1)
+          assert.strictEqual(yield* cluster.at(upToDate).Append({ text: "y" }), 1)
         })
     )
   }
@@ -204,11 +205,11 @@ clusterTest("clients of an isolated leader get an error after an election timeou
     const leader = yield* cluster.awaitLeader()
     cluster.network.isolate(leader)
     // An election timeout (500 ms) without a quorum, detected at the next heartbeat (100 ms).
-    const error = yield* cluster.drive(Effect.flip(cluster.raft(leader).propose("x")), {
+    const error = yield* cluster.drive(Effect.flip(cluster.methods(leader).Append({ text: "x" })), {
       within: "605 millis"
     })
     assert.strictEqual(error.reason._tag, "OutcomeUnknown")
-    const next = yield* Effect.flip(cluster.raft(leader).submit("y"))
+    const next = yield* Effect.flip(cluster.node(leader).submit(append("y")))
     assert.strictEqual(next.reason._tag, "NotLeader")
   })
 )
@@ -263,7 +264,7 @@ for (const successor of ["n1", "n5"] as const) {
           cluster.nodeIds.every((nodeId) => cluster.state(nodeId).commitIndex === 1)
         )
         cluster.network.partition([[s1, s2]])
-        const { index, term } = yield* cluster.raft(s1).submit("x")
+        const { index, term } = yield* cluster.node(s1).submit(append("x"))
         yield* cluster.until("S2 has it", () => lastIndex(s2) === index)
 
         // (b) S5 is elected by S3 and S4, and has its own entry there, which reaches no other node.

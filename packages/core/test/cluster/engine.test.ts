@@ -8,7 +8,12 @@ import { virtually } from "./ClusterTest.ts"
 import { Journal } from "./Journal.ts"
 
 const on = (engine: string) => ({
-  machine: { ...Journal.machine, onDisk: { engine, open: () => Effect.die("the storage has no directory") } }
+  internals: {
+    machine: {
+      ...Journal.internals.machine,
+      onDisk: { engine, open: () => Effect.die("the storage has no directory") }
+    }
+  }
 })
 
 it.effect("members warn once about each peer with another engine, and continue to work", () => {
@@ -24,12 +29,12 @@ it.effect("members warn once about each peer with another engine, and continue t
       const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "engines" }, (nodeId) =>
         on(nodeId === n3 ? engineOfN3 : "Engine 1.0")
       )
-      yield* cluster.propose("one")
+      yield* cluster.at().Append({ text: "one" })
       assert.deepStrictEqual(differences(), [])
 
       engineOfN3 = "Engine 1.1"
       yield* cluster.restart(n3)
-      yield* cluster.propose("two", n3)
+      yield* cluster.at(n3).Append({ text: "two" })
       assert.sameMembers(differences(), [
         "Engine 1.0, but n3 on Engine 1.1",
         "Engine 1.0, but n3 on Engine 1.1",
@@ -39,7 +44,7 @@ it.effect("members warn once about each peer with another engine, and continue t
 
       warnings.length = 0
       yield* cluster.restart(n3)
-      yield* cluster.propose("three", n3)
+      yield* cluster.at(n3).Append({ text: "three" })
       assert.sameMembers(differences(), [
         "Engine 1.1, but n1 on Engine 1.0",
         "Engine 1.1, but n2 on Engine 1.0"

@@ -6,20 +6,24 @@ import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as Session from "../../src/internal/Session.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
+import * as Session from "../../src/internal/sessions/Session.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import { clusterTestOf } from "./ClusterTest.ts"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
 /** An account that must not be overdrawn, but whose handler does not check that. */
-class Account extends ReducerMachine.Service("test/Account", {
-  command: Schema.Int,
-  reply: Schema.Natural,
+class Account extends StateMachine.Service<Account>()("test/Account", {
   state: Schema.Int,
   initial: 5,
-  apply: (balance, by) => {
-    if (by === 0) throw new Error("nothing to do")
-    return { state: balance + by, reply: balance + by }
+  commands: {
+    Add: {
+      payload: { by: Schema.Int },
+      success: Schema.Natural,
+      apply: (balance, { by }) => {
+        if (by === 0) throw new Error("nothing to do")
+        return { state: balance + by, success: balance + by }
+      }
+    }
   }
 }) {}
 
@@ -34,17 +38,17 @@ clusterTestOf(Account)(
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       for (const nodeId of [leader, follower]) {
-        const raft = cluster.raft(nodeId)
-        const error = yield* cluster.drive(Effect.flip(raft.propose(0)))
+        const node = cluster.node(nodeId)
+        const error = yield* cluster.drive(Effect.flip(cluster.methods(node.nodeId).Add({ by: 0 })))
         assert.strictEqual(summary(error), "CommandFailed, none")
         assert.include(error.message, "nothing to do")
       }
       // The reply does not fit its schema, and the command took effect.
       for (const nodeId of [follower]) {
-        const error = yield* cluster.drive(Effect.flip(cluster.raft(nodeId).propose(-7)))
+        const error = yield* cluster.drive(Effect.flip(cluster.methods(nodeId).Add({ by: -7 })))
         assert.strictEqual(summary(error), "CommandFailed, unknown")
       }
-      assert.strictEqual(yield* cluster.propose(4, leader), 2)
+      assert.strictEqual(yield* cluster.at(leader).Add({ by: 4 }), 2)
 
       // All start again, with those commands in their logs.
       for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
@@ -60,16 +64,18 @@ clusterTestOf(Account)(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const { sessions } = cluster.raft(leader)
-      const session = yield* cluster.drive(Session.open(sessions))
-      const error = yield* cluster.drive(Effect.flip(session.propose(0)))
+      const { channel } = cluster.local(leader)
+      const account = yield* cluster.connect(leader)
+      const error = yield* cluster.drive(Effect.flip(account.Add({ by: 0 })))
       assert.strictEqual(summary(error), "CommandFailed, none")
-      assert.strictEqual(yield* cluster.drive(session.propose(1)), 6)
+      assert.strictEqual(yield* cluster.drive(account.Add({ by: 1 })), 6)
 
-      const { session: id } = yield* cluster.drive(sessions.open)
-      const request = { session: id, sequence: 1, acknowledgedBelow: 1, command: 0 }
+      const { session: id } = yield* cluster.drive(Session.send(channel, { _tag: "Open" }))
+      const add = { _tag: "Add", by: 0 }
+      const command = Account.internals.machine.command.encode(add)
+      const request = { _tag: "Command", session: id, sequence: 1, acknowledgedBelow: 1, command } as const
       for (let i = 0; i < 2; i++) {
-        const repeated = yield* cluster.drive(Effect.flip(sessions.propose(request)))
+        const repeated = yield* cluster.drive(Effect.flip(Session.send(channel, request)))
         assert.strictEqual(summary(repeated), "CommandFailed, none")
       }
     })
@@ -77,24 +83,28 @@ clusterTestOf(Account)(
 
 clusterTestOf(Account)("committed emits no command on which the machine threw", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
-    const raft = cluster.raft(yield* cluster.awaitLeader())
-    yield* cluster.drive(Effect.flip(raft.propose(0)))
-    yield* cluster.propose(3)
-    const seen = raft.committed({ from: LogIndex.zero }).pipe(Stream.take(1), Stream.runCollect)
+    const node = cluster.node(yield* cluster.awaitLeader())
+    yield* cluster.drive(Effect.flip(cluster.methods(node.nodeId).Add({ by: 0 })))
+    yield* cluster.at().Add({ by: 3 })
+    const seen = node.committed({ from: LogIndex.zero }).pipe(Stream.take(1), Stream.runCollect)
     assert.deepStrictEqual(
-      (yield* cluster.drive(seen)).map(({ command }) => command),
+      (yield* cluster.drive(seen)).map(({ command }) => command.by),
       [3]
     )
   })
 )
 
 /** Its state must not be negative, but its handler does not check that. */
-class Positive extends ReducerMachine.Service("test/Positive", {
-  command: Schema.Int,
-  reply: Schema.Int,
+class Positive extends StateMachine.Service<Positive>()("test/Positive", {
   state: Schema.Natural,
   initial: 0,
-  apply: (total, by) => ({ state: total + by, reply: total + by })
+  commands: {
+    Add: {
+      payload: { by: Schema.Int },
+      success: Schema.Int,
+      apply: (total, { by }) => ({ state: total + by, success: total + by })
+    }
+  }
 }) {}
 
 clusterTestOf(Positive)(
@@ -103,10 +113,10 @@ clusterTestOf(Positive)(
   (cluster) =>
     Effect.gen(function* () {
       const only = yield* cluster.awaitLeader()
-      for (const by of [-1, -1, -1]) yield* cluster.propose(by)
+      for (const by of [-1, -1, -1]) yield* cluster.at().Add({ by })
       yield* cluster.advance("5 seconds")
       assert.isUndefined(cluster.state(only).snapshot)
-      for (const by of [5, 1, 1]) yield* cluster.propose(by)
+      for (const by of [5, 1, 1]) yield* cluster.at().Add({ by })
       yield* cluster.until("there is a snapshot", () => cluster.state(only).snapshot !== undefined)
     })
 )

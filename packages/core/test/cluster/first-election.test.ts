@@ -30,7 +30,7 @@ for (const size of [2, 3, 5]) {
     { size, config },
     (cluster) =>
       Effect.gen(function* () {
-        for (const command of ["a", "b", "c"]) yield* cluster.propose(command)
+        for (const command of ["a", "b", "c"]) yield* cluster.at().Append({ text: command })
         for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
         for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
         const leader = yield* cluster.awaitLeader({ within })
@@ -42,7 +42,7 @@ for (const size of [2, 3, 5]) {
 clusterTest("a single node leads immediately after a restart", { size: 1, config }, (cluster) =>
   Effect.gen(function* () {
     const only = yield* cluster.awaitLeader({ within: "5 seconds" })
-    for (const command of ["a", "b", "c"]) yield* cluster.propose(command)
+    for (const command of ["a", "b", "c"]) yield* cluster.at().Append({ text: command })
     yield* cluster.kill(only, "Lost")
     yield* cluster.start(only)
     yield* cluster.awaitLeader({ within: "10 millis" })
@@ -52,7 +52,7 @@ clusterTest("a single node leads immediately after a restart", { size: 1, config
 
 clusterTest("a majority does not wait for stopped nodes", { size: 5, config }, (cluster) =>
   Effect.gen(function* () {
-    yield* cluster.propose("a")
+    yield* cluster.at().Append({ text: "a" })
     for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
     for (const nodeId of cluster.nodeIds.slice(2)) yield* cluster.start(nodeId)
     yield* cluster.awaitLeader({ within })
@@ -61,7 +61,7 @@ clusterTest("a majority does not wait for stopped nodes", { size: 5, config }, (
 
 clusterTest("fewer nodes than a majority send no vote requests", { size: 5, config }, (cluster) =>
   Effect.gen(function* () {
-    yield* cluster.propose("a")
+    yield* cluster.at().Append({ text: "a" })
     for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
     cluster.network.resetTraffic()
     for (const nodeId of cluster.nodeIds.slice(3)) yield* cluster.start(nodeId)
@@ -128,7 +128,7 @@ for (const fast of ["n1", "n2", "n3"]) {
     },
     (cluster) =>
       Effect.gen(function* () {
-        for (const command of ["a", "b", "c", "d"]) yield* cluster.propose(command)
+        for (const command of ["a", "b", "c", "d"]) yield* cluster.at().Append({ text: command })
         yield* cluster.advance("1 second")
         for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
         for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)

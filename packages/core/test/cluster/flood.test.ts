@@ -5,7 +5,7 @@ import * as Fiber from "effect/Fiber"
 import type { Event } from "../../src/internal/consensus/Event.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { clusterTest } from "./ClusterTest.ts"
-import { Journal } from "./Journal.ts"
+import { append, encodeText } from "./Journal.ts"
 
 /** The events of all turns of each node. */
 const recordTurns = () => {
@@ -36,8 +36,8 @@ clusterTest(
       const { currentTerm, config } = cluster.state(leader)
       yield* cluster.advance("1 second")
       full.clear()
-      const command = Journal.machine.command.encode("x")
-      const { clientService } = cluster.raft(leader)
+      const command = encodeText("x")
+      const { clientService } = cluster.node(leader)
       const answers: Array<string> = []
       // In one step, so that the actor cannot run in between.
       for (let sent = 0; sent < config.maxQueuedRequests; sent += config.maxClientRequests) {
@@ -68,7 +68,7 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const refused = Effect.flip(cluster.raft(follower).submit("x"))
+      const refused = Effect.flip(cluster.node(follower).submit(append("x")))
       const caller = yield* Effect.forkChild(Effect.forever(refused, { disableYield: true }))
       busy.clear()
       const eventLoopTurns = 20

@@ -8,7 +8,9 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
+import { proposeCommand } from "../../src/internal/server/LocalChannel.ts"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
+import { append, decodeCount, encodeText } from "./Journal.ts"
 
 /** The request timeout, and the time until the node's next turn. */
 const givenUpWithin = "3105 millis"
@@ -22,30 +24,29 @@ const elect = (cluster: JournalCluster) =>
   })
 
 const proposing = (cluster: JournalCluster, nodeId: NodeId, command: string) =>
-  Effect.forkChild(cluster.raft(nodeId).propose(command), { startImmediately: true })
+  Effect.forkChild(cluster.methods(nodeId).Append({ text: command }), { startImmediately: true })
 
 clusterTest("every node accepts commands and returns their index", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     yield* elect(cluster)
     const places = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
-      cluster.drive(cluster.raft(nodeId).proposeAt(nodeId))
+      cluster.drive(proposeCommand(cluster.local(nodeId).running, encodeText(nodeId)))
     )
     assert.deepStrictEqual(
-      places.map(({ index, reply }) => [index, reply]),
+      places.map(({ index, reply }) => [index, decodeCount(reply)]),
       [
         [2, 0],
         [3, 1],
         [4, 2]
       ]
     )
-    assert.strictEqual(new Set(places.map(({ term }) => term)).size, 1)
   })
 )
 
 clusterTest("submit at a follower fails with NotLeader", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const { leader, follower } = yield* elect(cluster)
-    const error = yield* Effect.flip(cluster.raft(follower).submit("x"))
+    const error = yield* Effect.flip(cluster.node(follower).submit(append("x")))
     assert.deepInclude(error.reason, { _tag: "NotLeader", leader })
     assert.strictEqual(error.outcome, "none")
   })
@@ -58,7 +59,7 @@ clusterTest(
     Effect.gen(function* () {
       const { leader, follower } = yield* elect(cluster)
       cluster.network.configureLink({ from: leader, to: follower }, { replyLoss: 1 })
-      const call = cluster.raft(follower).propose("x")
+      const call = cluster.methods(follower).Append({ text: "x" })
       const error = yield* cluster.drive(Effect.flip(call), { within: givenUpWithin })
       assert.strictEqual(error.reason._tag, "OutcomeUnknown")
       assert.strictEqual(error.outcome, "unknown")
@@ -70,7 +71,7 @@ clusterTest("after a lost request the outcome is unknown at the request timeout"
   Effect.gen(function* () {
     const { leader, follower } = yield* elect(cluster)
     cluster.network.cut({ from: follower, to: leader })
-    const call = cluster.raft(follower).propose("x")
+    const call = cluster.methods(follower).Append({ text: "x" })
     const error = yield* cluster.drive(Effect.flip(call), { within: givenUpWithin })
     assert.strictEqual(error.reason._tag, "OutcomeUnknown")
     assert.deepStrictEqual(yield* cluster.read(journal, leader), [])
@@ -150,7 +151,7 @@ clusterTest(
       for (const nodeId of [follower, other]) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
       yield* proposing(cluster, leader, "fills it up")
       yield* cluster.advance("10 millis")
-      const error = yield* cluster.drive(Effect.flip(cluster.raft(follower).propose("x")), {
+      const error = yield* cluster.drive(Effect.flip(cluster.methods(follower).Append({ text: "x" })), {
         within: "100 millis"
       })
       assert.strictEqual(error.reason._tag, "Overloaded")
@@ -171,7 +172,9 @@ clusterTest(
         Effect.forEach(
           commands,
           (command, i) =>
-            Effect.result(Effect.suspend(() => cluster.raft(cluster.nodeIds[i % 3]!).propose(command))),
+            Effect.result(
+              Effect.suspend(() => cluster.methods(cluster.nodeIds[i % 3]!).Append({ text: command }))
+            ),
           { concurrency: 6 }
         ),
         { within: "2 minutes" }
@@ -195,7 +198,7 @@ clusterTest(
       const { leader, follower } = yield* elect(cluster)
       const commands = Array.from({ length: 100 }, (_, i) => `${i}`)
       const calls = yield* Effect.forEach(commands, (command, i) =>
-        Effect.suspend(() => cluster.raft(follower).propose(command)).pipe(
+        Effect.suspend(() => cluster.methods(follower).Append({ text: command })).pipe(
           Effect.delay(i * 20),
           Effect.result,
           Effect.forkChild

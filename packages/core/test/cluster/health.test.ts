@@ -8,7 +8,7 @@ import type { RaftError } from "../../src/RaftError.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { Backlog } from "../../src/internal/node/Backlog.ts"
-import * as MachineCluster from "@effect-raft/testing/internal/cluster/MachineCluster"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Bank } from "../machine/Bank.ts"
 import { clusterTest, type JournalCluster, virtually } from "./ClusterTest.ts"
 
@@ -19,7 +19,7 @@ const followerOf = (cluster: { readonly nodeIds: ReadonlyArray<NodeId> }, leader
   cluster.nodeIds.find((nodeId) => nodeId !== leader)!
 
 const healthOf = (cluster: JournalCluster, nodeId: NodeId) =>
-  Effect.map(cluster.raft(nodeId).status, ({ health }) => health)
+  Effect.map(cluster.node(nodeId).status, ({ health }) => health)
 
 /** Reads a stream, and returns the reason of its failure. */
 const endOf = (stream: Stream.Stream<unknown, RaftError>) =>
@@ -33,7 +33,7 @@ describe("a follower that hears the leader but no longer applies", () => {
     virtually(
       "changes",
       Effect.gen(function* () {
-        const cluster = yield* MachineCluster.make(Bank, { size: 3, seed: "changes", config })
+        const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "changes", config })
         const follower = followerOf(cluster, yield* cluster.awaitLeader())
         const bank = cluster.at(follower)
         const ends = yield* Effect.forEach([bank.changes(), bank.Balance.changes({ of: "ann" })], endOf)
@@ -55,13 +55,13 @@ describe("a follower that hears the leader but no longer applies", () => {
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = followerOf(cluster, leader)
-      const raft = cluster.raft(follower)
-      const end = yield* endOf(raft.committed({ from: LogIndex.zero }))
+      const node = cluster.node(follower)
+      const end = yield* endOf(node.committed({ from: LogIndex.zero }))
       yield* cluster.disk.hang(cluster.ownerOf(follower))
-      for (let i = 0; i < 10; i++) yield* cluster.propose(`${i}`, leader)
+      for (let i = 0; i < 10; i++) yield* cluster.at(leader).Append({ text: `${i}` })
       yield* cluster.advance("5 seconds")
-      assert.strictEqual((yield* raft.status).leader, leader)
-      assert.isAtLeast((yield* raft.readStale(() => 0)).ageMillis, 5_000)
+      assert.strictEqual((yield* node.status).leader, leader)
+      assert.isAtLeast(cluster.local(follower).running.health.lagMillis(), 5_000)
       assert.strictEqual(yield* cluster.drive(Fiber.join(end)), "Lagging")
     })
   )
@@ -75,11 +75,11 @@ describe("a follower that hears the leader but no longer applies", () => {
         const follower = followerOf(cluster, leader)
         yield* cluster.kill(follower)
         yield* cluster.advance("1 second")
-        for (let i = 0; i < 20; i++) yield* cluster.propose(`${i}`, leader)
+        for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: `${i}` })
         yield* cluster.start(follower)
         yield* cluster.disk.hang(cluster.ownerOf(follower))
         yield* cluster.advance("1 second")
-        assert.strictEqual((yield* cluster.raft(follower).status).leader, leader)
+        assert.strictEqual((yield* cluster.node(follower).status).leader, leader)
         assert.deepInclude(yield* healthOf(cluster, follower), { state: "Lagging", lagMillis: null })
         yield* cluster.disk.release(cluster.ownerOf(follower))
         yield* cluster.advance("2 seconds")
@@ -92,7 +92,7 @@ clusterTest("a node without contact with a leader ends committed", { size: 3, co
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     yield* cluster.advance("5 seconds")
-    const end = yield* endOf(cluster.raft(leader).committed({ from: LogIndex.zero }))
+    const end = yield* endOf(cluster.node(leader).committed({ from: LogIndex.zero }))
     cluster.network.isolate(leader)
     yield* cluster.advance("1500 millis")
     assert.isUndefined(end.pollUnsafe(), "an election may take this long")
@@ -110,12 +110,12 @@ clusterTest(
       yield* cluster.advance("200 millis")
       yield* cluster.disk.setWriteLatency(cluster.ownerOf(slow), 200)
       const ends = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
-        endOf(cluster.raft(nodeId).committed({ from: LogIndex.zero }))
+        endOf(cluster.node(nodeId).committed({ from: LogIndex.zero }))
       )
       let maxLagMillis = 0
       for (let round = 0; round < 30; round++) {
-        if (round === 15) yield* cluster.drive(cluster.raft(leader).transferLeadership())
-        for (let i = 0; i < 10; i++) yield* cluster.propose("x")
+        if (round === 15) yield* cluster.drive(cluster.node(leader).transferLeadership())
+        for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: "x" })
         for (const nodeId of cluster.nodeIds) {
           const { lagMillis, state } = yield* healthOf(cluster, nodeId)
           assert.strictEqual(state, "Healthy")
@@ -133,7 +133,7 @@ it.effect("a hung disk in a quiet cluster is in the status, and is logged once, 
   return virtually(
     "disk",
     Effect.gen(function* () {
-      const cluster = yield* MachineCluster.make(Bank, { size: 3, seed: "disk" })
+      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "disk" })
       const follower = followerOf(cluster, yield* cluster.awaitLeader())
       const health = Effect.map(cluster.node(follower).status, ({ health }) => health)
       yield* cluster.advance("1 second")

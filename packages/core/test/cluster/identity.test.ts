@@ -8,15 +8,16 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
+import type * as RaftOptions from "../../src/internal/machine/RaftOptions.ts"
 import * as MemoryStorage from "../../src/internal/memory/MemoryStorage.ts"
 import * as ClusterIdentity from "../../src/internal/model/ClusterIdentity.ts"
 import type { MembershipChange } from "../../src/internal/model/Membership.ts"
 import { NodeId } from "../../src/internal/model/NodeId.ts"
 import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
-import * as Raft from "../../src/internal/Raft.ts"
+import * as LocalNode from "../../src/internal/machine/LocalNode.ts"
 import { RaftTransport } from "../../src/RaftTransport.ts"
 import { type ClusterOptions, clusterTest, type JournalCluster } from "./ClusterTest.ts"
-import { Journal } from "./Journal.ts"
+import { encodeText, Journal } from "./Journal.ts"
 import { RaftStorage } from "../../src/RaftStorage.ts"
 
 const id = (name: string) => NodeId.make(name)
@@ -31,13 +32,13 @@ const joining = { members: {}, join: true }
 /** A test in which nodes can restart with other options. */
 const optionsTest = <E>(
   name: string,
-  options: ClusterOptions & { readonly nodeOptions?: Readonly<Record<string, Partial<Raft.Options>>> },
+  options: ClusterOptions & { readonly nodeOptions?: Readonly<Record<string, Partial<RaftOptions.Options>>> },
   body: (
     cluster: JournalCluster,
-    setOptions: (nodeId: NodeId, nodeOptions: Partial<Raft.Options>) => void
+    setOptions: (nodeId: NodeId, nodeOptions: Partial<RaftOptions.Options>) => void
   ) => Effect.Effect<void, E>
 ) => {
-  const nodeOptions = new Map<string, Partial<Raft.Options>>(Object.entries(options.nodeOptions ?? {}))
+  const nodeOptions = new Map<string, Partial<RaftOptions.Options>>(Object.entries(options.nodeOptions ?? {}))
   clusterTest(
     name,
     { isCreated: false, ...options, optionsOf: (nodeId) => nodeOptions.get(nodeId) ?? {} },
@@ -45,7 +46,7 @@ const optionsTest = <E>(
   )
 }
 
-const statusOf = (cluster: JournalCluster, nodeId: NodeId) => cluster.raft(nodeId).status
+const statusOf = (cluster: JournalCluster, nodeId: NodeId) => cluster.node(nodeId).status
 
 const refusalAt = (cluster: JournalCluster, nodeId: NodeId, peer: NodeId) =>
   Effect.map(
@@ -59,7 +60,7 @@ optionsTest(
   (cluster, setOptions) =>
     Effect.gen(function* () {
       yield* cluster.start(n1)
-      yield* cluster.propose("old", n1)
+      yield* cluster.at(n1).Append({ text: "old" })
       yield* cluster.stop(n1)
       setOptions(n1, membersNamed(n1, n2, n3))
       for (const nodeId of [n2, n3, n1]) yield* cluster.start(nodeId)
@@ -76,11 +77,11 @@ optionsTest(
   { size: 3 },
   (cluster, setOptions) =>
     Effect.gen(function* () {
-      yield* cluster.propose("before")
+      yield* cluster.at().Append({ text: "before" })
       yield* cluster.stop(n3)
       setOptions(n3, membersNamed(n3))
       yield* cluster.start(n3)
-      yield* cluster.propose("after", n3)
+      yield* cluster.at(n3).Append({ text: "after" })
       yield* cluster.until("all have it", () =>
         cluster.nodeIds.every((node) => cluster.applied(node).length > 0)
       )
@@ -100,9 +101,9 @@ optionsTest(
       assert.deepStrictEqual(cluster.leaders(), [])
       assert.deepStrictEqual((yield* statusOf(cluster, n1)).missingFounders, [n3])
       yield* cluster.start(n3)
-      yield* cluster.propose("all")
+      yield* cluster.at().Append({ text: "all" })
       yield* cluster.kill(n3)
-      yield* cluster.propose("two")
+      yield* cluster.at().Append({ text: "two" })
       const ids = yield* Effect.forEach([n1, n2], (node) =>
         Effect.map(statusOf(cluster, node), ({ clusterId }) => clusterId)
       )
@@ -116,7 +117,7 @@ optionsTest(
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      yield* cluster.propose("kept")
+      yield* cluster.at().Append({ text: "kept" })
       yield* cluster.until("n1 has it", () => cluster.applied(n1).some(({ kind }) => kind === "Command"))
       const { lastIndex } = cluster.state(n1).log
       yield* cluster.kill(n1)
@@ -134,7 +135,7 @@ optionsTest(
   { size: 3 },
   (cluster, setOptions) =>
     Effect.gen(function* () {
-      yield* cluster.propose("of the other cluster")
+      yield* cluster.at().Append({ text: "of the other cluster" })
       yield* cluster.wipe(n3)
       setOptions(n3, { members: { n1: "memory:n1", n3: "memory:elsewhere" } })
       yield* cluster.start(n3)
@@ -157,19 +158,19 @@ for (const { name, nodeOptions } of [
     { size: 3 },
     (cluster, setOptions) =>
       Effect.gen(function* () {
-        yield* cluster.propose("one")
+        yield* cluster.at().Append({ text: "one" })
         yield* cluster.wipe(n3)
         setOptions(n3, nodeOptions)
         yield* cluster.start(n3)
-        yield* cluster.propose("two", n1)
+        yield* cluster.at(n1).Append({ text: "two" })
         yield* cluster.kill(n2)
         yield* cluster.advance("5 seconds")
         assert.deepStrictEqual(cluster.leaders(), [], "n3 does not count for a majority")
         yield* cluster.start(n2)
         const leader = yield* cluster.awaitLeader({ among: [n1, n2] })
-        yield* cluster.drive(cluster.raft(leader).changeMembership({ _tag: "Remove", nodeId: n3 }))
+        yield* cluster.drive(cluster.node(leader).changeMembership({ _tag: "Remove", nodeId: n3 }))
         yield* cluster.drive(
-          cluster.raft(leader).changeMembership({
+          cluster.node(leader).changeMembership({
             _tag: "AddLearner",
             nodeId: n3,
             address: "memory:n3",
@@ -180,7 +181,7 @@ for (const { name, nodeOptions } of [
           cluster.state(leader).membership.voters.some((member) => member.id === n3)
         )
         yield* cluster.kill(n2)
-        yield* cluster.propose("three", n1)
+        yield* cluster.at(n1).Append({ text: "three" })
       })
   )
 
@@ -209,15 +210,15 @@ optionsTest(
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      yield* cluster.propose("in the backup")
-      const backup = yield* cluster.raft(n1).backup.pipe(
+      yield* cluster.at().Append({ text: "in the backup" })
+      const backup = yield* cluster.local(n1).running.backup.pipe(
         Effect.flatMap(({ meta, pieces }) =>
           Effect.map(Stream.runCollect(pieces), (all) => ({ meta, pieces: all }))
         ),
         Effect.scoped,
         cluster.drive
       )
-      yield* cluster.propose("later", n3)
+      yield* cluster.at(n3).Append({ text: "later" })
       const { lastIndex } = cluster.state(n3).log
       yield* cluster.kill(n3)
       for (const nodeId of [n1, n2]) yield* restore(cluster, nodeId, backup)
@@ -234,24 +235,26 @@ optionsTest(
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      yield* cluster.propose("ours")
+      yield* cluster.at().Append({ text: "ours" })
       const other = yield* startAlone(cluster, n4)
-      yield* cluster.drive(other.propose("theirs"))
+      yield* cluster.drive(other.channel.propose(encodeText("theirs")))
       // In a later term than the other cluster's, the node would follow this leader.
-      const leader = yield* cluster.drive(cluster.raft(yield* cluster.awaitLeader()).transferLeadership())
-      yield* cluster.propose("more", leader)
+      const leader = yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership())
+      yield* cluster.at(leader).Append({ text: "more" })
       const add = { _tag: "AddLearner", nodeId: n4, address: "memory:n4", autoPromote: true } as const
-      yield* cluster.drive(cluster.raft(leader).changeMembership(add))
+      yield* cluster.drive(cluster.node(leader).changeMembership(add))
       yield* cluster.advance("5 seconds")
       assert.strictEqual(cluster.state(leader).membership.voters.length, 3)
-      assert.deepStrictEqual(yield* cluster.drive(other.read((view) => view.slice())), ["theirs"])
+      assert.deepStrictEqual(yield* cluster.drive(other.channel.local().read(({ state }) => state)), [
+        "theirs"
+      ])
       assert.match(yield* refusalAt(cluster, leader, n4), /node n4 to cluster [0-9a-f]{8}/)
     }).pipe(Effect.scoped)
 )
 
 /** A cluster of one node in the network of `cluster`. */
 const startAlone = (cluster: JournalCluster, nodeId: NodeId) =>
-  Raft.make(Journal.machine, { nodeId, clusterName: "test", ...membersNamed(nodeId) }).pipe(
+  LocalNode.start(Journal.internals.machine, { nodeId, clusterName: "test", ...membersNamed(nodeId) }).pipe(
     Effect.provideService(RaftTransport, cluster.network.transport),
     Effect.provideServiceEffect(
       RaftStorage,
@@ -265,7 +268,7 @@ optionsTest(
   (cluster) =>
     Effect.gen(function* () {
       for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
-      const failed = yield* Effect.result(cluster.propose("x", n1))
+      const failed = yield* Effect.result(cluster.at(n1).Append({ text: "x" }))
       assert.isTrue(Result.isFailure(failed))
       assert.include(yield* refusalAt(cluster, n1, n3), "the same list of members")
     })
@@ -280,13 +283,13 @@ optionsTest(
       const [behind, emptied] = cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
       // With this entry in their logs, nodes send the configuration to a node that knows no members.
       const move = { _tag: "Move", nodeId: emptied, address: "memory:elsewhere" } as const
-      yield* cluster.drive(cluster.raft(leader).changeMembership(move))
+      yield* cluster.drive(cluster.node(leader).changeMembership(move))
       yield* cluster.advance("1 second")
       cluster.network.isolate(behind)
-      yield* cluster.propose("kept", leader)
+      yield* cluster.at(leader).Append({ text: "kept" })
       yield* cluster.wipe(emptied)
       const demote = { _tag: "Demote", nodeId: emptied } as const
-      yield* Effect.forkChild(cluster.raft(leader).changeMembership(demote), { startImmediately: true })
+      yield* Effect.forkChild(cluster.node(leader).changeMembership(demote), { startImmediately: true })
       yield* cluster.advance("10 millis")
       // The leader crashes before it has sent the log again.
       cluster.network.configureLink({ from: leader, to: emptied }, { requestLoss: 1 })
@@ -307,7 +310,7 @@ optionsTest(
     Effect.gen(function* () {
       const change = (change: MembershipChange) =>
         Effect.flatMap(cluster.awaitLeader(), (leader) =>
-          cluster.drive(cluster.raft(leader).changeMembership(change))
+          cluster.drive(cluster.node(leader).changeMembership(change))
         )
       const add = (nodeId: NodeId) =>
         change({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}`, autoPromote: true })
@@ -316,7 +319,7 @@ optionsTest(
         yield* cluster.until("it is a voter", () => cluster.state(n1).membership.voters.length === voters)
         yield* cluster.advance("100 millis")
       }
-      yield* cluster.propose("kept", n2)
+      yield* cluster.at(n2).Append({ text: "kept" })
       yield* cluster.wipe(n1)
       yield* change({ _tag: "Remove", nodeId: n1 })
       for (const from of [n2, n3])

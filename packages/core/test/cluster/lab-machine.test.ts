@@ -11,7 +11,7 @@ import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import { lab, type Lab, labElectionTimeoutMillis } from "./LabHarness.ts"
 
 const propose = (lab: Lab, server: NodeId, command: string) =>
-  Effect.suspend(() => lab.cluster.raft(server).propose(command))
+  Effect.suspend(() => lab.cluster.methods(server).Append({ text: command }))
 
 const newCommands = (lab: Lab, count: number) => Array.from({ length: count }, lab.newCommand)
 
@@ -98,7 +98,7 @@ lab("restarted servers apply a hundred commands again", { size: 3 }, (lab) =>
     yield* Effect.forEach(lab.servers, lab.crash)
     yield* Effect.forEach(lab.servers, lab.start)
     for (const server of lab.servers) {
-      const journal = yield* lab.cluster.raft(server).read((journal) => journal)
+      const journal = yield* lab.cluster.node(server).read((journal) => journal)
       assert.deepStrictEqual(journal, commands)
     }
     assert.strictEqual(yield* propose(lab, lab.servers[0]!, "next"), 100)

@@ -5,6 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import { clusterTest } from "./ClusterTest.ts"
 import type { JournalCluster } from "./ClusterTest.ts"
+import { append } from "./Journal.ts"
 
 const othersOf = (cluster: JournalCluster, leader: string) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== leader)
@@ -15,14 +16,14 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      yield* cluster.propose("before")
+      yield* cluster.at().Append({ text: "before" })
       for (const to of othersOf(cluster, leader)) {
         const from = yield* cluster.awaitLeader()
-        const next = yield* cluster.drive(cluster.raft(from).transferLeadership({ to }), {
+        const next = yield* cluster.drive(cluster.node(from).transferLeadership({ to }), {
           within: "100 millis"
         })
         assert.strictEqual(next, to)
-        yield* cluster.propose(`led by ${to}`, from)
+        yield* cluster.at(from).Append({ text: `led by ${to}` })
       }
       assert.lengthOf(yield* cluster.read((journal) => journal), 5)
     })
@@ -37,12 +38,13 @@ clusterTest(
       const busy = yield* Effect.forkChild(
         Effect.forEach(
           Array.from({ length: 200 }, (_, i) => `${i}`),
-          (command) => Effect.andThen(cluster.raft(cluster.nodeIds[0]!).propose(command), Effect.sleep(1))
+          (command) =>
+            Effect.andThen(cluster.methods(cluster.nodeIds[0]!).Append({ text: command }), Effect.sleep(1))
         ),
         { startImmediately: true }
       )
       yield* cluster.advance("50 millis")
-      const next = yield* cluster.drive(cluster.raft(leader).transferLeadership())
+      const next = yield* cluster.drive(cluster.node(leader).transferLeadership())
       assert.notStrictEqual(next, leader)
       yield* cluster.drive(Fiber.join(busy))
       assert.lengthOf(yield* cluster.read((journal) => journal), 200)
@@ -58,12 +60,12 @@ clusterTest(
       const [dead] = othersOf(cluster, leader)
       yield* cluster.kill(dead!)
       const handing = yield* Effect.forkChild(
-        Effect.result(cluster.raft(leader).transferLeadership({ to: dead! })),
+        Effect.result(cluster.node(leader).transferLeadership({ to: dead! })),
         { startImmediately: true }
       )
       yield* cluster.advance("20 millis")
-      assert.strictEqual((yield* cluster.raft(leader).status).transferTo, dead)
-      const waiting = yield* Effect.forkChild(cluster.raft(leader).propose("meanwhile"), {
+      assert.strictEqual((yield* cluster.node(leader).status).transferTo, dead)
+      const waiting = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "meanwhile" }), {
         startImmediately: true
       })
       const outcome = yield* cluster.drive(Fiber.join(handing), { within: "500 millis" })
@@ -78,11 +80,11 @@ clusterTest("a command that is submitted during a transfer fails with its target
     const leader = yield* cluster.awaitLeader()
     const [dead] = othersOf(cluster, leader)
     yield* cluster.kill(dead!)
-    yield* Effect.forkChild(Effect.exit(cluster.raft(leader).transferLeadership({ to: dead! })), {
+    yield* Effect.forkChild(Effect.exit(cluster.node(leader).transferLeadership({ to: dead! })), {
       startImmediately: true
     })
     yield* cluster.advance("20 millis")
-    const error = yield* Effect.flip(cluster.raft(leader).submit("x"))
+    const error = yield* Effect.flip(cluster.node(leader).submit(append("x")))
     assert.deepInclude(error.reason, { _tag: "NotLeader", leader: dead! })
     assert.strictEqual(error.message, `This node is transferring its leadership to ${dead}`)
   })
@@ -93,13 +95,13 @@ clusterTest("a transfer to a node that lags too far is abandoned", { size: 3 }, 
     const leader = yield* cluster.awaitLeader()
     const [lagging] = othersOf(cluster, leader)
     cluster.network.cut({ from: leader, to: lagging! })
-    yield* cluster.propose("it does not hear", leader)
+    yield* cluster.at(leader).Append({ text: "it does not hear" })
     const outcome = yield* cluster.drive(
-      Effect.result(cluster.raft(leader).transferLeadership({ to: lagging! })),
+      Effect.result(cluster.node(leader).transferLeadership({ to: lagging! })),
       { within: "600 millis" }
     )
     assert.isTrue(Result.isFailure(outcome) && outcome.failure.reason._tag === "TransferFailed")
-    yield* cluster.propose("after", leader)
+    yield* cluster.at(leader).Append({ text: "after" })
   })
 )
 
@@ -109,10 +111,10 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      yield* cluster.propose("before", leader)
+      yield* cluster.at(leader).Append({ text: "before" })
       yield* cluster.stop(leader)
       const next = yield* cluster.awaitLeader({ within: "20 millis", among: othersOf(cluster, leader) })
-      yield* cluster.propose("after", next)
+      yield* cluster.at(next).Append({ text: "after" })
     })
 )
 
@@ -135,7 +137,7 @@ clusterTest("a follower refuses a transfer and names the leader", { size: 3 }, (
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const [other] = othersOf(cluster, leader)
-    const error = yield* Effect.flip(cluster.drive(cluster.raft(other!).transferLeadership()))
+    const error = yield* Effect.flip(cluster.drive(cluster.node(other!).transferLeadership()))
     assert.isTrue(
       error._tag === "RaftError" && error.reason._tag === "NotLeader" && error.reason.leader === leader
     )

@@ -6,9 +6,10 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import type { RaftError } from "../../src/RaftError.ts"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 import { clusterTest, clusterTestOf } from "./ClusterTest.ts"
 import type { JournalCluster } from "./ClusterTest.ts"
+import { append } from "./Journal.ts"
 
 const journal = (all: ReadonlyArray<string>) => all
 
@@ -38,10 +39,10 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const propose = cluster.raft(leader).propose("x")
+      const propose = cluster.methods(leader).Append({ text: "x" })
       assert.strictEqual(yield* refusedOf(cluster, 10, "maxQueuedRequests", propose), 6)
       assert.strictEqual((yield* cluster.read(journal)).length, 4)
-      assert.strictEqual(yield* cluster.propose("later"), 4)
+      assert.strictEqual(yield* cluster.at().Append({ text: "later" }), 4)
     })
 )
 
@@ -51,7 +52,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const read = cluster.raft(leader).read(journal)
+      const read = cluster.node(leader).read(journal)
       assert.strictEqual(yield* refusedOf(cluster, 10, "maxQueuedRequests", read), 6)
       assert.deepStrictEqual(yield* cluster.read(journal), [])
     })
@@ -60,14 +61,18 @@ clusterTest(
 let onFirst = () => {}
 
 /** Calls `onFirst` while it applies the first command. */
-class Watched extends ReducerMachine.Service("test/Watched", {
-  command: Schema.String,
-  reply: Schema.Int,
+class Watched extends StateMachine.Service<Watched>()("test/Watched", {
   state: Schema.Int,
   initial: 0,
-  apply: (count) => {
-    if (count === 0) onFirst()
-    return { state: count + 1, reply: count }
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (count) => {
+        if (count === 0) onFirst()
+        return { state: count + 1, success: count }
+      }
+    }
   }
 }) {}
 
@@ -76,16 +81,16 @@ clusterTestOf(Watched)(
   { size: 1, config: { maxUncommittedBytes: 1000 } },
   (cluster) =>
     Effect.gen(function* () {
-      const raft = cluster.raft(yield* cluster.awaitLeader())
+      const node = cluster.node(yield* cluster.awaitLeader())
       let late: Fiber.Fiber<RaftError, unknown> | undefined
       onFirst = () => {
-        late = Effect.runFork(Effect.flip(raft.submit("while 19 others wait")))
+        late = Effect.runFork(Effect.flip(node.submit(append("while 19 others wait"))))
       }
-      const submits = Array.from({ length: 20 }, () => raft.submit("x".repeat(100)))
+      const submits = Array.from({ length: 20 }, () => node.submit(append("x".repeat(100))))
       yield* cluster.drive(Effect.all(submits, { concurrency: "unbounded" }))
       const { reason } = yield* Fiber.join(late!)
       assert.deepInclude(reason, { _tag: "Overloaded", bound: "maxUncommittedBytes" })
-      yield* cluster.drive(raft.propose("later"))
+      yield* cluster.drive(cluster.methods(node.nodeId).Append({ text: "later" }))
     })
 )
 
@@ -100,12 +105,12 @@ clusterTestOf(Watched)(
       onFirst = () => {
         for (const nodeId of followers)
           Effect.runFork(
-            Effect.map(Effect.flip(cluster.raft(nodeId).submit("x")), ({ reason }) =>
+            Effect.map(Effect.flip(cluster.node(nodeId).submit(append("x"))), ({ reason }) =>
               errors.push(reason._tag)
             )
           )
       }
-      const submits = Array.from({ length: 20 }, () => cluster.raft(leader).submit("x".repeat(100)))
+      const submits = Array.from({ length: 20 }, () => cluster.node(leader).submit(append("x".repeat(100))))
       yield* cluster.drive(Effect.all(submits, { concurrency: "unbounded" }))
       yield* cluster.advance("1 second")
       assert.deepStrictEqual(new Set(errors), new Set(["NotLeader"]))
@@ -120,10 +125,10 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
       for (const nodeId of followers) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
-      const raft = cluster.raft(leader)
+      const node = cluster.node(leader)
       let taken = 0
       const error = yield* Effect.gen(function* () {
-        for (taken = 0; taken < 100; taken++) yield* raft.submit("x".repeat(100))
+        for (taken = 0; taken < 100; taken++) yield* node.submit(append("x".repeat(100)))
         return assert.fail("no bound")
       }).pipe(Effect.flip)
       assert.deepInclude(error.reason, { _tag: "Overloaded", bound: "maxUncommittedBytes", limit: 1000 })
@@ -133,7 +138,7 @@ clusterTest(
       assert.deepStrictEqual(yield* cluster.read(journal, leader), [])
       for (const nodeId of followers) yield* cluster.disk.release(cluster.ownerOf(nodeId))
       yield* cluster.until("they commit", () => cluster.state(leader).commitIndex === taken + 1)
-      assert.strictEqual(yield* cluster.propose("later", leader), taken)
+      assert.strictEqual(yield* cluster.at(leader).Append({ text: "later" }), taken)
     })
 )
 
@@ -144,10 +149,10 @@ clusterTest(
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
       for (const nodeId of cluster.nodeIds) {
-        const raft = cluster.raft(nodeId)
+        const node = cluster.node(nodeId)
         for (const call of [
-          Effect.asVoid(raft.propose("x".repeat(101))),
-          Effect.asVoid(raft.submit("x".repeat(101)))
+          Effect.asVoid(cluster.methods(node.nodeId).Append({ text: "x".repeat(101) })),
+          Effect.asVoid(node.submit(append("x".repeat(101))))
         ]) {
           const { reason, outcome } = yield* Effect.flip(call)
           assert.deepInclude(reason, { _tag: "CommandTooLarge", maxBytes: 100 })
@@ -155,20 +160,23 @@ clusterTest(
           assert.strictEqual(outcome, "none")
         }
       }
-      assert.strictEqual(yield* cluster.propose("x".repeat(90)), 0)
+      assert.strictEqual(yield* cluster.at().Append({ text: "x".repeat(80) }), 0)
     })
 )
 
 clusterTest("a command that does not fit its schema fails with InvalidCommand", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
-    const raft = cluster.raft(cluster.nodeIds[0]!)
+    const node = cluster.node(cluster.nodeIds[0]!)
     const notAString = 17 as unknown as string
-    for (const call of [Effect.asVoid(raft.propose(notAString)), Effect.asVoid(raft.submit(notAString))]) {
+    for (const call of [
+      Effect.asVoid(cluster.methods(node.nodeId).Append({ text: notAString })),
+      Effect.asVoid(node.submit(append(notAString)))
+    ]) {
       const { reason, outcome, message } = yield* Effect.flip(call)
       assert.strictEqual(reason._tag, "InvalidCommand")
       assert.strictEqual(outcome, "none")
-      assert.include(message, "Expected a string")
+      assert.match(message, /Expected (a )?string/)
     }
     assert.deepStrictEqual(yield* cluster.read(journal), [])
   })
@@ -184,7 +192,7 @@ clusterTest(
       yield* cluster.disk.hang(cluster.ownerOf(slow))
       yield* cluster.advance("20 millis")
       const held = cluster.state(slow).log.lastIndex
-      for (let i = 0; i < 50; i++) yield* cluster.propose(`${i}`, leader)
+      for (let i = 0; i < 50; i++) yield* cluster.at(leader).Append({ text: `${i}` })
       assert.isAtMost(cluster.state(slow).log.lastIndex - held, 8)
       yield* cluster.disk.release(cluster.ownerOf(slow))
       yield* cluster.until(

@@ -7,9 +7,7 @@ import { virtually } from "./ClusterTest.ts"
 import { Journal } from "./Journal.ts"
 
 /** The same state machine with another name. */
-class Renamed extends Journal {
-  static override readonly machine = { ...Journal.machine, name: "test/Renamed" }
-}
+const Renamed = { internals: { machine: { ...Journal.internals.machine, name: "test/Renamed" } } }
 
 it.effect("a founding member with another state machine is refused, and no cluster is created", () =>
   virtually(
@@ -21,7 +19,7 @@ it.effect("a founding member with another state machine is refused, and no clust
       )
       yield* cluster.advance("10 seconds")
       assert.deepStrictEqual(cluster.leaders(), [])
-      const { missingFounders, refusals } = yield* cluster.raft(cluster.nodeIds[0]!).status
+      const { missingFounders, refusals } = yield* cluster.node(cluster.nodeIds[0]!).status
       assert.deepStrictEqual(missingFounders, ["n3" as NodeId])
       assert.include(refusals[0]?.reason, "test/Journal")
       assert.include(refusals[0]?.reason, "test/Renamed")
@@ -33,13 +31,13 @@ it.effect("a cluster that was stopped starts with a new name of its state machin
   virtually(
     "renamed",
     Effect.gen(function* () {
-      let program: typeof Journal = Journal
+      let program: TestCluster.Version = Journal
       const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "renamed" }, () => program)
-      yield* cluster.propose("before")
+      yield* cluster.at().Append({ text: "before" })
       for (const nodeId of cluster.nodeIds) yield* cluster.stop(nodeId)
       program = Renamed
       for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
-      yield* cluster.propose("after")
+      yield* cluster.at().Append({ text: "after" })
       assert.deepStrictEqual(yield* cluster.read((view) => view.slice()), ["before", "after"])
     })
   )

@@ -6,38 +6,47 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
+import * as StateMachine from "../../src/StateMachine.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
 
-/** Each command is kept with the version that was in force; an upgrade adds an item. */
-const common = {
-  command: Schema.String,
-  reply: Schema.String,
-  state: Schema.Array(Schema.String),
-  initial: [],
-  apply: (
-    state: ReadonlyArray<string>,
-    command: string,
-    { machineVersion }: { readonly machineVersion: number }
-  ) => {
-    const kept = `${command}@${machineVersion}`
-    return { state: [...state, kept], reply: kept }
+const state = Schema.Array(Schema.String)
+type Texts = typeof state.Type
+
+/** Each command is kept with the version that was in force; a migration adds an item. */
+const Append = {
+  payload: { text: Schema.String },
+  success: Schema.String,
+  apply: (texts: Texts, { text }: { readonly text: string }, { machineVersion }: StateMachine.ApplyMeta) => {
+    const kept = `${text}@${machineVersion}`
+    return { state: [...texts, kept], success: kept }
   }
 }
+const common = { state, commands: { Append } }
+const migrateTo =
+  (version: number) =>
+  (texts: Texts): Texts => [...texts, `${version - 1}->${version}`]
 
-const upgrade = (
-  state: ReadonlyArray<string>,
-  { from, to }: { readonly from: number; readonly to: number }
-) => [...state, `${from}->${to}`]
+class Old extends StateMachine.Service<Old>()("test/Versioned", { ...common, initial: [] }) {}
+class New extends StateMachine.Service<New>()("test/Versioned", {
+  ...common,
+  previous: Old,
+  migrate: migrateTo(1)
+}) {}
+class Newer extends StateMachine.Service<Newer>()("test/Versioned", {
+  ...common,
+  previous: New,
+  migrate: migrateTo(2)
+}) {}
+class Newest extends StateMachine.Service<Newest>()("test/Versioned", {
+  ...common,
+  previous: Newer,
+  migrate: migrateTo(3)
+}) {}
 
-class Old extends ReducerMachine.Service("test/Versioned", common) {}
-class New extends ReducerMachine.Service("test/Versioned", { ...common, version: 1, upgrade }) {}
-class Newest extends ReducerMachine.Service("test/Versioned", { ...common, version: 3, upgrade }) {}
-
-type Program = typeof Old | typeof New
-type VersionedCluster = TestCluster.Cluster<string, string, ReadonlyArray<string>>
+type Program = TestCluster.Version
+type VersionedCluster = TestCluster.ClusterOf<typeof Old>
 
 interface Rolling {
   readonly cluster: VersionedCluster
@@ -70,11 +79,20 @@ const rolling = (
 
 const versions = (cluster: VersionedCluster) =>
   Effect.forEach(cluster.nodeIds, (nodeId) =>
-    Effect.map(cluster.raft(nodeId).status, ({ machineVersion }) => machineVersion)
+    Effect.map(cluster.node(nodeId).status, ({ machineVersion }) => machineVersion)
+  )
+
+/** As the node has it, in whichever version. */
+const readState = (cluster: VersionedCluster, nodeId: NodeId) =>
+  cluster.drive(
+    cluster
+      .local(nodeId)
+      .channel.local()
+      .read((history) => history.state as Texts)
   )
 
 const states = (cluster: VersionedCluster) =>
-  Effect.forEach(cluster.nodeIds, (nodeId) => cluster.read((state) => state, nodeId))
+  Effect.forEach(cluster.nodeIds, (nodeId) => readState(cluster, nodeId))
 
 rolling(
   "the group switches to the new version at one index when the last member has the new program",
@@ -82,17 +100,17 @@ rolling(
   ({ cluster, install }) =>
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
-      yield* cluster.propose("a")
+      yield* cluster.at().Append({ text: "a" })
       for (const [i, nodeId] of cluster.nodeIds.entries()) {
         assert.deepStrictEqual(yield* versions(cluster), [0, 0, 0])
         yield* install(nodeId, New)
         yield* cluster.awaitLeader()
         yield* cluster.advance("300 millis")
-        if (i < 2) assert.strictEqual(yield* cluster.propose(`during ${i}`), `during ${i}@0`)
+        if (i < 2) assert.strictEqual(yield* cluster.at().Append({ text: `during ${i}` }), `during ${i}@0`)
       }
       yield* cluster.advance("3 seconds")
       assert.deepStrictEqual(yield* versions(cluster), [1, 1, 1])
-      assert.strictEqual(yield* cluster.propose("after"), "after@1")
+      assert.strictEqual(yield* cluster.at().Append({ text: "after" }), "after@1")
       for (const state of yield* states(cluster)) {
         assert.deepStrictEqual(state, ["a@0", "during 0@0", "during 1@0", "0->1", "after@1"])
       }
@@ -109,11 +127,11 @@ rolling(
       yield* cluster.start(second!)
       yield* cluster.awaitLeader()
       yield* cluster.advance("5 seconds")
-      assert.strictEqual(yield* cluster.propose("a"), "a@0")
+      assert.strictEqual(yield* cluster.at().Append({ text: "a" }), "a@0")
       yield* cluster.start(third!)
       yield* cluster.advance("3 seconds")
       assert.deepStrictEqual(yield* versions(cluster), [1, 1, 1])
-      assert.strictEqual(yield* cluster.propose("b"), "b@1")
+      assert.strictEqual(yield* cluster.at().Append({ text: "b" }), "b@1")
     })
 )
 
@@ -126,12 +144,12 @@ rolling(
       yield* cluster.advance("3 seconds")
       assert.deepStrictEqual(yield* versions(cluster), [3, 3, 3])
       const [state] = yield* states(cluster)
-      assert.deepStrictEqual(state, ["0->3"])
+      assert.deepStrictEqual(state, ["0->1", "1->2", "2->3"])
       for (const nodeId of cluster.nodeIds) yield* install(nodeId, Newest)
       yield* cluster.awaitLeader()
       yield* cluster.advance("3 seconds")
-      assert.strictEqual(yield* cluster.propose("x"), "x@3")
-      assert.deepStrictEqual((yield* states(cluster))[0], ["0->3", "x@3"], "once")
+      assert.strictEqual(yield* cluster.at().Append({ text: "x" }), "x@3")
+      assert.deepStrictEqual((yield* states(cluster))[0], ["0->1", "1->2", "2->3", "x@3"], "once")
     })
 )
 
@@ -149,11 +167,12 @@ rolling(
       const highest = Math.max(...(yield* versions(cluster)))
       // The leader proposes the highest version that all members support, whichever binary the leader has.
       assert.strictEqual(highest, 1)
-      assert.strictEqual(yield* cluster.propose("x"), "x@1")
+      assert.strictEqual(yield* cluster.at().Append({ text: "x" }), "x@1")
       yield* install(first!, Newest)
       yield* cluster.advance("5 seconds")
       assert.deepStrictEqual(yield* versions(cluster), [3, 3, 3])
-      for (const state of yield* states(cluster)) assert.deepStrictEqual(state, ["0->1", "x@1", "1->3"])
+      for (const state of yield* states(cluster))
+        assert.deepStrictEqual(state, ["0->1", "x@1", "1->2", "2->3"])
     })
 )
 
@@ -166,11 +185,11 @@ for (const snapshotEveryEntries of [1_000_000, 3]) {
       Effect.gen(function* () {
         yield* cluster.awaitLeader()
         yield* cluster.advance("3 seconds")
-        for (let i = 0; i < 8; i++) yield* cluster.propose(`${i}`)
+        for (let i = 0; i < 8; i++) yield* cluster.at().Append({ text: `${i}` })
         yield* cluster.advance("1 second")
         const [first] = cluster.nodeIds
         yield* install(first!, Old)
-        const error = yield* cluster.drive(Effect.flip(cluster.raft(first!).failure))
+        const error = yield* cluster.drive(Effect.flip(cluster.node(first!).failure))
         assert.deepInclude(error.reason, { _tag: "BinaryTooOld", version: 1, supported: 0 })
         assert.match(error.message, /Start a newer binary on this node; its data is intact/)
         yield* install(first!, New)
@@ -199,10 +218,11 @@ rolling(
     })
 )
 
-class WithNewCommand extends ReducerMachine.Service("test/Versioned", {
-  ...common,
-  version: 1,
-  sinceVersion: (command) => (command === "new" ? 1 : 0)
+class WithNewCommand extends StateMachine.Service<WithNewCommand>()("test/Versioned", {
+  state,
+  previous: Old,
+  migrate: (texts) => texts,
+  commands: { Append, Novel: Append }
 }) {}
 
 rolling(
@@ -213,27 +233,28 @@ rolling(
       const [first, ...others] = cluster.nodeIds
       yield* install(first!, WithNewCommand)
       yield* cluster.awaitLeader()
-      const error = yield* Effect.flip(cluster.drive(cluster.raft(first!).propose("new")))
+      const novel = WithNewCommand.internals.makeMethods(cluster.channel(first!)).Novel({ text: "new" })
+      const error = yield* Effect.flip(cluster.drive(novel))
       assert.nestedPropertyVal(error, "reason._tag", "VersionNotActive")
       for (const nodeId of others) yield* install(nodeId, WithNewCommand)
       yield* cluster.advance("3 seconds")
-      assert.strictEqual(yield* cluster.propose("new", first), "new@1")
+      assert.strictEqual(yield* cluster.drive(novel), "new@1")
     })
 )
 
-class Throwing extends ReducerMachine.Service("test/Versioned", {
+class Throwing extends StateMachine.Service<Throwing>()("test/Versioned", {
   ...common,
-  version: 1,
-  upgrade: (state) => {
-    if (state.length > 0) throw new Error("a mistake")
-    return state
+  previous: Old,
+  migrate: (texts) => {
+    if (texts.length > 0) throw new Error("a mistake")
+    return texts
   }
 }) {}
 
-class Unencodable extends ReducerMachine.Service("test/Versioned", {
+class Unencodable extends StateMachine.Service<Unencodable>()("test/Versioned", {
   ...common,
-  version: 1,
-  upgrade: () => [1 as never]
+  previous: Old,
+  migrate: () => [1 as never]
 }) {}
 
 for (const [what, faulty] of [
@@ -246,15 +267,15 @@ for (const [what, faulty] of [
     ({ cluster, install }) =>
       Effect.gen(function* () {
         yield* cluster.awaitLeader()
-        yield* cluster.propose("a")
+        yield* cluster.at().Append({ text: "a" })
         for (const program of [faulty, Old]) {
           for (const nodeId of cluster.nodeIds) yield* install(nodeId, program)
           yield* cluster.advance("3 seconds")
-          assert.strictEqual(yield* cluster.propose("b"), "b@0")
+          assert.strictEqual(yield* cluster.at().Append({ text: "b" }), "b@0")
         }
         for (const nodeId of cluster.nodeIds) yield* install(nodeId, New)
         yield* cluster.advance("3 seconds")
-        assert.deepStrictEqual(yield* cluster.read((state) => state), ["a@0", "b@0", "b@0", "0->1"])
+        assert.deepStrictEqual(yield* readState(cluster, cluster.nodeIds[0]!), ["a@0", "b@0", "b@0", "0->1"])
       })
   )
 }

@@ -28,7 +28,7 @@ const add = (nodeId: NodeId): MembershipChange => ({
 const change = (cluster: JournalCluster, wanted: MembershipChange) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    return yield* cluster.drive(cluster.raft(leader).changeMembership(wanted))
+    return yield* cluster.drive(cluster.node(leader).changeMembership(wanted))
   })
 
 const votersOf = (membership: Membership.Membership) => membership.voters.map((member) => member.id).sort()
@@ -53,15 +53,15 @@ clusterTest(
   { size: 3, spares: 2 },
   (cluster) =>
     Effect.gen(function* () {
-      yield* cluster.propose("before")
+      yield* cluster.at().Append({ text: "before" })
       for (const spare of [id("n4"), id("n5")]) {
         yield* join(cluster, spare)
         yield* change(cluster, { _tag: "Promote", nodeId: spare })
-        yield* cluster.propose(`with ${spare}`)
+        yield* cluster.at().Append({ text: `with ${spare}` })
       }
       for (const gone of [id("n1"), id("n2")]) {
         yield* change(cluster, { _tag: "Remove", nodeId: gone })
-        yield* cluster.propose(`without ${gone}`, id("n4"))
+        yield* cluster.at(id("n4")).Append({ text: `without ${gone}` })
       }
       const leader = yield* cluster.awaitLeader()
       assert.deepStrictEqual(votersOf(cluster.state(leader).membership), ["n3", "n4", "n5"])
@@ -81,13 +81,13 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const fresh = [id("n4"), id("n5"), id("n6")]
-      yield* cluster.propose("before")
+      yield* cluster.at().Append({ text: "before" })
       for (const spare of fresh) yield* join(cluster, spare)
       const after = yield* change(cluster, { _tag: "ReplaceVoters", voters: fresh })
       assert.deepStrictEqual([after._tag, votersOf(after), after.learners], ["Simple", fresh, []])
       yield* cluster.awaitLeader({ among: fresh })
       for (const gone of cluster.nodeIds.slice(0, 3)) yield* cluster.stop(gone)
-      yield* cluster.propose("after", id("n5"))
+      yield* cluster.at(id("n5")).Append({ text: "after" })
       assert.deepStrictEqual(yield* cluster.read((journal) => journal, id("n6")), ["before", "after"])
     })
 )
@@ -131,7 +131,7 @@ clusterTest(
   },
   (cluster) =>
     Effect.gen(function* () {
-      for (let i = 0; i < 20; i++) yield* cluster.propose(`${i}`)
+      for (let i = 0; i < 20; i++) yield* cluster.at().Append({ text: `${i}` })
       yield* join(cluster, id("n4"))
       yield* change(cluster, { _tag: "Promote", nodeId: id("n4") })
       assert.isAbove(cluster.state(id("n4")).snapshot?.lastIndex ?? 0, 0)
@@ -150,7 +150,7 @@ clusterTest(
     Effect.gen(function* () {
       yield* join(cluster, id("n4"))
       yield* change(cluster, { _tag: "Promote", nodeId: id("n4") })
-      for (let i = 0; i < 10; i++) yield* cluster.propose(`${i}`)
+      for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: `${i}` })
       for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
       for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
       yield* cluster.awaitLeader()
@@ -168,7 +168,7 @@ clusterTest(
       const next = yield* cluster.awaitLeader({
         among: cluster.nodeIds.filter((nodeId) => nodeId !== leader)
       })
-      yield* cluster.propose("after", next)
+      yield* cluster.at(next).Append({ text: "after" })
       yield* cluster.advance("5 seconds")
       assert.strictEqual(cluster.state(leader).role._tag, "Follower")
     })
@@ -184,7 +184,7 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const wanted = [...fresh, ...cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== leader)]
       const asked = yield* Effect.forkChild(
-        Effect.result(cluster.raft(leader).changeMembership({ _tag: "ReplaceVoters", voters: wanted })),
+        Effect.result(cluster.node(leader).changeMembership({ _tag: "ReplaceVoters", voters: wanted })),
         { startImmediately: true }
       )
       // All nodes have the entry, and the leader crashes before their answers arrive.
@@ -208,10 +208,10 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      yield* cluster.propose("before", leader)
+      yield* cluster.at(leader).Append({ text: "before" })
       cluster.network.isolate(leader)
       const asked = yield* Effect.forkChild(
-        Effect.result(cluster.raft(leader).changeMembership(add(id("n4")))),
+        Effect.result(cluster.node(leader).changeMembership(add(id("n4")))),
         {
           startImmediately: true
         }
@@ -221,7 +221,7 @@ clusterTest(
         () => cluster.state(leader).membership.learners.length === 1
       )
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
-      yield* cluster.propose("elsewhere", yield* cluster.awaitLeader({ among: others }))
+      yield* cluster.at(yield* cluster.awaitLeader({ among: others })).Append({ text: "elsewhere" })
       cluster.network.heal()
       yield* cluster.until("it is undone", () => cluster.state(leader).membership.learners.length === 0)
       const outcome = yield* Fiber.join(asked)
@@ -244,9 +244,9 @@ clusterTest(
       yield* cluster.awaitLeader({ among: [n4, n5] })
       for (const gone of previous) yield* cluster.stop(gone)
       yield* cluster.start(away)
-      yield* cluster.propose("all are there", n4)
+      yield* cluster.at(n4).Append({ text: "all are there" })
       yield* cluster.kill(yield* cluster.awaitLeader())
-      yield* cluster.propose("with its vote", away)
+      yield* cluster.at(away).Append({ text: "with its vote" })
       const left = [n4, n5].find((nodeId) => cluster.isUp(nodeId))!
       assert.deepStrictEqual(yield* cluster.read((journal) => journal, left), [
         "all are there",
@@ -260,7 +260,7 @@ clusterTest(
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      yield* cluster.propose("before")
+      yield* cluster.at().Append({ text: "before" })
       const last = { lastLogIndex: LogIndex.plus(LogIndex.zero, 9), lastLogTerm: Term.zero }
       const term = (Number.MAX_SAFE_INTEGER - 1) as Term.Term
       for (const nodeId of cluster.nodeIds) {
@@ -273,7 +273,7 @@ clusterTest(
       }
       yield* cluster.advance("1 second")
       for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-      yield* cluster.propose("after")
+      yield* cluster.at().Append({ text: "after" })
       assert.deepStrictEqual(yield* cluster.read((journal) => journal), ["before", "after"])
     })
 )
@@ -294,7 +294,7 @@ clusterTest(
         series.filter(({ id }) => id === "raft_state_differences_total").map(({ state }) => state)
       )
       const before = yield* differences
-      yield* cluster.propose("x")
+      yield* cluster.at().Append({ text: "x" })
       yield* cluster.until("the digests were sent", () => stateDigests.length >= 6)
       const last = stateDigests.at(-1)!
       for (const nodeId of cluster.nodeIds)
@@ -341,7 +341,7 @@ clusterTest("a change at a follower fails with the id of the leader", { size: 3 
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const other = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-    const error = yield* Effect.flip(cluster.drive(cluster.raft(other).changeMembership(add(id("n9")))))
+    const error = yield* Effect.flip(cluster.drive(cluster.node(other).changeMembership(add(id("n9")))))
     assert.deepInclude(error, { _tag: "RaftError" })
     assert.isTrue(
       error._tag === "RaftError" && error.reason._tag === "NotLeader" && error.reason.leader === leader
@@ -360,7 +360,7 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       cluster.network.isolate(leader)
       const outcome = yield* Effect.flip(
-        cluster.drive(cluster.raft(leader).changeMembership(add(id("n9"))), { within: "2 seconds" })
+        cluster.drive(cluster.node(leader).changeMembership(add(id("n9"))), { within: "2 seconds" })
       )
       assert.isTrue(outcome._tag === "RaftError" && outcome.reason._tag === "OutcomeUnknown")
     })

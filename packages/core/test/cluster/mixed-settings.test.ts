@@ -14,7 +14,7 @@ const within = "10 seconds"
 const continues = (cluster: JournalCluster, command: string) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader({ within })
-    yield* cluster.propose(command, leader)
+    yield* cluster.at(leader).Append({ text: command })
     const last = cluster.appliedIndex(leader)
     yield* cluster.until(
       `all have ${command}`,

@@ -19,7 +19,7 @@ clusterTest(
     for (const end of [cluster.kill, cluster.stop]) {
       yield* untilN3Leads(cluster)
       yield* end(n3)
-      yield* Effect.result(cluster.propose("while it is down", yield* cluster.awaitLeader()))
+      yield* Effect.result(cluster.at(yield* cluster.awaitLeader()).Append({ text: "while it is down" }))
       yield* cluster.start(n3)
     }
     yield* untilN3Leads(cluster)
@@ -31,7 +31,7 @@ clusterTest(
   preferringN3,
   Effect.fnUntraced(function* (cluster) {
     yield* untilN3Leads(cluster)
-    yield* cluster.drive(cluster.raft(n3).transferLeadership({ to: n1 }))
+    yield* cluster.drive(cluster.node(n3).transferLeadership({ to: n1 }))
     yield* cluster.advance("3 seconds")
     assert.deepStrictEqual(cluster.leaders(), [n1])
     yield* cluster.restart(n3)
@@ -62,6 +62,6 @@ clusterTest(
     }
     yield* cluster.advance("5 seconds")
     assert.isAtMost(cluster.state(n1).currentTerm, currentTerm + 7)
-    yield* cluster.propose("still available", yield* cluster.awaitLeader())
+    yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: "still available" })
   })
 )

@@ -14,7 +14,7 @@ import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 const journal = (all: ReadonlyArray<string>) => all
 
 const readAt = (cluster: JournalCluster, nodeId: NodeId) =>
-  Effect.suspend(() => cluster.raft(nodeId).read(journal))
+  Effect.suspend(() => cluster.node(nodeId).read(journal))
 
 const followersOf = (cluster: JournalCluster, leader: NodeId) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
@@ -31,7 +31,7 @@ for (const [kind, network] of Object.entries({ reliable, unreliable, longReorder
         const answered: Array<string> = []
         for (let i = 0; i < 40; i++) {
           const [writer, reader] = yield* Random.shuffle(cluster.nodeIds)
-          const written = yield* Effect.result(cluster.propose(`${i}`, writer))
+          const written = yield* Effect.result(cluster.at(writer).Append({ text: `${i}` }))
           if (Result.isSuccess(written)) answered.push(`${i}`)
           const read = yield* Effect.result(cluster.read(journal, reader))
           if (Result.isSuccess(read)) {
@@ -49,7 +49,7 @@ for (const [kind, network] of Object.entries({ reliable, unreliable, longReorder
 clusterTest("a read adds no entry and writes nothing to disk", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    yield* cluster.propose("x", leader)
+    yield* cluster.at(leader).Append({ text: "x" })
     const writes = Effect.forEach(cluster.nodeIds, (nodeId) =>
       cluster.disk.acknowledgedWrites(cluster.ownerOf(nodeId))
     )
@@ -67,7 +67,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const first = yield* cluster.awaitLeader()
-      yield* cluster.propose("x", first)
+      yield* cluster.at(first).Append({ text: "x" })
       cluster.network.configure({ requestDelayMillis: [10, 10], replyDelayMillis: [10, 10] })
       const others = followersOf(cluster, first)
       yield* cluster.kill(first)
@@ -93,7 +93,7 @@ for (const checkQuorum of [true, false]) {
     (cluster) =>
       Effect.gen(function* () {
         const deposed = yield* cluster.awaitLeader()
-        yield* cluster.propose("old", deposed)
+        yield* cluster.at(deposed).Append({ text: "old" })
         cluster.network.isolate(deposed)
         const early = yield* Effect.forkChild(Effect.result(readAt(cluster, deposed)), {
           startImmediately: true
@@ -101,7 +101,7 @@ for (const checkQuorum of [true, false]) {
         const leader = yield* cluster.awaitLeader({
           among: cluster.nodeIds.filter((nodeId) => nodeId !== deposed)
         })
-        yield* cluster.propose("new", leader)
+        yield* cluster.at(leader).Append({ text: "new" })
         const late = yield* Effect.forkChild(Effect.result(readAt(cluster, deposed)), {
           startImmediately: true
         })
@@ -147,7 +147,7 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const [mute] = followersOf(cluster, leader)
-      yield* cluster.propose("x", mute)
+      yield* cluster.at(mute).Append({ text: "x" })
       cluster.network.cut({ from: mute, to: leader })
       const error = yield* cluster.drive(Effect.flip(readAt(cluster, mute)), withinRequestTimeout)
       assert.strictEqual(error.reason._tag, "NoLeader")
@@ -161,7 +161,7 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const [follower] = followersOf(cluster, leader)
-      yield* cluster.propose("x", leader)
+      yield* cluster.at(leader).Append({ text: "x" })
       for (const [from, to] of [
         [follower, leader],
         [leader, follower]
@@ -183,7 +183,7 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const [follower] = followersOf(cluster, leader)
-      yield* cluster.propose("x", leader)
+      yield* cluster.at(leader).Append({ text: "x" })
       cluster.network.cut({ from: leader, to: follower })
       const read = yield* Effect.forkChild(readAt(cluster, follower), { startImmediately: true })
       yield* cluster.advance("10 millis")
@@ -196,11 +196,11 @@ clusterTest("a stale read always succeeds immediately, and may return an old sta
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const [alone, other] = followersOf(cluster, leader)
-    yield* cluster.propose("old", leader)
+    yield* cluster.at(leader).Append({ text: "old" })
     yield* cluster.until("all have it", () => cluster.applied(alone).length === 2)
     cluster.network.isolate(alone)
-    yield* cluster.propose("new", leader)
-    const stale = (nodeId: NodeId) => cluster.raft(nodeId).read(journal, { consistency: "stale" })
+    yield* cluster.at(leader).Append({ text: "new" })
+    const stale = (nodeId: NodeId) => cluster.node(nodeId).read(journal, { consistency: "stale" })
     assert.deepStrictEqual(yield* stale(alone), ["old"])
     yield* cluster.kill(leader)
     yield* cluster.kill(other)

@@ -20,7 +20,7 @@ const whileReplaying = <E>(name: string, body: (cluster: JournalCluster) => Effe
   const config = { snapshotEveryEntries: 5, electionTimeoutMillis: 500 }
   clusterTest(name, { size: 3, config, notifyLost: true, disk: { ...disk, storage: { open } } }, (cluster) =>
     Effect.gen(function* () {
-      yield* cluster.drive(cluster.raft(yield* cluster.awaitLeader()).transferLeadership({ to: n2 }))
+      yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership({ to: n2 }))
       yield* proposeMany(cluster, 8, n2)
       yield* cluster.advance("1 second")
       yield* cluster.restart(n1)
@@ -32,7 +32,7 @@ const whileReplaying = <E>(name: string, body: (cluster: JournalCluster) => Effe
 }
 
 const servesWithin = (cluster: JournalCluster, millis: number) =>
-  Effect.asVoid(cluster.drive(cluster.raft(n3).propose("served"), { within: millis }))
+  Effect.asVoid(cluster.drive(cluster.methods(n3).Append({ text: "served" }), { within: millis }))
 
 whileReplaying("after the loss of the leader, the node that can serve is elected at once", (cluster) =>
   Effect.gen(function* () {
@@ -46,14 +46,14 @@ whileReplaying("after the loss of the leader, the node that can serve is elected
 
 whileReplaying("a transfer without a target goes to the node that can serve", (cluster) =>
   Effect.gen(function* () {
-    assert.strictEqual(yield* cluster.drive(cluster.raft(n2).transferLeadership()), n3)
+    assert.strictEqual(yield* cluster.drive(cluster.node(n2).transferLeadership()), n3)
   })
 )
 
 whileReplaying("if only the replaying node has the newest entries, it is elected and hands over", (cluster) =>
   Effect.gen(function* () {
     yield* cluster.kill(n3)
-    yield* cluster.propose("only on n1 and n2", n2)
+    yield* cluster.at(n2).Append({ text: "only on n1 and n2" })
     yield* cluster.kill(n2)
     yield* cluster.start(n3)
     yield* cluster.until("n3 leads", () => cluster.leaders().includes(n3), { within: "1500 millis" })

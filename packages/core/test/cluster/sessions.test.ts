@@ -9,12 +9,15 @@ import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { fromReason, NotLeader, type RaftError } from "../../src/RaftError.ts"
-import * as Session from "../../src/internal/Session.ts"
+import type { SessionId } from "../../src/internal/model/SessionId.ts"
+import * as Session from "../../src/internal/sessions/Session.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
+import { makeProposer, openSession } from "../sessions/LocalSessions.ts"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
+import { decodeCount, encodeText } from "./Journal.ts"
 
 const journal = (all: ReadonlyArray<string>) => all
 
@@ -24,7 +27,19 @@ const elect = (cluster: JournalCluster) =>
     return { leader, follower: followers[0]!, other: followers[1]! }
   })
 
-const opened = (cluster: JournalCluster, at: NodeId) => cluster.drive(cluster.raft(at).sessions.open)
+const opened = (cluster: JournalCluster, at: NodeId) =>
+  cluster.drive(Session.send(cluster.local(at).channel, { _tag: "Open" }))
+
+/** A command that acknowledges all earlier ones. */
+const commandRecord = (session: SessionId, sequence: number, text: string) =>
+  ({ _tag: "Command", session, sequence, acknowledgedBelow: sequence, command: encodeText(text) }) as const
+
+/** What a repeated command has in common with the first. */
+const placeAndReply = ({ index, reply, term }: Session.Applied) => ({
+  index,
+  term,
+  count: decodeCount(reply)
+})
 
 /** All nodes have applied all entries. */
 const settled = (cluster: JournalCluster) =>
@@ -40,18 +55,21 @@ clusterTest("a command that is sent again after a lost reply is applied once", {
   Effect.gen(function* () {
     const { leader, follower } = yield* elect(cluster)
     const { session } = yield* opened(cluster, follower)
-    const request = { session, sequence: 1, acknowledgedBelow: 1, command: "once" }
+    const request = commandRecord(session, 1, "once")
     cluster.network.configureLink({ from: leader, to: follower }, { replyLoss: 1 })
-    const lost = yield* cluster.drive(Effect.flip(cluster.raft(follower).sessions.propose(request)))
+    const lost = yield* cluster.drive(Effect.flip(Session.send(cluster.local(follower).channel, request)))
     assert.strictEqual(lost.reason._tag, "OutcomeUnknown")
     cluster.network.heal()
-    const first = yield* cluster.drive(cluster.raft(leader).sessions.propose(request))
-    assert.strictEqual(first.reply, 0)
+    const first = yield* cluster.drive(Session.send(cluster.local(leader).channel, request))
+    assert.strictEqual(decodeCount(first.reply), 0)
     // Other nodes, under another leader, give the same answer, from the same place in the log.
     yield* cluster.kill(leader)
     const next = yield* cluster.awaitLeader()
     for (const nodeId of [next, follower]) {
-      assert.deepStrictEqual(yield* cluster.drive(cluster.raft(nodeId).sessions.propose(request)), first)
+      assert.deepStrictEqual(
+        placeAndReply(yield* cluster.drive(Session.send(cluster.local(nodeId).channel, request))),
+        placeAndReply(first)
+      )
     }
     assert.deepStrictEqual(yield* cluster.read(journal, next), ["once"])
   })
@@ -64,21 +82,23 @@ clusterTest(
     Effect.gen(function* () {
       const { leader, follower } = yield* elect(cluster)
       const scope = yield* Scope.make()
-      const session = yield* cluster.drive(
-        Scope.provide(Session.open(cluster.raft(follower).sessions), scope)
-      )
+      const session = yield* cluster.drive(Scope.provide(openSession(cluster.local(follower).channel), scope))
       cluster.network.configureLink({ from: leader, to: follower }, { replyLoss: 1 })
-      const call = yield* Effect.forkChild(session.propose("a"), { startImmediately: true })
+      const call = yield* Effect.forkChild(session.append("a"), { startImmediately: true })
       yield* cluster.advance("700 millis")
       assert.isUndefined(call.pollUnsafe(), "its answers are lost")
       yield* cluster.kill(leader)
       cluster.network.heal()
       assert.strictEqual(yield* cluster.drive(Fiber.join(call)), 0)
-      assert.strictEqual(yield* cluster.drive(session.propose("b")), 1)
+      assert.strictEqual(yield* cluster.drive(session.append("b")), 1)
       assert.deepStrictEqual(yield* cluster.read(journal, follower), ["a", "b"])
       yield* cluster.drive(Scope.close(scope, Exit.void))
       const { id } = session
-      const again = cluster.raft(follower).sessions.keepAlive({ session: id, acknowledgedBelow: 3 })
+      const again = Session.send(cluster.local(follower).channel, {
+        _tag: "KeepAlive",
+        session: id,
+        acknowledgedBelow: 3
+      })
       const error = yield* cluster.drive(Effect.flip(again))
       assert.strictEqual(error.reason._tag, "SessionExpired", "closed with its Scope")
     })
@@ -93,11 +113,13 @@ clusterTest(
       const { session, limits } = yield* opened(cluster, follower)
       assert.strictEqual(limits.timeoutMillis, 2_000)
       const propose = (sequence: number, command: string) =>
-        cluster.raft(follower).sessions.propose({ session, sequence, acknowledgedBelow: sequence, command })
+        Session.send(cluster.local(follower).channel, commandRecord(session, sequence, command))
       yield* cluster.advance("1900 millis")
       yield* cluster.drive(propose(1, "in time"))
       yield* cluster.advance("1900 millis")
-      yield* cluster.drive(cluster.raft(leader).sessions.keepAlive({ session, acknowledgedBelow: 2 }))
+      yield* cluster.drive(
+        Session.send(cluster.local(leader).channel, { _tag: "KeepAlive", session, acknowledgedBelow: 2 })
+      )
       yield* cluster.advance("2100 millis")
       const error = yield* cluster.drive(Effect.flip(propose(2, "too late")))
       assert.deepInclude(error.reason, { _tag: "SessionExpired", session })
@@ -112,18 +134,18 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { follower } = yield* elect(cluster)
-      const session = yield* cluster.drive(Session.open(cluster.raft(follower).sessions))
+      const session = yield* cluster.drive(openSession(cluster.local(follower).channel))
       yield* cluster.advance("10 seconds")
-      assert.strictEqual(yield* cluster.drive(session.propose("still here")), 0)
+      assert.strictEqual(yield* cluster.drive(session.append("still here")), 0)
       // Its messages are lost, while the log grows without it.
       cluster.network.isolate(follower)
       const leader = yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== follower) })
       yield* cluster.advance("4 seconds")
-      yield* cluster.drive(cluster.raft(leader).propose("time passes"))
+      yield* cluster.drive(cluster.methods(leader).Append({ text: "time passes" }))
       cluster.network.heal()
       const error = yield* cluster.drive(Effect.flip(session.expired), { within: "20 seconds" })
       assert.strictEqual(error.reason._tag, "SessionExpired")
-      assert.strictEqual((yield* Effect.flip(session.propose("x"))).reason._tag, "SessionExpired")
+      assert.strictEqual((yield* Effect.flip(session.append("x"))).reason._tag, "SessionExpired")
     })
 )
 
@@ -137,14 +159,14 @@ clusterTest(
         cluster.applied(follower).filter((entry) => {
           return entry.kind === "Session" && SessionRecord.decode(entry.payload)._tag === "Open"
         }).length
-      const propose = yield* Session.proposer(cluster.raft(follower).sessions)
+      const propose = yield* makeProposer(cluster.local(follower).channel)
       assert.strictEqual(opened(), 0)
       yield* cluster.drive(Effect.all([propose("first"), propose("second")], { concurrency: "unbounded" }))
       assert.strictEqual(opened(), 1)
       cluster.network.isolate(follower)
       const leader = yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== follower) })
       yield* cluster.advance("4 seconds")
-      yield* cluster.drive(cluster.raft(leader).propose("time passes"))
+      yield* cluster.drive(cluster.methods(leader).Append({ text: "time passes" }))
       cluster.network.heal()
       yield* cluster.drive(propose("third"), { within: "20 seconds" })
       assert.strictEqual(opened(), 2)
@@ -168,10 +190,10 @@ clusterTest(
     Effect.gen(function* () {
       const { follower } = yield* elect(cluster)
       const { session } = yield* opened(cluster, follower)
-      const request = { session, sequence: 1, acknowledgedBelow: 1, command: "kept" }
-      const propose = (nodeId: NodeId) => cluster.drive(cluster.raft(nodeId).sessions.propose(request))
+      const request = commandRecord(session, 1, "kept")
+      const propose = (nodeId: NodeId) => cluster.drive(Session.send(cluster.local(nodeId).channel, request))
       const first = yield* propose(follower)
-      for (let i = 0; i < 10; i++) yield* cluster.propose(`filler ${i}`)
+      for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: `filler ${i}` })
       yield* settled(cluster)
       for (const nodeId of cluster.nodeIds) {
         assert.isAbove(cluster.state(nodeId).snapshot?.sessionBytes ?? 0, 0)
@@ -179,7 +201,8 @@ clusterTest(
       }
       yield* Effect.forEach(cluster.nodeIds, cluster.start)
       const leader = yield* cluster.awaitLeader()
-      for (const nodeId of cluster.nodeIds) assert.deepStrictEqual(yield* propose(nodeId), first)
+      for (const nodeId of cluster.nodeIds)
+        assert.deepStrictEqual(placeAndReply(yield* propose(nodeId)), placeAndReply(first))
       assert.strictEqual((yield* cluster.read(journal, leader)).length, 11)
     })
 )
@@ -192,9 +215,9 @@ clusterTest(
       const { leader, follower, other } = yield* elect(cluster)
       const { session } = yield* opened(cluster, leader)
       cluster.network.isolate(follower)
-      const request = { session, sequence: 1, acknowledgedBelow: 1, command: "kept" }
-      const first = yield* cluster.drive(cluster.raft(leader).sessions.propose(request))
-      for (let i = 0; i < 10; i++) yield* cluster.propose(`filler ${i}`, leader)
+      const request = commandRecord(session, 1, "kept")
+      const first = yield* cluster.drive(Session.send(cluster.local(leader).channel, request))
+      for (let i = 0; i < 10; i++) yield* cluster.at(leader).Append({ text: `filler ${i}` })
       cluster.network.heal()
       yield* settled(cluster)
       assert.isEmpty(
@@ -204,8 +227,14 @@ clusterTest(
       // The old leader is gone, so the answer comes from the restored sessions.
       yield* cluster.kill(leader)
       yield* cluster.awaitLeader()
-      assert.deepStrictEqual(yield* cluster.drive(cluster.raft(follower).sessions.propose(request)), first)
-      assert.deepStrictEqual(yield* cluster.drive(cluster.raft(other).sessions.propose(request)), first)
+      assert.deepStrictEqual(
+        placeAndReply(yield* cluster.drive(Session.send(cluster.local(follower).channel, request))),
+        placeAndReply(first)
+      )
+      assert.deepStrictEqual(
+        placeAndReply(yield* cluster.drive(Session.send(cluster.local(other).channel, request))),
+        placeAndReply(first)
+      )
     })
 )
 
@@ -217,10 +246,12 @@ clusterTest(
       const { follower } = yield* elect(cluster)
       const { session } = yield* opened(cluster, follower)
       yield* opened(cluster, follower)
-      const error = yield* cluster.drive(Effect.flip(cluster.raft(follower).sessions.open))
+      const error = yield* cluster.drive(
+        Effect.flip(Session.send(cluster.local(follower).channel, { _tag: "Open" }))
+      )
       assert.deepInclude(error.reason, { _tag: "Overloaded", bound: "maxSessions", limit: 2 })
       assert.strictEqual(error.outcome, "none")
-      yield* cluster.drive(cluster.raft(follower).sessions.close(session))
+      yield* cluster.drive(Session.send(cluster.local(follower).channel, { _tag: "Close", session }))
       yield* opened(cluster, follower)
       yield* cluster.advance("3 seconds")
       yield* opened(cluster, follower)
@@ -235,16 +266,16 @@ clusterTest(
     Effect.gen(function* () {
       const { leader } = yield* elect(cluster)
       const { session } = yield* opened(cluster, leader)
-      const request = { session, sequence: 7, acknowledgedBelow: 7, command: "s" }
-      yield* cluster.propose("p", leader)
-      for (let i = 0; i < 2; i++) yield* cluster.drive(cluster.raft(leader).sessions.propose(request))
-      yield* cluster.propose("q", leader)
+      const request = commandRecord(session, 7, "s")
+      yield* cluster.at(leader).Append({ text: "p" })
+      for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.local(leader).channel, request))
+      yield* cluster.at(leader).Append({ text: "q" })
       const seen = cluster
-        .raft(leader)
+        .node(leader)
         .committed({ from: LogIndex.zero })
         .pipe(
           Stream.take(3),
-          Stream.map(({ command, session: by }) => [command, by?.sequence]),
+          Stream.map(({ command, session: by }) => [command.text, by?.sequence]),
           Stream.runCollect
         )
       const expected = [
@@ -266,18 +297,18 @@ clusterTest(
       yield* cluster.kill(other)
       yield* cluster.advance("1 second")
       const { session } = yield* opened(cluster, leader)
-      const request = { session, sequence: 1, acknowledgedBelow: 1, command: "s" }
-      yield* cluster.propose("p", leader)
-      for (let i = 0; i < 2; i++) yield* cluster.drive(cluster.raft(leader).sessions.propose(request))
+      const request = commandRecord(session, 1, "s")
+      yield* cluster.at(leader).Append({ text: "p" })
+      for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.local(leader).channel, request))
       yield* cluster.until("there is a snapshot", () => cluster.state(leader).snapshot !== undefined)
       yield* cluster.restart(leader)
       yield* cluster.awaitLeader()
       const restored = cluster.state(leader).snapshot!.lastIndex
       const seen: Array<string> = []
       const reading = cluster
-        .raft(leader)
+        .node(leader)
         .committed({ from: LogIndex.zero })
-        .pipe(Stream.runForEach(({ command }) => Effect.sync(() => seen.push(command))))
+        .pipe(Stream.runForEach(({ command }) => Effect.sync(() => seen.push(command.text))))
       const { reason } = yield* cluster.drive(Effect.flip(reading))
       assert.deepStrictEqual(seen, ["p"])
       assert.deepInclude(reason, { _tag: "Compacted", firstHeld: LogIndex.plus(restored, 1) })
@@ -299,14 +330,11 @@ clusterTest(
         Effect.gen(function* () {
           // Each try goes to another node.
           let turn = name
-          const somewhere = () => cluster.raft(cluster.nodeIds[(turn += 1) % 5]!).sessions
-          const session = yield* Session.open<string, number>({
-            open: Effect.suspend(() => somewhere().open),
-            propose: (request) => Effect.suspend(() => downIsNoLeader(somewhere().propose(request))),
-            keepAlive: (request) => Effect.suspend(() => downIsNoLeader(somewhere().keepAlive(request))),
-            close: (id) => Effect.suspend(() => somewhere().close(id))
+          const somewhere = () => cluster.local(cluster.nodeIds[(turn += 1) % 5]!).channel
+          const session = yield* openSession({
+            proposeRecord: (record) => Effect.suspend(() => downIsNoLeader(somewhere().proposeRecord(record)))
           })
-          for (let i = 0; i < appends; i++) yield* session.propose(`${name}.${i}`)
+          for (let i = 0; i < appends; i++) yield* session.append(`${name}.${i}`)
         }).pipe(Effect.scoped)
       const clients = yield* Effect.forkChild(
         Effect.forEach([0, 1, 2, 3], client, { concurrency: "unbounded" }),

@@ -48,7 +48,7 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const behind = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       yield* cluster.kill(behind, "Lost")
-      for (let i = 0; i < 80; i++) yield* cluster.propose("x".repeat(100_000), leader)
+      for (let i = 0; i < 80; i++) yield* cluster.at(leader).Append({ text: "x".repeat(100_000) })
       yield* cluster.until("the leader has compacted its log", () => cluster.state(leader).log.base.index > 0)
 
       const { currentTerm } = cluster.state(leader)
@@ -58,7 +58,10 @@ clusterTest(
       yield* cluster.start(behind)
       const writing = yield* Effect.forkChild(
         Effect.forEach(Array.from({ length: 60 }), () =>
-          Effect.andThen(cluster.raft(leader).propose("y".repeat(60_000)), Effect.sleep("50 millis"))
+          Effect.andThen(
+            cluster.methods(leader).Append({ text: "y".repeat(60_000) }),
+            Effect.sleep("50 millis")
+          )
         )
       )
       yield* cluster.until(

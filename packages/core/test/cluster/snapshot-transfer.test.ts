@@ -5,7 +5,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as Machine from "../fixtures/MachineClass.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
@@ -85,7 +85,7 @@ const leaveBehind = (cluster: JournalCluster, kilobytes: number) =>
     const { leader, followers } = yield* elect(cluster)
     const [behind, other] = followers
     yield* cluster.kill(behind)
-    for (let i = 0; i < 20; i++) yield* cluster.propose("x".repeat(kilobytes * 50), leader)
+    for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: "x".repeat(kilobytes * 50) })
     yield* cluster.until("the leader has compacted its log", () => baseOf(cluster, leader) >= 20)
     cluster.network.resetTraffic()
     return { leader, behind, other }
@@ -137,7 +137,9 @@ for (const { fate, most } of [
         // Little is sent to the crashed node, and the others commit as fast as before.
         const wasSent = installBytes(cluster)
         for (let i = 0; i < 5; i++) {
-          yield* cluster.drive(cluster.raft(leader).propose(`meanwhile ${i}`), { within: "30 millis" })
+          yield* cluster.drive(cluster.methods(leader).Append({ text: `meanwhile ${i}` }), {
+            within: "30 millis"
+          })
         }
         yield* cluster.advance("2 seconds")
         assert.deepStrictEqual(cluster.leaders(), [leader])
@@ -171,7 +173,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         const [one, other, behind] = cluster.nodeIds as [NodeId, NodeId, NodeId]
         for (const nodeId of [one, other]) yield* cluster.start(nodeId)
         const leader = yield* cluster.awaitLeader()
-        for (let i = 0; i < 20; i++) yield* cluster.propose("x".repeat(500), leader)
+        for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: "x".repeat(500) })
         yield* cluster.until("the leader sends a snapshot", () => pieces > 0)
         yield* cluster.advance(`${awayMillis} millis`)
         assert.strictEqual(pieces, 1)
@@ -229,7 +231,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         const { leader, followers } = yield* elect(cluster)
         const [behind] = followers
         yield* cluster.kill(behind)
-        for (let i = 0; i < 40; i++) yield* cluster.propose("x".repeat(800_000), leader)
+        for (let i = 0; i < 40; i++) yield* cluster.at(leader).Append({ text: "x".repeat(800_000) })
         yield* cluster.until("the leader has compacted its log", () => baseOf(cluster, leader) >= 40)
         const { currentTerm } = cluster.state(leader)
         yield* cluster.start(behind)
@@ -255,15 +257,19 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
 }
 
 /** A machine without a state. */
-class Echo extends Machine.Service("test/Echo", {
-  command: Schema.String,
-  reply: Schema.String,
-  make: () => ({
-    apply: (command) => command,
-    view: () => undefined,
+class Echo extends StateMachine.Service<Echo>()("test/Echo", {
+  state: {
     snapshot: () => [],
-    restore: () => Machine.restoration(() => {})
-  })
+    restore: () => ({ add: () => undefined, finish: () => null })
+  },
+  initial: () => null,
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.String,
+      apply: (state, { text }) => ({ state, success: text })
+    }
+  }
 }) {}
 
 clusterTestOf(Echo)(
@@ -274,7 +280,7 @@ clusterTestOf(Echo)(
       const leader = yield* cluster.awaitLeader()
       const behind = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       yield* cluster.kill(behind)
-      for (let i = 0; i < 8; i++) yield* cluster.propose(`${i}`, yield* cluster.awaitLeader())
+      for (let i = 0; i < 8; i++) yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: `${i}` })
       yield* cluster.start(behind)
       yield* cluster.until("it has caught up", () => cluster.appliedIndex(behind) >= 8)
     })

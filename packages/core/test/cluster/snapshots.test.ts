@@ -55,7 +55,7 @@ clusterTest(
 
       // With a majority it has all commands, and the next command comes after them.
       yield* cluster.start(leader)
-      assert.strictEqual(yield* cluster.propose("next"), 12)
+      assert.strictEqual(yield* cluster.at().Append({ text: "next" }), 12)
     })
 )
 
@@ -78,7 +78,7 @@ clusterTest(
         assert.strictEqual(snapshot?.lastIndex, log.base.index)
       }
       cluster.network.heal()
-      yield* cluster.propose("after")
+      yield* cluster.at().Append({ text: "after" })
       for (const nodeId of cluster.nodeIds) {
         yield* catchesUp(cluster, nodeId, yield* cluster.awaitLeader())
         assert.deepStrictEqual(yield* journalOf(cluster, nodeId), [...before, "after"])
@@ -96,14 +96,14 @@ clusterTest(
       yield* cluster.until("it has compacted its log", () => baseOf(cluster, leader) >= 10)
       const held = baseOf(cluster, leader)
       const from = (index: number) =>
-        cluster.raft(leader).committed({ from: LogIndex.plus(LogIndex.zero, index) })
+        cluster.node(leader).committed({ from: LogIndex.plus(LogIndex.zero, index) })
 
       const error = yield* cluster.drive(Effect.flip(Stream.runHead(from(3))))
       const { reason } = error
       assert.strictEqual(reason._tag, "Compacted")
       if (reason._tag === "Compacted")
         assert.deepStrictEqual([Number(reason.requested), Number(reason.firstHeld)], [3, held + 1])
-      yield* cluster.propose("next", leader)
+      yield* cluster.at(leader).Append({ text: "next" })
       const [first] = yield* cluster.drive(Stream.runCollect(Stream.take(from(held + 1), 1)))
       assert.strictEqual(first?.index, held + 1)
     })
@@ -121,9 +121,9 @@ clusterTest(
       yield* proposeMany(cluster, 12, leader)
       yield* cluster.advance("15 seconds")
       for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-      yield* cluster.propose("after the restart")
+      yield* cluster.at().Append({ text: "after the restart" })
       yield* cluster.advance("15 seconds")
-      yield* cluster.propose("later")
+      yield* cluster.at().Append({ text: "later" })
       for (const nodeId of cluster.nodeIds) assert.strictEqual(baseOf(cluster, nodeId), 0)
 
       full.clear()
@@ -135,14 +135,14 @@ clusterTest(
 clusterTest("a leader whose disk hangs is replaced, and clients continue", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const { leader, followers } = yield* elect(cluster)
-    yield* cluster.propose("before", leader)
+    yield* cluster.at(leader).Append({ text: "before" })
     yield* cluster.disk.hang(cluster.ownerOf(leader))
-    const call = yield* Effect.forkChild(Effect.exit(cluster.raft(leader).propose("stuck")), {
+    const call = yield* Effect.forkChild(Effect.exit(cluster.methods(leader).Append({ text: "stuck" })), {
       startImmediately: true
     })
     // An election timeout and a heartbeat until it steps down and names a successor.
     const successor = yield* cluster.awaitLeader({ among: followers, within: "610 millis" })
-    yield* cluster.propose("after", successor)
+    yield* cluster.at(successor).Append({ text: "after" })
     assert.isDefined(call.pollUnsafe())
     assert.notStrictEqual(cluster.state(leader).role._tag, "Leader")
     assert.strictEqual(cluster.state(successor).role._tag, "Leader")
@@ -178,9 +178,12 @@ clusterTest(
       const [behind] = followers
       yield* cluster.until("it knows its leader", () => isCaughtUp(cluster, behind, leader))
       cluster.network.cut({ from: leader, to: behind })
-      const call = yield* Effect.forkChild(Effect.exit(cluster.raft(behind).propose("passed on")), {
-        startImmediately: true
-      })
+      const call = yield* Effect.forkChild(
+        Effect.exit(cluster.methods(behind).Append({ text: "passed on" })),
+        {
+          startImmediately: true
+        }
+      )
       yield* cluster.until("it is in the log", () => cluster.appliedIndex(leader) === 2)
       yield* proposeMany(cluster, 12, leader)
       cluster.network.heal()
@@ -200,13 +203,15 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader: old, followers } = yield* elect(cluster)
-      yield* cluster.propose("before", old)
+      yield* cluster.at(old).Append({ text: "before" })
       cluster.network.isolate(old)
       const calls = yield* Effect.forEach(["a", "b", "c"], (command) =>
-        Effect.forkChild(Effect.flip(cluster.raft(old).propose(command)), { startImmediately: true })
+        Effect.forkChild(Effect.flip(cluster.methods(old).Append({ text: command })), {
+          startImmediately: true
+        })
       )
       const reading = yield* Effect.forkChild(
-        Effect.exit(cluster.raft(old).read((journal) => journal.length)),
+        Effect.exit(cluster.node(old).read((journal) => journal.length)),
         {
           startImmediately: true
         }
@@ -233,14 +238,14 @@ clusterTest(
     Effect.gen(function* () {
       const { leader } = yield* elect(cluster)
       // After the first snapshot, of a small state; the next one is due when the log is six times as long.
-      yield* proposeMany(cluster, 30, leader)
+      yield* proposeMany(cluster, 24, leader)
       const { log, snapshot } = cluster.state(leader)
       assert.isBelow(snapshot!.lastIndex, log.lastIndex)
       yield* cluster.advance("2 seconds")
       for (const nodeId of cluster.nodeIds) {
         assert.strictEqual(cluster.state(nodeId).snapshot!.lastIndex, log.lastIndex)
         yield* cluster.restart(nodeId)
-        assert.strictEqual((yield* journalOf(cluster, nodeId)).length, 30)
+        assert.strictEqual((yield* journalOf(cluster, nodeId)).length, 24)
       }
     })
 )

@@ -18,15 +18,15 @@ it.effect.each<Case>([
   [
     "its disk has completed no write",
     (cluster, leader) =>
-      Effect.andThen(cluster.disk.hang(cluster.ownerOf(leader)), cluster.propose("x", leader))
+      Effect.andThen(cluster.disk.hang(cluster.ownerOf(leader)), cluster.at(leader).Append({ text: "x" }))
   ],
   [
     "it has transferred its leadership",
-    (cluster, leader) => cluster.drive(cluster.raft(leader).transferLeadership())
+    (cluster, leader) => cluster.drive(cluster.node(leader).transferLeadership())
   ],
   [
     "it is no longer a voter",
-    (cluster, nodeId) => cluster.drive(cluster.raft(nodeId).changeMembership({ _tag: "Remove", nodeId }))
+    (cluster, nodeId) => cluster.drive(cluster.node(nodeId).changeMembership({ _tag: "Remove", nodeId }))
   ],
   [
     "there was another election",
@@ -42,7 +42,7 @@ it.effect.each<Case>([
   return Effect.gen(function* () {
     const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "1", config })
     const leader = yield* cluster.awaitLeader()
-    yield* cluster.propose("first", leader)
+    yield* cluster.at(leader).Append({ text: "first" })
     yield* cause(cluster, leader)
     yield* cluster.advance("5 seconds")
     yield* cluster.disk.repair(cluster.ownerOf(leader))

@@ -16,13 +16,13 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      for (const command of ["a", "b", "c"]) yield* cluster.propose(command, leader)
+      for (const command of ["a", "b", "c"]) yield* cluster.at(leader).Append({ text: command })
       const readers = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
         cluster
-          .raft(nodeId)
+          .node(nodeId)
           .committed({ from: at(1) })
           .pipe(
-            Stream.map(({ command, index }) => `${command}@${index}`),
+            Stream.map(({ command, index }) => `${command.text}@${index}`),
             Stream.take(5),
             Stream.runCollect,
             Effect.forkChild({ startImmediately: true })
@@ -30,7 +30,7 @@ clusterTest(
       )
       yield* cluster.advance("200 millis")
       for (const reader of readers) assert.isUndefined(reader.pollUnsafe())
-      for (const command of ["d", "e"]) yield* cluster.propose(command, leader)
+      for (const command of ["d", "e"]) yield* cluster.at(leader).Append({ text: command })
       // Index 1 is the leader's no-op, which is not a command.
       const expected = ["a@2", "b@3", "c@4", "d@5", "e@6"]
       assert.deepStrictEqual(yield* cluster.drive(Fiber.joinAll(readers)), [expected, expected, expected])
@@ -40,18 +40,18 @@ clusterTest(
 clusterTest("committed begins at the given index, which may be in the future", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
     yield* cluster.awaitLeader()
-    for (const command of ["a", "b", "c"]) yield* cluster.propose(command)
-    const raft = cluster.raft(cluster.nodeIds[0]!)
+    for (const command of ["a", "b", "c"]) yield* cluster.at().Append({ text: command })
+    const node = cluster.node(cluster.nodeIds[0]!)
     const first = (from: number) =>
-      raft.committed({ from: at(from) }).pipe(
-        Stream.map(({ command }) => command),
+      node.committed({ from: at(from) }).pipe(
+        Stream.map(({ command }) => command.text),
         Stream.take(1),
         Stream.runCollect
       )
     assert.deepStrictEqual(yield* cluster.drive(first(3)), ["b"])
     const later = yield* Effect.forkChild(first(6), { startImmediately: true })
-    yield* cluster.propose("d")
-    yield* cluster.propose("e")
+    yield* cluster.at().Append({ text: "d" })
+    yield* cluster.at().Append({ text: "e" })
     assert.deepStrictEqual(yield* cluster.drive(Fiber.join(later)), ["e"])
   })
 )
@@ -60,12 +60,16 @@ clusterTest("committed emits all commands of a long log", { size: 1 }, (cluster)
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const commands = Array.from({ length: 2000 }, (_, i) => `${i}`)
-    yield* cluster.drive(Effect.forEach(commands, cluster.raft(leader).propose, { concurrency: "unbounded" }))
+    yield* cluster.drive(
+      Effect.forEach(commands, (text) => cluster.methods(leader).Append({ text }), {
+        concurrency: "unbounded"
+      })
+    )
     const all = cluster
-      .raft(leader)
+      .node(leader)
       .committed({ from: at(0) })
       .pipe(
-        Stream.map(({ command }) => command),
+        Stream.map(({ command }) => command.text),
         Stream.take(2000),
         Stream.runCollect
       )
@@ -76,10 +80,10 @@ clusterTest("committed emits all commands of a long log", { size: 1 }, (cluster)
 clusterTest("status has the node's role, term, leader, indexes and members", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    yield* cluster.propose("x", leader)
+    yield* cluster.at(leader).Append({ text: "x" })
     yield* cluster.advance("200 millis")
     for (const nodeId of cluster.nodeIds) {
-      const status = yield* cluster.raft(nodeId).status
+      const status = yield* cluster.node(nodeId).status
       assert.deepInclude(status, {
         nodeId,
         leader,
@@ -103,7 +107,7 @@ clusterTest("leader emits the current leader and then every change", { size: 3 }
     const seen: Array<NodeId | null> = []
     yield* Effect.forkScoped(
       Stream.runForEach(
-        cluster.raft(observer).changes.pipe(
+        cluster.node(observer).statusChanges.pipe(
           Stream.map(({ leader }) => leader),
           Stream.changes
         ),
@@ -131,10 +135,10 @@ clusterTest(
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      const raft = cluster.raft(cluster.nodeIds[0]!)
+      const node = cluster.node(cluster.nodeIds[0]!)
       const seen: Array<string> = []
       yield* Effect.forkScoped(
-        Stream.runForEach(raft.changes, ({ role, term, leader }) =>
+        Stream.runForEach(node.statusChanges, ({ role, term, leader }) =>
           Effect.sync(() => seen.push(`${role} ${term} ${leader}`))
         ),
         { startImmediately: true }
@@ -142,13 +146,13 @@ clusterTest(
       yield* cluster.awaitLeader()
       yield* cluster.advance("300 millis")
       assert.strictEqual(seen[0], "Follower 0 null")
-      const { role, term, leader } = yield* raft.status
+      const { role, term, leader } = yield* node.status
       assert.strictEqual(seen.at(-1), `${role} ${term} ${leader}`)
       assert.strictEqual(new Set(seen).size, seen.length, "the same twice")
 
       // A proposal changes none of them.
       const before = seen.length
-      yield* cluster.propose("x")
+      yield* cluster.at().Append({ text: "x" })
       assert.strictEqual(seen.length, before)
     })
 )
@@ -159,7 +163,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const only = yield* cluster.awaitLeader()
-      const failure = yield* Effect.forkChild(cluster.raft(only).failure, { startImmediately: true })
+      const failure = yield* Effect.forkChild(cluster.node(only).failure, { startImmediately: true })
       yield* cluster.advance("5 seconds")
       yield* cluster.stop(only)
       yield* cluster.advance("5 seconds")
@@ -174,25 +178,25 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const raft = cluster.raft(leader)
+      const node = cluster.node(leader)
       const roles: Array<string> = []
       const watch = yield* Effect.forkChild(
-        Effect.flip(Stream.runForEach(raft.changes, ({ role }) => Effect.sync(() => roles.push(role)))),
+        Effect.flip(Stream.runForEach(node.statusChanges, ({ role }) => Effect.sync(() => roles.push(role)))),
         { startImmediately: true }
       )
       yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
-      yield* Effect.ignore(cluster.drive(raft.propose("x")))
+      yield* Effect.ignore(cluster.drive(cluster.methods(node.nodeId).Append({ text: "x" })))
 
       assert.strictEqual((yield* cluster.drive(Fiber.join(watch))).reason._tag, "StorageFailure")
       assert.deepStrictEqual(roles, ["Leader", "Shutdown"])
-      assert.deepInclude(yield* raft.status, { role: "Shutdown", leader: null })
+      assert.deepInclude(yield* node.status, { role: "Shutdown", leader: null })
     })
 )
 
 clusterTest("changes ends when the node is closed", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
     const only = yield* cluster.awaitLeader()
-    const last = yield* Effect.forkChild(Stream.runLast(cluster.raft(only).changes), {
+    const last = yield* Effect.forkChild(Stream.runLast(cluster.node(only).statusChanges), {
       startImmediately: true
     })
     yield* cluster.stop(only)

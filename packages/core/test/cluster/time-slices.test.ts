@@ -72,7 +72,7 @@ const remotely = (request: (id: number) => ClientRequest) =>
     assert.isTrue(answers.every(({ _tag }) => _tag === "Done" || _tag === "Item"))
   })
 
-const queryOf = (id: number) => Slow.internals.machine.queries!.query.encode({ _tag: "Get", id } as never)
+const queryOf = (id: number) => Slow.internals.machine.query.encode({ _tag: "Get", id } as never)
 
 const loads: Record<string, Effect.Effect<unknown, unknown, Slow | RaftNode.Of<Slow>>> = {
   commands: atOnce((slow) => slow.Add()),

@@ -2,7 +2,12 @@
  * Clients that acquire, renew, release and abandon leases, and the promises of `hasLeaseEnded`, checked by the times at
  * which the clients sent their commands and received the answers. These are true times: only the nodes' clocks are wrong.
  */
-import type { Completed, Request, Turn, Workload } from "@effect-raft/testing/internal/simulation/Workload"
+import {
+  type Call,
+  isRead,
+  type Turn,
+  type Workload
+} from "@effect-raft/testing/internal/simulation/Workload"
 import { calmFromMillis } from "./LeasePlan.ts"
 import type { Command, State } from "./Leases.ts"
 
@@ -20,22 +25,21 @@ const deliveryMillis = 100
 
 const resources = ["a", "b"] as const
 
-const next = ({ client, count, dice, last }: Turn<Command, State>): Request<Command, State> => {
-  const before = last?.input._tag === "Propose" ? last.input.command : undefined
+const next = ({ client, count, dice, last }: Turn<State, Command>): Command => {
+  const before = last === undefined || isRead(last.input) ? undefined : last.input
   if (before !== undefined && before._tag !== "Release" && mayHold(last, before) && dice.happens(0.85)) {
     const { holder, resource } = before
-    return { _tag: "Propose", command: { _tag: dice.happens(0.1) ? "Release" : "Renew", holder, resource } }
+    return { _tag: dice.happens(0.1) ? "Release" : "Renew", holder, resource }
   }
-  const command = {
+  return {
     _tag: "Acquire",
     resource: dice.oneOf(resources),
     holder: `${client}.${count}`,
     ttlMillis
-  } as const
-  return { _tag: "Propose", command }
+  }
 }
 
-const mayHold = (last: Turn<Command, State>["last"], { holder }: Command): boolean =>
+const mayHold = (last: Turn<State, Command>["last"], { holder }: Command): boolean =>
   last?.outcome._tag !== "Ok" || last.outcome.output.value === holder
 
 /** A command with the times between which it was applied, if it was. */
@@ -47,12 +51,12 @@ interface Asked {
   readonly answer: { readonly holder: string | null; readonly index: number } | undefined
 }
 
-const askedIn = (history: ReadonlyArray<Completed<Command, State>>): ReadonlyArray<Asked> =>
+const askedIn = (history: ReadonlyArray<Call<State, Command>>): ReadonlyArray<Asked> =>
   history.flatMap(({ callNanos, input, outcome, returnNanos }) => {
-    if (input._tag !== "Propose" || outcome._tag === "Fail") return []
+    if (isRead(input) || outcome._tag === "Fail") return []
     const output = outcome._tag === "Ok" ? outcome.output : undefined
     return {
-      command: input.command,
+      command: input,
       sentMillis: callNanos / 1_000_000,
       answeredMillis: returnNanos / 1_000_000,
       answer: output && { holder: output.value as string | null, index: output.index }
@@ -74,7 +78,7 @@ export interface Ended {
   readonly afterMillis: number
 }
 
-export const endedIn = (history: ReadonlyArray<Completed<Command, State>>): ReadonlyArray<Ended> => {
+export const endedIn = (history: ReadonlyArray<Call<State, Command>>): ReadonlyArray<Ended> => {
   const asked = askedIn(history)
   const releases = new Map(
     asked
@@ -97,7 +101,7 @@ export const endedIn = (history: ReadonlyArray<Completed<Command, State>>): Read
   return ended
 }
 
-const endedEarly = (history: ReadonlyArray<Completed<Command, State>>): string | undefined => {
+const endedEarly = (history: ReadonlyArray<Call<State, Command>>): string | undefined => {
   const early = endedIn(history).find(({ afterMillis }) => afterMillis < leastMillis)
   return (
     early &&
@@ -106,7 +110,7 @@ const endedEarly = (history: ReadonlyArray<Completed<Command, State>>): string |
 }
 
 /** After the faults, a lease that is not renewed must end. */
-const neverEnded = (history: ReadonlyArray<Completed<Command, State>>): string | undefined => {
+const neverEnded = (history: ReadonlyArray<Call<State, Command>>): string | undefined => {
   const asked = askedIn(history)
   const lastSign = new Map<string, number>()
   for (const { answeredMillis, command } of asked) {
@@ -122,7 +126,7 @@ const neverEnded = (history: ReadonlyArray<Completed<Command, State>>): string |
   return undefined
 }
 
-export const workload: Workload<Command, State> = {
+export const workload: Workload<State, Command> = {
   next,
   check: (history) => endedEarly(history) ?? neverEnded(history)
 }

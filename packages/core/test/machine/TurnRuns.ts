@@ -10,9 +10,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Leadership from "../../src/Leadership.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import type { History } from "../../src/internal/machine/History.ts"
-import type { Reply, Tagged } from "../../src/internal/machine/Implementation.ts"
-import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
+import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
@@ -41,7 +39,7 @@ class Turns extends StateMachine.Service<Turns>()("test/Turns", {
   }
 }) {}
 
-type TurnCluster = Cluster<Tagged, Reply, History<unknown>>
+type TurnCluster = ClusterOf<typeof Turns>
 
 /** What happened in a run. */
 export interface Seen {
@@ -52,25 +50,20 @@ export interface Seen {
   gaps: number
 }
 
-const workload: Workload<Tagged, History<unknown>> = {
-  next: ({ client, count }) => ({
-    _tag: "Propose",
-    command: { _tag: "Ping", text: `${client}.${count}` } as Tagged
-  })
+const workload: Workload<StateMachine.StateOf<typeof Turns>, StateMachine.CommandOf<typeof Turns>> = {
+  next: ({ client, count }) => ({ _tag: "Ping", text: `${client}.${count}` })
 }
 
 const alongside =
   (seen: Seen) =>
   (cluster: TurnCluster): Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope> =>
     Effect.gen(function* () {
-      const { internals } = Turns
       const scope = yield* Effect.scope
       let problem: string | undefined
       let last: ReadonlyArray<{ readonly token: number; readonly term: number }> = []
 
       for (const nodeId of cluster.nodeIds) {
-        const raft = () => cluster.raft(nodeId)
-        const turns = yield* internals.methodsAt(raft)
+        const turns = yield* cluster.connect(nodeId)
 
         // A turn continues after the task was interrupted, as a request to another system would. So it may come too late.
         const take = (turn: number, token: number) =>
@@ -93,9 +86,7 @@ const alongside =
           })
         // A node is restarted by the faults, and then its task too.
         yield* Effect.suspend(() =>
-          Leadership.run(Turns, task).pipe(
-            Effect.provideService(Turns.Node, internals.nodeOf(raft()) as never)
-          )
+          Leadership.run(Turns, task).pipe(Effect.provideService(Turns.Node, cluster.node(nodeId)))
         ).pipe(Effect.exit, Effect.andThen(Effect.sleep(100)), Effect.forever, Effect.forkScoped)
 
         let after: number | undefined
@@ -141,7 +132,7 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
   const seen: Seen = { turns: 0, leaders: 0, refusedTokens: 0, changes: 0, gaps: 0 }
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
     const plan = DrawPlan.draw(String(seed), { durationMillis: 4_000 })
-    const { failure } = Simulation.run(Turns.internals, workload, plan, {}, alongside(seen))
+    const { failure } = Simulation.run(Turns, workload, plan, {}, alongside(seen))
     if (failure !== undefined)
       throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
   }

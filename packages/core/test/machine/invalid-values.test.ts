@@ -119,11 +119,11 @@ describe("a state machine", () => {
     Effect.gen(function* () {
       const config = { snapshotEveryEntries: 100, snapshotTrailingEntries: 0 }
       // Without the checks of `RaftTest`, which would report the command.
-      const cluster = yield* TestCluster.make(Values.internals, { size: 1, seed: "1", config })
-      for (let i = 0; i < 600; i++) yield* cluster.propose({ _tag: "Nest" })
-      yield* cluster.propose({ _tag: "Add" })
+      const cluster = yield* TestCluster.make(Values, { size: 1, seed: "1", config })
+      for (let i = 0; i < 600; i++) yield* cluster.at().Nest()
+      yield* cluster.at().Add()
       yield* cluster.restart(cluster.nodeIds[0]!)
-      assert.deepInclude(yield* cluster.read(({ state }) => state), { count: 1 })
+      assert.deepInclude(yield* cluster.read((state) => state), { count: 1 })
     })
   )
 

@@ -127,7 +127,7 @@ const drain = (next: () => Uint8Array | undefined) => {
 it("commands that are applied while a state is sent follow it, also when the history has dropped them", () => {
   const { apply, instance } = startCopy()
   const request = RemoteStreams.request.encode({ _tag: "Changes", after: -1, hasState: false, version: 0 })
-  const { next } = instance.subscribe!(request, () => {})
+  const { next } = instance.subscribe(request, () => {})
   assert.isDefined(next())
   for (let key = 0; key < 2500; key++) apply({ _tag: "Set", key })
   const items = drain(next)
@@ -142,9 +142,9 @@ it("a node that is behind sends the state when it has reached the entry, also on
   const { instance } = startCopy()
   let isReady = false
   const request = RemoteStreams.request.encode({ _tag: "State", index: 2 })
-  const { next } = instance.subscribe!(request, () => (isReady = true))
+  const { next } = instance.subscribe(request, () => (isReady = true))
   assert.isUndefined(next())
-  instance.onEntry!(2 as never)
+  instance.onEntry(2 as never)
   assert.isTrue(isReady)
   assert.isTrue(drain(next).at(-1)?.piece?.isLast)
 })

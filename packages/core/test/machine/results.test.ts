@@ -200,8 +200,8 @@ it.effect.each<readonly [message: string, migrate: () => unknown]>([
     const machine = define({ previous: withSchema(), state, migrate, commands: {}, queries: { Total } })
     const lines = yield* errorsOf(
       Effect.gen(function* () {
-        const cluster = yield* TestCluster.make(machine.internals, { size: 1, seed: "1" })
-        const methods = yield* machine.internals.methodsAt(() => cluster.raft(cluster.nodeIds[0]!))
+        const cluster = yield* TestCluster.make(machine, { size: 1, seed: "1" })
+        const methods = yield* cluster.connect(cluster.nodeIds[0]!)
         yield* cluster.advance("5 seconds")
         assert.strictEqual(yield* cluster.drive(methods.Total()), 0)
         assert.include((yield* cluster.drive(Effect.flip(methods.state()))).message, message)
@@ -239,7 +239,7 @@ it.each<readonly [message: string, parts: object]>([
   const instance = withStructure({}, { state: { ...structure, ...parts } }).internals.machine.make()
   assert.throws(() => {
     restoreFrom(instance, instance.snapshot())
-    instance.digest!()()
+    instance.digest()()
   }, message)
 })
 

@@ -203,13 +203,13 @@ describe("the service of a state machine", () => {
     }) {}
     const { machine } = Stock.internals
     const instance = machine.make()
-    const query = machine.queries!.query.encode({ _tag: "Count" })
+    const query = machine.query.encode({ _tag: "Count" })
     const request = RemoteStreams.request.encode({ _tag: "Answers", after: -1, query })
-    const { next } = instance.subscribe!(request, () => undefined)
+    const { next } = instance.subscribe(request, () => undefined)
     const first = next()
     assert.isDefined(first)
     assert.isUndefined(next())
-    instance.upgrade!(0, 1)
+    instance.upgrade(0, 1)
     assert.notDeepEqual(next(), first)
     assert.isUndefined(next())
   })

@@ -1,6 +1,5 @@
 /** Versions of a `StateMachine` side by side. cluster/machine-version.test.ts has the rules for the switch itself. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -339,10 +338,6 @@ it.effect("a Structure is migrated, and restored from a snapshot of either versi
     assert.strictEqual(yield* versionOf(cluster.node("n1")), 1)
   })
 )
-
-it("the contract checks the newest version", () => {
-  for (const { check } of StateMachineContract.cases(V2)) check([{ _tag: "Push" }, { _tag: "Push" }])
-})
 
 it("a simulation runs the newest version", () => {
   const firstLine = (lines: ReadonlyArray<string>) => lines[0]

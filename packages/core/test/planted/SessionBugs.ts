@@ -57,14 +57,14 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     name: "the last try speaks for all",
     seed: 72,
     claim: "a command that may have happened did not surely not happen (RaftError.outcome)",
-    file: "Session.ts",
+    file: "sessions/Session.ts",
     find: "mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error",
     replace: "mayHaveTakenEffect ? error : error"
   },
   {
     name: "a command that is tried again gets a new number",
     claim: "a retry has the number of the first try (thesis, 6.3)",
-    file: "Session.ts",
+    file: "sessions/Session.ts",
     find: "            sequence,\n            acknowledgedBelow,",
     replace: '            sequence: sequences["next"]++,\n            acknowledgedBelow,',
     aim: Aims.all(Aims.usurped, Aims.busy, Aims.patient)

@@ -3,32 +3,40 @@
  * there before, so that two nodes whose states differ soon answer differently.
  */
 import * as Schema from "effect/Schema"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 
 const Text = Schema.NullOr(Schema.String)
 
-const Command = Schema.TaggedUnion({
-  Put: { key: Schema.String, value: Schema.String },
-  /** Adds to the end; an absent key counts as empty. */
-  Append: { key: Schema.String, value: Schema.String },
-  /** Writes `value` where `expected` stands; `null` expects that there is nothing. */
-  Cas: { key: Schema.String, expected: Text, value: Schema.String }
-})
-export type Command = typeof Command.Type
+const written = { key: Schema.String, value: Schema.String }
 
 export type Texts = Readonly<Record<string, string>>
 
-export class Shelf extends ReducerMachine.Service("test/Shelf", {
-  command: Command,
-  /** What stood there before. */
-  reply: Text,
+const write = (texts: Texts, key: string, value: string) => ({
+  state: { ...texts, [key]: value },
+  success: texts[key] ?? null
+})
+
+export class Shelf extends StateMachine.Service<Shelf>()("test/Shelf", {
   state: Schema.Record(Schema.String, Schema.String),
   initial: {},
-  apply: (texts, command) => {
-    const { key, value } = command
-    const before = texts[key] ?? null
-    if (command._tag === "Cas" && before !== command.expected) return { state: texts, reply: before }
-    const after = command._tag === "Append" ? (before ?? "") + value : value
-    return { state: { ...texts, [key]: after }, reply: before }
+  commands: {
+    Put: { payload: written, success: Text, apply: (texts, { key, value }) => write(texts, key, value) },
+    /** Adds to the end; an absent key counts as empty. */
+    Append: {
+      payload: written,
+      success: Text,
+      apply: (texts, { key, value }) => write(texts, key, (texts[key] ?? "") + value)
+    },
+    /** Writes `value` where `expected` stands; `null` expects that there is nothing. */
+    Cas: {
+      payload: { ...written, expected: Text },
+      success: Text,
+      apply: (texts, { expected, key, value }) =>
+        (texts[key] ?? null) === expected
+          ? write(texts, key, value)
+          : { state: texts, success: texts[key] ?? null }
+    }
   }
 }) {}
+
+export type Command = StateMachine.CommandOf<typeof Shelf>

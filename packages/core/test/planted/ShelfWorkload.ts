@@ -4,29 +4,35 @@
  */
 import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
 import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"
-import type { Completed, Request, Turn, Workload } from "@effect-raft/testing/internal/simulation/Workload"
+import {
+  type Call,
+  isRead,
+  type Read,
+  type Turn,
+  type Workload
+} from "@effect-raft/testing/internal/simulation/Workload"
 import type { Command, Texts } from "./Shelf.ts"
 
 const keys = ["a", "b", "c"] as const
 
-const next = ({ dice, client, count, last }: Turn<Command, Texts>): Request<Command, Texts> => {
+const next = ({ dice, client, count, last }: Turn<Texts, Command>): Command | Read<Texts> => {
   const key = keys[dice.within([0, keys.length - 1])]!
   const value = `${client}.${count};`
-  if (dice.happens(0.4)) return { _tag: "Read", query: (texts) => texts[key] ?? null, about: key }
-  if (dice.happens(0.2)) return { _tag: "Propose", command: { _tag: "Append", key, value } }
+  if (dice.happens(0.4)) return Object.assign((texts: Texts) => texts[key] ?? null, { label: key })
+  if (dice.happens(0.2)) return { _tag: "Append", key, value }
   // A client that has just read proceeds to compare-and-set what it saw, now and then.
-  if (last?.input._tag === "Read" && last.outcome._tag === "Ok" && dice.happens(0.5)) {
+  if (last !== undefined && isRead(last.input) && last.outcome._tag === "Ok" && dice.happens(0.5)) {
     const expected = last.outcome.output.value as string | null
-    return { _tag: "Propose", command: { _tag: "Cas", key: last.input.about!, expected, value } }
+    return { _tag: "Cas", key: last.input.label!, expected, value }
   }
-  return { _tag: "Propose", command: { _tag: "Put", key, value } }
+  return { _tag: "Put", key, value }
 }
 
-type Done = Completed<Command, Texts>
+type Done = Call<Texts, Command>
 
 const inputOf = ({ input }: Done): KvModel.KvInput => {
-  if (input._tag === "Read") return { op: "get", key: input.about! }
-  const { command } = input
+  if (isRead(input)) return { op: "get", key: input.label! }
+  const command = input
   const { key, value } = command
   if (command._tag === "Put") return { op: "put", key, value }
   if (command._tag === "Append") return { op: "append", key, value }
@@ -36,13 +42,13 @@ const inputOf = ({ input }: Done): KvModel.KvInput => {
 const outcomeOf = ({ input, outcome }: Done): KvModel.KvOperation["outcome"] => {
   if (outcome._tag !== "Ok") return outcome
   const text = outcome.output.value as string | null
-  if (input._tag === "Propose" && input.command._tag === "Cas") {
-    return { _tag: "Ok", output: text === input.command.expected }
+  if (!isRead(input) && input._tag === "Cas") {
+    return { _tag: "Ok", output: text === input.expected }
   }
-  return { _tag: "Ok", output: input._tag === "Read" ? text : null }
+  return { _tag: "Ok", output: isRead(input) ? text : null }
 }
 
-export const workload: Workload<Command, Texts> = {
+export const workload: Workload<Texts, Command> = {
   next,
   check: (history) => {
     const operations = history.map((done) => ({ ...done, input: inputOf(done), outcome: outcomeOf(done) }))

@@ -1,7 +1,7 @@
 /** A table of sessions with a machine that only counts, driven entry by entry: `at` is the time in the log. */
+import type { ApplyMeta } from "../../src/internal/model/ApplyMeta.ts"
 import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
-import type { ApplyMeta } from "../../src/internal/model/Machine.ts"
 import type { SessionId, SessionLimits } from "../../src/internal/model/SessionId.ts"
 import { Term } from "../../src/internal/model/Term.ts"
 import type { SessionAnswer } from "../../src/internal/sessions/SessionRecord.ts"

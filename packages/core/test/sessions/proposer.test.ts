@@ -1,5 +1,4 @@
 /** The session behind the methods of a state machine: when it is opened, replaced and closed. */
-import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -7,24 +6,29 @@ import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import { fromReason, OutcomeUnknown } from "../../src/RaftError.ts"
-import * as Session from "../../src/internal/Session.ts"
-import { Journal } from "../cluster/Journal.ts"
+import { decodeText, Journal } from "../cluster/Journal.ts"
+import * as LocalSessions from "./LocalSessions.ts"
+import { intercept, makeProposer } from "./LocalSessions.ts"
 
 const limits = { timeoutMillis: 40_000, maxReplies: 4, maxReplyBytes: 1_000 }
 
 const group = (options: Partial<LocalSessions.Options> = {}) => {
-  const local = LocalSessions.make(Journal.machine, { limits, ...options })
+  const local = LocalSessions.make(Journal.internals.machine, { limits, ...options })
   const count = (tag: string) => local.records.filter(({ _tag }) => _tag === tag).length
-  return { ...local, count, slowOpen: Effect.delay(local.operations.open, "1 second") }
+  return {
+    ...local,
+    count,
+    slowOpen: intercept(local.channel, "Open", (attempt) => Effect.delay(attempt, "1 second"))
+  }
 }
 
 const start = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { startImmediately: true })
 
-describe("Session.proposer", () => {
+describe("Session.make", () => {
   it.effect("opens no session before the first command, and one for concurrent commands", () =>
     Effect.gen(function* () {
       const local = group()
-      const propose = yield* Session.proposer({ ...local.operations, open: local.slowOpen })
+      const propose = yield* makeProposer(local.slowOpen)
       yield* TestClock.adjust("1 minute")
       assert.isEmpty(local.records)
       const calls = yield* Effect.forEach(["a", "b", "c"], (text) => start(propose(text)))
@@ -37,7 +41,7 @@ describe("Session.proposer", () => {
   it.effect("closes the session a minute after the last command, and opens another for the next", () =>
     Effect.gen(function* () {
       const local = group()
-      const propose = yield* Session.proposer(local.operations)
+      const propose = yield* makeProposer(local.channel)
       for (let i = 0; i < 3; i++) {
         yield* propose("x")
         yield* TestClock.adjust("59 seconds")
@@ -53,7 +57,7 @@ describe("Session.proposer", () => {
   it.effect("keeps the session open while a command waits, and not after its interruption", () =>
     Effect.gen(function* () {
       const local = group()
-      const propose = yield* Session.proposer({ ...local.operations, propose: () => Effect.never })
+      const propose = yield* makeProposer(intercept(local.channel, "Command", () => Effect.never))
       const waiting = yield* start(propose("x"))
       yield* TestClock.adjust("5 minutes")
       assert.strictEqual(local.count("Close"), 0)
@@ -66,7 +70,7 @@ describe("Session.proposer", () => {
   it.effect("serves the other commands if the one that began to open the session is interrupted", () =>
     Effect.gen(function* () {
       const local = group()
-      const propose = yield* Session.proposer({ ...local.operations, open: local.slowOpen })
+      const propose = yield* makeProposer(local.slowOpen)
       const [first, second] = [yield* start(propose("a")), yield* start(propose("b"))]
       yield* Fiber.interrupt(first)
       yield* TestClock.adjust("1 second")
@@ -79,11 +83,11 @@ describe("Session.proposer", () => {
     Effect.gen(function* () {
       let nowMillis = 0
       const local = group({ nowMillis: () => nowMillis })
-      const propose = yield* Session.proposer({
-        ...local.operations,
-        propose: (request) =>
-          Effect.delay(local.operations.propose(request), request.command === "late" ? 500 : 100)
-      })
+      const propose = yield* makeProposer(
+        intercept(local.channel, "Command", (attempt, request) =>
+          Effect.delay(attempt, decodeText(request.command) === "late" ? 500 : 100)
+        )
+      )
       yield* start(propose("a"))
       yield* TestClock.adjust(100)
       nowMillis += 10 * limits.timeoutMillis
@@ -105,7 +109,7 @@ describe("Session.proposer", () => {
           return fromReason(new OutcomeUnknown({ detail: "lost" }))
         }
       })
-      const propose = yield* Session.proposer(local.operations)
+      const propose = yield* makeProposer(local.channel)
       const call = yield* start(Effect.flip(propose("a")))
       yield* TestClock.adjust("1 second")
       const error = yield* Fiber.join(call)
@@ -119,7 +123,7 @@ describe("Session.proposer", () => {
     Effect.gen(function* () {
       const local = group()
       const scope = yield* Scope.make()
-      const propose = yield* Scope.provide(Session.proposer(local.operations), scope)
+      const propose = yield* Scope.provide(makeProposer(local.channel), scope)
       yield* propose("a")
       yield* Scope.close(scope, Exit.void)
       assert.strictEqual((yield* Effect.flip(propose("b"))).reason._tag, "ShuttingDown")
@@ -134,7 +138,7 @@ describe("Session.proposer", () => {
     Effect.gen(function* () {
       const scope = yield* Scope.make()
       const propose = yield* Scope.provide(
-        Session.proposer({ ...group().operations, open: Effect.never }),
+        makeProposer(intercept(group().channel, "Open", () => Effect.never)),
         scope
       )
       const call = yield* start(Effect.flip(propose("a")))

@@ -11,10 +11,10 @@ import { Term } from "../../src/internal/model/Term.ts"
 import * as Replica from "../../src/internal/node/Replica.ts"
 import type { SessionAnswer } from "../../src/internal/sessions/SessionRecord.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
-import { Journal } from "../cluster/Journal.ts"
+import { append, encodeText, Journal } from "../cluster/Journal.ts"
 import { limits } from "./TableDriver.ts"
 
-const { machine } = Journal
+const { machine } = Journal.internals
 
 const entry = (index: number, kind: LogEntry["kind"], payload: Uint8Array): LogEntry => ({
   index: LogIndex.plus(LogIndex.zero, index),
@@ -24,7 +24,7 @@ const entry = (index: number, kind: LogEntry["kind"], payload: Uint8Array): LogE
   payload
 })
 
-const plain = (index: number, text: string) => entry(index, "Command", machine.command.encode(text))
+const plain = (index: number, text: string) => entry(index, "Command", encodeText(text))
 
 const session = { index: LogIndex.plus(LogIndex.zero, 1), term: Term.make(1) }
 
@@ -37,7 +37,7 @@ const ofSession = (index: number, sequence: number, text: string) =>
       session,
       sequence,
       acknowledgedBelow: 1,
-      command: machine.command.encode(text)
+      command: encodeText(text)
     })
   )
 
@@ -56,7 +56,7 @@ const metaOf = (sessionBytes: number): SnapshotMeta => ({
 const bytesOf = (pieces: Iterable<Uint8Array>): Uint8Array =>
   Uint8Array.from([...pieces].flatMap((piece) => [...piece]))
 
-const restore = (replica: Replica.Replica<unknown>, meta: SnapshotMeta, pieces: Iterable<Uint8Array>): void =>
+const restore = (replica: Replica.Replica, meta: SnapshotMeta, pieces: Iterable<Uint8Array>): void =>
   Machine.restoreFrom({ restore: () => replica.restore(meta) }, pieces)
 
 /** Splits into pieces of one size, as they are read from a disk. */
@@ -75,10 +75,10 @@ describe("Replica", () => {
     for (const size of [1, 7, sessionBytes - 1, sessionBytes, sessionBytes + 1, bytes.byteLength]) {
       const other = Replica.make(machine)
       restore(other, metaOf(sessionBytes), cut(bytes, size))
-      assert.deepStrictEqual(other.view(), ["a", "b"])
+      assert.deepStrictEqual(other.view().state, ["a", "b"])
       const again = other.apply(ofSession(4, 1, "b")) as object
       assert.deepInclude(again, { _tag: "Applied", index: 3, isRepeated: true })
-      assert.deepStrictEqual(other.view(), ["a", "b"])
+      assert.deepStrictEqual(other.view().state, ["a", "b"])
     }
   })
 
@@ -123,7 +123,7 @@ describe("Replica", () => {
     const other = Replica.make(machine)
     restore(other, metaOf(sessionBytes), pieces)
     assert.deepInclude(other.apply(ofSession(3, 2, "b")) as object, { isRepeated: false })
-    assert.deepStrictEqual(other.view(), ["a", "b"])
+    assert.deepStrictEqual(other.view().state, ["a", "b"])
   })
 
   it("a snapshot without sessions has only the machine's state, as in the older format", () => {
@@ -133,12 +133,12 @@ describe("Replica", () => {
     assert.strictEqual(sessionBytes, 0)
     const instance = machine.make()
     Machine.restoreFrom(instance, pieces)
-    assert.deepStrictEqual(instance.view(), ["a"])
+    assert.deepStrictEqual(instance.view().state, ["a"])
   })
 
   it("restores a snapshot in the older format, and drops the sessions that it had", () => {
     const instance = machine.make()
-    instance.apply("old", {
+    instance.apply(append("old"), {
       index: LogIndex.plus(LogIndex.zero, 1),
       term: Term.make(1),
       timestampMillis: 1,
@@ -149,7 +149,7 @@ describe("Replica", () => {
     const one = Replica.make(machine)
     one.apply(opening)
     restore(one, metaOf(0), instance.snapshot())
-    assert.deepStrictEqual(one.view(), ["old"])
+    assert.deepStrictEqual(one.view().state, ["old"])
     assert.strictEqual((one.apply(ofSession(3, 1, "x")) as SessionAnswer)._tag, "Expired")
   })
 

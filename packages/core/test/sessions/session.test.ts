@@ -18,26 +18,31 @@ import {
   type RaftError,
   ShuttingDown
 } from "../../src/RaftError.ts"
-import * as Session from "../../src/internal/Session.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
+import * as Session from "../../src/internal/sessions/Session.ts"
 import type { SessionRecord } from "../../src/internal/sessions/SessionRecord.ts"
-import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
-import * as ReducerMachine from "../fixtures/ReducerMachine.ts"
-import { Journal } from "../cluster/Journal.ts"
+import { decodeCount, encodeText, Journal } from "../cluster/Journal.ts"
+import * as LocalSessions from "./LocalSessions.ts"
+import { intercept, makeProposer, openSession } from "./LocalSessions.ts"
 
 const limits = { timeoutMillis: 4_000, maxReplies: 4, maxReplyBytes: 1_000 }
 
 const group = (options: Partial<LocalSessions.Options> = {}) =>
-  LocalSessions.make(Journal.machine, { limits, ...options })
+  LocalSessions.make(Journal.internals.machine, { limits, ...options })
 
 /** Throws on every command. */
-class Fragile extends ReducerMachine.Service("test/Fragile", {
-  command: Schema.String,
-  reply: Schema.Int,
+class Fragile extends StateMachine.Service<Fragile>()("test/Fragile", {
   state: Schema.Int,
   initial: 0,
-  apply: () => {
-    throw new Error("no")
+  commands: {
+    Append: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      apply: (): { readonly state: number; readonly success: number } => {
+        throw new Error("no")
+      }
+    }
   }
 }) {}
 
@@ -50,7 +55,7 @@ const failing = (...errors: ReadonlyArray<RaftError>) => {
   return (record: SessionRecord) => (record._tag === "Command" ? left.shift() : undefined)
 }
 
-const commandsOf = ({ records }: Pick<LocalSessions.LocalSessions<never, never, never>, "records">) =>
+const commandsOf = ({ records }: ReturnType<typeof group>) =>
   records.flatMap((record) =>
     record._tag === "Command" ? [[record.sequence, record.acknowledgedBelow] as const] : []
   )
@@ -76,8 +81,8 @@ describe("Session", () => {
   it.effect("gives each command its own number and acknowledges answered commands", () =>
     Effect.gen(function* () {
       const local = group()
-      const session = yield* Session.open(local.operations)
-      for (const text of ["a", "b", "c"]) yield* session.propose(text)
+      const session = yield* openSession(local.channel)
+      for (const text of ["a", "b", "c"]) yield* session.append(text)
       assert.deepStrictEqual(commandsOf(local), [
         [1, 1],
         [2, 2],
@@ -89,9 +94,9 @@ describe("Session", () => {
   it.effect("repeats a command with the same number when an answer is lost", () =>
     Effect.gen(function* () {
       const local = group({ failAfter: failing(lost, lost) })
-      const session = yield* Session.open(local.operations)
-      const { index, reply } = yield* drive(session.proposeAt("once"))
-      assert.strictEqual(reply, 0)
+      const session = yield* openSession(local.channel)
+      const { index, reply } = yield* drive(session.propose(encodeText("once")))
+      assert.strictEqual(decodeCount(reply), 0)
       assert.strictEqual(index, 2, "the index of the first attempt, not of the repeated ones")
       assert.deepStrictEqual(local.view(), ["once"])
       assert.deepStrictEqual(
@@ -103,9 +108,9 @@ describe("Session", () => {
 
   it.effect("says that a command has failed, also if the first answer was lost", () =>
     Effect.gen(function* () {
-      const local = LocalSessions.make(Fragile.machine, { limits, failAfter: failing(lost) })
-      const session = yield* Session.open(local.operations)
-      const error = yield* drive(Effect.flip(session.propose("x")))
+      const local = LocalSessions.make(Fragile.internals.machine, { limits, failAfter: failing(lost) })
+      const session = yield* openSession(local.channel)
+      const error = yield* drive(Effect.flip(session.append("x")))
       assert.strictEqual(error.reason._tag, "CommandFailed")
       assert.strictEqual(error.outcome, "none")
     })
@@ -115,9 +120,9 @@ describe("Session", () => {
     Effect.gen(function* () {
       let losses = 1
       const local = group({ failAfter: () => (losses-- > 0 ? lost : undefined) })
-      const session = yield* drive(Session.open(local.operations))
+      const session = yield* drive(openSession(local.channel))
       assert.strictEqual(session.id.index, 2)
-      assert.strictEqual(yield* session.propose("a"), 0)
+      assert.strictEqual(yield* session.append("a"), 0)
     })
   )
 
@@ -125,11 +130,11 @@ describe("Session", () => {
     Effect.gen(function* () {
       const invalid = fromReason(new InvalidCommand({ detail: "no" }))
       for (const error of [invalid, fromReason(new ShuttingDown())]) {
-        const session = yield* Session.open(group({ failBefore: failing(error) }).operations)
-        const failure = yield* Effect.flip(session.propose("x"))
+        const session = yield* openSession(group({ failBefore: failing(error) }).channel)
+        const failure = yield* Effect.flip(session.append("x"))
         assert.strictEqual(failure, error)
         assert.strictEqual(failure.outcome, "none")
-        assert.strictEqual(yield* session.propose("y"), 0)
+        assert.strictEqual(yield* session.append("y"), 0)
       }
     })
   )
@@ -144,7 +149,7 @@ describe("Session", () => {
           return failures(record)
         }
       })
-      const proposed = Effect.flatMap(Session.open(local.operations), (session) => session.propose("x"))
+      const proposed = Effect.flatMap(openSession(local.channel), (session) => session.append("x"))
       assert.strictEqual(yield* drive(Effect.provideService(proposed, Clock.Clock, clock)), 0)
     })
   )
@@ -153,8 +158,8 @@ describe("Session", () => {
     Effect.gen(function* () {
       const noLeader = fromReason(new NoLeader({ waitedMillis: 1 }))
       const local = group({ failBefore: ({ _tag }) => (_tag === "Command" ? noLeader : undefined) })
-      const session = yield* Session.open(local.operations, { timeoutMillis: 2_000 })
-      const error = yield* drive(Effect.flip(session.propose("x")))
+      const session = yield* openSession(local.channel, { timeoutMillis: 2_000 })
+      const error = yield* drive(Effect.flip(session.append("x")))
       assert.strictEqual(error.reason._tag, "NoLeader")
       assert.strictEqual(error.outcome, "none")
     })
@@ -174,8 +179,8 @@ describe("Session", () => {
             return wasFirst ? undefined : error
           }
         })
-        const session = yield* Session.open(local.operations, { timeoutMillis: 1_000 })
-        const failure = yield* drive(Effect.flip(session.propose("x")))
+        const session = yield* openSession(local.channel, { timeoutMillis: 1_000 })
+        const failure = yield* drive(Effect.flip(session.append("x")))
         assert.strictEqual(failure.reason._tag, "OutcomeUnknown")
         assert.include(failure.message, error.message)
         assert.deepStrictEqual(local.view(), ["x"], "and indeed it did")
@@ -191,14 +196,14 @@ describe("Session", () => {
         nowMillis: () => nowMillis,
         failAfter: ({ _tag }) => (_tag === "Command" && loses ? lost : undefined)
       })
-      const session = yield* Session.open(local.operations)
-      const call = yield* Effect.forkChild(Effect.flip(session.propose("x")), { startImmediately: true })
+      const session = yield* openSession(local.channel)
+      const call = yield* Effect.forkChild(Effect.flip(session.append("x")), { startImmediately: true })
       nowMillis = 10_000
       loses = false
       const failure = yield* drive(Fiber.join(call))
       assert.strictEqual(failure.reason._tag, "SessionExpired")
       assert.strictEqual(failure.outcome, "unknown")
-      const later = yield* Effect.flip(session.propose("y"))
+      const later = yield* Effect.flip(session.append("y"))
       assert.strictEqual(later.reason._tag, "SessionExpired")
       assert.strictEqual(later.outcome, "none", "it was not even sent")
       assert.strictEqual((yield* Effect.flip(session.expired)).reason._tag, "SessionExpired")
@@ -209,8 +214,8 @@ describe("Session", () => {
   it.effect("sends KeepAlive with its acknowledgements while it is idle", () =>
     Effect.gen(function* () {
       const local = group()
-      const session = yield* Session.open(local.operations)
-      yield* session.propose("a")
+      const session = yield* openSession(local.channel)
+      yield* session.append("a")
       yield* TestClock.adjust("20 seconds")
       const keepAlives = local.records.filter((record) => record._tag === "KeepAlive")
       assert.isAtLeast(keepAlives.length, 10)
@@ -221,9 +226,9 @@ describe("Session", () => {
   it.effect("sends no KeepAlive while it sends commands", () =>
     Effect.gen(function* () {
       const local = group()
-      const session = yield* Session.open(local.operations)
+      const session = yield* openSession(local.channel)
       for (let i = 0; i < 40; i++) {
-        yield* session.propose(`${i}`)
+        yield* session.append(`${i}`)
         yield* TestClock.adjust(500)
       }
       assert.isEmpty(local.records.filter((record) => record._tag === "KeepAlive"))
@@ -234,22 +239,22 @@ describe("Session", () => {
     Effect.gen(function* () {
       const held = Deferred.makeUnsafe<void>()
       const local = group()
-      const { operations } = local
+      const { channel } = local
       let [underWay, most] = [0, 0]
-      const session = yield* Session.open({
-        ...operations,
-        propose: (request) =>
+      const session = yield* openSession(
+        intercept(channel, "Command", (attempt, request) =>
           Effect.gen(function* () {
             most = Math.max(most, (underWay += 1))
             // The first is slow; the others wait for it once their numbers are too far ahead.
             if (request.sequence === 1) yield* Deferred.await(held)
-            const applied = yield* operations.propose(request)
+            const applied = yield* attempt
             underWay -= 1
             return applied
           })
-      })
+        )
+      )
       const calls = yield* Effect.forkChild(
-        Effect.forEach(Array.from({ length: 20 }), (_, i) => session.propose(`${i}`), {
+        Effect.forEach(Array.from({ length: 20 }), (_, i) => session.append(`${i}`), {
           concurrency: "unbounded"
         }),
         { startImmediately: true }
@@ -265,13 +270,12 @@ describe("Session", () => {
   it.effect("commands whose replies exceed maxReplyBytes together wait for each other, and all succeed", () =>
     Effect.gen(function* () {
       const local = group({ limits: { ...limits, maxReplies: 1_000, maxReplyBytes: 20 } })
-      const { operations } = local
-      const session = yield* Session.open({
-        ...operations,
+      const { channel } = local
+      const session = yield* openSession(
         // They arrive in another order.
-        propose: (request) => Effect.delay(operations.propose(request), 50 - (request.sequence % 50))
-      })
-      const calls = Array.from({ length: 300 }, (_, i) => session.propose(`${i}`))
+        intercept(channel, "Command", (attempt, { sequence }) => Effect.delay(attempt, 50 - (sequence % 50)))
+      )
+      const calls = Array.from({ length: 300 }, (_, i) => session.append(`${i}`))
       const replies = yield* drive(Effect.all(calls, { concurrency: "unbounded" }))
       assert.strictEqual(new Set(replies).size, 300)
       assert.isAtMost(commandsOf(local).length, 900, "a refused command is an entry, too")
@@ -282,12 +286,11 @@ describe("Session", () => {
     Effect.gen(function* () {
       const stepsOf = (commands: number) =>
         Effect.gen(function* () {
-          const { operations } = group()
-          const session = yield* Session.open({
-            ...operations,
-            propose: (request) => Effect.andThen(Effect.yieldNow, operations.propose(request))
-          })
-          const calls = Array.from({ length: commands }, () => session.propose("x"))
+          const { channel } = group()
+          const session = yield* openSession(
+            intercept(channel, "Command", (attempt) => Effect.andThen(Effect.yieldNow, attempt))
+          )
+          const calls = Array.from({ length: commands }, () => session.append("x"))
           const scheduler = new CountingScheduler()
           yield* Effect.all(calls, { concurrency: "unbounded" }).pipe(
             Effect.provideService(Scheduler.Scheduler, scheduler)
@@ -302,32 +305,37 @@ describe("Session", () => {
     Effect.gen(function* () {
       const held = Deferred.makeUnsafe<void>()
       const local = group()
-      const { operations } = local
-      const session = yield* Session.open({
-        ...operations,
-        propose: (request) => Effect.andThen(Deferred.await(held), operations.propose(request))
-      })
+      const { channel } = local
+      const session = yield* openSession(
+        intercept(channel, "Command", (attempt) => Effect.andThen(Deferred.await(held), attempt))
+      )
       const calls = yield* Effect.forEach(Array.from({ length: 100 }), (_, i) =>
-        Effect.forkChild(session.propose(`${i}`), { startImmediately: true })
+        Effect.forkChild(session.append(`${i}`), { startImmediately: true })
       )
       yield* Fiber.interruptAll(calls.slice(2, 50))
       Deferred.doneUnsafe(held, Exit.void)
       // These have been woken, but have not run yet.
       yield* Fiber.interruptAll(calls.slice(50, 60))
       yield* Fiber.joinAll([...calls.slice(0, 2), ...calls.slice(60)])
-      assert.strictEqual(yield* session.propose("last"), local.view().length - 1)
+      assert.strictEqual(yield* session.append("last"), local.view().length - 1)
     })
   )
 
   it.effect("a late copy of an interrupted command is not applied", () =>
     Effect.gen(function* () {
       const local = group({ failBefore: failing(nowhere, nowhere, nowhere) })
-      const session = yield* Session.open(local.operations)
-      const call = yield* Effect.forkChild(session.propose("given up"), { startImmediately: true })
+      const session = yield* openSession(local.channel)
+      const call = yield* Effect.forkChild(session.append("given up"), { startImmediately: true })
       yield* Fiber.interrupt(call)
-      yield* drive(session.propose("next"))
-      const late = { session: session.id, sequence: 1, acknowledgedBelow: 1, command: "given up" }
-      const error = yield* Effect.flip(local.operations.propose(late))
+      yield* drive(session.append("next"))
+      const late = {
+        _tag: "Command",
+        session: session.id,
+        sequence: 1,
+        acknowledgedBelow: 1,
+        command: encodeText("given up")
+      } as const
+      const error = yield* Effect.flip(Session.send(local.channel, late))
       assert.strictEqual(error.reason._tag, "AlreadyAcknowledged")
       assert.deepStrictEqual(local.view(), ["next"])
     })
@@ -336,14 +344,14 @@ describe("Session", () => {
   it.effect("ten thousand interrupted commands leave no number unacknowledged", () =>
     Effect.gen(function* () {
       const local = group()
-      const session = yield* Session.open({ ...local.operations, propose: () => Effect.never })
+      const session = yield* openSession(intercept(local.channel, "Command", () => Effect.never))
       for (let i = 0; i < 10_000; i++) {
-        const call = yield* Effect.forkChild(session.propose("x"), { startImmediately: i % 2 === 0 })
+        const call = yield* Effect.forkChild(session.append("x"), { startImmediately: i % 2 === 0 })
         yield* Fiber.interrupt(call)
       }
       let acknowledged = 0
       const working = yield* Effect.forkChild(
-        Effect.forEach([1, 2, 3, 4, 5], () => session.propose("y"), { concurrency: "unbounded" }),
+        Effect.forEach([1, 2, 3, 4, 5], () => session.append("y"), { concurrency: "unbounded" }),
         { startImmediately: true }
       )
       yield* TestClock.adjust("10 seconds")
@@ -358,11 +366,11 @@ describe("Session", () => {
     Effect.gen(function* () {
       const local = group()
       const scope = yield* Scope.make()
-      yield* Scope.provide(Session.open(local.operations), scope)
+      yield* Scope.provide(openSession(local.channel), scope)
       yield* Scope.close(scope, Exit.void)
       assert.strictEqual(local.records.at(-1)?._tag, "Close")
       const other = yield* Scope.make()
-      yield* Scope.provide(Session.open({ ...local.operations, close: () => Effect.never }), other)
+      yield* Scope.provide(openSession(intercept(local.channel, "Close", () => Effect.never)), other)
       yield* drive(Scope.close(other, Exit.void))
     })
   )
@@ -370,12 +378,12 @@ describe("Session", () => {
   it.effect("that belongs to a machine is opened for all waiting commands at once", () =>
     Effect.gen(function* () {
       let attempts = 0
-      const { operations } = group()
+      const { channel } = group()
       const open = Effect.suspend(() => {
         attempts += 1
         return Effect.delay(Effect.fail(nowhere), "3 seconds")
       })
-      const propose = yield* Session.proposer({ ...operations, open })
+      const propose = yield* makeProposer(intercept(channel, "Open", () => open))
       const calls = yield* Effect.forEach(Array.from({ length: 100 }), () =>
         Effect.forkChild(Effect.flip(propose("x")), { startImmediately: true })
       )
@@ -390,16 +398,13 @@ describe("Session", () => {
 
   it.effect("lets commands wait for their turn within their timeout", () =>
     Effect.gen(function* () {
-      const { operations } = group()
-      const session = yield* Session.open(
-        {
-          ...operations,
-          propose: (request) => Effect.delay(operations.propose(request), "1 second")
-        },
+      const { channel } = group()
+      const session = yield* openSession(
+        intercept(channel, "Command", (attempt) => Effect.delay(attempt, "1 second")),
         { timeoutMillis: 105_000 }
       )
       const calls = yield* Effect.forEach(Array.from({ length: 400 }), () =>
-        Effect.forkChild(session.propose("x"))
+        Effect.forkChild(session.append("x"))
       )
       for (let second = 0; second < 110; second++) yield* TestClock.adjust("1 second")
       assert.deepStrictEqual(
@@ -411,9 +416,9 @@ describe("Session", () => {
 
   it.effect("lets a command wait for earlier ones only as long as it would repeat it", () =>
     Effect.gen(function* () {
-      const session = yield* Session.open({ ...group().operations, propose: () => Effect.never })
-      for (let i = 0; i < limits.maxReplies; i++) yield* Effect.forkChild(session.propose("x"))
-      const late = yield* Effect.forkChild(Effect.flip(session.propose("y")))
+      const session = yield* openSession(intercept(group().channel, "Command", () => Effect.never))
+      for (let i = 0; i < limits.maxReplies; i++) yield* Effect.forkChild(session.append("x"))
+      const late = yield* Effect.forkChild(Effect.flip(session.append("y")))
       for (let second = 0; second < 31; second++) yield* TestClock.adjust("1 second")
       const exit = late.pollUnsafe()
       assert.strictEqual(exit?._tag === "Success" ? exit.value.reason._tag : exit?._tag, "Overloaded")

@@ -1,7 +1,10 @@
 /**
- * A node without a cluster: one copy of the machine in memory behind the `Raft` interface. The test selects its errors.
+ * A node without a cluster: one copy of the machine in memory behind a `RaftNode` and its channel. The test selects its errors.
  * It goes through the machine's codecs, as a log would.
  */
+import * as Backup from "@effect-raft/core/Backup"
+import * as Authorization from "@effect-raft/core/internal/machine/Authorization"
+import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
@@ -13,25 +16,23 @@ import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/mo
 import type { RaftStatus } from "@effect-raft/core/internal/model/RaftStatus"
 import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
 import type { Term } from "@effect-raft/core/internal/model/Term"
-import * as LocalSessions from "@effect-raft/testing/internal/cluster/LocalSessions"
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
-import { invalidQuery } from "@effect-raft/core/internal/machine/Channel"
+import { type Channel, invalidQuery, type LocalState } from "@effect-raft/core/internal/calls/Channel"
 import type { Subscription } from "@effect-raft/core/internal/model/Machine"
 import * as BackupSource from "@effect-raft/core/internal/backup/BackupSource"
+import { makeQuery } from "@effect-raft/core/internal/server/LocalChannel"
 import * as Cause from "effect/Cause"
+import * as Duration from "effect/Duration"
+import * as Digest from "effect/crypto/Digest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import { metaAt } from "../../../core/test/cluster/Meta.ts"
 import * as Fixture from "./Fixture.ts"
-import { KvMachine } from "../../src/KvMachine.ts"
+import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 import * as References from "effect/References"
-
-type Raft = Fixture.Raft
-
-const limits = { timeoutMillis: 60_000, maxReplies: 256, maxReplyBytes: 64 * 1024 }
 
 export interface FakeRaft {
   /** The error of every call from now on, if any. */
@@ -53,14 +54,14 @@ export interface FakeRaft {
 /** `historyBytes` limits the history of the machine. */
 export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const { internals } = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const { machine } = internals
+  const { implementation, machine } = internals
   const instance = machine.make()
   const nodeId = NodeId.make(name)
   const failure = Deferred.makeUnsafe<never, RaftError>()
   let applied = 0
 
   const status = (): RaftStatus => {
-    const { index, term } = StateMachineContract.metaAt(applied - 1)
+    const { index, term } = metaAt(applied - 1)
     return {
       clusterName: ClusterName.make("test"),
       clusterId: ClusterId.make(fake.clusterId),
@@ -81,17 +82,17 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     }
   }
 
-  const proposeAt: Raft["proposeAt"] = (command) =>
-    Effect.suspend(() => {
-      if (fake.failWith !== undefined) return Effect.fail(fake.failWith)
-      const meta = StateMachineContract.metaAt(applied++)
+  const attempt = <A>(call: () => A): Effect.Effect<A, RaftError> =>
+    Effect.suspend(() => (fake.failWith === undefined ? Effect.sync(call) : Effect.fail(fake.failWith)))
+
+  const propose: Channel["propose"] = (bytes) =>
+    attempt(() => {
+      const command = machine.command.decode(bytes)
       fake.commands.push("key" in command ? `${command._tag} ${String(command.key)}` : command._tag)
-      const decoded = machine.command.decode(machine.command.encode(command))
-      const reply = machine.reply.decode(machine.reply.encode(instance.apply(decoded, meta)))
-      return Effect.succeed({ index: meta.index, term: meta.term, reply })
+      return machine.encodeReply(instance.apply(command, metaAt(applied++)))
     })
 
-  const subscribe: Raft["subscribe"] = (request) =>
+  const subscribe: Channel["subscribe"] = ({ request }) =>
     Stream.callback<Uint8Array, RaftError>((queue) =>
       Effect.suspend((): Effect.Effect<unknown, never, Scope.Scope> => {
         if (fake.failWith !== undefined) return Queue.fail(queue, fake.failWith)
@@ -99,7 +100,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
         let items: Subscription | undefined
         const take = () => {
           try {
-            items ??= instance.subscribe!(request, () => queueMicrotask(take))
+            items ??= instance.subscribe(request(), () => queueMicrotask(take))
             for (let item = items.next(); item !== undefined; item = items.next())
               Queue.offerUnsafe(queue, item)
           } catch (cause) {
@@ -119,28 +120,46 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     leader: nodeId,
     health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error)),
-    layer: Layer.suspend(() => Fixture.layerOn(() => raft))
+    layer: Layer.suspend(() => Fixture.layerWith(internals.makeMethods(channel), () => node))
   }
 
-  const raft: Raft = {
+  const read: LocalState["read"] = (f, options) =>
+    References.CurrentLogAnnotations.use(({ fiber }) => {
+      // The fiber that warns of the quota reads every second.
+      if (fiber !== "quota") fake.reads.push(options?.consistency ?? "linearizable")
+      return fake.failWith === undefined ? Effect.succeed(f(instance.view())) : Effect.fail(fake.failWith)
+    })
+  const local = { read, view: instance.view, outdated: Deferred.await(failure) }
+  const config = ResolvedConfig.make({})
+  const proposeRecord = () => Effect.die(new Error("a fake node has no sessions"))
+  const own = {
+    propose,
+    proposeRecord,
+    query: makeQuery(machine, local, config),
+    subscribe,
+    local: () => local
+  }
+  const channel = Authorization.around(implementation, own, own)
+  const attributesOf = (id: string): Record<string, string> =>
+    id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}
+
+  const node: RaftNode.RaftNode<KvState, KvCommand> = {
     nodeId,
     groupId: defaultGroup,
-    config: ResolvedConfig.make({}),
-    proposeAt,
-    propose: (command) => Effect.map(proposeAt(command), ({ reply }) => reply),
-    submit: (command) => Effect.map(proposeAt(command), ({ index, term }) => ({ index, term })),
-    sessions: LocalSessions.make(machine, { limits }).operations,
+    machineName: machine.name,
+    config: {
+      electionTimeout: Duration.millis(config.electionTimeoutMillis),
+      requestTimeout: Duration.millis(config.requestTimeoutMillis),
+      maxCommandBytes: config.maxCommandBytes
+    },
+    channel,
+    submit: (command) => Effect.map(propose(machine.command.encode(command)), () => metaAt(applied - 1)),
     committed: () => Stream.empty,
-    subscribe,
-    read: (f, options) =>
-      References.CurrentLogAnnotations.use(({ fiber }) => {
-        // The fiber that warns of the quota reads every second.
-        if (fiber !== "quota") fake.reads.push(options?.consistency ?? "linearizable")
-        return fake.failWith === undefined ? Effect.succeed(f(instance.view())) : Effect.fail(fake.failWith)
-      }),
-    view: instance.view,
-    readStale: (f) =>
-      Effect.succeed({ value: f(instance.view()), index: status().appliedIndex, ageMillis: 0 }),
+    read: (f, options) => read(({ state }) => f(state as KvState), options),
+    authorize: (caller, options) =>
+      CallerHeader.isChecked(caller)
+        ? Authorization.readAs(implementation, local, caller)(() => undefined, options)
+        : Effect.void,
     transferLeadership: (options) =>
       Effect.suspend(() =>
         fake.failWith === undefined ? Effect.succeed(options?.to ?? nodeId) : Effect.fail(fake.failWith)
@@ -150,13 +169,15 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
         fake.changes.push(change)
         return fake.failWith === undefined ? Effect.succeed(status().membership) : Effect.fail(fake.failWith)
       }),
-    backup: Effect.suspend(() =>
-      fake.failWith === undefined
-        ? Effect.succeed(
-            BackupSource.fromMemory({ meta: snapshotMeta(status()), pieces: instance.snapshot() })
-          )
-        : Effect.fail(fake.failWith)
-    ),
+    backup: attempt(() => {
+      const { clusterName, groupId } = status()
+      const { meta, pieces } = BackupSource.fromMemory({
+        meta: snapshotMeta(status()),
+        pieces: instance.snapshot()
+      })
+      const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis: 1, snapshot: meta }
+      return { header, bytes: Stream.provide(Backup.encode(header, pieces), Digest.layerWebCrypto) }
+    }),
     status: Effect.sync(status),
     log: Effect.sync(() => {
       const { lastIndex, term } = status()
@@ -167,9 +188,9 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       }
     }),
     // Otherwise `LeaseExpiry` would read the state too.
-    changes: Stream.empty,
-    attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}),
-    waiting: Effect.succeed({ proposals: 0, reads: 0, forwarded: 0 }),
+    statusChanges: Stream.empty,
+    attributesOf,
+    clientAddressOf: (id) => attributesOf(id)["client"],
     clientService: {
       handshake: () => ({
         clusterName: ClusterName.make("test"),

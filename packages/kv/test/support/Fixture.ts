@@ -1,9 +1,7 @@
 /** `KvMachine` below its methods: one copy without a node, and its services on a node of a test. */
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import type { ApplyMeta, Channel } from "@effect-raft/core/StateMachine"
-import type { History, Reply as Encoded, Tagged } from "@effect-raft/core/unstable"
-import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
-import * as Context from "effect/Context"
+import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
@@ -24,8 +22,8 @@ export interface Reply {
 }
 
 /** The reply to a command, as plain data. */
-export const replyOf = (command: KvCommand, reply: Encoded): Reply => {
-  const { isError, value } = internals.resultOf(command._tag, machine.reply.encode(reply))
+export const replyOf = (command: KvCommand, reply: Uint8Array): Reply => {
+  const { isError, value } = internals.implementation.decodeReply(command._tag, reply)
   return isError ? { ...(value as Reply) } : { _tag: "Done", value }
 }
 
@@ -50,31 +48,30 @@ export const make = (historyBytes?: number) => {
   const instance = defined.internals.machine.make()
   return {
     ...instance,
-    apply: (command: KvCommand, meta: ApplyMeta) => replyOf(command, instance.apply(command, meta)),
+    apply: (command: KvCommand, meta: ApplyMeta) =>
+      replyOf(command, machine.encodeReply(instance.apply(command, meta))),
     view: () => instance.view().state as KvState
   }
 }
 
-/** What `KvMachine.layer` provides, without sessions, on a node that the test has started. */
-export const layerOn = (raft: Parameters<typeof internals.methodsAt>[0]) =>
-  Layer.provideMerge(Maintenance.layer(KvMachine), servicesOn(raft))
+export type KvCluster = ClusterOf<typeof KvMachine>
 
-const servicesOn = (raft: Parameters<typeof internals.methodsAt>[0]) =>
-  Layer.effectContext(
-    Effect.map(internals.methodsAt(raft, { exactlyOnce: false }), (methods) =>
-      Context.make(KvMachine, methods).pipe(
-        Context.add(KvMachine.Node, internals.nodeOf(raft()) as unknown as RaftNode<KvState, KvCommand>)
-      )
-    )
+/** What `KvMachine.layer` provides, from these parts. */
+export const layerWith = (methods: KvMachine["Service"], node: () => RaftNode<KvState, KvCommand>) =>
+  Layer.provideMerge(
+    Maintenance.layer(KvMachine),
+    Layer.merge(Layer.succeed(KvMachine, methods), Layer.sync(KvMachine.Node, node))
   )
 
-/** A test cluster whose `propose` and `read` have the types of the store. */
-export const typed = (cluster: Cluster<Tagged, Encoded, History<unknown>>) => ({
-  ...cluster,
-  propose: (command: KvCommand, at?: string) =>
-    Effect.map(cluster.propose(command, at), (reply) => replyOf(command, reply)),
-  read: <A>(f: (state: KvState) => A, at?: string) => cluster.read(({ state }) => f(state as KvState), at)
-})
+/** The same, without sessions, on a node of a test cluster. */
+export const layerOn = (cluster: Pick<KvCluster, "methods" | "node">, nodeId: string) =>
+  layerWith(cluster.methods(nodeId), () => cluster.node(nodeId))
 
-/** The service of a node below the methods. */
-export type Raft = ReturnType<Parameters<typeof internals.methodsAt>[0]>
+/** The cluster, with a `propose` that takes any command as a value, at `at` or at any running node. */
+export const withPropose = (cluster: KvCluster) => ({
+  ...cluster,
+  propose: (command: KvCommand, at = cluster.nodeIds.find(cluster.isRunning)!) =>
+    Effect.map(cluster.drive(cluster.channel(at).propose(machine.command.encode(command))), (reply) =>
+      replyOf(command, reply)
+    )
+})

@@ -11,7 +11,6 @@
  * - When the faults are over, all leases of processes that have crashed end, and the lock can be had.
  */
 import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
-import type { Cluster } from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
@@ -24,10 +23,9 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { Kv } from "../../src/Kv.ts"
 import * as Lock from "../../src/Lock.ts"
-import { KvMachine, type KvState } from "../../src/KvMachine.ts"
+import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 import * as Txn from "../../src/Txn.ts"
 import * as Fixture from "./Fixture.ts"
-import type { History, Reply, Tagged } from "@effect-raft/core/unstable"
 
 const ttlMillis = 1000
 const programs = 3
@@ -42,13 +40,8 @@ export interface Seen {
   refused: number
 }
 
-type KvCluster = Cluster<Tagged, Reply, History<unknown>>
-
-const workload: Workload<Tagged, History<unknown>> = {
-  next: ({ client, count }) => ({
-    _tag: "Propose",
-    command: { _tag: "Put", key: `other/${client}`, value: Uint8Array.of(count) }
-  })
+const workload: Workload<KvState, KvCommand> = {
+  next: ({ client, count }) => ({ _tag: "Put", key: `other/${client}`, value: Uint8Array.of(count) })
 }
 
 /** The processes that believe that they hold the lock. */
@@ -81,13 +74,12 @@ class Holders {
   }
 }
 
-const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
+const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
   Effect.gen(function* () {
     const world = yield* Clock.Clock
     const holders = new Holders()
     const scope = yield* Effect.scope
     const running = yield* Scope.fork(scope)
-    const raft = (at: number) => cluster.raft(cluster.nodeIds[at]!)
     let isOver = false
 
     /** Holds the lock for a while. A suspended process loses the lock at the latest when it continues. */
@@ -146,10 +138,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
       while (true) {
         const node = dice.within([0, cluster.nodeIds.length - 1])
         // A node that is restarted has another `Kv`.
-        const kv = Layer.provide(
-          Kv.layer,
-          Fixture.layerOn(() => raft(node))
-        )
+        const kv = Layer.provide(Kv.layer, Fixture.layerOn(cluster, cluster.nodeIds[node]!))
         yield* Effect.exit(Effect.provide(Effect.provideService(use(), Clock.Clock, clock), Layer.fresh(kv)))
         yield* Effect.sleep(dice.within([1, 300]))
       }
@@ -160,22 +149,19 @@ const alongside = (seen: Seen, seed: string) => (cluster: KvCluster) =>
         Effect.suspend(() => runProgram(at)),
         running
       )
-    for (let at = 0; at < cluster.nodeIds.length; at++)
+    for (const nodeId of cluster.nodeIds)
       yield* Effect.suspend(() =>
         // Expires leases until the node stops.
         Effect.provide(
-          Stream.runDrain(raft(at).changes),
-          Layer.provide(
-            Kv.layer,
-            Fixture.layerOn(() => raft(at))
-          ),
+          Stream.runDrain(cluster.node(nodeId).statusChanges),
+          Layer.provide(Kv.layer, Fixture.layerOn(cluster, nodeId)),
           { local: true }
         )
       ).pipe(Effect.ignore, Effect.andThen(Effect.sleep(100)), Effect.forever, Effect.forkScoped)
 
     const leasesLeft = () =>
       Effect.runSync(
-        cluster.raft(cluster.leaders()[0]!).read(({ state }) => (state as KvState).usage().leases, {
+        cluster.node(cluster.leaders()[0]!).read((state) => state.usage().leases, {
           consistency: "stale"
         })
       )
@@ -215,7 +201,7 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
     })
     // Leases rely on clocks that run at most 1 % fast.
     const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }
-    const { failure } = Simulation.run(KvMachine.internals, workload, plan, {}, alongside(seen, plan.seed))
+    const { failure } = Simulation.run(KvMachine, workload, plan, {}, alongside(seen, plan.seed))
     if (failure !== undefined)
       throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
   }

@@ -1,7 +1,7 @@
 /** Random commands, reads, snapshots and restores of the machine, compared with the `StoreModel`. */
 import * as Machine from "@effect-raft/core/internal/model/Machine"
-import * as StateMachineContract from "@effect-raft/testing/StateMachineContract"
 import { assert } from "@effect/vitest"
+import { metaAt } from "../../../core/test/cluster/Meta.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"
 import { filterNames, type RangeRequest, sortFields } from "../../src/internal/machine/RangeRequest.ts"
 import * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
@@ -97,7 +97,7 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
   const count = (what: string) => (counts[what] = (counts[what] ?? 0) + 1)
   for (let position = 0; position < rounds; position++) {
     const next = command()
-    const meta = StateMachineContract.metaAt(position)
+    const meta = metaAt(position)
     if (next._tag === "Txn" && TxnCommand.problemWith(next) !== undefined) {
       count("refused")
       assert.throws(() => machine.command.encode(next))

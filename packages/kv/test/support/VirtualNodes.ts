@@ -15,7 +15,7 @@ import * as Fixture from "./Fixture.ts"
 /** Starts three nodes whose history takes at most `historyBytes`. */
 export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: number) {
   const machine = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const cluster = yield* TestCluster.make(machine.internals, { size: 3, seed })
+  const cluster = yield* TestCluster.make(machine, { size: 3, seed })
   const clients = yield* MemoryClientTransport.make
   const scope = yield* Effect.scope
   const listeners = new Map<NodeId, Scope.Closeable>()
@@ -23,7 +23,7 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
   const listen = Effect.fnUntraced(function* (nodeId: NodeId) {
     const listener = yield* Scope.fork(scope)
     listeners.set(nodeId, listener)
-    yield* Scope.provide(clients.listen(nodeId, cluster.raft(nodeId).clientService), listener)
+    yield* Scope.provide(clients.listen(nodeId, cluster.node(nodeId).clientService), listener)
   })
   const close = (nodeId: NodeId) => Scope.close(listeners.get(nodeId)!, Exit.void)
 
@@ -48,7 +48,7 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
 
   yield* Effect.forEach(cluster.nodeIds, listen, { discard: true })
   return {
-    ...Fixture.typed(cluster),
+    ...Fixture.withPropose(cluster),
     /** Breaks the connections of remote clients to a node. */
     cut: clients.cut,
     /** Crashes a node, and breaks its connections. */
@@ -59,8 +59,8 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
     kvOf,
     /** The service of the process that runs a node. */
     kvAt: (nodeId: NodeId) =>
-      Layer.build(
-        Kv.layer.pipe(Layer.provide(Fixture.layerOn(() => cluster.raft(nodeId))), Layer.fresh)
-      ).pipe(Effect.map(Context.get(Kv)))
+      Layer.build(Kv.layer.pipe(Layer.provide(Fixture.layerOn(cluster, nodeId)), Layer.fresh)).pipe(
+        Effect.map(Context.get(Kv))
+      )
   }
 })

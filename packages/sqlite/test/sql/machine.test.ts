@@ -2,8 +2,8 @@ import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as Caller from "@effect-raft/core/Caller"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
-import { RaftTest, StateMachineContract } from "@effect-raft/testing"
-import { describe, expect, expectTypeOf, it } from "@effect/vitest"
+import { RaftTest } from "@effect-raft/testing"
+import { expect, expectTypeOf, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -133,17 +133,6 @@ it.effect("replicas agree under random faults, with snapshots", () =>
     { runs: 2 }
   )
 )
-
-describe("the contract of a state machine", () => {
-  for (const { check, name } of StateMachineContract.cases(Dated))
-    it(`holds: ${name}`, () =>
-      check([
-        { _tag: "Add", name: "ann" },
-        { _tag: "Add", name: "ann" },
-        { _tag: "Add", name: "bob" },
-        { _tag: "Remove", id: 1 }
-      ]))
-})
 
 it.effect("a test sees the statements that scan a table, until a version adds an index", () =>
   Effect.gen(function* () {

@@ -53,7 +53,7 @@ const start = Effect.fnUntraced(function* ({
   seed,
   size
 }: Options) {
-  const cluster = yield* TestCluster.make(Counter.internals, {
+  const cluster = yield* TestCluster.make(Counter, {
     size,
     seed,
     trace: false,
@@ -77,9 +77,7 @@ const start = Effect.fnUntraced(function* ({
     }
   }
   yield* cluster.advance("1 second")
-  const clients = yield* Effect.forEach(regions, (region) =>
-    Counter.internals.methodsAt(() => cluster.raft(nodeIn(region)))
-  )
+  const clients = yield* Effect.forEach(regions, (region) => cluster.connect(nodeIn(region)))
   return { cluster, clients }
 })
 

@@ -4,6 +4,7 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { NoLeader, type RaftErrorReason } from "../../RaftError.ts"
+import type { History } from "../model/History.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
 import { PendingCalls } from "./PendingCalls.ts"
@@ -13,20 +14,20 @@ export interface Options {
 }
 
 /** A node that can confirm reads. */
-export interface ReadingNode<View> extends ObservedNode {
+export interface ReadingNode extends ObservedNode {
   /** Waits until the applied state is recent enough for a linearizable read. */
   readonly confirmRead: (options: Options) => Effect.Effect<void, RaftErrorReason>
   /**
    * Calls `look` with the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
    * the node has stopped.
    */
-  readonly look: <A>(look: (view: View) => A) => Effect.Effect<A, RaftErrorReason>
+  readonly look: <A>(look: (view: History) => A) => Effect.Effect<A, RaftErrorReason>
 }
 
 /** Calls `look` with the state when the read is confirmed. */
-export const read = <View, A>(
-  node: ReadingNode<View>,
-  look: (view: View) => A,
+export const read = <A>(
+  node: ReadingNode,
+  look: (view: History) => A,
   options: Options
 ): Effect.Effect<A, RaftErrorReason> =>
   Effect.suspend(() => {

@@ -16,25 +16,26 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Random from "effect/Random"
+import * as RcRef from "effect/RcRef"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as Monotonic from "../../Monotonic.ts"
+import type { Channel } from "../calls/Channel.ts"
 import * as Misses from "../model/Misses.ts"
 import { type ClientAnswer, creditOf } from "../ports/RaftClientTransport.ts"
-import { fromReason, type RaftError, type RaftErrorReason, Unreachable } from "../../RaftError.ts"
+import {
+  fromReason,
+  type RaftError,
+  type RaftErrorReason,
+  ShuttingDown,
+  Unreachable
+} from "../../RaftError.ts"
 import { excessOf } from "./Connection.ts"
 import * as Dialer from "./Dialer.ts"
 import type { Departure } from "./Endpoints.ts"
-import * as Shared from "./Shared.ts"
 
 /** How much the node may send before the consumer takes it. This bounds the queue of a subscription. */
 const windowBytes = 256 * 1024
-
-/** Opens a subscription; see `RaftClient.subscribe`. */
-export type Subscribe = (options: {
-  readonly request: () => Uint8Array
-  readonly isMiss?: ((item: Uint8Array) => boolean) | undefined
-}) => Stream.Stream<Uint8Array, RaftError>
 
 /** A node does not serve the subscription, but another one may. `hasServed`: it did until now. */
 class Unserved extends Data.TaggedError("Unserved")<{ readonly hasServed: boolean }> {}
@@ -48,12 +49,9 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
   const nowMillis = () => Monotonic.millisOf(clock)
   // In a random order, so that the clients of a cluster use all of its nodes.
   const dialer = Dialer.make({ ...settings, endpoints: yield* Random.shuffle(settings.endpoints) })
-  const connected = yield* Shared.make(
-    connect(dialer, settings.connectTimeoutMillis, nowMillis),
-    Duration.infinity
-  )
+  const connected = yield* share(connect(dialer, settings.connectTimeoutMillis, nowMillis))
 
-  const subscribe: Subscribe = ({ isMiss, request }) =>
+  const subscribe: Channel["subscribe"] = ({ isMiss, request }) =>
     Stream.suspend(() => {
       let unservedSinceMillis: number | undefined
       const misses = Misses.make(settings.endpoints.length, isMiss)
@@ -85,6 +83,30 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
       )
     })
   return subscribe
+})
+
+interface Held<A> {
+  readonly value: A
+  /** Makes later users get a new resource. It runs once, so that a late caller does not discard the new one. */
+  readonly invalidate: Effect.Effect<void>
+}
+
+/**
+ * Shares a resource that is replaced when it breaks: an `RcRef` with a safe `invalidate`. The returned effect holds it for
+ * its Scope, and fails with `ShuttingDown` once the owner has closed.
+ */
+const share = Effect.fnUntraced(function* <A, E, R>(acquire: Effect.Effect<A, E, R>) {
+  const ref: RcRef.RcRef<Held<A>, E> = yield* RcRef.make({
+    idleTimeToLive: Duration.infinity,
+    acquire: Effect.gen(function* () {
+      const value = yield* acquire
+      return { value, invalidate: Effect.uninterruptible(yield* Effect.cached(RcRef.invalidate(ref))) }
+    })
+  })
+  // A closed `RcRef` interrupts its users.
+  return Effect.catchCauseIf(RcRef.get(ref), Cause.hasInterruptsOnly, () =>
+    Effect.fail(fromReason(new ShuttingDown()))
+  )
 })
 
 /** Connects to the next node. Returns the function that opens a stream there, until the Scope of its caller closes. */

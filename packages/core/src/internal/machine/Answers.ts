@@ -4,65 +4,59 @@
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
-import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
-import { fromReason, InvalidQuery, messageOf, type RaftError } from "../../RaftError.ts"
-import type { Subscribe } from "../client/Subscriptions.ts"
-import type { Exit } from "./Codecs.ts"
-import type { History } from "./History.ts"
-import type { Implementation, Tagged } from "./Implementation.ts"
+import type { RaftError } from "../../RaftError.ts"
+import { type Channel, invalidQuery, type LocalState, tryEager } from "../calls/Channel.ts"
+import type { History } from "../model/History.ts"
+import type { Implementation } from "./Implementation.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 
-/** Follows the answer at a node in this process. */
-export const fromNode = (
+/** Follows the encoded answer to an encoded query. */
+export const follow = (
   implementation: Implementation,
-  query: Tagged,
-  read: <A>(f: (history: History<unknown>) => A) => Effect.Effect<A, RaftError>
-): Stream.Stream<Exit, RaftError> =>
-  Stream.suspend(() => {
-    let last: Uint8Array | undefined
-    const look = read((history) =>
-      Result.try({
-        try: () => ({ next: history.next, answer: implementation.answer(history.current, query) }),
-        catch: (cause) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
-      })
-    ).pipe(Effect.flatMap((result) => Effect.fromResult(result)))
-    const pull: Effect.Effect<Exit, RaftError> = Effect.flatMap(look, ({ answer, next }) => {
-      if (last !== undefined && Bytes.Equivalence(last, answer)) return Effect.andThen(next, pull)
-      last = answer
-      return Effect.succeed(implementation.decodeAnswer(query._tag, answer))
-    })
-    return Stream.fromEffectRepeat(pull)
-  })
+  channel: Channel,
+  query: Uint8Array
+): Stream.Stream<Uint8Array, RaftError> =>
+  channel.local === undefined
+    ? followRemote(channel, query)
+    : followLocal(implementation, channel.local(), query)
 
-/** Follows the answer through a client, which continues at another node when this one stops. */
-export const fromClient = (
-  implementation: Implementation,
-  query: Tagged,
-  client: { readonly subscribe: Subscribe }
-): Stream.Stream<Exit, RaftError> =>
+/** The answer is computed when the consumer asks for it, so a slow one gets only the latest. */
+const followLocal = (
+  { answer, machine }: Implementation,
+  { outdated, read }: LocalState,
+  bytes: Uint8Array
+) =>
   Stream.unwrap(
     Effect.map(
-      Effect.try({
-        try: () => implementation.machine.queries!.query.encode(query),
-        catch: (cause) => fromReason(new InvalidQuery({ detail: messageOf(cause) }))
-      }),
-      (encoded) => {
-        let after = -1
-        return client
-          .subscribe({
-            request: () => RemoteStreams.request.encode({ _tag: "Answers", after, query: encoded })
-          })
-          .pipe(
-            Stream.map((bytes) => {
-              const { answer, index } = RemoteStreams.decodeAnswer(bytes)
-              after = index
-              return answer
-            }),
-            // The next node sends its first answer in any case.
-            Stream.changesWith(Bytes.Equivalence),
-            Stream.map((answer) => implementation.decodeAnswer(query._tag, answer))
-          )
+      tryEager(() => machine.query.decode(bytes), invalidQuery),
+      (query) => {
+        let last: Uint8Array | undefined
+        const evaluate = (history: History) =>
+          tryEager(() => ({ next: history.next, current: answer(history.current, query) }), invalidQuery)
+        const look = Effect.flatten(read(evaluate, { consistency: "stale" }, query))
+        const pull: Effect.Effect<Uint8Array, RaftError> = Effect.flatMap(look, ({ current, next }) => {
+          if (last !== undefined && Bytes.Equivalence(last, current)) return Effect.andThen(next, pull)
+          last = current
+          return Effect.succeed(current)
+        })
+        return Stream.interruptWhen(Stream.fromEffectRepeat(pull), outdated)
       }
     )
   )
+
+/** A client continues at another node when this one stops. */
+const followRemote = (channel: Channel, query: Uint8Array) => {
+  let after = -1
+  return channel
+    .subscribe({ request: () => RemoteStreams.request.encode({ _tag: "Answers", after, query }) })
+    .pipe(
+      Stream.map((bytes) => {
+        const { answer, index } = RemoteStreams.decodeAnswer(bytes)
+        after = index
+        return answer
+      }),
+      // The next node sends its first answer in any case.
+      Stream.changesWith(Bytes.Equivalence)
+    )
+}

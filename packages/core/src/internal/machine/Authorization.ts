@@ -3,11 +3,18 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../Caller.ts"
 import * as CertificateRole from "../../CertificateRole.ts"
-import { type AccessDenied, Forbidden, fromReason, type RaftError } from "../../RaftError.ts"
+import { type AccessDenied, Forbidden, fromReason } from "../../RaftError.ts"
+import {
+  type Channel,
+  invalidCommand,
+  type LocalState,
+  type ProposeOptions,
+  tryEager
+} from "../calls/Channel.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
-import type { Guard } from "../model/Machine.ts"
-import type { Tagged } from "./Codecs.ts"
-import type { History, StateAt } from "./History.ts"
+import type { Guard, Tagged } from "../model/Machine.ts"
+import type { History, StateAt } from "../model/History.ts"
+import type { LocalChannel } from "../server/LocalChannel.ts"
 import type { AnyDefinition, Implementation } from "./Implementation.ts"
 
 /** Why a caller may not use a method, or without one, the whole node. The rules are those of the state's version. */
@@ -33,7 +40,7 @@ export const denialOf = (
 export const guardOf = (
   { authorize, commands }: AnyDefinition,
   implementation: () => Implementation
-): Guard<Tagged, History<unknown>> | undefined => {
+): Guard | undefined => {
   if (authorize === undefined && Object.values(commands).every(({ role }) => role === undefined))
     return undefined
   return (history, caller, command) => {
@@ -47,39 +54,79 @@ export const guardOf = (
   }
 }
 
+/**
+ * Wraps the channel of a node's own process, so that its calls are made on behalf of the current `Caller`. `session` is
+ * that channel with its session, which is the node's own and so needs no permission.
+ */
+export const around = (implementation: Implementation, node: LocalChannel, session: Channel): Channel => {
+  const { command: codec, guard } = implementation.machine
+  if (guard === undefined) return session
+
+  const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
+    const { read, view } = node.local()
+    const check = (history: History) =>
+      tryEager(() => guard(history, caller, () => codec.decode(command)), invalidCommand)
+    const send = () =>
+      Effect.flatMapEager(
+        tryEager(() => CallerHeader.insert(caller, command), invalidCommand),
+        (bytes) => session.propose(bytes, options)
+      )
+    // A denial is confirmed by a linearizable read, because this node may be behind.
+    const confirm = () =>
+      Effect.flatMap(Effect.flatten(read(check)), (denial) =>
+        denial === undefined ? send() : Effect.fail(fromReason(denial))
+      )
+    return Effect.flatMapEager(check(view()), (denial) => (denial === undefined ? send() : confirm()))
+  }
+
+  return {
+    ...session,
+    propose: (command, options) =>
+      withCaller((caller) =>
+        caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
+      ),
+    query: (query, options) => withCaller((caller) => node.query(query, options, caller)),
+    subscribe: ({ request }) =>
+      Stream.unwrap(
+        withCaller((caller) =>
+          Effect.succeed(
+            node.subscribe({
+              request: caller === undefined ? request : () => CallerHeader.insert(caller, request())
+            })
+          )
+        )
+      ),
+    local: () => {
+      const local = node.local()
+      return {
+        ...local,
+        read: (f, options, query) =>
+          withCaller((caller) =>
+            caller === undefined
+              ? local.read(f, options)
+              : readAs(implementation, local, caller)(f, options, query)
+          )
+      }
+    }
+  }
+}
+
 /** Calls `f` with the current caller, or with `undefined` if there is nothing to check. */
-export const withCaller = <A, E>(
-  { machine }: Implementation,
+const withCaller = <A, E>(
   f: (caller: Caller.Caller | undefined) => Effect.Effect<A, E>
 ): Effect.Effect<A, E> =>
   Effect.withFiber((fiber) => {
-    const caller = machine.guard && fiber.getRef(Caller.Current)
+    const caller = fiber.getRef(Caller.Current)
     return f(CallerHeader.isChecked(caller) ? caller : undefined)
   })
 
-export const streamWithCaller = <A, E>(
-  implementation: Implementation,
-  f: (caller: Caller.Caller | undefined) => Stream.Stream<A, E>
-): Stream.Stream<A, E> => Stream.unwrap(withCaller(implementation, (caller) => Effect.sync(() => f(caller))))
-
-type Read<Options> = <A>(
-  look: (history: History<unknown>) => A,
-  options: Options
-) => Effect.Effect<A, RaftError>
-
 /** A `read` that checks the caller against the state that it reads. */
-export const checkedRead = <Options>(
-  implementation: Implementation,
-  read: Read<Options>,
-  caller: Caller.Caller | undefined,
-  query?: Tagged
-): Read<Options> =>
-  caller === undefined
-    ? read
-    : (look, options) =>
-        Effect.flatten(
-          read((history) => {
-            const denial = denialOf(implementation, history.current, caller, () => query)
-            return denial === undefined ? Effect.succeed(look(history)) : Effect.fail(fromReason(denial))
-          }, options)
-        )
+export const readAs =
+  (implementation: Implementation, { read }: LocalState, caller: Caller.Caller): LocalState["read"] =>
+  (f, options, query) =>
+    Effect.flatten(
+      read((history) => {
+        const denial = denialOf(implementation, history.current, caller, () => query)
+        return denial === undefined ? Effect.succeed(f(history)) : Effect.fail(fromReason(denial))
+      }, options)
+    )

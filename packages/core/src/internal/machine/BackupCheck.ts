@@ -3,6 +3,7 @@
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Digest } from "effect/crypto/Digest"
 import { messageOf } from "../../RaftError.ts"
@@ -11,6 +12,7 @@ import type { Machine } from "../model/Machine.ts"
 import * as Signature from "../model/Signature.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as Replica from "../node/Replica.ts"
+import * as Implementation from "./Implementation.ts"
 
 /**
  * Reads the contents of a backup to their end and loads them as a node would, so it needs as much memory as a node.
@@ -39,23 +41,26 @@ export const load = Effect.fnUntraced(function* <E>(
 })
 
 interface MachineClass {
-  readonly internals: { readonly machine: Machine<unknown, unknown, unknown> }
+  readonly internals: { readonly machine: Machine }
 }
 
-const beginRestore = (machine: Machine<unknown, unknown, unknown> | undefined, meta: SnapshotMeta) => {
+const beginRestore = (machine: Machine | undefined, meta: SnapshotMeta) => {
   const { machineVersion = 0, signatureHash } = meta
-  const expected = machine?.signatures?.().map(Signature.hashOf)[machineVersion]
+  const expected = machine?.signatures().map(Signature.hashOf)[machineVersion]
   if (expected !== undefined && signatureHash !== undefined && signatureHash !== expected)
     throw new Error(`it was written with other Schemas for version ${machineVersion} of the state machine`)
   return Replica.make(machine ?? ignoreState(machineVersion)).restore(meta)
 }
 
 /** Stands in for a state machine that the caller does not have. */
-const ignoreState = (version: number): Machine<unknown, unknown, unknown> => {
-  const codec = { encode: () => new Uint8Array(), decode: constVoid }
+const ignoreState = (version: number): Machine => {
   const restore = () => ({ add: constVoid, finish: constVoid })
-  const make = () => ({ apply: constVoid, view: constVoid, snapshot: () => [], restore })
-  return { name: "unknown", command: codec, reply: codec, version, make }
+  const { machine } = Implementation.make("unknown", {
+    state: Schema.Null,
+    initial: null,
+    commands: { None: { apply: (state) => ({ state }) } }
+  })
+  return { ...machine, version, make: () => ({ ...machine.make(), restore }) }
 }
 
 const attempt = <A>(use: () => A): Effect.Effect<A, BackupError> =>

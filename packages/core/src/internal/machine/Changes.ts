@@ -6,51 +6,64 @@ import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as Monotonic from "../../Monotonic.ts"
 import type { RaftError } from "../../RaftError.ts"
-import type { Subscribe } from "../client/Subscriptions.ts"
+import type { Channel, LocalState } from "../calls/Channel.ts"
+import type { Tagged } from "../model/Machine.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import { type Change, StateReplay } from "./StateReplay.ts"
-import type { History, Update } from "./History.ts"
-import type { Implementation, Tagged } from "./Implementation.ts"
+import type { Update } from "../model/History.ts"
+import type { Implementation } from "./Implementation.ts"
 import * as RemoteState from "./RemoteState.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 
-/** Follows the history of a node in this process. */
-export const fromNode = (
+/** Follows the changes after the index `after`; by default, from the current state on. */
+export const follow = (
+  implementation: Implementation,
+  channel: Channel,
+  after: number | undefined
+): Stream.Stream<Change<unknown, Tagged>, RaftError> =>
+  channel.local === undefined
+    ? followRemote(implementation, after, channel)
+    : followLocal(implementation, after, channel.local())
+
+const followLocal = (
   implementation: Implementation,
   after: number | undefined,
-  read: <A>(f: (history: History<unknown>) => A) => Effect.Effect<A, RaftError>
+  { outdated, read }: LocalState
 ): Stream.Stream<Change<unknown, Tagged>, RaftError> =>
   Stream.suspend(() => {
     const replay = new StateReplay(implementation, after)
     const look = Effect.clockWith((clock) =>
-      read((history) => {
-        const update = history.since(replay.position)
-        const changes = replay.take(
-          update,
-          TimeSlice.begin(() => Monotonic.millisOf(clock))
-        )
-        const isBehind = (update.commands.at(-1)?.meta.index ?? -1) > replay.position.after
-        return { changes, next: isBehind ? Effect.void : history.next }
-      })
+      read(
+        (history) => {
+          const update = history.since(replay.position)
+          const changes = replay.take(
+            update,
+            TimeSlice.begin(() => Monotonic.millisOf(clock))
+          )
+          const isBehind = (update.commands.at(-1)?.meta.index ?? -1) > replay.position.after
+          return { changes, next: isBehind ? Effect.void : history.next }
+        },
+        { consistency: "stale" }
+      )
     )
     const pull: Effect.Effect<ReadonlyArray<Change<unknown, Tagged>>, RaftError> = Effect.flatMap(
       look,
       ({ changes, next }) => (changes.length > 0 ? Effect.succeed(changes) : Effect.andThen(next, pull))
     )
-    return Stream.flattenIterable(Stream.fromEffectRepeat(pull))
+    return Stream.interruptWhen(Stream.flattenIterable(Stream.fromEffectRepeat(pull)), outdated)
   })
 
-/** Follows the history of a node through a client, which continues at another node when this one stops. */
-export const fromClient = (
+/** A client continues at another node when this one stops. */
+const followRemote = (
   implementation: Implementation,
   after: number | undefined,
-  client: { readonly subscribe: Subscribe }
+  channel: Channel
 ): Stream.Stream<Change<unknown, Tagged>, RaftError> =>
   Stream.suspend(() => {
     const replay = new StateReplay(implementation, after)
     const { version } = implementation
     const receive = RemoteState.receiver(implementation.stateCodec)
-    return client
+    return channel
       .subscribe({
         request: () => RemoteStreams.request.encode({ _tag: "Changes", ...replay.position, version })
       })
@@ -83,10 +96,10 @@ const takeAll = (
  * The state, given the answer to its query. A large state follows in a stream, from any node that has applied as much as
  * the one that answered.
  */
-export const stateFromClient = Effect.fnUntraced(function* (
+export const receiveState = Effect.fnUntraced(function* (
   implementation: Implementation,
-  answer: Uint8Array,
-  client: { readonly subscribe: Subscribe }
+  channel: Channel,
+  answer: Uint8Array
 ) {
   // The state of a newer version is readable if this client's Schema accepts it.
   const known = (version: number) => Math.min(version, implementation.version)
@@ -94,12 +107,12 @@ export const stateFromClient = Effect.fnUntraced(function* (
   const { index, isLast } = RemoteState.item.decode(answer).piece!
   const items = isLast
     ? Stream.succeed(answer)
-    : client.subscribe({ request: () => RemoteStreams.request.encode({ _tag: "State", index }) })
+    : channel.subscribe({ request: () => RemoteStreams.request.encode({ _tag: "State", index }) })
   const { from } = yield* items.pipe(
     Stream.mapEffect((bytes) => receive(RemoteState.item.decode(bytes))),
     Stream.filter((update) => update.from !== undefined),
     Stream.runHead,
     Effect.map(Option.getOrThrow)
   )
-  return { isError: false, value: implementation.stateOf({ ...from!, version: known(from!.version) }) }
+  return implementation.stateOf({ ...from!, version: known(from!.version) })
 })

@@ -9,7 +9,8 @@ import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import type { OnDisk } from "../../OnDisk.ts"
 import type { AccessDenied, RaftError } from "../../RaftError.ts"
-import type { ApplyMeta, Restoration, SnapshotOrigin } from "../model/Machine.ts"
+import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { Restoration, SnapshotOrigin } from "../model/Machine.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 
 /** A schema without services, because handlers and codecs are synchronous. */

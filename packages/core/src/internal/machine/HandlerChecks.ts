@@ -4,8 +4,8 @@
  */
 import * as Bytes from "effect/Bytes"
 import { messageOf } from "../../RaftError.ts"
-import type { ApplyMeta, Instance } from "../model/Machine.ts"
-import type { Tagged } from "./Codecs.ts"
+import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { Instance, Tagged } from "../model/Machine.ts"
 import * as Nondeterminism from "./Nondeterminism.ts"
 
 export interface Options {
@@ -29,10 +29,10 @@ const alternatives: Record<Nondeterminism.Source["kind"], string> = {
 const fullCheckBytes = 16 * 1024
 
 /** The instance, with the checks around its handlers. */
-export const around = <Reply, View>(
-  instance: Instance<Tagged, Reply, View>,
+export const around = (
+  instance: Instance,
   { isImmutable, machineName, onChecked, onMistake }: Options
-): Instance<Tagged, Reply, View> => {
+): Instance => {
   const deterministic = <A>(handler: string, handle: () => A): A => {
     const sources: Array<Nondeterminism.Source> = []
     try {
@@ -83,17 +83,14 @@ export const around = <Reply, View>(
     }
   }
 
-  const { upgrade } = instance
   return {
     ...instance,
     apply,
-    ...(upgrade !== undefined && {
-      upgrade: (from, to, meta) => {
-        const migration = `the migration to version ${to}`
-        const checkUnchanged = isImmutable ? watch(migration) : undefined
-        deterministic(migration, () => upgrade(from, to, meta))
-        checkUnchanged?.()
-      }
-    })
+    upgrade: (from, to, meta) => {
+      const migration = `the migration to version ${to}`
+      const checkUnchanged = isImmutable ? watch(migration) : undefined
+      deterministic(migration, () => instance.upgrade(from, to, meta))
+      checkUnchanged?.()
+    }
   }
 }

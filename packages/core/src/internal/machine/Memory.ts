@@ -1,29 +1,27 @@
 /**
- * A state machine without a cluster: one replica in memory, without a log.
+ * The channel to a state machine without a cluster: one replica in memory, without a log.
  */
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Stream from "effect/Stream"
+import type { CheckedEntry } from "../calls/Proposals.ts"
 import { ResolvedConfig } from "../model/ResolvedConfig.ts"
-import { CommandTooLarge, fromReason, type RaftError } from "../../RaftError.ts"
-import type { LogEntry } from "../model/LogEntry.ts"
+import { fromReason, type RaftError } from "../../RaftError.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import { CommandFailed, type Subscribe } from "../model/Machine.ts"
+import { CommandFailed, type CommandResult, type Subscribe } from "../model/Machine.ts"
 import * as Term from "../model/Term.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import * as ProposalCheck from "../node/ProposalCheck.ts"
 import * as Replica from "../node/Replica.ts"
-import * as Changes from "./Changes.ts"
-import { tryCommand, tryQuery } from "./Channel.ts"
+import { type Channel, invalidQuery, type LocalState } from "../calls/Channel.ts"
+import { makeQuery } from "../server/LocalChannel.ts"
 import * as HandlerChecks from "./HandlerChecks.ts"
-import type { History } from "./History.ts"
-import type { Implementation, Reply } from "./Implementation.ts"
-import { type Access, localQueries } from "./Methods.ts"
+import type { Implementation } from "./Implementation.ts"
 
 /** Creates the replica, with the default limits of a node. Tokens have no effect. A mistake of a handler is a defect. */
-export const make = Effect.fnUntraced(function* (implementation: Implementation): Effect.fn.Return<Access> {
+export const make = Effect.fnUntraced(function* (implementation: Implementation): Effect.fn.Return<Channel> {
   const { machine } = implementation
-  const { command: codec, reply: replyCodec } = machine
   const mistakes: Array<string> = []
   const checks = {
     machineName: machine.name,
@@ -31,37 +29,45 @@ export const make = Effect.fnUntraced(function* (implementation: Implementation)
     onMistake: (message: string) => void mistakes.push(message)
   }
   const replica = Replica.make({ ...machine, make: () => HandlerChecks.around(machine.make(), checks) })
-  const { maxCommandBytes: maxBytes } = ResolvedConfig.make({})
+  const config = ResolvedConfig.make({})
   let last = LogIndex.zero
   // A clock may be set back, but not the log's time.
   let timestampMillis = (yield* DateTime.now).epochMilliseconds
-  const apply = (entry: Pick<LogEntry, "kind" | "payload">) => {
+  const apply = ({ decoded, ...entry }: CheckedEntry) => {
     last = LogIndex.plus(last, 1)
-    const result = replica.apply({ ...entry, timestampMillis, index: last, term: Term.next(Term.zero) })
+    const result = replica.apply(
+      { ...entry, timestampMillis, index: last, term: Term.next(Term.zero) },
+      decoded?.command
+    )
     if (mistakes.length > 0) throw new Error(mistakes.splice(0)[0])
     return result
   }
-  const read = <A>(f: (history: History<unknown>) => A) => Effect.sync(() => f(replica.view()))
   const { version } = implementation
   if (version > 0) apply({ kind: "Upgrade", payload: UpgradeEntry.toPayload(version) })
+  const check = ProposalCheck.make({ config, machine, machineVersion: replica.version })
+  const local: LocalState = {
+    read: (f) => Effect.sync(() => f(replica.view())),
+    view: replica.view,
+    outdated: Effect.never
+  }
   return {
-    propose: Effect.fnUntraced(function* (command) {
+    propose: Effect.fnUntraced(function* (payload) {
       timestampMillis = Math.max(timestampMillis, (yield* DateTime.now).epochMilliseconds)
-      const payload = yield* tryCommand(() => codec.encode(command))
-      if (payload.byteLength > maxBytes)
-        return yield* fromReason(new CommandTooLarge({ bytes: payload.byteLength, maxBytes }))
-      const result = apply({ kind: "Command", payload })
+      const checked = check({ kind: "Command", payload })
+      if ("_tag" in checked) return yield* fromReason(checked)
+      const result = apply(checked)
       if (result instanceof CommandFailed) yield* Effect.logError(result.message)
       const reply =
-        result instanceof CommandFailed ? result : Replica.encodeReply(replyCodec, last, result as Reply)
+        result instanceof CommandFailed ? result : Replica.encodeReply(machine, last, result as CommandResult)
       return reply instanceof CommandFailed ? yield* fromReason(reply) : reply
     }),
-    ...localQueries(implementation, read, maxBytes),
-    changes: (after) => Changes.fromNode(implementation, after, read),
-    subscribe: ({ request }) => Stream.unwrap(itemsOf(replica.subscribe!, request)),
-    attributes: () => ({})
+    query: makeQuery(machine, local, config),
+    subscribe: ({ request }) => Stream.unwrap(itemsOf(replica.subscribe, request)),
+    local: () => local
   }
 })
+
+const tryQuery = <A>(code: () => A) => Effect.try({ try: code, catch: invalidQuery })
 
 const itemsOf = Effect.fnUntraced(function* (subscribe: Subscribe, request: () => Uint8Array) {
   const ready = Latch.makeUnsafe()

@@ -11,7 +11,7 @@ import * as BinaryCodec from "../../BinaryCodec.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import type { Subscription } from "../model/Machine.ts"
 import { Term } from "../model/Term.ts"
-import type { AppliedCommand, History, Position, StateAt, Update } from "./History.ts"
+import type { AppliedCommand, History, Position, StateAt, Update } from "../model/History.ts"
 import type { Decoder, StateCodec } from "./StateCodec.ts"
 
 /** The codec of the state in a version of the machine. */
@@ -79,19 +79,19 @@ function* itemsOf(
 }
 
 /** Its index is that of the last entry, which every node reaches, also one that was restored after the last change. */
-const appliedState = ({ appliedIndex, state, version }: History<unknown>) => ({
+const appliedState = ({ appliedIndex, state, version }: History) => ({
   index: appliedIndex,
   state,
   version
 })
 
 /** The answer to the query for the state: the first item. If more follow, the client gets them from {@link openState}. */
-export const firstItem = (history: History<unknown>, codecOf: CodecOf): Uint8Array =>
+export const firstItem = (history: History, codecOf: CodecOf): Uint8Array =>
   itemsOf(appliedState(history), codecOf).next().value!
 
 /** Serves one state, as soon as this node has applied the entry at `index`. */
 export const openState = (
-  history: History<unknown>,
+  history: History,
   codecOf: CodecOf,
   index: number,
   onReady: () => void
@@ -108,7 +108,7 @@ export const openState = (
 
 /** Serves `changes`. `version` is the highest one that the client supports. */
 export const openChanges = (
-  history: History<unknown>,
+  history: History,
   codecOf: CodecOf,
   { version, ...start }: Position & { readonly version: number },
   onReady: () => void

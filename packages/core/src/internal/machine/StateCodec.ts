@@ -8,7 +8,7 @@
 import { constVoid, identity, memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
 import type * as AST from "effect/SchemaAST"
-import { verified } from "../model/Machine.ts"
+import type { BinaryCodec } from "../../BinaryCodec.ts"
 import type * as StateDigest from "../model/StateDigest.ts"
 import * as LoneSurrogates from "./LoneSurrogates.ts"
 import * as RecordOrder from "./RecordOrder.ts"
@@ -41,6 +41,19 @@ export const make = <State, E>({ ast }: Schema.ConstraintCodec<State, E>): State
   encode: (state) => ({ [Symbol.iterator]: () => toPieces(framesOfState(ast, state)) }),
   decoder: () => decoder(ast) as Decoder<State>,
   digest: (state) => ShapeDigest.make(ast, state)
+})
+
+/**
+ * A codec whose `encode` also throws if `decode` rejects the bytes, for example because a value is nested too deeply. A
+ * snapshot that cannot be decoded would stop every node that starts from it.
+ */
+const verified = <A>({ decode, encode }: BinaryCodec<A>): BinaryCodec<A> => ({
+  encode: (value) => {
+    const bytes = encode(value)
+    decode(bytes)
+    return bytes
+  },
+  decode
 })
 
 const codecOf = memoize((ast: AST.AST) => verified(LoneSurrogates.codecOf(RecordOrder.preserved(ast))))

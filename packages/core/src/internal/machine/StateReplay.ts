@@ -3,8 +3,9 @@
  * applied to a copy of the state, as on every node. `changes` of a state machine uses it.
  */
 import * as Result from "effect/Result"
-import type { Update, Position, StateAt } from "./History.ts"
-import type { Implementation, Tagged } from "./Implementation.ts"
+import type { Update, Position, StateAt } from "../model/History.ts"
+import type { Tagged } from "../model/Machine.ts"
+import type { Implementation } from "./Implementation.ts"
 
 /** The state after a change. */
 export interface Change<State, Command> {

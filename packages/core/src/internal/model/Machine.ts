@@ -2,77 +2,16 @@
  * The interface of a replicated state machine, as a node uses it. The module `StateMachine` makes one from a
  * definition (see machine/Implementation).
  */
-import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 import type { Caller } from "../../Caller.ts"
 import type { OnDisk } from "../../OnDisk.ts"
 import type { RaftErrorReason } from "../../RaftError.ts"
+import type { ApplyMeta } from "./ApplyMeta.ts"
+import type { History } from "./History.ts"
 import { LogIndex } from "./LogIndex.ts"
 import type { Signature } from "./Signature.ts"
 import type * as StateDigest from "./StateDigest.ts"
-import type { Term } from "./Term.ts"
-
-/** The context of a command; the same on every node. */
-export interface ApplyMeta {
-  readonly index: LogIndex
-  readonly term: Term
-
-  /**
-   * The log's time when the leader appended the command, in milliseconds since the epoch. It never decreases. When the
-   * leader's clock is changed, the timestamps approach it gradually (see `consensus/Timestamps`).
-   */
-  readonly timestampMillis: number
-
-  /**
-   * The timestamp of the first entry of `term`. It may be far ahead of the entry before it, because the new leader's
-   * clock may be.
-   */
-  readonly termStartMillis: number
-
-  /**
-   * The clock for leases: how long the group has had a leader, in milliseconds. It advances with `timestampMillis`,
-   * except from the last entry of a term to the first of the next, so no leader's wall clock can make it jump.
-   */
-  readonly uptimeMillis: number
-
-  /** The version of the state machine that the group runs: 0 for the first, and one more for each `previous`. */
-  readonly machineVersion: number
-}
-
-/** How long after the start of a term no lease expires, so that clients can find the new leader and renew. */
-const leaseGraceMillis = 2_000
-
-interface Lease {
-  /** The `meta.uptimeMillis` of the command that granted or last renewed it. */
-  readonly renewedMillis: number
-  readonly ttlMillis: number
-}
-
-/** The parts of {@link ApplyMeta} by which leases expire. */
-export type LeaseTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis" | "uptimeMillis">
-
-/** The time until a lease expires if it is not renewed, in milliseconds; 0 if it has expired. See {@link hasLeaseEnded}. */
-export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: LeaseTime): number => {
-  const graceMillis = meta.termStartMillis + Math.min(leaseGraceMillis, ttlMillis / 2) - meta.timestampMillis
-  return Math.max(0, graceMillis, renewedMillis + ttlMillis - meta.uptimeMillis)
-}
-
-/**
- * Whether a lease in the state of a state machine has ended. `renewedMillis` is the `meta.uptimeMillis` of the command
- * that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` is that of the command that
- * is being applied. The result is the same on every node.
- *
- * - It does not end early: since the client sent its last renewal, at least 9/10 of `ttlMillis` have passed, less a
- *   millisecond of rounding. Wall clocks may be wrong and may jump. Monotonic clocks are assumed to run at most 1 % fast.
- * - It ends, also while leaders change: each term counts from its first entry to its last, at least half as fast as
- *   true time. Time without a leader does not count, because clients cannot renew a lease then.
- * - It does not end in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
- *
- * So remove a lease that has ended from the state. At the start of a later term the result for it is `false` again.
- */
-export const hasLeaseEnded = (lease: Lease, meta: LeaseTime): boolean =>
-  leaseRemainingMillis(lease, meta) === 0
 
 /**
  * The error that `apply` throws when a command has failed and the state is unchanged. The caller gets the message,
@@ -88,19 +27,39 @@ export class CommandDefect extends Error {
 /** The error that `apply` throws when a handler has changed a mutable state, but has returned no valid result. */
 export class MissingReply extends CommandDefect {}
 
+/** A command or query as a value. */
+export interface Tagged {
+  readonly _tag: string
+  /** The client on whose behalf a node has proposed a command. */
+  readonly "~caller"?: Caller
+}
+
+/** A success or an error of a method. */
+export interface Exit {
+  readonly isError: boolean
+  readonly value: unknown
+}
+
+/** The result of a command. It is encoded only for a caller or a session, so followers usually drop it. */
+export interface CommandResult extends Exit {
+  readonly tag: string
+  /** The version whose handler returned it, and whose Schemas encode it. */
+  readonly version: number
+}
+
 /** A running copy of a state machine. Used by one fiber. All functions are synchronous. */
-export interface Instance<Command, Reply, View> {
+export interface Instance {
   /**
    * Applies one command. Throws only {@link CommandDefect}; an error on one node occurs on all nodes. `bytes` is the
    * encoded command, if it was decoded from the log. It is a view that must be copied if it is kept.
    */
-  readonly apply: (command: Command, meta: ApplyMeta, bytes?: Uint8Array) => Reply
+  readonly apply: (command: Tagged, meta: ApplyMeta, bytes?: Uint8Array) => CommandResult
 
   /** Called before each entry is applied, also before one without a command. */
-  readonly onEntry?: (index: LogIndex) => void
+  readonly onEntry: (index: LogIndex) => void
 
   /** The current state for reads, which must neither modify nor keep it. */
-  readonly view: () => View
+  readonly view: () => History
 
   /**
    * Returns the current state in pieces. Must be cheap to call, and later commands must not change the pieces, even
@@ -109,30 +68,26 @@ export interface Instance<Command, Reply, View> {
   readonly snapshot: () => Iterable<Uint8Array>
   /**
    * Begins to replace the state with the pieces of a `snapshot`. The current state remains in use until the new one is
-   * complete, which may never happen. See also {@link restoration}.
+   * complete, which may never happen.
    */
   readonly restore: (origin: SnapshotOrigin) => Restoration
 
   /** Converts the state when the group changes to a newer version. */
-  readonly upgrade?: (from: number, to: number, meta?: ApplyMeta) => void
+  readonly upgrade: (from: number, to: number, meta?: ApplyMeta) => void
 
   /** For a machine with `onDisk`: continues with the state of its files, which is that of `origin`. */
-  readonly adopt?: (state: unknown, origin: SnapshotOrigin) => void
+  readonly adopt: (state: unknown, origin: SnapshotOrigin) => void
+
+  /** Computes a digest of the current state, which nodes compare. Later commands must not change it. */
+  readonly digest: () => StateDigest.Steps
 
   /**
-   * Computes a digest of the current state, which nodes compare. Later commands must not change it. Only needed if
-   * equal states can have different snapshots; by default it is the digest of a snapshot.
-   */
-  readonly digest?: () => StateDigest.Steps
-
-  /**
-   * Opens a stream of items for a remote client. Throws if the request is invalid. Absent if the state machine has no
-   * streams.
+   * Opens a stream of items for a remote client. Throws if the request is invalid.
    *
    * After a lost connection the client subscribes again at any node, with a request that says which items it has seen.
    * This node may not have applied those yet: then the subscription has no item until it has.
    */
-  readonly subscribe?: Subscribe
+  readonly subscribe: Subscribe
 }
 
 /**
@@ -175,18 +130,9 @@ export interface Restoration {
   readonly finish: () => void
 }
 
-/** A restoration that decodes the whole snapshot at once, for small states. */
-export const restoration = (replace: (snapshot: Uint8Array) => void): Restoration => {
-  const pieces: Array<Uint8Array> = []
-  return {
-    add: (piece) => void pieces.push(piece),
-    finish: () => replace(Bytes.concat(pieces))
-  }
-}
-
 /** Restores an instance from a complete snapshot. */
 export const restoreFrom = (
-  instance: Pick<Instance<never, unknown, unknown>, "restore">,
+  instance: Pick<Instance, "restore">,
   pieces: Iterable<Uint8Array>,
   origin: SnapshotOrigin = { index: 0, version: 0 }
 ): void => {
@@ -195,72 +141,57 @@ export const restoreFrom = (
   restoring.finish()
 }
 
-/**
- * A codec whose `encode` also throws if `decode` refuses the bytes, for example because a value is nested too deeply. Use
- * it for what nodes must be able to read later: an entry of the log or a snapshot that cannot be decoded stops all of
- * them.
- */
-export const verified = <A>({ decode, encode }: BinaryCodec<A>): BinaryCodec<A> => ({
-  encode: (value) => {
-    const bytes = encode(value)
-    decode(bytes)
-    return bytes
-  },
-  decode
-})
-
 /** A state machine: its name, the codecs of its commands and replies, and how to create a copy. */
-export interface Machine<Command, Reply, View> {
+export interface Machine {
   /**
    * The name in errors, metrics and files. Clients and members compare it when they connect, and refuse another one, so
    * it must not change while binaries with the old name run. A cluster whose members were all stopped can be started
    * with a new name, and keeps its data.
    */
   readonly name: string
-  readonly command: BinaryCodec<Command>
-  readonly reply: BinaryCodec<Reply>
-  /** The highest version that this binary supports, together with all lower ones. Default: 0. */
-  readonly version?: number
-  /** The Schemas of each version, which must never change. Absent: they are not checked. */
-  readonly signatures?: () => ReadonlyArray<Signature>
+  /** `encode` does not check that the bytes can be decoded. The node does, before they reach the log. */
+  readonly command: BinaryCodec<Tagged>
+  readonly query: BinaryCodec<Tagged>
+  /** Throws if the result does not match its Schema. */
+  readonly encodeReply: (result: CommandResult) => Uint8Array
+  /** The highest version that this binary supports, together with all lower ones. */
+  readonly version: number
+  /** The Schemas of each version, which must never change. */
+  readonly signatures: () => ReadonlyArray<Signature>
   /**
-   * The version that introduced a command; default: 0. Until the group runs this version, the command is refused,
+   * The version that introduced a command. Until the group runs this version, the command is refused,
    * because older binaries cannot decode it.
    */
-  readonly sinceVersion?: (command: Command) => number
+  readonly sinceVersion: (command: Tagged) => number
   /**
    * Decodes a command for `apply` as the binary of this version does. Throws `CommandDefect` for one that only an earlier
    * version accepts. Default: `command.decode`.
    */
-  readonly decodeAt?: (version: number, bytes: Uint8Array) => Command
+  readonly decodeAt?: (version: number, bytes: Uint8Array) => Tagged
   /**
    * Throws if the version that the group runs cannot apply a command that the newest one has decoded from `bytes`, which
    * keeps it out of the log. Absent if there is only one version.
    */
-  readonly checkAt?: (version: number, command: Command, bytes: Uint8Array) => void
-  readonly make: () => Instance<Command, Reply, View>
+  readonly checkAt?: (version: number, command: Tagged, bytes: Uint8Array) => void
+  readonly make: () => Instance
   /** The files in which a node with a directory keeps the state. Its copy then gets that state through `adopt`. */
   readonly onDisk?: OnDisk<unknown> | undefined
   /** The machine writes the name of each handler here before it calls it, for the warning about a slow one. */
-  readonly lastHandler?: { name: string | undefined }
-  /** Answers an encoded query; throws if it is invalid. Absent if the state machine supports no queries. */
-  readonly ask?: ((view: View, query: Uint8Array, caller?: Caller) => Uint8Array) | undefined
+  readonly lastHandler: { name: string | undefined }
+  /** Answers an encoded query; throws if it is invalid. */
+  readonly ask: (history: History, query: Uint8Array, caller?: Caller) => Uint8Array
   /**
    * Absent if every client may do everything. Otherwise the commands and the requests for streams of a client begin with
    * a `CallerHeader`, and `ask` and subscriptions throw `AccessDenied`.
    */
-  readonly guard?: Guard<Command, View> | undefined
+  readonly guard?: Guard | undefined
 }
 
 /**
  * Why a caller may not propose a command, or without one, use the whole node. It keeps refused commands out of the log;
  * `apply` checks again. `command` is called only if it is needed.
  */
-export type Guard<Command, View> = (
-  view: View,
-  caller: Caller,
-  command?: () => Command
-) => RaftErrorReason | undefined
+export type Guard = (history: History, caller: Caller, command?: () => Tagged) => RaftErrorReason | undefined
 
 /**
  * The command was committed, but its handler threw or returned no valid result, and the state is unchanged. With
@@ -279,15 +210,4 @@ export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandF
       ? `The command at index ${this.index} was applied, but there is no reply: ${this.detail}`
       : `The command at index ${this.index} failed, and the state is unchanged: ${this.detail}`
   }
-}
-
-/** A state machine for remote clients. `Query` and `Answer` are `never` if it supports no queries. */
-export interface RemoteMachine<Command, Reply, View, Query, Answer> extends Machine<Command, Reply, View> {
-  readonly queries?: QueryCodecs<Query, Answer> | undefined
-}
-
-/** The codecs of queries and their answers. */
-export interface QueryCodecs<Query, Answer> {
-  readonly query: BinaryCodec<Query>
-  readonly answer: BinaryCodec<Answer>
 }

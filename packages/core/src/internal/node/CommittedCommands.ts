@@ -29,10 +29,7 @@ const pullSize = 512
 
 /** The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was compacted. */
 export const from = <Command>(
-  node: Pick<
-    RunningNode<unknown>,
-    "appliedBeyond" | "appliedIndex" | "tookEffect" | "restoredIndex" | "state"
-  >,
+  node: Pick<RunningNode, "appliedBeyond" | "appliedIndex" | "tookEffect" | "restoredIndex" | "state">,
   decodeCommand: (payload: Uint8Array) => Command,
   first: LogIndex.LogIndex
 ): Stream.Stream<Committed<Command>, RaftError> =>

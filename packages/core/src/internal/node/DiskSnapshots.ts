@@ -40,7 +40,7 @@ export interface DiskSnapshots {
 export const make = (
   node: Node,
   disk: DiskState,
-  applier: Applier<unknown>,
+  applier: Applier,
   capture: () => MachineSnapshot
 ): DiskSnapshots => {
   let copiesForPeers = 0

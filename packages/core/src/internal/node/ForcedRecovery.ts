@@ -22,9 +22,9 @@ import * as Replica from "./Replica.ts"
  * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it continues.
  * Returns the newest snapshot. `Snapshotting.reconcile` then empties the log, also after a crash in between.
  */
-export const complete = Effect.fnUntraced(function* <Command, Reply, View>(
+export const complete = Effect.fnUntraced(function* (
   { recovered, snapshots }: LogStore,
-  machine: Machine<Command, Reply, View>,
+  machine: Machine,
   disk: DiskState | undefined
 ) {
   const { blocks } = recovered

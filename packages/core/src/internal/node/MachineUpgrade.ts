@@ -22,9 +22,9 @@ import type { RunningNode } from "./RunningNode.ts"
 const retryMillis = 60_000
 
 /** Runs until the group has the highest version that this node supports. */
-export const run = Effect.fnUntraced(function* <Command, Reply, View>(
-  node: RunningNode<View>,
-  machine: Machine<Command, Reply, View>,
+export const run = Effect.fnUntraced(function* (
+  node: RunningNode,
+  machine: Machine,
   onDisk: DiskSnapshots | undefined
 ) {
   const supported = highestOf(machine, node.state().config)
@@ -59,8 +59,8 @@ export const run = Effect.fnUntraced(function* <Command, Reply, View>(
  * Upgrades a copy of the state, and encodes the result. A migration that throws after its entry is committed would stop
  * every node, and the previous binary could no longer read the log.
  */
-const rehearse = Effect.fnUntraced(function* <Command, Reply, View>(
-  machine: Machine<Command, Reply, View>,
+const rehearse = Effect.fnUntraced(function* (
+  machine: Machine,
   { meta, pieces }: MachineSnapshot,
   to: number
 ) {
@@ -101,9 +101,9 @@ export const attributesOf = (machine: Versioned, config: ResolvedConfig): Record
   return version === 0 ? {} : { [attribute]: `${version}` }
 }
 
-type Versioned = Pick<Machine<unknown, unknown, unknown>, "version">
+type Versioned = Pick<Machine, "version">
 
-const highestOf = ({ version = 0 }: Versioned, config: ResolvedConfig): number =>
+const highestOf = ({ version }: Versioned, config: ResolvedConfig): number =>
   Math.min(version, config.maxMachineVersion)
 
 /** The version in a peer's attributes; 0 while it has not connected. */

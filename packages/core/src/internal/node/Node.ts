@@ -31,8 +31,8 @@ import * as Recovery from "./Recovery.ts"
 import type { Supervisor } from "./Supervisor.ts"
 
 /** The options of a node. The caller has checked all ids. */
-export interface Options<Command, Reply, View> {
-  readonly machine: Machine<Command, Reply, View>
+export interface Options {
+  readonly machine: Machine
   readonly clusterName: ClusterName
   readonly groupId: GroupId
   readonly nodeId: NodeId
@@ -65,10 +65,7 @@ export interface ApplyMessage {
 export type Node = Effect.Success<ReturnType<typeof make>>
 
 /** Recovers the state from the store, which stays open until the Scope closes. Starts no fiber. */
-export const make = Effect.fnUntraced(function* <Command, Reply, View>(
-  options: Options<Command, Reply, View>,
-  supervisor: Supervisor
-) {
+export const make = Effect.fnUntraced(function* (options: Options, supervisor: Supervisor) {
   const { clusterName, config, groupId, membership, nodeId } = options
   const clock = yield* Clock.Clock
   const random = yield* Random.Random

@@ -27,7 +27,7 @@ export const withAttributes = <A, E, R>(
   }))
 
 /** Counts elections and changes of the leader until the Scope closes. */
-const countElections = Effect.fnUntraced(function* (node: RunningNode<unknown>, initialTerm: Term) {
+const countElections = Effect.fnUntraced(function* (node: RunningNode, initialTerm: Term) {
   const counts = { started: 0, leaderChanges: 0 }
   let [lastTerm, lastLeader] = [initialTerm, null as NodeId | null]
   const count = ({ leader, role, term }: AnnouncedStatus): void => {
@@ -54,7 +54,7 @@ export interface Sources {
 
 /** Registers the metrics until the Scope closes. */
 export const register = Effect.fnUntraced(function* (
-  node: RunningNode<unknown>,
+  node: RunningNode,
   { connected, initialTerm, proposals, snapshotBytes }: Sources
 ) {
   const context = yield* Effect.context()

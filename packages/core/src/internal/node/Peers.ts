@@ -40,10 +40,7 @@ export interface Peers {
 }
 
 /** Connects until the Scope closes. */
-export const open = Effect.fnUntraced(function* <Command, Reply, View>(
-  node: Node,
-  options: Options<Command, Reply, View>
-) {
+export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
   const { address, attributes, machine, nodeId } = options
   const { mailbox, supervisor, tracer } = node
   const engine = machine.onDisk?.engine
@@ -69,7 +66,7 @@ export const open = Effect.fnUntraced(function* <Command, Reply, View>(
     runId: node.runId,
     location: [address ?? "an unknown address", ...Object.values(attributes)].join(", ").slice(0, 100),
     machineName: machine.name,
-    signatureHashes: machine.signatures?.().map(Signature.hashOf),
+    signatureHashes: machine.signatures().map(Signature.hashOf),
     membership: node.recovered.founders,
     address,
     state: node.state,

@@ -26,8 +26,8 @@ import * as DiskState from "../snapshots/DiskState.ts"
 import * as ForcedRecovery from "./ForcedRecovery.ts"
 import * as SchemaCheck from "./SchemaCheck.ts"
 
-export interface Options<Command, Reply, View> {
-  readonly machine: Machine<Command, Reply, View>
+export interface Options {
+  readonly machine: Machine
   readonly owner: StoreOwner
   readonly config: ResolvedConfig
   readonly preferredLeader?: NodeId | undefined
@@ -88,9 +88,7 @@ const warnIfMembersDiffer = (configured: Membership, state: NodeState.NodeState)
  * Opens the store until the Scope closes. `actions` contains the writes that are still due: the term in which the node
  * joined its cluster, and what makes the log consistent with the snapshot.
  */
-export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
-  options: Options<Command, Reply, View>
-) {
+export const recover = Effect.fnUntraced(function* (options: Options) {
   const { config, membership, newRequestId, owner, takeReadings } = options
   const storage = yield* RaftStorage
   const store = yield* storage.open(owner)
@@ -104,7 +102,7 @@ export const recover = Effect.fnUntraced(function* <Command, Reply, View>(
       `${options.machine.name}. Start the application that made the backup, or restore another one`
     return yield* new InvalidOptions({ option: "directory", detail })
   }
-  const signatures = options.machine.signatures?.() ?? []
+  const signatures = options.machine.signatures()
   if (store.recovered.identity === undefined && isUsed(store.recovered))
     return yield* withoutIdentity(owner.nodeId)
   const disk = yield* DiskState.open(store, options.machine.onDisk)

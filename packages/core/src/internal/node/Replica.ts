@@ -5,19 +5,21 @@
 import { constVoid } from "effect/Function"
 import { messageOf, BinaryTooOld } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
+import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { History } from "../model/History.ts"
 import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import {
-  type ApplyMeta,
   CommandDefect,
   CommandFailed,
+  type CommandResult,
   type Instance,
-  type Restoration,
   type Machine,
   MissingReply,
-  type Subscribe
+  type Restoration,
+  type Subscribe,
+  type Tagged
 } from "../model/Machine.ts"
-import type { BinaryCodec } from "../../BinaryCodec.ts"
 import * as Signature from "../model/Signature.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
@@ -35,14 +37,14 @@ import type { ReplicaSnapshot } from "../snapshots/Snapshotter.ts"
  * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
  * process has used up its stack or memory, or runs an older binary.
  */
-export interface Replica<View> {
+export interface Replica {
   /**
    * Applies the next entry. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for a
    * session's entry, and `undefined` for all others. `decoded` is the entry's command, if the newest version has decoded it.
    */
-  readonly apply: (entry: LogEntry, decoded?: unknown) => unknown
-  readonly view: () => View
-  readonly subscribe: Subscribe | undefined
+  readonly apply: (entry: LogEntry, decoded?: Tagged) => unknown
+  readonly view: () => History
+  readonly subscribe: Subscribe
   /** The state machine's current version. */
   readonly version: () => number
   /** What an `Upgrade` entry at `index` does. */
@@ -55,13 +57,10 @@ export interface Replica<View> {
 }
 
 /** With `files` the state is theirs, and the snapshots that are taken and restored contain only the sessions. */
-export const make = <Command, Reply, View>(
-  machine: Machine<Command, Reply, View>,
-  files?: { readonly state: unknown }
-): Replica<View> => {
+export const make = (machine: Machine, files?: { readonly state: unknown }): Replica => {
   const instance = files === undefined ? machine.make() : overFiles(machine.make(), files.state)
   const sessions = new SessionTable()
-  const supported = machine.version ?? 0
+  const supported = machine.version
   let version = 0
   /** Of the last entry, so that the next one shows whether a new term begins. */
   let last: ApplyMeta = {
@@ -85,16 +84,20 @@ export const make = <Command, Reply, View>(
   const upgrade = (index: LogIndex.LogIndex, to: number): void => {
     if (to <= version) return
     if (to > supported) throw new BinaryTooOld({ index, version: to, supported })
-    instance.upgrade?.(version, to, last)
+    instance.upgrade(version, to, last)
     version = to
   }
 
-  const decode = (bytes: Uint8Array): Command =>
+  const decode = (bytes: Uint8Array): Tagged =>
     machine.decodeAt ? machine.decodeAt(version, bytes) : machine.command.decode(bytes)
 
-  const applyCommand = (bytes: Uint8Array, meta: ApplyMeta, decoded: unknown): Reply | CommandFailed => {
+  const applyCommand = (
+    bytes: Uint8Array,
+    meta: ApplyMeta,
+    decoded: Tagged | undefined
+  ): CommandResult | CommandFailed => {
     try {
-      const command = decoded !== undefined && version === supported ? (decoded as Command) : decode(bytes)
+      const command = decoded !== undefined && version === supported ? decoded : decode(bytes)
       return instance.apply(command, meta, bytes)
     } catch (cause) {
       if (!(cause instanceof CommandDefect)) throw cause
@@ -106,10 +109,10 @@ export const make = <Command, Reply, View>(
     }
   }
 
-  const applyRecord = (record: Uint8Array, meta: ApplyMeta, decoded: unknown): SessionAnswer =>
+  const applyRecord = (record: Uint8Array, meta: ApplyMeta, decoded: Tagged | undefined): SessionAnswer =>
     sessions.apply(SessionRecord.decode(record), meta, (command) => {
       const reply = applyCommand(command, meta, decoded)
-      return reply instanceof CommandFailed ? reply : encodeReply(machine.reply, meta.index, reply)
+      return reply instanceof CommandFailed ? reply : encodeReply(machine, meta.index, reply)
     })
 
   return {
@@ -117,7 +120,7 @@ export const make = <Command, Reply, View>(
       const meta = metaOf(entry)
       sessions.passTime(last, meta)
       last = meta
-      instance.onEntry?.(entry.index)
+      instance.onEntry(entry.index)
       switch (entry.kind) {
         case "Command":
           return applyCommand(entry.payload, meta, decoded)
@@ -142,13 +145,13 @@ export const make = <Command, Reply, View>(
         uptimeMillis: last.uptimeMillis,
         sessionBytes: section?.byteLength ?? 0,
         machineVersion: version,
-        signatureHash: machine.signatures?.().map(Signature.hashOf)[version],
+        signatureHash: machine.signatures().map(Signature.hashOf)[version],
         pieces: section === undefined ? pieces : prepend(section, pieces)
       }
     },
     digest: () => {
       const ofSessions = StateDigest.ofBytes(sessions.toSection() ?? new Uint8Array())
-      const steps = instance.digest?.() ?? StateDigest.ofPieces(instance.snapshot())
+      const steps = instance.digest()
       return () => {
         const digest = steps()
         return digest === undefined ? undefined : (digest + ofSessions) % Number.MAX_SAFE_INTEGER
@@ -191,35 +194,28 @@ export const make = <Command, Reply, View>(
 }
 
 /** What restores the replica from the store's snapshots. */
-export const restorerOf = (
-  { restore }: Replica<unknown>,
-  snapshots: SnapshotStore,
-  disk: DiskState | undefined
-) =>
+export const restorerOf = ({ restore }: Replica, snapshots: SnapshotStore, disk: DiskState | undefined) =>
   disk === undefined
     ? SnapshotRestorer.make(restore, snapshots)
     : SnapshotRestorer.forDisk(restore, snapshots, disk)
 
-const overFiles = <Command, Reply, View>(
-  instance: Instance<Command, Reply, View>,
-  state: unknown
-): Instance<Command, Reply, View> => {
-  instance.adopt!(state, { index: 0, version: 0 })
+const overFiles = (instance: Instance, state: unknown): Instance => {
+  instance.adopt(state, { index: 0, version: 0 })
   return {
     ...instance,
     snapshot: () => [],
-    restore: (origin) => ({ add: constVoid, finish: () => instance.adopt!(state, origin) })
+    restore: (origin) => ({ add: constVoid, finish: () => instance.adopt(state, origin) })
   }
 }
 
 /** Encodes a reply. If it does not match its schema, only the call fails, not the node. */
-export const encodeReply = <Reply>(
-  codec: BinaryCodec<Reply>,
+export const encodeReply = (
+  machine: Machine,
   index: LogIndex.LogIndex,
-  reply: Reply
+  result: CommandResult
 ): Uint8Array | CommandFailed => {
   try {
-    return codec.encode(reply)
+    return machine.encodeReply(result)
   } catch (cause) {
     return new CommandFailed({
       index,
@@ -230,14 +226,14 @@ export const encodeReply = <Reply>(
 }
 
 /** Encodes the reply to a proposal for another process. */
-export const encodeApplied = <Command, Reply, View>(
-  machine: Machine<Command, Reply, View>,
+export const encodeApplied = (
+  machine: Machine,
   kind: ProposalKind,
   { index, reply }: Applied
 ): Uint8Array | CommandFailed =>
   kind === "Session"
     ? SessionRecord.answerCodec.encode(reply as SessionAnswer)
-    : encodeReply(machine.reply, index, reply as Reply)
+    : encodeReply(machine, index, reply as CommandResult)
 
 const prepend = <A>(first: A, others: Iterable<A>): Iterable<A> => ({
   *[Symbol.iterator]() {

@@ -33,7 +33,7 @@ export interface Snapshots {
   readonly sizeBytes: () => number
 }
 
-export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier<unknown>) {
+export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier) {
   const { disk, mailbox, store, supervisor } = node
   const describe = (lastEntry: Snapshotter.AppliedEntry, snapshot: Snapshotter.ReplicaSnapshot) =>
     Snapshotter.metaOf(

@@ -40,7 +40,7 @@ const connectionTurnBytes = 16 * 1024
 /** How often the state machine is asked for an item that it has not announced, so that it can report its progress. */
 const pollIntervalMillis = 10_000
 
-type Node = Pick<RunningNode<unknown>, "failure" | "fork" | "health" | "nowMillis" | "stopped" | "subscribe">
+type Node = Pick<RunningNode, "failure" | "fork" | "health" | "nowMillis" | "stopped" | "subscribe">
 
 /** The streams of all remote clients of a node. */
 export interface ClientStreams {

@@ -11,9 +11,10 @@
  * {@link maxTableBytes}. At a limit, the request fails; other sessions are never removed for it.
  */
 import * as Schema from "effect/Schema"
+import { type ApplyMeta, hasLeaseEnded, type LeaseTime } from "../model/ApplyMeta.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import { LogIndex } from "../model/LogIndex.ts"
-import { type ApplyMeta, CommandFailed, hasLeaseEnded, type LeaseTime } from "../model/Machine.ts"
+import { CommandFailed } from "../model/Machine.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import { SessionId, SessionLimits } from "../model/SessionId.ts"
 import { Term } from "../model/Term.ts"

@@ -10,44 +10,43 @@ import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
-import { type Machine, Raft } from "@effect-raft/core/unstable"
+import type { StartError } from "@effect-raft/core/RaftNode"
+import { LocalNode, type Machine, type RaftOptions } from "@effect-raft/core/unstable"
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import type { NodeId } from "@effect-raft/core/Identity"
 
-export interface Options<Command, Reply, View> {
+export interface Options {
   /** The version of the state machine that a node uses from its next start. */
-  readonly machineOf: (nodeId: NodeId) => Machine<Command, Reply, View>
+  readonly machineOf: (nodeId: NodeId) => Machine
   readonly nodeIds: ReadonlyArray<NodeId>
   /** Called at each start. */
-  readonly optionsOf: (nodeId: NodeId) => Raft.Options
+  readonly optionsOf: (nodeId: NodeId) => RaftOptions.Options
   readonly environment: Layer.Layer<RaftTransport | RaftStorage>
   readonly seed: string
   readonly clockOf: (nodeId: NodeId) => Clock.Clock
 }
 
-export interface NodeLives<Command, Reply, View> {
+export interface NodeLives {
   /** Does nothing if the node is running. */
-  readonly start: (nodeId: NodeId) => Effect.Effect<void, Raft.RaftStartError>
+  readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
   /** Does nothing if the node is not running. */
   readonly close: (nodeId: NodeId, exit: Exit.Exit<void>) => Effect.Effect<void>
   readonly isRunning: (nodeId: NodeId) => boolean
   readonly isStarting: (nodeId: NodeId) => boolean
   /** The handle of the node's latest run, if there was one. */
-  readonly handleOf: (nodeId: NodeId) => Raft.Raft<Command, Reply, View> | undefined
+  readonly handleOf: (nodeId: NodeId) => LocalNode.LocalNode | undefined
 }
 
-export const make = <Command, Reply, View>(
-  options: Options<Command, Reply, View>
-): NodeLives<Command, Reply, View> => {
+export const make = (options: Options): NodeLives => {
   const { clockOf, environment, nodeIds, optionsOf, machineOf, seed } = options
   const running = new Map<NodeId, Scope.Closeable>()
   const starting = new Set<NodeId>()
   const starts = new Map<NodeId, number>()
-  const handles = new Map<NodeId, Raft.Raft<Command, Reply, View>>()
+  const handles = new Map<NodeId, LocalNode.LocalNode>()
   const locks = new Map(nodeIds.map((nodeId) => [nodeId, Semaphore.makeUnsafe(1)]))
 
-  const Handle = Context.Service<Raft.Raft<Command, Reply, View>>("@effect-raft/testing/NodeLives/Handle")
+  const Handle = Context.Service<LocalNode.LocalNode>("@effect-raft/testing/NodeLives/Handle")
 
   const withLock = <A, E>(nodeId: NodeId, change: Effect.Effect<A, E>) =>
     locks.get(nodeId)!.withPermit(change)
@@ -59,7 +58,7 @@ export const make = <Command, Reply, View>(
       const count = (starts.get(nodeId) ?? 0) + 1
       starts.set(nodeId, count)
       const nodeScope = yield* Scope.make()
-      const node = Layer.effect(Handle, Raft.make(machineOf(nodeId), optionsOf(nodeId)))
+      const node = Layer.effect(Handle, LocalNode.start(machineOf(nodeId), optionsOf(nodeId)))
       const context = yield* Layer.buildWithScope(
         Layer.fresh(Layer.provide(node, environment)),
         nodeScope

@@ -13,14 +13,14 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
-import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
+import type { StartError } from "@effect-raft/core/RaftNode"
+import type { Class, CommandOf, StateOf } from "@effect-raft/core/StateMachine"
 import {
   leaderOf,
   type Machine,
-  type NodeState,
-  type Raft,
+  type RaftOptions,
   RaftRules,
   RaftTrace,
   type RaftTracer,
@@ -28,12 +28,9 @@ import {
   StoreId,
   Transition
 } from "@effect-raft/core/unstable"
-import type { RaftError } from "@effect-raft/core/RaftError"
 import { RaftStorage, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import { ClusterId, ClusterName, defaultGroup, NodeId } from "@effect-raft/core/Identity"
-import type { LogEntry } from "@effect-raft/core/LogEntry"
-import type * as LogIndex from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
@@ -42,53 +39,32 @@ import * as StatesOnDisk from "../disk/StatesOnDisk.ts"
 import * as Divergence from "../invariants/Divergence.ts"
 import { Violation } from "../invariants/Invariant.ts"
 import * as Invariants from "../invariants/Invariants.ts"
+import * as MachineChecks from "../invariants/MachineChecks.ts"
 import type { LinkSettings } from "../network/LinkFaults.ts"
 import * as MemoryNetwork from "../network/MemoryNetwork.ts"
+import * as ClusterMethods from "./ClusterMethods.ts"
 import * as NodeLives from "./NodeLives.ts"
 import { NodeObserver } from "./NodeObserver.ts"
+import { type Nodes, NotReached } from "./Nodes.ts"
 import { TraceLog } from "./TraceLog.ts"
-import type { Instance } from "@effect-raft/core/unstable"
 
-/**
- * An awaited condition did not hold in time.
- *
- * @category errors
- * @since 0.1.0
- */
-export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
-  what: Schema.String,
-  withinMillis: Schema.Finite
-}) {
-  override get message() {
-    return `${this.what}: not within ${this.withinMillis} ms`
-  }
+/** A version of the state machine. */
+export interface Version {
+  readonly internals: { readonly machine: Machine }
 }
 
-/** A state machine, and the checks of it that each cluster makes anew. */
-export interface Program<Command, Reply, View> {
-  readonly machine: Machine<Command, Reply, View>
-  readonly checks?: (violate: (violation: Violation) => void) => {
-    readonly around: (
-      instance: Instance<Command, Reply, View>,
-      nodeId: NodeId
-    ) => Instance<Command, Reply, View>
-    /** Called when the test ends, after the running nodes have had time to catch up. */
-    readonly atEnd: () => void
-  }
-}
-
-export interface Options {
+export interface Options<State = unknown> {
   /** Number of members, with the ids n1, n2, … */
   readonly size: number
   /** Number of additional nodes, with the following ids, that are in no cluster and can be added. Default: 0. */
   readonly spares?: number
   /** The source of all randomness: the same seed gives the same trace. */
   readonly seed: string
-  readonly config?: Raft.Options["config"]
+  readonly config?: RaftOptions.Options["config"]
   /** Settings of one node that differ, read at each of its starts. */
-  readonly configOf?: (nodeId: NodeId) => Raft.Options["config"]
+  readonly configOf?: (nodeId: NodeId) => RaftOptions.Options["config"]
   /** Options of one node that differ, read at each of its starts, such as other members or another address. */
-  readonly optionsOf?: (nodeId: NodeId) => Partial<Raft.Options>
+  readonly optionsOf?: (nodeId: NodeId) => Partial<RaftOptions.Options>
   /** The initial settings of all links: `LinkFaults.reliable` (the default), `unreliable`, `longReordering`, … */
   readonly network?: LinkSettings
   /** Whether peers are notified immediately of a broken connection. Default: true. */
@@ -115,6 +91,8 @@ export interface Options {
    * for a machine that differs on purpose.
    */
   readonly isDeterministic?: boolean
+  /** Checks the handlers of the state machine, which costs time for each command. Default: not. */
+  readonly checks?: MachineChecks.Options<State> | undefined
   /** Replaces Raft's rules, to test the checks themselves. */
   readonly rules?: Rules
   /** An additional tracer for each node. */
@@ -123,77 +101,26 @@ export interface Options {
   readonly observeNetwork?: (event: MemoryNetwork.NetworkEvent) => void
 }
 
-export interface Cluster<Command, Reply, View> {
-  readonly nodeIds: ReadonlyArray<NodeId>
-  readonly network: MemoryNetwork.MemoryNetwork
-  readonly disk: FaultyDisk
-  readonly ownerOf: (nodeId: NodeId) => StoreOwner
+export interface Cluster<State = unknown, Command = never, Methods = unknown>
+  extends Nodes, ClusterMethods.ClusterMethods<State, Command, Methods> {}
 
-  /** Starts a stopped node with the contents of its disk. */
-  readonly start: (nodeId: NodeId) => Effect.Effect<void, Raft.RaftStartError>
-  /** Stops a node in an orderly way. */
-  readonly stop: (nodeId: NodeId) => Effect.Effect<void>
-  /** Simulates a power failure: unsynced writes are lost, unless `fate` is "Kept". */
-  readonly kill: (nodeId: NodeId, fate?: Fate) => Effect.Effect<void>
-  /** Like `kill`, and removes the data of the node, so that its disk is empty at the next `start`. */
-  readonly wipe: (nodeId: NodeId) => Effect.Effect<void>
-  readonly restart: (nodeId: NodeId) => Effect.Effect<void, Raft.RaftStartError>
-  /** Whether a node was started and not stopped since, even if its start has not finished. */
-  readonly isUp: (nodeId: NodeId) => boolean
-  /** The handle of a node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
-  readonly raft: (nodeId: NodeId) => Raft.Raft<Command, Reply, View>
-  /** The state of a node after its last turn. */
-  readonly state: (nodeId: NodeId) => NodeState.NodeState
-
-  /** Advances the virtual time. */
-  readonly advance: (duration: Duration.Input) => Effect.Effect<void>
-  /** Runs an effect and advances the time until it ends. Fails with `NotReached` after `within` of virtual time. */
-  readonly drive: <A, E, R>(
-    effect: Effect.Effect<A, E, R>,
-    options?: { readonly within?: Duration.Input }
-  ) => Effect.Effect<A, E | NotReached, R>
-  /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
-  readonly until: (
-    what: string,
-    holds: () => boolean,
-    options?: { readonly within?: Duration.Input }
-  ) => Effect.Effect<void, NotReached>
-
-  /** Running nodes in the role of leader, newest term first. */
-  readonly leaders: () => ReadonlyArray<NodeId>
-  /** Waits for a leader that a majority follows. `among` restricts the candidates. */
-  readonly awaitLeader: (options?: {
-    readonly within?: Duration.Input
-    readonly among?: ReadonlyArray<NodeId>
-  }) => Effect.Effect<NodeId, NotReached>
-  /** Proposes a command at `at`, or at any running node, and advances the time until it ends. */
-  readonly propose: (command: Command, at?: NodeId) => Effect.Effect<Reply, RaftError | NotReached>
-  /** Reads at `at`, or at any running node. */
-  readonly read: <A>(f: (view: View) => A, at?: NodeId) => Effect.Effect<A, RaftError | NotReached>
-
-  /** The entries that a node has applied since its last start, without those in a snapshot. */
-  readonly applied: (nodeId: NodeId) => ReadonlyArray<LogEntry>
-  /** The last applied index of a node, by entries or by a snapshot. */
-  readonly appliedIndex: (nodeId: NodeId) => LogIndex.LogIndex
-  /** The last entry that any node has applied at an index. */
-  readonly appliedAt: (index: LogIndex.LogIndex) => LogEntry | undefined
-  /** The trace as text for people: one line for each event, in columns. */
-  readonly trace: () => ReadonlyArray<string>
-  /** Never succeeds. Dies as soon as an invariant is violated. */
-  readonly violated: Effect.Effect<never>
-  /** Dies with the first violation, if there was one. */
-  readonly check: Effect.Effect<void>
-}
+/** The cluster of a state machine: `ClusterOf<typeof Counter>`. */
+export type ClusterOf<
+  M extends {
+    readonly Service: unknown
+    readonly "~types": { readonly state: unknown; readonly command: unknown }
+  }
+> = Cluster<StateOf<M>, CommandOf<M>, M["Service"]>
 
 /**
- * Starts a cluster that runs until the scope closes. `programOf` selects the version of the state machine that a node
+ * Starts a cluster that runs until the scope closes. `versionOf` selects the version of the state machine that a node
  * uses from its next start; all versions have the same name.
  */
-export const make = <Command, Reply, View>(
-  machine: Program<Command, Reply, View>,
-  options: Options,
-  programOf: (nodeId: NodeId) => { readonly machine: Machine<Command, Reply, View> } = () => machine
-): Effect.Effect<Cluster<Command, Reply, View>, Raft.RaftStartError, Scope.Scope> =>
+export const make = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  options: Options<NoInfer<State>>,
+  versionOf: (nodeId: NodeId) => Version = () => machine
+): Effect.Effect<Cluster<State, Command, Methods>, StartError, Scope.Scope> =>
   Effect.gen(function* () {
     // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change the run.
     yield* Effect.yieldNow
@@ -230,10 +157,12 @@ export const make = <Command, Reply, View>(
     const invariants = Invariants.make((violation) => {
       Deferred.doneUnsafe(violated, Effect.die(explain(violation)))
     })
-    const compare = Divergence.tracerOf(machine.machine, (found) =>
+    const compare = Divergence.tracerOf(machine.internals, (found) =>
       invariants.violate(new Violation("Divergence", found.nodeId, found.message))
     )
-    const checks = machine.checks?.((violation) => invariants.violate(violation))
+    const checks =
+      options.checks &&
+      MachineChecks.make(machine.internals, options.checks, (violation) => invariants.violate(violation))
     const observer = new NodeObserver()
 
     // --- nodes ------------------------------------------------------------------------------------
@@ -251,7 +180,7 @@ export const make = <Command, Reply, View>(
 
     const { close, handleOf, isRunning, isStarting, start } = NodeLives.make({
       machineOf: (nodeId) => {
-        const running = programOf(nodeId).machine
+        const running = versionOf(nodeId).internals.machine
         const checked =
           checks === undefined ? running : { ...running, make: () => checks.around(running.make(), nodeId) }
         return states === undefined ? checked : StatesOnDisk.machine(checked, states)
@@ -290,12 +219,12 @@ export const make = <Command, Reply, View>(
         return Effect.andThen(disk.crash(ownerOf(nodeId), fate), close(nodeId, powerLost))
       })
 
-    const raft = (nodeId: NodeId) => handleOf(nodeId) ?? neverStarted(nodeId)
+    const local = (nodeId: NodeId) => handleOf(nodeId) ?? neverStarted(nodeId)
     const state = (nodeId: NodeId) => observer.stateOf(nodeId) ?? neverStarted(nodeId)
 
     // --- time -------------------------------------------------------------------------------------
 
-    const until: Cluster<Command, Reply, View>["until"] = (what, holds, waiting) =>
+    const until: Nodes["until"] = (what, holds, waiting) =>
       Effect.gen(function* () {
         const withinMillis = Duration.toMillis(waiting?.within ?? "10 seconds")
         const deadlineMillis = nowMillis() + withinMillis
@@ -306,7 +235,7 @@ export const make = <Command, Reply, View>(
         }
       })
 
-    const drive: Cluster<Command, Reply, View>["drive"] = (effect, waiting) =>
+    const drive: Nodes["drive"] = (effect, waiting) =>
       Effect.gen(function* () {
         const fiber = yield* Effect.forkChild(effect, { startImmediately: true })
         yield* until("the call ends", () => fiber.pollUnsafe() !== undefined, waiting).pipe(
@@ -324,7 +253,7 @@ export const make = <Command, Reply, View>(
         .filter((nodeId) => state(nodeId).role._tag === "Leader")
         .sort((a, b) => state(b).currentTerm - state(a).currentTerm)
 
-    const awaitLeader: Cluster<Command, Reply, View>["awaitLeader"] = (waiting) =>
+    const awaitLeader: Nodes["awaitLeader"] = (waiting) =>
       Effect.gen(function* () {
         const among = waiting?.among ?? nodeIds
         const find = () => leaders().find((nodeId) => among.includes(nodeId) && isFollowed(nodeId))
@@ -343,10 +272,6 @@ export const make = <Command, Reply, View>(
         )
         return followers.length * 2 > voters.length
       })
-
-    /** A running node, preferably a member of the cluster as far as it knows. */
-    const anyUp = () =>
-      up().find((nodeId) => Membership.isMember(state(nodeId).membership, nodeId)) ?? up()[0] ?? nodeIds[0]!
 
     const explain = (violation: Violation) => {
       const last = trace.lines(40).join("\n")
@@ -390,7 +315,7 @@ export const make = <Command, Reply, View>(
       })
     )
 
-    return {
+    const nodes: Nodes = {
       nodeIds,
       network,
       disk,
@@ -408,15 +333,14 @@ export const make = <Command, Reply, View>(
         ),
       restart: (nodeId) => Effect.andThen(stop(nodeId), start(nodeId)),
       isUp: (nodeId) => isRunning(nodeId) || isStarting(nodeId),
-      raft,
+      isRunning,
+      local,
       state,
       advance: (duration) => Effect.andThen(advance(duration), check),
       drive,
       until,
       leaders,
       awaitLeader,
-      propose: (command, at) => drive(Effect.suspend(() => raft(at ?? anyUp()).propose(command))),
-      read: (f, at) => drive(Effect.suspend(() => raft(at ?? anyUp()).read(f))),
       applied: (nodeId) => observer.appliedBy(nodeId),
       appliedIndex: (nodeId) => observer.appliedIndexOf(nodeId),
       appliedAt: (index) => observer.appliedAt(index),
@@ -424,6 +348,7 @@ export const make = <Command, Reply, View>(
       violated: Deferred.await(violated),
       check
     }
+    return { ...nodes, ...(yield* ClusterMethods.make<State, Command, Methods>(machine.internals, nodes)) }
   })
 
 /** The exit of a node that loses its power. */

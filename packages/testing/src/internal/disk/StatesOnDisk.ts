@@ -3,11 +3,10 @@
  * machine's snapshots are the contents of the files.
  */
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
-import { type Instance, type Machine, restoreFrom, StateDigest } from "@effect-raft/core/unstable"
+import { type Instance, type Machine, restoreFrom } from "@effect-raft/core/unstable"
 import * as Bytes from "effect/Bytes"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import { metaAt } from "../contracts/MachineContract.ts"
 import type { FaultyDisk } from "./FaultyDisk.ts"
 import type { Directory, Format, StateDisk } from "./StateDisk.ts"
 
@@ -59,16 +58,13 @@ interface Link {
 }
 
 /** The machine with its state in `states`. Its nodes need the storage of {@link disks}. */
-export const machine = <Command, Reply, View>(
-  inMemory: Machine<Command, Reply, View>,
-  states: StateDisk
-): Machine<Command, Reply, View> => ({
+export const machine = (inMemory: Machine, states: StateDisk): Machine => ({
   ...inMemory,
   onDisk: states.onDisk(formatOf(inMemory)),
   make: () => linked(inMemory.make())
 })
 
-const formatOf = <Command, Reply, View>(inMemory: Machine<Command, Reply, View>): Format<Link> => ({
+const formatOf = (inMemory: Machine): Format<Link> => ({
   initial: (beforeChange) => ({ beforeChange, loaded: undefined, snapshot: () => [] }),
   // The length comes first, so that bytes that are cut off are noticed without the version of the machine.
   encode: ({ loaded, snapshot }) => {
@@ -86,7 +82,7 @@ const formatOf = <Command, Reply, View>(inMemory: Machine<Command, Reply, View>)
   rehearse: (bytes, from, to) => {
     const copy = inMemory.make()
     restoreFrom(copy, [bytes.subarray(lengthBytes)], { index: 0, version: from })
-    copy.upgrade?.(from, to, { ...metaAt(0), machineVersion: from })
+    copy.upgrade(from, to)
   }
 })
 
@@ -94,9 +90,7 @@ const lengthBytes = 4
 
 const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
-const linked = <Command, Reply, View>(
-  instance: Instance<Command, Reply, View>
-): Instance<Command, Reply, View> => {
+const linked = (instance: Instance): Instance => {
   let link: Link | undefined
   return {
     ...instance,
@@ -113,8 +107,7 @@ const linked = <Command, Reply, View>(
       if (link?.loaded !== undefined)
         throw new Error("an entry is applied to files whose position the node ignores")
       link?.beforeChange()
-      instance.onEntry?.(index)
-    },
-    digest: instance.digest ?? (() => StateDigest.ofPieces(instance.snapshot()))
+      instance.onEntry(index)
+    }
   }
 }

@@ -6,12 +6,15 @@
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
 import {
   CommandFailed,
+  type CommandResult,
   encodeReply,
-  type Machine,
   type RaftTracer,
-  type SessionAnswer
+  type SessionAnswer,
+  SessionRecord
 } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
+import * as Difference from "./Difference.ts"
+import type { Internals } from "./MachineChecks.ts"
 
 /** Two nodes applied the same command to the same state, with different results. */
 export class Diverged extends Error {
@@ -26,7 +29,7 @@ export class Diverged extends Error {
     readonly other: NodeId
     readonly values: readonly [unknown, unknown]
   }) {
-    const [first, second] = options.values.map((value) => JSON.stringify(value))
+    const [first, second] = options.values.map((value) => Difference.show(value))
     super(
       `The state machine ${options.machine} diverged at index ${options.index}: ${options.what} is ${first} on ` +
         `${options.one} and ${second} on ${options.other}. apply must depend on nothing but state, command and meta`
@@ -40,8 +43,8 @@ export class Diverged extends Error {
 const failed = new Uint8Array()
 
 /** Compares each reply and each state digest with the first one of its index. */
-export const tracerOf = <Command, Reply, View>(
-  machine: Machine<Command, Reply, View>,
+export const tracerOf = (
+  { implementation, machine }: Internals,
   onDiverged: (diverged: Diverged) => void
 ): ((nodeId: NodeId) => RaftTracer) => {
   /** The first reply at each index, and the node that gave it. */
@@ -52,12 +55,20 @@ export const tracerOf = <Command, Reply, View>(
   const bytesOf = ({ index, kind }: LogEntry, reply: unknown): Uint8Array | undefined => {
     if (reply instanceof CommandFailed) return failed
     if (kind === "Command") {
-      const bytes = encodeReply(machine.reply, index, reply as Reply)
+      const bytes = encodeReply(machine, index, reply as CommandResult)
       return bytes instanceof Uint8Array ? bytes : failed
     }
     if (kind !== "Session") return undefined
     const answer = reply as SessionAnswer
     return answer._tag === "Applied" && !answer.isRepeated ? answer.reply : undefined
+  }
+
+  const showReply = ({ kind, payload }: LogEntry, reply: Uint8Array): unknown => {
+    if (reply.byteLength === 0) return "an exception"
+    const { _tag } = machine.command.decode(
+      kind === "Session" ? payload.subarray(SessionRecord.commandHeadBytes) : payload
+    )
+    return implementation.decodeReply(_tag, reply).value
   }
 
   return (nodeId) => ({
@@ -87,7 +98,7 @@ export const tracerOf = <Command, Reply, View>(
         replies.put(index, bytes)
         firstNodes[index] = nodeId
       } else if (!replies.holds(index, bytes)) {
-        const values = [machine.reply.decode(replies.get(index)), machine.reply.decode(bytes)] as const
+        const values = [showReply(entry, replies.get(index)), showReply(entry, bytes)] as const
         onDiverged(
           new Diverged({
             machine: machine.name,

@@ -4,21 +4,12 @@
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { ApplyMeta, Class } from "@effect-raft/core/StateMachine"
-import {
-  HandlerChecks,
-  type History,
-  type Instance,
-  type Reply,
-  StateDigest,
-  type Tagged
-} from "@effect-raft/core/unstable"
+import { HandlerChecks, type Instance, type Tagged } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
-import type { Program } from "../cluster/TestCluster.ts"
 import * as Difference from "./Difference.ts"
 import { Violation } from "./Invariant.ts"
 
-type Internals = Class<unknown, string, unknown, unknown, unknown>["internals"]
-type Running = Instance<Tagged, Reply, History<unknown>>
+export type Internals = Class<unknown, string, unknown, unknown, unknown>["internals"]
 
 export interface Options<State> {
   readonly invariant?: ((state: State) => boolean | void) | undefined
@@ -43,160 +34,164 @@ interface Seen {
 /** The states after so many commands are kept for nodes that apply them later. */
 const maxKept = 1024
 
-/** The machine with its checks, for `TestCluster.make`. */
+export interface Checks {
+  readonly around: (instance: Instance, nodeId: string) => Instance
+  /** Called when the test ends, after the running nodes have had time to catch up. */
+  readonly atEnd: () => void
+}
+
+/** The checks for one cluster. */
 export const make = <State>(
   internals: Internals,
-  { invariant, mustNotThrow }: Options<State>
-): Program<Tagged, Reply, History<unknown>> => ({
-  machine: internals.machine,
-  checks: (violate) => {
-    const { isImmutable, stateCodec, stateOf } = internals.implementation
-    const { name } = internals.machine
-    const first = new Map<string, Seen>()
-    /** The last command of each node. */
-    const latest = new Map<
-      string,
-      { readonly instance: Running; readonly command: Tagged; readonly index: number }
-    >()
+  { invariant, mustNotThrow }: Options<State>,
+  violate: (violation: Violation) => void
+): Checks => {
+  const { isImmutable, stateCodec, stateOf } = internals.implementation
+  const { name } = internals.machine
+  const first = new Map<string, Seen>()
+  /** The last command of each node. */
+  const latest = new Map<
+    string,
+    { readonly instance: Instance; readonly command: Tagged; readonly index: number }
+  >()
 
-    const after = (command: Tagged, index: number) => `after ${Difference.show(command)} at index ${index}`
+  const after = (command: Tagged, index: number) => `after ${Difference.show(command)} at index ${index}`
 
-    const diverged = (nodeId: string, where: string, what: string) =>
+  const diverged = (nodeId: string, where: string, what: string) =>
+    violate(
+      new MachineViolation(
+        "Divergence",
+        nodeId,
+        `${name} diverged ${where}: ${what}. apply must depend on nothing but state, payload and meta`
+      )
+    )
+
+  const compare = (one: Seen, other: Seen, where: () => string): void => {
+    const found = Difference.find(one.state, other.state)
+    if (found === undefined) return
+    const { path, values } = found
+    diverged(
+      other.nodeId,
+      where(),
+      `${path} is ${values[0]} on ${one.nodeId} and ${values[1]} on ${other.nodeId}`
+    )
+  }
+
+  /** A node that restores a snapshot must continue with the state of the others. */
+  const compareWithRestored = ({ nodeId, state }: Seen, version: number, where: () => string): void => {
+    const { decoder, encode } = stateCodec(version)
+    const restoring = decoder()
+    for (const piece of encode(state)) restoring.add(piece)
+    const found = Difference.find(state, restoring.finish())
+    if (found === undefined) return
+    const { path, values } = found
+    violate(
+      new MachineViolation(
+        "Handler",
+        nodeId,
+        `${name}: ${path} is ${values[0]} ${where()}, but ${values[1]} after a snapshot is restored. A snapshot drops ` +
+          "fields that the Schema lacks"
+      )
+    )
+  }
+
+  const compareWithFirst = (
+    seen: Seen,
+    command: Tagged,
+    { index, machineVersion, term }: ApplyMeta
+  ): void => {
+    const key = `${index}/${term}`
+    const earlier = first.get(key)
+    if (earlier !== undefined) return compare(earlier, seen, () => after(command, index))
+    compareWithRestored(seen, machineVersion, () => after(command, index))
+    first.set(key, seen)
+    if (first.size > maxKept) first.delete(first.keys().next().value!)
+  }
+
+  const checkInvariant = (nodeId: string, state: State, where: () => string): void => {
+    const broken = (detail: string) =>
       violate(
         new MachineViolation(
-          "Divergence",
+          "Invariant",
           nodeId,
-          `${name} diverged ${where}: ${what}. apply must depend on nothing but state, payload and meta`
+          `The invariant of ${name} does not hold ${where()}: ${detail}`
         )
       )
-
-    const compare = (one: Seen, other: Seen, where: () => string): void => {
-      const found = Difference.find(one.state, other.state)
-      if (found === undefined) return
-      const { path, values } = found
-      diverged(
-        other.nodeId,
-        where(),
-        `${path} is ${values[0]} on ${one.nodeId} and ${values[1]} on ${other.nodeId}`
-      )
+    try {
+      const holds: unknown = invariant?.(state)
+      if (holds === false) broken(`the state is ${Difference.show(state)}`)
+      if (holds instanceof Promise || Effect.isEffect(holds))
+        broken("it returned a Promise or an Effect, which is not awaited. Return a boolean, or throw")
+    } catch (cause) {
+      broken(messageOf(cause))
     }
+  }
 
-    /** A node that restores a snapshot must continue with the state of the others. */
-    const compareWithRestored = ({ nodeId, state }: Seen, version: number, where: () => string): void => {
-      const { decoder, encode } = stateCodec(version)
-      const restoring = decoder()
-      for (const piece of encode(state)) restoring.add(piece)
-      const found = Difference.find(state, restoring.finish())
-      if (found === undefined) return
-      const { path, values } = found
-      violate(
-        new MachineViolation(
-          "Handler",
-          nodeId,
-          `${name}: ${path} is ${values[0]} ${where()}, but ${values[1]} after a snapshot is restored. A snapshot drops ` +
-            "fields that the Schema lacks"
-        )
-      )
-    }
-
-    const compareWithFirst = (
-      seen: Seen,
-      command: Tagged,
-      { index, machineVersion, term }: ApplyMeta
-    ): void => {
-      const key = `${index}/${term}`
-      const earlier = first.get(key)
-      if (earlier !== undefined) return compare(earlier, seen, () => after(command, index))
-      compareWithRestored(seen, machineVersion, () => after(command, index))
-      first.set(key, seen)
-      if (first.size > maxKept) first.delete(first.keys().next().value!)
-    }
-
-    const checkInvariant = (nodeId: string, state: State, where: () => string): void => {
-      const broken = (detail: string) =>
-        violate(
-          new MachineViolation(
-            "Invariant",
-            nodeId,
-            `The invariant of ${name} does not hold ${where()}: ${detail}`
-          )
-        )
-      try {
-        const holds: unknown = invariant?.(state)
-        if (holds === false) broken(`the state is ${Difference.show(state)}`)
-        if (holds instanceof Promise || Effect.isEffect(holds))
-          broken("it returned a Promise or an Effect, which is not awaited. Return a boolean, or throw")
-      } catch (cause) {
-        broken(messageOf(cause))
-      }
-    }
-
-    return {
-      around: (instance, nodeId) => {
-        const onMistake = (message: string) => violate(new MachineViolation("Handler", nodeId, message))
-        const checked = HandlerChecks.around(instance, {
-          machineName: name,
-          isImmutable,
-          onMistake,
-          onChecked: (command, meta) =>
-            compareWithFirst({ nodeId, state: instance.view().state }, command, meta)
-        })
-        return {
-          ...checked,
-          apply: (command, meta, bytes) => {
-            latest.set(nodeId, { instance, command, index: meta.index })
-            try {
-              const reply = checked.apply(command, meta, bytes)
-              // A state on disk cannot be migrated just to look at it.
-              const hasNewestForm =
-                internals.machine.onDisk === undefined || meta.machineVersion === internals.machine.version
-              if (invariant !== undefined && hasNewestForm)
-                checkInvariant(nodeId, stateOf(instance.view().current) as State, () =>
-                  after(command, meta.index)
-                )
-              return reply
-            } catch (cause) {
-              if (mustNotThrow && isImmutable)
-                onMistake(
-                  `${name}: the handler threw on ${Difference.show(command)}: ${messageOf(cause)}. Return { error } instead`
-                )
-              throw cause
-            }
-          },
-          restore: (origin) => {
-            const restoration = checked.restore(origin)
-            return {
-              add: restoration.add,
-              finish: () => {
-                restoration.finish()
-                latest.delete(nodeId)
-              }
+  return {
+    around: (instance, nodeId) => {
+      const onMistake = (message: string) => violate(new MachineViolation("Handler", nodeId, message))
+      const checked = HandlerChecks.around(instance, {
+        machineName: name,
+        isImmutable,
+        onMistake,
+        onChecked: (command, meta) =>
+          compareWithFirst({ nodeId, state: instance.view().state }, command, meta)
+      })
+      return {
+        ...checked,
+        apply: (command, meta, bytes) => {
+          latest.set(nodeId, { instance, command, index: meta.index })
+          try {
+            const reply = checked.apply(command, meta, bytes)
+            // A state on disk cannot be migrated just to look at it.
+            const hasNewestForm =
+              internals.machine.onDisk === undefined || meta.machineVersion === internals.machine.version
+            if (invariant !== undefined && hasNewestForm)
+              checkInvariant(nodeId, stateOf(instance.view().current) as State, () =>
+                after(command, meta.index)
+              )
+            return reply
+          } catch (cause) {
+            if (mustNotThrow && isImmutable)
+              onMistake(
+                `${name}: the handler threw on ${Difference.show(command)}: ${messageOf(cause)}. Return { error } instead`
+              )
+            throw cause
+          }
+        },
+        restore: (origin) => {
+          const restoration = checked.restore(origin)
+          return {
+            add: restoration.add,
+            finish: () => {
+              restoration.finish()
+              latest.delete(nodeId)
             }
           }
         }
-      },
-      atEnd: () => {
-        const byPosition = Map.groupBy(
-          latest,
-          ([, { index, instance }]) => `${index}/${instance.view().version}`
-        )
-        for (const [head, ...others] of byPosition.values()) {
-          const [firstId, { command, index, instance }] = head!
-          const where = () => `${after(command, index)}, or earlier`
-          const seenAt = (nodeId: string, running: Running) => ({
-            nodeId,
-            state: isImmutable ? running.view().state : { digest: digestOf(running) }
-          })
-          for (const [nodeId, other] of others)
-            compare(seenAt(firstId, instance), seenAt(nodeId, other.instance), where)
-        }
+      }
+    },
+    atEnd: () => {
+      const byPosition = Map.groupBy(
+        latest,
+        ([, { index, instance }]) => `${index}/${instance.view().version}`
+      )
+      for (const [head, ...others] of byPosition.values()) {
+        const [firstId, { command, index, instance }] = head!
+        const where = () => `${after(command, index)}, or earlier`
+        const seenAt = (nodeId: string, running: Instance) => ({
+          nodeId,
+          state: isImmutable ? running.view().state : { digest: digestOf(running) }
+        })
+        for (const [nodeId, other] of others)
+          compare(seenAt(firstId, instance), seenAt(nodeId, other.instance), where)
       }
     }
   }
-})
+}
 
-const digestOf = (instance: Running): number => {
-  const step = instance.digest?.() ?? StateDigest.ofPieces(instance.snapshot())
+const digestOf = (instance: Instance): number => {
+  const step = instance.digest()
   let digest = step()
   while (digest === undefined) digest = step()
   return digest

@@ -8,38 +8,37 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"
-import { type Consistency, LogIndex, type Raft } from "@effect-raft/core/unstable"
+import { invalidCommand, LocalChannel, type Tagged } from "@effect-raft/core/unstable"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type { Cluster } from "../cluster/TestCluster.ts"
+import type { Nodes } from "../cluster/Nodes.ts"
+import type { Internals } from "../invariants/MachineChecks.ts"
 import type { Recorder } from "../linearizability/History.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
 import { makeDice } from "../network/LinkFaults.ts"
 import type * as Coverage from "./Coverage.ts"
 import type { Plan } from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
-import type { Answer, Request, Turn, Workload } from "./Workload.ts"
+import { type Answer, isRead, type Read, type Turn, type Workload } from "./Workload.ts"
 
-export interface Options<Command, Reply, View> {
-  readonly cluster: Pick<Cluster<Command, Reply, View>, "nodeIds" | "raft">
-  readonly workload: Workload<Command, View>
+export interface Options<State, Command> {
+  readonly internals: Internals
+  readonly cluster: Pick<Nodes, "nodeIds" | "local">
+  readonly workload: Pick<Workload<State, Command>, "next">
   readonly plan: Plan
   readonly isStorm: () => boolean
-  readonly recorder: Recorder<Request<Command, View>, Answer>
+  readonly recorder: Recorder<Command | Read<State>, Answer>
   readonly counters: Coverage.Counters
 }
 
 /** Runs all clients until the end of the plan. */
-export const run = <Command, Reply, View>(options: Options<Command, Reply, View>): Effect.Effect<void> =>
+export const run = <State, Command>(options: Options<State, Command>): Effect.Effect<void> =>
   Effect.forEach(
     Array.from({ length: options.plan.clients }, (_, client) => client),
     (client) => runClient(options, client),
     { concurrency: "unbounded", discard: true }
   )
 
-const runClient = <Command, Reply, View>(
-  options: Options<Command, Reply, View>,
-  client: number
-): Effect.Effect<void> =>
+const runClient = <State, Command>(options: Options<State, Command>, client: number): Effect.Effect<void> =>
   Effect.gen(function* () {
     const { cluster, plan, workload, isStorm, recorder } = options
     const setTimer = yield* LinkFaults.make
@@ -50,12 +49,28 @@ const runClient = <Command, Reply, View>(
     let node = dice.oneOf(cluster.nodeIds)
     const session = SessionClients.makeClient(() => {
       if (dice.happens(0.4)) node = dice.oneOf(cluster.nodeIds)
-      return cluster.raft(node).sessions
+      return cluster.local(node).channel
     }, options.counters)
-    const send = (request: Request<Command, View>): Effect.Effect<Answer, RaftError> =>
-      request._tag === "Propose" && plan.sessions !== null
-        ? Effect.map(session.propose(request.command), toAnswer)
-        : sendTo(cluster.raft(node), request, plan.config.leaseReads === true ? "lease" : "linearizable")
+    const { decodeReply, machine, stateOf } = options.internals.implementation
+    const consistency = plan.config.leaseReads === true ? "lease" : "linearizable"
+    const send = (request: Command | Read<State>): Effect.Effect<Answer, RaftError> => {
+      const { channel, running } = cluster.local(node)
+      if (isRead(request))
+        return channel.local().read(
+          ({ current }) => ({
+            value: (request as Read<State>)(stateOf(current) as State),
+            isError: false,
+            index: 0
+          }),
+          { consistency }
+        )
+      const command = request as Tagged
+      const encoded = Effect.try({ try: () => machine.command.encode(command), catch: invalidCommand })
+      const applied = Effect.flatMapEager(encoded, (bytes) =>
+        plan.sessions === null ? LocalChannel.proposeCommand(running, bytes) : session.propose(bytes)
+      )
+      return Effect.map(applied, ({ index, reply }) => ({ ...decodeReply(command._tag, reply), index }))
+    }
     const timeout = new RequestTimeout(
       plan.requestTimeoutMillis,
       () => clock.currentTimeMillisUnsafe(),
@@ -63,7 +78,7 @@ const runClient = <Command, Reply, View>(
     )
 
     yield* Effect.callback<void>((resume) => {
-      let last: Turn<Command, View>["last"]
+      let last: Turn<State, Command>["last"]
       let count = 0
       let hasEnded = false
 
@@ -82,7 +97,7 @@ const runClient = <Command, Reply, View>(
           client,
           input,
           output: (answer: Answer) => answer,
-          didNotHappen: (error: RaftError) => input._tag === "Read" || error.outcome === "none"
+          didNotHappen: (error: RaftError) => isRead(input) || error.outcome === "none"
         })
         const running = start(send(input))
         timeout.begin(running)
@@ -112,26 +127,6 @@ const runClient = <Command, Reply, View>(
     })
     yield* session.end
   }).pipe(Effect.scoped, Random.withSeed(`${options.plan.seed}/client/${client}`))
-
-const sendTo = <Command, Reply, View>(
-  raft: Raft.Raft<Command, Reply, View>,
-  request: Request<Command, View>,
-  consistency: Consistency
-): Effect.Effect<Answer, RaftError> =>
-  request._tag === "Propose"
-    ? Effect.map(raft.proposeAt(request.command), toAnswer)
-    : Effect.map(raft.read(request.query, { consistency }), (value) => ({ value, index: LogIndex.zero }))
-
-const toAnswer = ({
-  index,
-  reply
-}: {
-  readonly index: LogIndex.LogIndex
-  readonly reply: unknown
-}): Answer => ({
-  value: reply,
-  index
-})
 
 /**
  * Cancels a client's request after a timeout. One timer serves all requests of a client: most are answered early, and a

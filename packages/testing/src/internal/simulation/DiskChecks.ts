@@ -10,7 +10,7 @@ import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
-import type { Cluster } from "../cluster/TestCluster.ts"
+import type { Nodes } from "../cluster/Nodes.ts"
 import type { LostData } from "./LostData.ts"
 
 /** Calls `onTooEarly` with a description of an entry that is committed too early. */
@@ -54,10 +54,7 @@ export interface Disks {
   ) => boolean
 }
 
-export const of = (
-  cluster: () => Pick<Cluster<never, unknown, unknown>, "nodeIds" | "disk" | "ownerOf">,
-  lostData: LostData
-): Disks => {
+export const of = (cluster: () => Pick<Nodes, "nodeIds" | "disk" | "ownerOf">, lostData: LostData): Disks => {
   const peek = (nodeId: NodeId) =>
     lostData.contentOf(nodeId) ?? cluster().disk.peek(cluster().ownerOf(nodeId))
   return {

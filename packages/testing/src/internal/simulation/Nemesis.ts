@@ -5,21 +5,21 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
-import type { Raft, RaftStartError } from "@effect-raft/core/unstable"
+import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { Cluster } from "../cluster/TestCluster.ts"
+import type { Nodes } from "../cluster/Nodes.ts"
 import { Dice } from "../network/LinkFaults.ts"
 import type { LostData } from "./LostData.ts"
 import * as Outsider from "./Outsider.ts"
 import type { Fault, ScheduledFault, Victim } from "./Plan.ts"
 
-type Operated = Pick<Raft.Raft<unknown, unknown, unknown>, "changeMembership" | "transferLeadership">
+type Operated = Pick<RaftNode.Any, "changeMembership" | "transferLeadership">
 
 /** What the faults can affect. */
 export interface Target {
   readonly cluster: Pick<
-    Cluster<unknown, unknown, unknown>,
+    Nodes,
     | "nodeIds"
     | "network"
     | "disk"
@@ -33,7 +33,7 @@ export interface Target {
     | "leaders"
   > & {
     /** The operations of an operator at a node. */
-    readonly raft: (nodeId: NodeId) => Operated
+    readonly node: (nodeId: NodeId) => Operated
   }
   /** The first members of the cluster. */
   readonly founders: ReadonlyArray<NodeId>
@@ -52,7 +52,7 @@ export interface Target {
 export const run = (
   target: Target,
   faults: ReadonlyArray<ScheduledFault>
-): Effect.Effect<void, RaftStartError> =>
+): Effect.Effect<void, RaftNode.StartError> =>
   Effect.forEach(
     faults,
     ({ atMillis, forMillis, fault }) =>
@@ -61,7 +61,7 @@ export const run = (
   )
 
 /** Ends all faults and starts all stopped nodes. */
-export const healAll = (target: Target): Effect.Effect<void, RaftStartError> =>
+export const healAll = (target: Target): Effect.Effect<void, RaftNode.StartError> =>
   Effect.gen(function* () {
     const { cluster, hasStopped, setStorm } = target
     cluster.network.heal()
@@ -100,7 +100,7 @@ const startIfDown = (cluster: Target["cluster"], nodeId: NodeId) =>
 
 const retryStartMillis = 10
 
-const isDiskError = (error: RaftStartError): boolean =>
+const isDiskError = (error: RaftNode.StartError): boolean =>
   error._tag === "StorageError" && error.reason._tag === "IoFailed"
 
 const crash = (
@@ -120,7 +120,7 @@ const inject = (
   target: Target,
   fault: Fault,
   time: Effect.Effect<void>
-): Effect.Effect<void, RaftStartError> => {
+): Effect.Effect<void, RaftNode.StartError> => {
   const { cluster, clockOf, diskMillisOf, setStorm } = target
   const { network, disk, ownerOf } = cluster
   const during = (begin: Effect.Effect<void>, end: Effect.Effect<void>) =>
@@ -195,10 +195,10 @@ const inject = (
     case "ClockJump":
       return Effect.sync(() => clockOf(node).jump(fault.byMillis))
     case "ChangeMembership":
-      return atLeader(cluster, (raft) => raft.changeMembership(fault.change))
+      return atLeader(cluster, (node) => node.changeMembership(fault.change))
     case "Transfer":
-      return atLeader(cluster, (raft) =>
-        raft.transferLeadership(fault.to === null ? undefined : { to: fault.to })
+      return atLeader(cluster, (node) =>
+        node.transferLeadership(fault.to === null ? undefined : { to: fault.to })
       )
     case "Storm":
       return between(
@@ -230,19 +230,19 @@ const wipe = (target: Target, nodeId: NodeId, whileDown: Effect.Effect<void>) =>
     yield* whileDown
     yield* startIfDown(cluster, nodeId)
     const address = `memory:${nodeId}`
-    yield* atLeader(cluster, (raft) => raft.changeMembership({ _tag: "Remove", nodeId }))
-    yield* atLeader(cluster, (raft) =>
-      raft.changeMembership({ _tag: "AddLearner", nodeId, address, autoPromote: true })
+    yield* atLeader(cluster, (node) => node.changeMembership({ _tag: "Remove", nodeId }))
+    yield* atLeader(cluster, (node) =>
+      node.changeMembership({ _tag: "AddLearner", nodeId, address, autoPromote: true })
     )
   })
 
 /** The cluster may refuse an operator's request or leave its outcome unknown. */
 const atLeader = (
   cluster: Target["cluster"],
-  ask: (raft: Operated) => Effect.Effect<unknown, RaftError>
+  ask: (node: Operated) => Effect.Effect<unknown, RaftError>
 ): Effect.Effect<void> => {
   const [leader] = cluster.leaders()
-  return leader === undefined ? Effect.void : Effect.ignore(ask(cluster.raft(leader)))
+  return leader === undefined ? Effect.void : Effect.ignore(ask(cluster.node(leader)))
 }
 
 /** Without a leader the fault affects the first node. */

@@ -12,7 +12,7 @@ import type { LogEntry } from "@effect-raft/core/LogEntry"
 import { LogIndex, type RaftTracer } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { Outcome } from "../linearizability/History.ts"
-import type { Answer, Completed } from "./Workload.ts"
+import { type Answer, type Call, isRead } from "./Workload.ts"
 
 /** One command with the outcome that its client received. */
 export interface Attempt {
@@ -26,20 +26,20 @@ export interface Attempt {
 }
 
 /** Yields the commands of a history one by one. */
-export const attemptsOf = function* <Command, View>(
-  history: ReadonlyArray<Completed<Command, View>>,
+export const attemptsOf = function* <State, Command>(
+  history: ReadonlyArray<Call<State, Command>>,
   encode: (command: Command) => Uint8Array
 ): Generator<Attempt> {
   for (const { client, input, outcome } of history) {
-    if (input._tag === "Read") continue
-    yield { client, payload: encode(input.command), outcome: fateOf(outcome) }
+    if (isRead(input)) continue
+    yield { client, payload: encode(input), outcome: fateOf(outcome) }
   }
 }
 
 const fateOf = (outcome: Outcome<Answer>): Attempt["outcome"] => {
   switch (outcome._tag) {
     case "Ok":
-      return { _tag: "Acknowledged", index: outcome.output.index }
+      return { _tag: "Acknowledged", index: outcome.output.index as LogIndex.LogIndex }
     case "Fail":
       return { _tag: "None" }
     case "Unknown":

@@ -8,13 +8,11 @@ import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
 import {
-  type Applied,
   type RaftTracer,
   Session,
   type SessionAnswer,
   type SessionId,
   type SessionLimits,
-  type SessionOperations,
   SessionRecord
 } from "@effect-raft/core/unstable"
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
@@ -134,21 +132,16 @@ const timeoutMillis = 3_000
  * A client that sends its commands through a session. It repeats a command with an unknown outcome, possibly at another
  * node, and opens a new session when the old one has expired.
  */
-export interface SessionClient<Command, Reply> {
-  readonly propose: (command: Command) => Effect.Effect<Applied<Reply>, RaftError>
+export interface SessionClient {
+  readonly propose: (command: Uint8Array) => Effect.Effect<Session.Applied, RaftError>
   /** Closes the session if there is one. */
   readonly end: Effect.Effect<void>
 }
 
-/** `operations` selects a node for each attempt. */
-export const makeClient = <Command, Reply>(
-  operations: () => SessionOperations.SessionOperations<Command, Reply>,
-  counters: Coverage.Counters
-): SessionClient<Command, Reply> => {
-  const anyNode = atAnyNode(operations, counters)
-  let current:
-    | { readonly session: Session.Session<Command, Reply>; readonly scope: Scope.Closeable }
-    | undefined
+/** `select` selects a node for each attempt. */
+export const makeClient = (select: () => Session.NodeChannel, counters: Coverage.Counters): SessionClient => {
+  const anyNode = atAnyNode(select, counters)
+  let current: { readonly session: Session.Session; readonly scope: Scope.Closeable } | undefined
 
   const end = Effect.suspend(() => {
     const left = current
@@ -171,7 +164,7 @@ export const makeClient = <Command, Reply>(
     propose: (command) =>
       Effect.gen(function* () {
         const session = current?.session ?? (yield* open)
-        return yield* Effect.tapError(session.proposeAt(command), (error) =>
+        return yield* Effect.tapError(session.propose(command), (error) =>
           error.reason._tag === "SessionExpired" ? end : Effect.void
         )
       }),
@@ -179,39 +172,35 @@ export const makeClient = <Command, Reply>(
   }
 }
 
-/** Each attempt uses the node that `operations` selects. A stopped node counts as one that is not the leader. */
-const atAnyNode = <Command, Reply>(
-  operations: () => SessionOperations.SessionOperations<Command, Reply>,
+/** Each attempt uses the node that `select` selects. A stopped node counts as one that is not the leader. */
+const atAnyNode = (
+  select: () => Session.NodeChannel,
   counters: Coverage.Counters
-): SessionOperations.SessionOperations<Command, Reply> => {
-  const at = <A>(
-    call: (node: SessionOperations.SessionOperations<Command, Reply>) => Effect.Effect<A, RaftError>
-  ) =>
-    Effect.suspend(() => call(operations())).pipe(
-      Effect.mapError((error) => {
-        switch (error.reason._tag) {
-          case "ShuttingDown":
-          case "StorageFailure":
-            return fromReason(new NotLeader({ leader: null }))
-          case "MachineFailure":
-          case "InvariantBroken":
-            return fromReason(new OutcomeUnknown({ detail: error.message }))
-          default:
-            return error
-        }
-      })
-    )
+): Pick<Session.NodeChannel, "proposeRecord"> => {
   let last = ""
   return {
-    open: at((node) => node.open),
-    propose: (request) => {
-      const name = `${request.session.index}/${request.sequence}`
-      if (name === last) counters.retries += 1
-      last = name
-      return at((node) => node.propose(request))
-    },
-    keepAlive: (request) => at((node) => node.keepAlive(request)),
-    close: (session) => at((node) => node.close(session))
+    proposeRecord: (record) =>
+      Effect.suspend(() => {
+        if (record._tag === "Command") {
+          const name = `${record.session.index}/${record.sequence}`
+          if (name === last) counters.retries += 1
+          last = name
+        }
+        return Effect.mapError(select().proposeRecord(record), asTransient)
+      })
+  }
+}
+
+const asTransient = (error: RaftError): RaftError => {
+  switch (error.reason._tag) {
+    case "ShuttingDown":
+    case "StorageFailure":
+      return fromReason(new NotLeader({ leader: null }))
+    case "MachineFailure":
+    case "InvariantBroken":
+      return fromReason(new OutcomeUnknown({ detail: error.message }))
+    default:
+      return error
   }
 }
 

@@ -4,22 +4,58 @@
  * The first failing run ends the simulation. The error has the seed, the reduced plan and the last events. The same
  * seed gives the same failure on every machine.
  */
+import type { Class } from "@effect-raft/core/StateMachine"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DrawPlan from "./DrawPlan.ts"
 import type * as Plan from "./Plan.ts"
 import * as Simulation from "./Simulation.ts"
 import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
-import type { Workload } from "./Workload.ts"
-import type { Program } from "../cluster/TestCluster.ts"
+import type { Call, Workload } from "./Workload.ts"
 
-export interface Options<Command, View> extends DrawPlan.Bounds, Simulation.RunOptions {
+/**
+ * Settings of a simulated run. One that is not set is drawn from the seed, unless it has a default.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface RunOptions {
+  /** The number of members. */
+  readonly size?: number | undefined
+  readonly clients?: number | undefined
+  readonly operationsPerSecond?: number | undefined
+  /** How long clients and faults run, in virtual time. */
+  readonly duration?: Duration.Input | undefined
+  /** The election timeout becomes at least five times as long. */
+  readonly heartbeatInterval?: Duration.Input | undefined
+  /** "swarm", the default, selects a random set of faults for each seed. */
+  readonly faults?: "swarm" | "none" | undefined
+  /** Makes the disks of a run, such as `SimulatedFiles.make`. Default: `Faults.makeMemoryDisk`. */
+  readonly disks?: FaultyDisk.Make | undefined
+  /**
+   * Whether the nodes keep the state in simulated files, as they do for a machine with `onDisk`. The files contain the
+   * machine's snapshots. Default: in a quarter of the runs with faults.
+   */
+  readonly stateOnDisk?: boolean | undefined
+  /** Whether the report has the trace. Default: false. */
+  readonly trace?: boolean | undefined
+}
+
+/**
+ * Settings of a series of runs.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface SimulateOptions<State, Command> extends RunOptions {
   /** The first seed; later runs use the following numbers. Default: 1. */
-  readonly seed?: number
-  /** Number of runs. Default: 100. */
-  readonly runs?: number
-  /** Called after each successful run. Return `false` to end the simulation early. */
-  readonly onRun?: (progress: Summary, run: Simulation.Report<Command, View>) => boolean | undefined
+  readonly seed?: number | undefined
+  /** The number of runs. Default: 100. */
+  readonly runs?: number | undefined
+  /** Called after each run that passed. Return `false` to end the simulation early. */
+  readonly onRun?: ((progress: Summary, report: Report<State, Command>) => boolean | undefined) | undefined
 }
 
 /**
@@ -38,61 +74,132 @@ export interface Summary {
   readonly counters: Coverage.Counters
 }
 
-/** A run failed. The message describes the failure for people. */
-export class SimulationFailed extends Error {
-  readonly seed: number
-  readonly property: string
-  /** The original plan; `shrunk` is the reduced one. */
-  readonly plan: Plan.Plan
-  readonly shrunk: Plan.Plan
-  /** The run of the reduced plan, with its trace. */
-  readonly report: Simulation.Report<unknown, unknown>
+/**
+ * The result of one run.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Report<State, Command> extends Omit<Summary, "runs"> {
+  /** `undefined` if all checks passed. `property` names the check, such as "Divergence" or "Liveness". */
+  readonly failure: { readonly property: string; readonly message: string } | undefined
+  readonly history: ReadonlyArray<Call<State, Command>>
+  /** The trace as text; empty without the option `trace`. */
+  readonly trace: ReadonlyArray<string>
+}
 
-  constructor(options: {
-    readonly seed: number
-    readonly plan: Plan.Plan
-    readonly failure: Simulation.Failed
-    readonly report: Simulation.Report<unknown, unknown>
-  }) {
-    super(describe(options))
-    this.name = "SimulationFailed"
-    this.seed = options.seed
-    this.property = options.failure.property
-    this.plan = options.plan
-    this.shrunk = options.report.plan
-    this.report = options.report
+/**
+ * A run failed. The message has the seed, the shortest schedule of faults that still fails, and the last events.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export class SimulationFailed extends Error {
+  override readonly name = "SimulationFailed"
+  /** The run with that shortest schedule, and its trace. */
+  readonly report: Report<never, unknown>
+
+  constructor(message: string, report: Report<never, unknown>) {
+    super(message)
+    this.report = report
   }
 }
 
-/** Runs one seed after the other. Dies with {@link SimulationFailed} at the first failure. */
-export const simulate = <Command, Reply, View>(
-  machine: Program<Command, Reply, View>,
-  workload: Workload<Command, View>,
-  options: Options<Command, View> = {}
+/**
+ * Runs the machine in whole clusters under random faults, once for each seed, on virtual time. It checks Raft's safety
+ * properties, the handlers as `make` does and that none throws,
+ * that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, and the
+ * workload's own checks. Dies with `SimulationFailed` at the first failure; the same seed fails on every machine.
+ *
+ * @example
+ * ```ts
+ * import { StateMachine } from "@effect-raft/core"
+ * import { RaftTest } from "@effect-raft/testing"
+ * import { Schema } from "effect"
+ *
+ * class Counter extends StateMachine.Service<Counter>()("Counter", {
+ *   state: Schema.Int,
+ *   initial: 0,
+ *   commands: { Add: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + by }) } }
+ * }) {}
+ *
+ * const test = RaftTest.simulate(Counter, { next: ({ dice }) => ({ _tag: "Add", by: dice.within([1, 9]) }) }, { runs: 50 })
+ * ```
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const simulate = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  workload: NoInfer<Workload<State, Command, Methods>>,
+  options: NoInfer<SimulateOptions<State, Command>> = {}
 ): Effect.Effect<Summary> =>
   Effect.gen(function* () {
-    const first = options.seed ?? 1
+    const { onRun, runs = 100, seed: first = 1 } = options
+    const run = (plan: Plan.Plan, trace: boolean | undefined) =>
+      Simulation.run(machine, workload, plan, { disks: options.disks, trace, checksHandlers: true })
     let summary = emptySummary(first)
-    for (let seed = first; seed < first + (options.runs ?? 100); seed++) {
-      const report = runSeed(machine, workload, seed, options)
-      if (report.failure !== undefined)
-        return yield* Effect.die(explain(machine, workload, options, seed, report))
-      summary = addToSummary(summary, { ...report, seed, operations: report.history.length })
-      if (options.onRun?.(summary, report) === false) break
+    for (let seed = first; seed < first + runs; seed++) {
+      const result = run(drawPlan(seed, options), options.trace)
+      const { failure, plan } = result
+      if (failure !== undefined) {
+        const shrunk = shrink(plan, (smaller) => run(smaller, false).failure?.property === failure.property)
+        const again = run(shrunk, true)
+        // A machine that is not deterministic may pass this time.
+        const traced = { ...again, failure: again.failure ?? failure }
+        const message = describe({ seed, failure: traced.failure, report: traced })
+        return yield* Effect.die(new SimulationFailed(message, toReport(seed, traced)))
+      }
+      const report = toReport(seed, result)
+      summary = addToSummary(summary, report)
+      if (onRun?.(summary, report) === false) break
       // A run is one synchronous call; other fibers can run between two runs.
       yield* Effect.yieldNow
     }
     return summary
   })
 
-/** Runs one seed. */
-export const runSeed = <Command, Reply, View>(
-  machine: Program<Command, Reply, View>,
-  workload: Workload<Command, View>,
+/**
+ * Runs one seed in one synchronous call, for example on a worker thread. A failure is reported, and not reduced.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const simulateSeed = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  workload: NoInfer<Workload<State, Command, Methods>>,
   seed: number,
-  options: DrawPlan.Bounds & Simulation.RunOptions
-): Simulation.Report<Command, View> =>
-  Simulation.run(machine, workload, DrawPlan.draw(String(seed), options), options)
+  options: RunOptions = {}
+): Report<State, Command> => {
+  const { disks, trace } = options
+  return toReport(
+    seed,
+    Simulation.run(machine, workload, drawPlan(seed, options), { disks, trace, checksHandlers: true })
+  )
+}
+
+const drawPlan = (seed: number, options: RunOptions): Plan.Plan =>
+  DrawPlan.draw(String(seed), {
+    size: options.size,
+    clients: options.clients,
+    operationsPerSecond: options.operationsPerSecond,
+    durationMillis: toMillis(options.duration),
+    heartbeatIntervalMillis: toMillis(options.heartbeatInterval),
+    faults: options.faults,
+    stateOnDisk: options.stateOnDisk
+  })
+
+const toMillis = (duration: Duration.Input | undefined) =>
+  duration === undefined ? undefined : Math.ceil(Duration.toMillis(duration))
+
+const toReport = <State, Command>(
+  seed: number,
+  { plan: _, ...report }: Simulation.Report<State, Command>
+): Report<State, Command> => ({
+  ...report,
+  seed,
+  operations: report.history.length
+})
 
 /**
  * A summary of no runs.
@@ -127,33 +234,13 @@ export const addToSummary = (
   counters: Coverage.add(summary.counters, { ...Coverage.zero(), ...run.counters })
 })
 
-const explain = <Command, Reply, View>(
-  machine: Program<Command, Reply, View>,
-  workload: Workload<Command, View>,
-  options: Options<Command, View>,
-  seed: number,
-  report: Simulation.Report<Command, View>
-): SimulationFailed => {
-  const { plan, failure } = report
-  const again = (smaller: Plan.Plan) =>
-    Simulation.run(machine, workload, smaller, { ...options, trace: false })
-  const shrunk = shrink(plan, (smaller) => again(smaller).failure?.property === failure!.property)
-  const traced = Simulation.run(machine, workload, shrunk, { ...options, trace: true })
-  return new SimulationFailed({
-    seed,
-    plan,
-    failure: traced.failure ?? failure!,
-    report: traced as Simulation.Report<unknown, unknown>
-  })
-}
-
 /** Number of events in the message. */
 const shownEvents = 60
 
 const describe = (options: {
   readonly seed: number
   readonly failure: Simulation.Failed
-  readonly report: Simulation.Report<unknown, unknown>
+  readonly report: Pick<Simulation.Report<never, never>, "plan" | "trace">
 }): string => {
   const { faults, ...rest } = options.report.plan
   return [

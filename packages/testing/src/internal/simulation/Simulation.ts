@@ -14,9 +14,11 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
 import type * as Scope from "effect/Scope"
-import { RaftTrace } from "@effect-raft/core/unstable"
+import type { Class } from "@effect-raft/core/StateMachine"
+import { RaftTrace, type Tagged } from "@effect-raft/core/unstable"
 import * as Membership from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
+import { type Nodes, NotReached } from "../cluster/Nodes.ts"
 import * as TestCluster from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
@@ -35,8 +37,7 @@ import type * as Plan from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
 import * as Subscribers from "./Subscribers.ts"
 import * as VirtualRuntime from "./VirtualRuntime.ts"
-import type { Answer, Completed, Request, Workload } from "./Workload.ts"
-import type { Program } from "../cluster/TestCluster.ts"
+import type { Answer, Call, Read, Workload } from "./Workload.ts"
 
 /** A property did not hold in a run. */
 export class Failed extends Error {
@@ -51,12 +52,12 @@ export class Failed extends Error {
 }
 
 /** The result of one run. */
-export interface Report<Command, View> {
+export interface Report<State, Command> {
   readonly plan: Plan.Plan
   /** `undefined` if the run succeeded. */
   readonly failure: Failed | undefined
   readonly counters: Coverage.Counters
-  readonly history: ReadonlyArray<Completed<Command, View>>
+  readonly history: ReadonlyArray<Call<State, Command>>
   readonly events: number
   readonly virtualMillis: number
   /** The trace as text, if requested. */
@@ -67,14 +68,16 @@ export interface Report<Command, View> {
  * Starts other clients on the cluster of a run, which end with the Scope. The returned effect runs after the recovery. It
  * checks their results, and returns a description of an error, or `undefined`.
  */
-export type Alongside<Command, Reply, View> = (
-  cluster: TestCluster.Cluster<Command, Reply, View>
+export type Alongside<State, Command, Methods> = (
+  cluster: TestCluster.Cluster<State, Command, Methods>
 ) => Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope>
 
 export interface RunOptions {
   /** Replaces Raft's rules, to test the simulation itself. */
   readonly rules?: TestCluster.Options["rules"]
   readonly trace?: boolean | undefined
+  /** Whether the handlers and the workload's `invariant` are checked, which costs time. Default: false. */
+  readonly checksHandlers?: boolean
   /** Makes the disks of a run. Default: `MemoryDisk`. */
   readonly disks?: FaultyDisk.Make | undefined
 }
@@ -83,18 +86,19 @@ export interface RunOptions {
 const recoveryMillis = 20_000
 
 /** Runs a plan to its end, in one synchronous call. */
-export const run = <Command, Reply, View>(
-  machine: Program<Command, Reply, View>,
-  workload: Workload<Command, View>,
+export const run = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  workload: NoInfer<Workload<State, Command, Methods>>,
   plan: Plan.Plan,
   options: RunOptions = {},
-  alongside?: Alongside<Command, Reply, View>
-): Report<Command, View> => {
-  const notes: RunState<Command, View> = {
+  alongside?: Alongside<State, Command, Methods>
+): Report<State, Command> => {
+  const notes: RunState<State, Command> = {
     history: () => [],
     counters: Coverage.zero(),
     keepsTrace: options.trace ?? false,
     rules: options.rules,
+    checksHandlers: options.checksHandlers ?? false,
     disks: options.disks ?? MemoryDisk.make,
     trace: () => []
   }
@@ -117,17 +121,18 @@ export const run = <Command, Reply, View>(
 const toFailed = (cause: Cause.Cause<unknown>): Failed => {
   const error = Cause.squash(cause)
   if (error instanceof Failed) return error
-  if (error instanceof TestCluster.NotReached) return new Failed("Liveness", error.message, { cause: error })
+  if (error instanceof NotReached) return new Failed("Liveness", error.message, { cause: error })
   if (!(error instanceof Error)) return new Failed("Defect", String(error))
   const property = error.cause instanceof Violation ? error.cause.property : error.name
   return new Failed(property, error.message, { cause: error })
 }
 
-interface RunState<Command, View> {
+interface RunState<State, Command> {
   /** Returns the history so far. */
-  history: () => ReadonlyArray<Completed<Command, View>>
+  history: () => ReadonlyArray<Call<State, Command>>
   readonly counters: Coverage.Counters
   readonly keepsTrace: boolean
+  readonly checksHandlers: boolean
   readonly rules: TestCluster.Options["rules"]
   readonly disks: FaultyDisk.Make
   /** Returns the trace so far. */
@@ -135,12 +140,12 @@ interface RunState<Command, View> {
 }
 
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
-const simulate = <Command, Reply, View>(
-  machine: Program<Command, Reply, View>,
-  workload: Workload<Command, View>,
+const simulate = <Self, Name extends string, State, Command, Methods>(
+  machine: Class<Self, Name, State, Command, Methods>,
+  workload: NoInfer<Workload<State, Command, Methods>>,
   plan: Plan.Plan,
-  notes: RunState<Command, View>,
-  alongside: Alongside<Command, Reply, View> | undefined
+  notes: RunState<State, Command>,
+  alongside: Alongside<State, Command, Methods> | undefined
 ) =>
   Effect.gen(function* () {
     const clocks = new Map<NodeId, NodeClock>()
@@ -176,7 +181,7 @@ const simulate = <Command, Reply, View>(
       notes.counters[event] += 1
     }
 
-    const cluster: TestCluster.Cluster<Command, Reply, View> = yield* TestCluster.make(machine, {
+    const cluster: TestCluster.Cluster<State, Command, Methods> = yield* TestCluster.make(machine, {
       size: plan.size,
       spares: plan.spares ?? 0,
       seed: plan.seed,
@@ -196,6 +201,7 @@ const simulate = <Command, Reply, View>(
           onMisuse: (what) => fail("OnDisk", what)
         }),
       trace: notes.keepsTrace,
+      checks: notes.checksHandlers ? { invariant: workload.invariant, mustNotThrow: true } : undefined,
       ...(notes.rules === undefined ? undefined : { rules: notes.rules }),
       clockOf: (nodeId, world) => {
         const clock = clocks.get(nodeId) ?? new NodeClock(world, ofNode(plan.driftPerMille, nodeId))
@@ -210,7 +216,7 @@ const simulate = <Command, Reply, View>(
     })
     notes.trace = cluster.trace
     yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
-    const recorder = yield* History.make<Request<Command, View>, Answer>()
+    const recorder = yield* History.make<Command | Read<State>, Answer>()
     notes.history = () => Effect.runSync(recorder.operations)
 
     const target: Nemesis.Target = {
@@ -229,6 +235,7 @@ const simulate = <Command, Reply, View>(
       }
     }
     const clients = Clients.run({
+      internals: machine.internals,
       cluster,
       workload,
       plan,
@@ -243,7 +250,7 @@ const simulate = <Command, Reply, View>(
       }
       const working = yield* Effect.forkChild(clients)
       const checkOthers = yield* alongside?.(cluster) ?? Effect.succeed(Effect.succeed(undefined))
-      const checkSubscribers = yield* Subscribers.start(machine.machine, workload, plan, cluster)
+      const checkSubscribers = yield* Subscribers.start(machine.internals, workload, plan, cluster)
       yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults)], {
         concurrency: "unbounded"
       })
@@ -262,7 +269,9 @@ const simulate = <Command, Reply, View>(
       Effect.onError(() => Nemesis.resumeAll(target))
     )
     const history = notes.history()
-    const attempts = Oracle.attemptsOf(history, machine.machine.command.encode)
+    const attempts = Oracle.attemptsOf(history, (command) =>
+      machine.internals.machine.command.encode(command as Tagged)
+    )
     // Commands of those other clients are not in the history of the clients.
     if (alongside === undefined)
       yield* failIf(
@@ -300,10 +309,7 @@ const everyCallEnds = (working: Fiber.Fiber<void>) =>
   )
 
 /** Liveness: without faults the cluster elects a leader, and all members that have their data apply the whole log. */
-const recover = <Command, Reply, View>(
-  cluster: TestCluster.Cluster<Command, Reply, View>,
-  lostData: LostData
-) =>
+const recover = (cluster: Nodes, lostData: LostData) =>
   Effect.gen(function* () {
     yield* cluster.awaitLeader({ within: recoveryMillis })
     const haveAllApplied = () => {

@@ -1,18 +1,21 @@
 /** Runs a workload's subscribers, and gives them the items that they should have received. */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import { LogIndex, type Machine, Replica } from "@effect-raft/core/unstable"
-import type { Cluster } from "../cluster/TestCluster.ts"
+import * as Stream from "effect/Stream"
+import type { NodeId } from "@effect-raft/core/Identity"
+import { type Channel, LogIndex, Replica } from "@effect-raft/core/unstable"
+import type { Nodes } from "../cluster/Nodes.ts"
+import type { Internals } from "../invariants/MachineChecks.ts"
 import { makeDice } from "../network/LinkFaults.ts"
 import type { Plan } from "./Plan.ts"
-import type { Workload } from "./Workload.ts"
+import type { Streams, Workload } from "./Workload.ts"
 
 /** Returns the check for the end of the run. */
-export const start = <Command, Reply, View>(
-  machine: Machine<Command, Reply, View>,
-  { subscribers }: Workload<Command, View>,
+export const start = <Methods>(
+  { machine, makeMethods }: Internals,
+  { subscribers }: Pick<Workload<never, never, Methods>, "subscribers">,
   { seed }: Plan,
-  { appliedAt, nodeIds, raft }: Pick<Cluster<Command, Reply, View>, "appliedAt" | "nodeIds" | "raft">
+  { appliedAt, local, nodeIds }: Pick<Nodes, "appliedAt" | "local" | "nodeIds">
 ): Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope> => {
   if (subscribers === undefined) return Effect.succeed(Effect.succeed(undefined))
   const dice = makeDice(`${seed}/subscribers`)
@@ -20,7 +23,7 @@ export const start = <Command, Reply, View>(
   const expected = (request: Uint8Array): ReadonlyArray<Uint8Array> => {
     const replica = Replica.make(machine)
     const items: Array<Uint8Array> = []
-    const subscription = replica.subscribe!(request, () => undefined)
+    const subscription = replica.subscribe(request, () => undefined)
     for (let index = LogIndex.plus(LogIndex.zero, 1); ; index = LogIndex.plus(index, 1)) {
       for (let item = subscription.next(); item !== undefined; item = subscription.next()) items.push(item)
       const entry = appliedAt(index)
@@ -29,8 +32,15 @@ export const start = <Command, Reply, View>(
     }
   }
 
-  return Effect.map(
-    subscribers({ nodeIds, dice, subscribe: (nodeId, request) => raft(nodeId).subscribe(request) }),
-    (check) => Effect.suspend(() => check(expected))
+  const makeStreams = (subscribe: Channel["subscribe"]) =>
+    makeMethods({ propose: onlyStreams, query: onlyStreams, subscribe }) as Streams<Methods>
+  const at = (nodeId: NodeId) =>
+    makeStreams((options) => Stream.suspend(() => local(nodeId).channel.subscribe(options)))
+  const faultless = makeStreams(({ request }) =>
+    Stream.suspend(() => Stream.fromIterable(expected(request())))
   )
+
+  return Effect.map(subscribers({ nodeIds, dice, at }), (check) => Effect.suspend(() => check(faultless)))
 }
+
+const onlyStreams = () => Effect.die(new Error("the subscribers of a simulation may only follow streams"))

@@ -1,68 +1,95 @@
-/** The requests of the clients in a simulation, and an optional check of the results. */
+/** The requests of the clients in a simulation, and the checks of their results. */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
-import type { RaftError } from "@effect-raft/core/RaftError"
-import type { LogIndex } from "@effect-raft/core/LogEntry"
-import type { NodeId } from "@effect-raft/core/Identity"
 import type { Operation } from "../linearizability/History.ts"
 import type { Dice } from "../network/LinkFaults.ts"
 
-/** A request: a command, or a query of the state. */
-export type Request<Command, View> =
-  | { readonly _tag: "Propose"; readonly command: Command }
-  | {
-      readonly _tag: "Read"
-      readonly query: (view: View) => unknown
-      /** Describes the query for readers of the history. */
-      readonly about?: string
-    }
-
-/** The answer to a request. */
-export interface Answer {
-  /** The machine's reply or the result of the query. */
-  readonly value: unknown
-  /** The command's index in the log; 0 for a read. */
-  readonly index: LogIndex
-}
-
-/** A request with its times and its outcome. */
-export type Completed<Command, View> = Operation<Request<Command, View>, Answer>
-
-/** The state of a client that selects its next request. */
-export interface Turn<Command, View> {
-  /** The only allowed source of random numbers. */
-  readonly dice: Dice
-  readonly client: number
-  /** Number of earlier requests. */
-  readonly count: number
-  /** The last request and its outcome. */
-  readonly last: Pick<Completed<Command, View>, "input" | "outcome"> | undefined
-}
-
-/** The nodes, for clients that subscribe to the state machine. */
-export interface SubscribedNodes {
-  readonly nodeIds: ReadonlyArray<NodeId>
-  readonly dice: Dice
-  /** The items of a node's state machine; see `Raft.subscribe`. */
-  readonly subscribe: (nodeId: NodeId, request: Uint8Array) => Stream.Stream<Uint8Array, RaftError>
+/**
+ * A linearizable read of the state. `label` tells the `check` of a workload what was read.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Read<State> {
+  (state: State): unknown
+  readonly label?: string
 }
 
 /**
- * Checks what subscribers have received, after the recovery. `expected` returns all items for a request from a replica that
- * has applied the log without faults. Returns a description of an error, or `undefined`.
+ * The answer to a command or a read.
+ *
+ * @category models
+ * @since 0.1.0
  */
-export type CheckSubscribers = (
-  expected: (request: Uint8Array) => ReadonlyArray<Uint8Array>
-) => Effect.Effect<string | undefined>
-
-export interface Workload<Command, View> {
-  /** Starts clients that subscribe to the state machine. They must not change it. */
-  readonly subscribers?:
-    | ((nodes: SubscribedNodes) => Effect.Effect<CheckSubscribers, never, Scope.Scope>)
-    | undefined
-  /** Returns the next request. The checks detect more errors if the commands differ. */
-  readonly next: (turn: Turn<Command, View>) => Request<Command, View>
-  /** Checks the whole history. Returns a description of an error, or `undefined`. */
-  readonly check?: ((history: ReadonlyArray<Completed<Command, View>>) => string | undefined) | undefined
+export interface Answer {
+  /** The success or the declared error of the command, or the result of the read. */
+  readonly value: unknown
+  readonly isError: boolean
+  /** The command's index in the log; 0 for a read. */
+  readonly index: number
 }
+
+/**
+ * A command or a read of a simulated client, with its times and its outcome.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Call<State, Command> = Operation<Command | Read<State>, Answer>
+
+/**
+ * What a simulated client knows when it selects its next request.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Turn<State, Command> {
+  /** The only allowed source of random numbers. */
+  readonly dice: Dice
+  readonly client: number
+  /** The number of earlier requests of this client. */
+  readonly count: number
+  /** Its last request, and the outcome. */
+  readonly last: Pick<Call<State, Command>, "input" | "outcome"> | undefined
+}
+
+/**
+ * The methods of a state machine that return a stream.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Streams<Methods> = {
+  readonly [
+    K in keyof Methods as Methods[K] extends (...args: never) => Stream.Stream<unknown, unknown> ? K : never
+  ]: Methods[K]
+}
+
+/**
+ * What the clients in a simulation do, and how their results are checked.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Workload<State, Command, Methods = unknown> {
+  /** Returns the next command, or a function that reads the state. The checks find more if the commands differ. */
+  readonly next: (turn: Turn<State, Command>) => Command | Read<State>
+  /** Checked on every node after every command. The run fails if it returns `false` or throws. */
+  readonly invariant?: (state: State) => boolean | void
+  /** Checks all calls at the end of a run. Returns a description of an error, or `undefined`. */
+  readonly check?: (history: ReadonlyArray<Call<State, Command>>) => string | undefined
+  /**
+   * Starts fibers that follow the machine's streams; a stream of `at(nodeId)` fails when that node stops. Returns their
+   * check, which runs after the recovery. The streams of `expected` have what a subscriber from the start of a run without
+   * faults would have received, and then end.
+   */
+  readonly subscribers?: (nodes: {
+    readonly nodeIds: ReadonlyArray<string>
+    readonly dice: Dice
+    readonly at: (nodeId: string) => Streams<Methods>
+  }) => Effect.Effect<(expected: Streams<Methods>) => Effect.Effect<string | undefined>, never, Scope.Scope>
+}
+
+export const isRead = <Request>(request: Request): request is Extract<Request, Read<never>> =>
+  typeof request === "function"

@@ -1,10 +1,10 @@
 /**
  * What the log of a node contains, for pictures and diagnostics.
  */
-import type * as NodeState from "./consensus/NodeState.ts"
-import * as RaftLog from "./consensus/RaftLog.ts"
-import * as LogIndex from "./model/LogIndex.ts"
-import type { Term } from "./model/Term.ts"
+import type * as NodeState from "../consensus/NodeState.ts"
+import * as RaftLog from "../consensus/RaftLog.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { Term } from "../model/Term.ts"
 
 /** What a log contains, without its entries: for pages and tools that show several logs. */
 export interface LogSummary {

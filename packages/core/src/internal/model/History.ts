@@ -7,7 +7,7 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import type { ApplyMeta } from "../model/Machine.ts"
+import type { ApplyMeta } from "./ApplyMeta.ts"
 
 /** The state after the entry at `index`, in the form of this version of the machine. */
 export interface StateAt<State> {
@@ -48,7 +48,7 @@ interface Segment<State> {
 const maxCommands = 1024
 const maxBytes = 512 * 1024
 
-export class History<State> {
+export class History<State = unknown> {
   /** Replaced at each change. Its state is in the form of the group's version; see `Implementation.stateOf`. */
   current: StateAt<State>
   private segments: ReadonlyArray<Segment<State>>

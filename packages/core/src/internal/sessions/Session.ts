@@ -4,13 +4,7 @@
  * If the reply to a command is lost, the command may or may not have been applied. In a session the client sends it
  * again with the same sequence number. The group applies it once and repeats the first reply.
  *
- * ```ts
- * const session = yield* Session.open(raft.sessions)
- * const total = yield* session.propose({ _tag: "Increment", by: 2 })   // applied once, even if nodes fail meanwhile
- * ```
- *
- * The methods of a `StateMachine` use this module by default, without further code. Import it only for a state machine
- * that was made with `Machine.Service`.
+ * {@link make} wraps a channel, so that its commands use a session.
  *
  * A session is kept alive in the background and closed with its Scope. If the group receives nothing from the client
  * for the session's timeout, the session expires: calls fail with `SessionExpired`, and the outcome of pending
@@ -24,23 +18,42 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
+import type { RaftErrorReason } from "../../RaftError.ts"
 import {
+  AlreadyAcknowledged,
   fromReason,
+  InvariantBroken,
   type Outcome,
   OutcomeUnknown,
   Overloaded,
   type RaftError,
   SessionExpired,
-  ShuttingDown
-} from "../RaftError.ts"
-import type { SessionId, SessionLimits } from "./model/SessionId.ts"
-import { Deadline } from "./sessions/Deadline.ts"
-import type { Applied, SessionOperations } from "./sessions/SessionOperations.ts"
+  ShuttingDown,
+  StaleToken
+} from "../../RaftError.ts"
+import type { Channel, ProposeOptions } from "../calls/Channel.ts"
+import type { SessionId, SessionLimits } from "../model/SessionId.ts"
+import { Deadline } from "./Deadline.ts"
+import type { Request, SessionAnswer } from "./SessionRecord.ts"
 
-export type { Applied, SessionOperations } from "./sessions/SessionOperations.ts"
+/** A channel to a node, which also carries the records of sessions. Its own `propose` uses none. */
+export interface NodeChannel extends Channel {
+  /**
+   * Proposes a record once. A remote client ends the attempt at `deadline`, if that is before its own timeout.
+   * `error.outcome` only concerns this attempt.
+   */
+  readonly proposeRecord: (record: Request, deadline?: Deadline) => Effect.Effect<SessionAnswer, RaftError>
+}
+
+type Records = Pick<NodeChannel, "proposeRecord">
+
+type Answer<Tag> = Extract<SessionAnswer, { readonly _tag: Tag }>
+
+/** The reply to a command, and the index and term at which it was applied. */
+export type Applied = Answer<"Applied">
 
 /** An open session. Several fibers may use it at the same time. */
-export interface Session<Command, Reply> {
+export interface Session {
   readonly id: SessionId
   readonly limits: SessionLimits
 
@@ -51,25 +64,13 @@ export interface Session<Command, Reply> {
    * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
    * applied once a later command has succeeded that was sent while no earlier one was pending.
    */
-  readonly propose: (command: Command, options?: ProposeOptions) => Effect.Effect<Reply, RaftError>
-
-  /** Like `propose`, but also returns the index and term at which the command was applied. */
-  readonly proposeAt: (command: Command, options?: ProposeOptions) => Effect.Effect<Applied<Reply>, RaftError>
+  readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Applied, RaftError>
 
   /** Whether a command is pending. */
   readonly isBusy: () => boolean
 
   /** Never succeeds. Fails with `SessionExpired` when the client learns that the session has expired. */
   readonly expired: Effect.Effect<never, RaftError>
-}
-
-/** The options of one command. */
-export interface ProposeOptions {
-  /**
-   * A fencing token: the term of the leader that the command belongs to. If the term has ended, the command is not
-   * applied and fails with `StaleToken`. Default: none.
-   */
-  readonly token?: number | undefined
 }
 
 /** The options of a session. */
@@ -84,36 +85,32 @@ export interface Options {
 const defaultTimeoutMillis = 30_000
 
 /** A session whose commands may have begun before it was open. */
-interface OpenSession<Command, Reply> extends Session<Command, Reply> {
+interface OpenSession extends Session {
   readonly proposeUntil: (
     deadline: Deadline,
-    command: Command,
+    command: Uint8Array,
     options: ProposeOptions | undefined
-  ) => Effect.Effect<Applied<Reply>, RaftError>
+  ) => Effect.Effect<Applied, RaftError>
 }
 
 /** Opens a session that is closed with the Scope. */
-export const open = <Command, Reply>(
-  operations: SessionOperations<Command, Reply>,
-  options?: Options
-): Effect.Effect<Session<Command, Reply>, RaftError, Scope.Scope> =>
-  openSession(operations, options?.timeoutMillis ?? defaultTimeoutMillis)
+export const open = (channel: Records, options?: Options): Effect.Effect<Session, RaftError, Scope.Scope> =>
+  openSession(channel, options?.timeoutMillis ?? defaultTimeoutMillis)
 
-const openSession = <Command, Reply>(
-  operations: SessionOperations<Command, Reply>,
+const openSession = (
+  channel: Records,
   timeoutMillis: number
-): Effect.Effect<OpenSession<Command, Reply>, RaftError, Scope.Scope> =>
+): Effect.Effect<OpenSession, RaftError, Scope.Scope> =>
   Effect.gen(function* () {
     const clock = yield* Clock.Clock
     const opening = new Deadline(clock, timeoutMillis).start()
+    const open = send(channel, { _tag: "Open" })
     const expiry = Deferred.makeUnsafe<never, RaftError>()
     const { limits, session: id } = yield* Effect.acquireRelease(
       Effect.interruptible(
-        Effect.catch(operations.open, (error) =>
-          retryAfter(error, opening.limit(operations.open, error), opening)
-        )
+        Effect.catch(open, (error) => retryAfter(error, opening.limit(open, error), opening))
       ),
-      ({ session }) => (Deferred.isDoneUnsafe(expiry) ? Effect.void : close(operations, session))
+      ({ session }) => (Deferred.isDoneUnsafe(expiry) ? Effect.void : close(channel, session))
     )
     const sequences = new Sequences(limits.maxReplies)
     /** Whether the group has replied since the last check of `keepAlive`. */
@@ -132,22 +129,22 @@ const openSession = <Command, Reply>(
       )
 
     // The retries are set up only after the first attempt has failed, which is rare.
-    const proposeUntil: OpenSession<Command, Reply>["proposeUntil"] = (deadline, command, options) =>
+    const proposeUntil: OpenSession["proposeUntil"] = (deadline, command, options) =>
       Effect.uninterruptibleMask((restore) => {
         const sequence = sequences.begin()
-        const attempt: Effect.Effect<Applied<Reply>, RaftError> = Effect.suspend(() => {
+        const attempt: Effect.Effect<Applied, RaftError> = Effect.suspend(() => {
           if (Deferred.isDoneUnsafe(expiry)) return Effect.fail(expired(id, "none"))
           if (!sequences.hasRoom(sequence)) return Effect.andThen(waitForRoom(sequence, deadline), attempt)
           const { acknowledgedBelow } = sequences
-          const sent = operations.propose({
+          const record = {
+            _tag: "Command",
             session: id,
             sequence,
             acknowledgedBelow,
             token: options?.token,
-            deadline,
             command
-          })
-          return Effect.catch(sent, (error) => {
+          } as const
+          return Effect.catch(send(channel, record, deadline), (error) => {
             // The group never refuses the lowest command because of `maxSessionReplyBytes`, so the others can wait for it.
             if (!isOutOfReplyBytes(error) || sequence === acknowledgedBelow) return Effect.fail(error)
             sequences.refused(sequence, acknowledgedBelow)
@@ -163,9 +160,6 @@ const openSession = <Command, Reply>(
         )
       })
 
-    const proposeAt = (command: Command, options?: ProposeOptions) =>
-      Effect.suspend(() => proposeUntil(new Deadline(clock, timeoutMillis), command, options))
-
     /** Four times in the session's timeout, sends a message if there was no reply to another one. */
     const periodMillis = Math.max(1, Math.floor(limits.timeoutMillis / 4))
     const keepAlive = Effect.suspend(() => {
@@ -173,11 +167,11 @@ const openSession = <Command, Reply>(
         hasReplied = false
         return Effect.void
       }
-      const send = Effect.suspend(() =>
-        operations.keepAlive({ session: id, acknowledgedBelow: sequences.acknowledgedBelow })
+      const attempt = Effect.suspend(() =>
+        send(channel, { _tag: "KeepAlive", session: id, acknowledgedBelow: sequences.acknowledgedBelow })
       )
       // After an error, the next period tries again.
-      return Effect.ignore(Effect.onExit(retry(send, new Deadline(clock, periodMillis).start()), observe))
+      return Effect.ignore(Effect.onExit(retry(attempt, new Deadline(clock, periodMillis).start()), observe))
     })
     yield* Effect.sleep(periodMillis).pipe(
       Effect.andThen(keepAlive),
@@ -191,46 +185,48 @@ const openSession = <Command, Reply>(
       id,
       limits,
       proposeUntil,
-      proposeAt,
-      propose: (command, options) => Effect.map(proposeAt(command, options), ({ reply }) => reply),
+      propose: (command, options) =>
+        Effect.suspend(() => proposeUntil(new Deadline(clock, timeoutMillis), command, options)),
       isBusy: () => sequences.isBusy,
       expired: Deferred.await(expiry)
     }
   })
 
-/** The session of a `proposer`, from the first attempt to open it until it is closed. */
-interface Held<Command, Reply> {
-  readonly opened: Deferred.Deferred<OpenSession<Command, Reply>, RaftError>
+/** The session of a channel, from the first attempt to open it until it is closed. */
+interface Held {
+  readonly opened: Deferred.Deferred<OpenSession, RaftError>
   /** The value of `opened`, once it has succeeded. */
-  session: OpenSession<Command, Reply> | undefined
+  session: OpenSession | undefined
   /** The number of consecutive checks that found no command. */
   idleChecks: number
 }
 
-/** A `proposer` closes its session 60 to 70 seconds after the last command. */
+/** A channel closes its session 60 to 70 seconds after the last command. */
 const idleCheckMillis = 10_000
 const maxIdleChecks = 6
 
 /**
- * Returns a function that proposes exactly-once commands without an explicit session. The session is opened with the
+ * Wraps a channel, so that its commands are applied exactly once. The session is opened with the
  * first command, closed about a minute after the last one or with the Scope, and replaced when it has expired. A
  * command that certainly was not applied in an expired session is retried in the next one.
  *
  * One fiber holds the session for all commands. With an `RcRef`, each command would need a Scope, and a single caller
  * would start and cancel the idle timer once per command.
  */
-export const proposer = <Command, Reply>(
-  operations: SessionOperations<Command, Reply>,
-  options?: Options
-): Effect.Effect<Session<Command, Reply>["propose"], never, Scope.Scope> =>
+export const make = (
+  channel: NodeChannel,
+  {
+    exactlyOnce = true,
+    timeoutMillis = defaultTimeoutMillis
+  }: Options & Pick<ProposeOptions, "exactlyOnce"> = {}
+): Effect.Effect<Channel, never, Scope.Scope> =>
   Effect.gen(function* () {
-    const timeoutMillis = options?.timeoutMillis ?? defaultTimeoutMillis
     const clock = yield* Clock.Clock
     const context = yield* Effect.context()
     // Forked now, so that the session closes in its place among the finalizers, however late it is opened.
     const scope = yield* Scope.fork(yield* Effect.scope)
     /** The session for new commands. */
-    let current: Held<Command, Reply> | undefined
+    let current: Held | undefined
     let isClosed = false
     yield* Effect.addFinalizer(() => {
       const held = current
@@ -239,13 +235,13 @@ export const proposer = <Command, Reply>(
       return held === undefined ? Effect.void : Deferred.fail(held.opened, shuttingDown())
     })
 
-    const retire = (held: Held<Command, Reply>): void => {
+    const retire = (held: Held): void => {
       if (current === held) current = undefined
     }
 
     const hold = Effect.fnUntraced(
-      function* (held: Held<Command, Reply>) {
-        const session = (held.session = yield* openSession(operations, timeoutMillis))
+      function* (held: Held) {
+        const session = (held.session = yield* openSession(channel, timeoutMillis))
         yield* Deferred.succeed(held.opened, session)
         while (held.idleChecks <= maxIdleChecks) {
           yield* Effect.sleep(idleCheckMillis)
@@ -291,10 +287,10 @@ export const proposer = <Command, Reply>(
     /** `expiry` is the error of this command in the previous session. */
     const propose = (
       deadline: Deadline,
-      command: Command,
+      command: Uint8Array,
       options: ProposeOptions | undefined,
       expiry?: RaftError
-    ): Effect.Effect<Reply, RaftError> => {
+    ): Effect.Effect<Uint8Array, RaftError> => {
       const held = current
       if (held?.session === undefined)
         return Effect.flatMap(awaitOpen(deadline.start(), expiry), () =>
@@ -313,9 +309,43 @@ export const proposer = <Command, Reply>(
       })
     }
 
-    return (command, options) =>
-      Effect.suspend(() => propose(new Deadline(clock, timeoutMillis), command, options))
+    return {
+      ...channel,
+      // Commands with a token always use the session, because only its records contain a token.
+      propose: (command, options) =>
+        (options?.exactlyOnce ?? exactlyOnce) || options?.token !== undefined
+          ? Effect.suspend(() => propose(new Deadline(clock, timeoutMillis), command, options))
+          : channel.propose(command)
+    }
   })
+
+const expectedAnswers = { Open: "Opened", Command: "Applied", KeepAlive: "Done", Close: "Done" } as const
+
+/** Proposes a record once. Fails if the session table rejects it. */
+export const send = <R extends Request>(
+  channel: Records,
+  record: R,
+  deadline?: Deadline
+): Effect.Effect<Answer<(typeof expectedAnswers)[R["_tag"]]>, RaftError> =>
+  Effect.flatMap(channel.proposeRecord(record, deadline), (answer) =>
+    answer._tag === expectedAnswers[record._tag]
+      ? Effect.succeed(answer as Answer<(typeof expectedAnswers)[R["_tag"]]>)
+      : Effect.fail(fromReason(toReason(answer, record)))
+  )
+
+const toReason = (answer: SessionAnswer, record: Request): RaftErrorReason => {
+  if (answer._tag === "Full") return new Overloaded({ bound: answer.bound, limit: answer.limit })
+  if (answer._tag === "Failed") return answer.reason
+  if (answer._tag === "Expired" && record._tag !== "Open")
+    return new SessionExpired({ session: record.session, outcome: "none" })
+  if (record._tag === "Command") {
+    const { sequence, session, token = 0 } = record
+    if (answer._tag === "StaleToken") return new StaleToken({ token, term: answer.term })
+    if (answer._tag === "Acknowledged")
+      return new AlreadyAcknowledged({ session, sequence, acknowledgedBelow: answer.acknowledgedBelow })
+  }
+  return new InvariantBroken({ detail: `the answer to ${record._tag} was ${answer._tag}` })
+}
 
 /** A timer may fire this much early. */
 const timerSlackMillis = 1
@@ -470,5 +500,5 @@ const hasExpired = (cause: Cause.Cause<RaftError>): boolean =>
 const closeTimeoutMillis = 1_000
 
 /** Closes the session, if possible. Otherwise it expires. */
-const close = <Command, Reply>(operations: SessionOperations<Command, Reply>, session: SessionId) =>
-  operations.close(session).pipe(Effect.timeoutOption(closeTimeoutMillis), Effect.ignore)
+const close = (channel: Records, session: SessionId) =>
+  send(channel, { _tag: "Close", session }).pipe(Effect.timeoutOption(closeTimeoutMillis), Effect.ignore)

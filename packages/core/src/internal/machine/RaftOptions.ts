@@ -3,14 +3,15 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { decodeOption, InvalidOptions } from "../RaftConfig.ts"
-import type * as RaftNode from "../RaftNode.ts"
-import { ResolvedConfig } from "./model/ResolvedConfig.ts"
-import { type Membership, none, ofVoters } from "./model/Membership.ts"
-import { ClusterName, GroupId, NodeId } from "./model/NodeId.ts"
-import type * as Node from "./node/Node.ts"
+import { decodeOption, InvalidOptions } from "../../RaftConfig.ts"
+import type * as RaftNode from "../../RaftNode.ts"
+import { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import { type Membership, none, ofVoters } from "../model/Membership.ts"
+import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
+import { toNumbers } from "../model/Settings.ts"
+import type * as Node from "../node/Node.ts"
 
-/** The options of `Raft.make`. */
+/** The options of a node, with numbers in its `config`. */
 export interface Options extends Omit<RaftNode.Options, "config"> {
   readonly config?: (typeof ResolvedConfig)["~type.make.in"]
 }
@@ -30,7 +31,7 @@ export const schemas = {
 } satisfies Record<keyof RaftNode.Options, Schema.Top>
 
 /** The validated options, as `Wiring` needs them. */
-export type Checked = Omit<Node.Options<never, never, never>, "machine">
+export type Checked = Omit<Node.Options, "machine">
 
 /** A snapshot of a state on disk is only an fsync, but a follower that the log no longer reaches needs a whole copy. */
 const defaultsOnDisk = {
@@ -38,6 +39,13 @@ const defaultsOnDisk = {
   snapshotTrailingEntries: 250_000,
   snapshotTrailingBytes: 32 * 1024 * 1024
 }
+
+/** Converts the `config` of a node to numbers. */
+export const toConfig = (config: RaftNode.Options["config"]) =>
+  Effect.andThen(
+    decodeOption("config", schemas.config, config),
+    toNumbers(config ?? {}, Object.keys(ResolvedConfig.fields))
+  )
 
 /** Validates all options before anything is started. */
 export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked, InvalidOptions> =>

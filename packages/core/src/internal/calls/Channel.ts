@@ -1,0 +1,93 @@
+/**
+ * The one path from a method to a state machine. Everything on it is bytes: `Methods` encodes and decodes for callers, and
+ * the replica for handlers.
+ *
+ * A channel ends at the node of this process (`LocalChannel`), at a cluster (`RemoteChannel`), or at a replica in memory
+ * (`Memory`). `Session` and `Authorization` wrap one.
+ */
+import * as Exit from "effect/Exit"
+import type * as Effect from "effect/Effect"
+import type * as Stream from "effect/Stream"
+import {
+  AccessDenied,
+  fromReason,
+  InvalidCommand,
+  InvalidQuery,
+  messageOf,
+  type RaftError
+} from "../../RaftError.ts"
+import type { History } from "../model/History.ts"
+import type { Tagged } from "../model/Machine.ts"
+
+export interface Channel {
+  /**
+   * Replicates a command, and returns the reply. Fails with `InvalidCommand` if the bytes are not a command. Interruption
+   * ends only the wait: the command may still be applied.
+   */
+  readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Uint8Array, RaftError>
+  /** Answers a query. Fails with `InvalidQuery` if the bytes are not a query. */
+  readonly query: (query: Uint8Array, options?: ReadOptions) => Effect.Effect<Uint8Array, RaftError>
+  /**
+   * Opens a stream. The node sends only a limited number of bytes before the consumer takes them. Fails with
+   * `InvalidQuery` if the state machine rejects the request.
+   */
+  readonly subscribe: (options: {
+    /**
+     * A client that has lost its connection calls this again, when the consumer waits for the next item, and continues
+     * at any node. So no item is lost or repeated, unless an operator such as `Stream.buffer` reads ahead.
+     */
+    readonly request: () => Uint8Array
+    /** Whether an item says that this node lacks what the request needs. A client then tries the other nodes first. */
+    readonly isMiss?: ((item: Uint8Array) => boolean) | undefined
+  }) => Stream.Stream<Uint8Array, RaftError>
+  /** Present if the state is in this process, so that `state()` and `changes()` need not encode it. */
+  readonly local?: (() => LocalState) | undefined
+  /** The group and node at the other end, as far as they are known, for the spans of methods. */
+  readonly attributes?: (() => Readonly<Record<string, string>>) | undefined
+}
+
+/** Both are for the session; see `CommandOptions`. */
+export interface ProposeOptions {
+  readonly token?: number | undefined
+  readonly exactlyOnce?: boolean | undefined
+}
+
+export interface ReadOptions {
+  /** Default: "linearizable". */
+  readonly consistency?: "linearizable" | "lease" | "stale" | undefined
+}
+
+/** The state of a replica in this process. */
+export interface LocalState {
+  /** `f` runs synchronously. `query` is the method that it answers, if any, whose rule may admit the caller. */
+  readonly read: <A>(
+    f: (history: History) => A,
+    options?: ReadOptions,
+    query?: Tagged
+  ) => Effect.Effect<A, RaftError>
+  /** The applied state, at once. Only for a short check that must not wait behind reads. */
+  readonly view: () => History
+  /** Fails when the node stops or is not up to date. */
+  readonly outdated: Effect.Effect<never, RaftError>
+}
+
+export const invalidCommand = (cause: unknown): RaftError =>
+  fromReason(new InvalidCommand({ detail: messageOf(cause) }))
+
+export const invalidQuery = (cause: unknown): RaftError =>
+  fromReason(cause instanceof AccessDenied ? cause : new InvalidQuery({ detail: messageOf(cause) }))
+
+/**
+ * Like `Effect.try`, but runs `code` at once, so that `Effect.flatMapEager` continues without a step of the fiber. Only for
+ * pure code such as a codec, which on the path of every call costs less than that step.
+ */
+export const tryEager = <A>(
+  code: () => A,
+  onThrow: (cause: unknown) => RaftError
+): Exit.Exit<A, RaftError> => {
+  try {
+    return Exit.succeed(code())
+  } catch (cause) {
+    return Exit.fail(onThrow(cause))
+  }
+}

@@ -1,0 +1,64 @@
+/** The context in which a command is applied, and the expiry of leases by its clock. */
+import type { LogIndex } from "./LogIndex.ts"
+import type { Term } from "./Term.ts"
+
+/** The context of a command; the same on every node. */
+export interface ApplyMeta {
+  readonly index: LogIndex
+  readonly term: Term
+
+  /**
+   * The log's time when the leader appended the command, in milliseconds since the epoch. It never decreases. When the
+   * leader's clock is changed, the timestamps approach it gradually (see `consensus/Timestamps`).
+   */
+  readonly timestampMillis: number
+
+  /**
+   * The timestamp of the first entry of `term`. It may be far ahead of the entry before it, because the new leader's
+   * clock may be.
+   */
+  readonly termStartMillis: number
+
+  /**
+   * The clock for leases: how long the group has had a leader, in milliseconds. It advances with `timestampMillis`,
+   * except from the last entry of a term to the first of the next, so no leader's wall clock can make it jump.
+   */
+  readonly uptimeMillis: number
+
+  /** The version of the state machine that the group runs: 0 for the first, and one more for each `previous`. */
+  readonly machineVersion: number
+}
+
+/** How long after the start of a term no lease expires, so that clients can find the new leader and renew. */
+const leaseGraceMillis = 2_000
+
+interface Lease {
+  /** The `meta.uptimeMillis` of the command that granted or last renewed it. */
+  readonly renewedMillis: number
+  readonly ttlMillis: number
+}
+
+/** The parts of {@link ApplyMeta} by which leases expire. */
+export type LeaseTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis" | "uptimeMillis">
+
+/** The time until a lease expires if it is not renewed, in milliseconds; 0 if it has expired. See {@link hasLeaseEnded}. */
+export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: LeaseTime): number => {
+  const graceMillis = meta.termStartMillis + Math.min(leaseGraceMillis, ttlMillis / 2) - meta.timestampMillis
+  return Math.max(0, graceMillis, renewedMillis + ttlMillis - meta.uptimeMillis)
+}
+
+/**
+ * Whether a lease in the state of a state machine has ended. `renewedMillis` is the `meta.uptimeMillis` of the command
+ * that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` is that of the command that
+ * is being applied. The result is the same on every node.
+ *
+ * - It does not end early: since the client sent its last renewal, at least 9/10 of `ttlMillis` have passed, less a
+ *   millisecond of rounding. Wall clocks may be wrong and may jump. Monotonic clocks are assumed to run at most 1 % fast.
+ * - It ends, also while leaders change: each term counts from its first entry to its last, at least half as fast as
+ *   true time. Time without a leader does not count, because clients cannot renew a lease then.
+ * - It does not end in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
+ *
+ * So remove a lease that has ended from the state. At the start of a later term the result for it is `false` again.
+ */
+export const hasLeaseEnded = (lease: Lease, meta: LeaseTime): boolean =>
+  leaseRemainingMillis(lease, meta) === 0

@@ -1,0 +1,144 @@
+/**
+ * The channel to the node of this process. Its commands pass the same check as those of remote clients, but a node that
+ * does not lead forwards them. Its subscriptions are served like theirs, in the same turns.
+ */
+import * as Cause from "effect/Cause"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Stream from "effect/Stream"
+import type { Caller } from "../../Caller.ts"
+import { invalidQuery, type LocalState, type ReadOptions, tryEager } from "../calls/Channel.ts"
+import * as Proposals from "../calls/Proposals.ts"
+import * as Reads from "../calls/Reads.ts"
+import type { ProposalKind } from "../model/LogEntry.ts"
+import type { LogIndex } from "../model/LogIndex.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import { encodeApplied } from "../node/Replica.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import { creditOf } from "../ports/RaftClientTransport.ts"
+import { fromReason, type RaftError } from "../../RaftError.ts"
+import type { NodeChannel } from "../sessions/Session.ts"
+import * as SessionRecord from "../sessions/SessionRecord.ts"
+import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
+
+export interface LocalChannel extends NodeChannel {
+  /** With a `caller`, the state machine's rules decide whether it may ask. */
+  readonly query: (
+    query: Uint8Array,
+    options?: ReadOptions,
+    caller?: Caller
+  ) => Effect.Effect<Uint8Array, RaftError>
+  readonly local: () => LocalState
+}
+
+export const make = (node: RunningNode, streams: ClientStreams): LocalChannel => {
+  const { config, machine, owner } = node
+  const local: LocalState = {
+    read: (f, { consistency } = {}) =>
+      Effect.mapError(
+        consistency === "stale"
+          ? node.look(f)
+          : Reads.read(node, f, { mayUseLease: consistency === "lease" }),
+        fromReason
+      ),
+    view: node.view,
+    outdated: node.untilOutdated
+  }
+  return {
+    propose: (command) => Effect.map(proposeCommand(node, command), ({ reply }) => reply),
+    proposeRecord: (record) =>
+      Effect.mapBoth(
+        propose(
+          node,
+          "Session",
+          SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
+        ),
+        {
+          onFailure: fromReason,
+          onSuccess: ({ reply }) =>
+            reply instanceof Uint8Array
+              ? SessionRecord.answerCodec.decode(reply)
+              : (reply as SessionRecord.SessionAnswer)
+        }
+      ),
+    query: makeQuery(machine, local, config),
+    subscribe: ({ request }) =>
+      Stream.unwrap(
+        Effect.map(Effect.try({ try: request, catch: invalidQuery }), (bytes) => subscribe(streams, bytes))
+      ),
+    local: () => local,
+    attributes: () => ({ "raft.group": owner.groupId, "raft.node": owner.nodeId })
+  }
+}
+
+const propose = (node: RunningNode, kind: ProposalKind, payload: Uint8Array) =>
+  Effect.suspend(() => {
+    const checked = node.check({ kind, payload })
+    return "_tag" in checked ? Effect.fail(checked) : Proposals.propose(node, checked)
+  })
+
+/**
+ * Proposes a command without a session, and returns the reply with its index. A forwarded reply arrives encoded. A local
+ * one is encoded too, so that a reply that violates its Schema fails the call on every node.
+ */
+export const proposeCommand = (
+  node: RunningNode,
+  command: Uint8Array
+): Effect.Effect<{ readonly index: LogIndex; readonly reply: Uint8Array }, RaftError> =>
+  Effect.matchEffect(propose(node, "Command", command), {
+    onFailure: (reason) => Effect.fail(fromReason(reason)),
+    onSuccess: (applied) => {
+      const reply =
+        applied.reply instanceof Uint8Array ? applied.reply : encodeApplied(node.machine, "Command", applied)
+      return reply instanceof Uint8Array
+        ? Effect.succeed({ index: applied.index, reply })
+        : Effect.fail(fromReason(reply))
+    }
+  })
+
+/** Answers queries from a state in this process, with the size limit that a remote client has. */
+export const makeQuery =
+  (machine: Machine, { read }: LocalState, { maxCommandBytes }: ResolvedConfig): LocalChannel["query"] =>
+  (query, options, caller) =>
+    query.byteLength > maxCommandBytes
+      ? Effect.fail(
+          invalidQuery(
+            `it takes ${query.byteLength} bytes; at most ${maxCommandBytes} are allowed (maxCommandBytes)`
+          )
+        )
+      : Effect.flatten(
+          read((history) => tryEager(() => machine.ask(history, query, caller), invalidQuery), options)
+        )
+
+/** How much is taken from the state machine before the consumer asks for it. */
+const windowBytes = 64 * 1024
+
+/** Each has a connection of its own, so the number of streams is not limited. */
+const id = 1
+
+const subscribe = (streams: ClientStreams, request: Uint8Array): Stream.Stream<Uint8Array, RaftError> =>
+  Stream.suspend(() => {
+    let connection: ConnectionStreams
+    return Stream.callback<Uint8Array, RaftError>((queue) =>
+      Effect.acquireRelease(
+        Effect.sync(() => {
+          connection = streams.accept({
+            answer: (answer) => {
+              if (answer._tag === "Item") Queue.offerUnsafe(queue, answer.bytes)
+              else if (answer._tag === "End")
+                Queue.failCauseUnsafe(queue, Cause.fail(fromReason(answer.reason)))
+            }
+          })
+          connection.take({ _tag: "Subscribe", id, creditBytes: windowBytes, request })
+        }),
+        () => Effect.sync(() => connection.closeAll())
+      )
+    ).pipe(
+      Stream.mapArray((items) => {
+        const creditBytes = items.reduce((total, item) => total + creditOf(item), 0)
+        connection.take({ _tag: "Credit", id, creditBytes })
+        return items
+      })
+    )
+  })

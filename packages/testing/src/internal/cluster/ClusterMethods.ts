@@ -1,0 +1,130 @@
+/**
+ * The methods of a state machine in a test cluster. They outlive the runs of a node: each call goes to the latest one.
+ */
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import type { NodeId } from "@effect-raft/core/Identity"
+import * as Membership from "@effect-raft/core/Membership"
+import type { RaftError } from "@effect-raft/core/RaftError"
+import type { RaftNode } from "@effect-raft/core/RaftNode"
+import { type Channel, connect, type LocalChannel, LocalNode, NodeState } from "@effect-raft/core/unstable"
+import type { Internals } from "../invariants/MachineChecks.ts"
+import type { Nodes, NotReached } from "./Nodes.ts"
+
+export interface ClusterMethods<State, Command, Methods> {
+  /**
+   * The service of the state machine, as `yield* Bank` returns it in an application, through a running node that knows the
+   * leader. Its commands are retried and applied exactly once. Its calls advance the time.
+   */
+  readonly client: Methods
+  /** Like {@link methods}, but the calls advance the time. Default: any running node. */
+  readonly at: (nodeId?: NodeId) => Methods
+  /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
+  readonly methods: (nodeId: NodeId) => Methods
+  /** The channel below {@link methods}. */
+  readonly channel: (nodeId: NodeId) => Channel
+  /** The methods through one node as an application has them, with a session that is closed with the Scope. */
+  readonly connect: (nodeId: NodeId) => Effect.Effect<Methods, never, Scope.Scope>
+  /** The service `Bank.Node` of a node's latest run. Its calls do not advance the time. */
+  readonly node: (nodeId: NodeId) => RaftNode<State, Command>
+  /** Reads at `at`, or at any running node, and advances the time until the read ends. */
+  readonly read: <A>(f: (state: State) => A, at?: NodeId) => Effect.Effect<A, RaftError | NotReached>
+  /** The state that one node has now. */
+  readonly stateOf: (nodeId: NodeId) => State
+}
+
+export const make = Effect.fnUntraced(function* <State, Command, Methods>(
+  { implementation, makeMethods }: Internals,
+  cluster: Nodes
+): Effect.fn.Return<ClusterMethods<State, Command, Methods>, never, Scope.Scope> {
+  const { nodeIds } = cluster
+  const running = () => nodeIds.filter(cluster.isRunning)
+  /** Preferably a member of the cluster, as far as it knows. */
+  const anyRunning = () =>
+    running().find((nodeId) => Membership.isMember(cluster.state(nodeId).membership, nodeId)) ??
+    running()[0] ??
+    nodeIds[0]!
+  /** An isolated node does not know the leader of the newest term. */
+  const serving = () => running().toSorted((a, b) => termOfLeader(b) - termOfLeader(a))[0] ?? nodeIds[0]!
+  const termOfLeader = (nodeId: NodeId): number => {
+    const state = cluster.state(nodeId)
+    return NodeState.leaderOf(state) === null ? 0 : state.currentTerm
+  }
+
+  // Closing a session takes time, which passes only if the test advances it.
+  const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
+    Effect.gen(function* () {
+      const closing = yield* Effect.forkChild(Scope.close(opened, Exit.void), { startImmediately: true })
+      // Also after a violation, which each step reports, and which the cluster reports when it closes.
+      while (closing.pollUnsafe() === undefined) yield* Effect.exit(cluster.advance(5))
+    })
+  )
+  const connectTo = (select: () => NodeId, exactlyOnce: boolean) =>
+    connect(
+      implementation,
+      delegate(() => cluster.local(select()).channel),
+      { exactlyOnce }
+    )
+  const open = Effect.fnUntraced(function* (select: () => NodeId, exactlyOnce: boolean) {
+    const channel = yield* Scope.provide(connectTo(select, exactlyOnce), scope)
+    const methods = makeMethods(channel) as Methods
+    return { channel, methods, driven: driven(cluster, methods) }
+  })
+
+  const client = yield* open(serving, true)
+  const any = yield* open(anyRunning, false)
+  const each = new Map<NodeId, typeof any>()
+  for (const nodeId of nodeIds) each.set(nodeId, yield* open(() => nodeId, false))
+  const channel = (nodeId: NodeId) => each.get(nodeId)!.channel
+  const node = (nodeId: NodeId) =>
+    LocalNode.toRaftNode(implementation, cluster.local(nodeId), channel(nodeId)) as unknown as RaftNode<
+      State,
+      Command
+    >
+
+  return {
+    client: client.driven,
+    at: (nodeId) => (nodeId === undefined ? any : each.get(nodeId)!).driven,
+    methods: (nodeId) => each.get(nodeId)!.methods,
+    channel,
+    connect: (nodeId) =>
+      Effect.map(
+        connectTo(() => nodeId, true),
+        (opened) => makeMethods(opened) as Methods
+      ),
+    node,
+    read: (f, at) => cluster.drive(Effect.suspend(() => node(at ?? anyRunning()).read(f))),
+    stateOf: (nodeId) => Effect.runSync(node(nodeId).read((state) => state, { consistency: "stale" }))
+  }
+})
+
+/** A channel whose calls each go to the one that `current` returns then. */
+const delegate = (current: () => LocalChannel.LocalChannel): LocalChannel.LocalChannel => ({
+  propose: (command) => Effect.suspend(() => current().propose(command)),
+  proposeRecord: (record) => Effect.suspend(() => current().proposeRecord(record)),
+  query: (query, options, caller) => Effect.suspend(() => current().query(query, options, caller)),
+  subscribe: (options) => Stream.suspend(() => current().subscribe(options)),
+  local: () => current().local(),
+  attributes: () => current().attributes!()
+})
+
+/** Longer than a session retries a command. */
+const within = { within: "1 minute" } as const
+
+type AnyMethod = (
+  ...args: ReadonlyArray<unknown>
+) => Effect.Effect<unknown, unknown> | Stream.Stream<unknown, unknown>
+
+/** Lets the time pass during each call. Streams, also those of queries, are returned as they are. */
+const driven = <Methods>(cluster: Nodes, methods: Methods): Methods =>
+  Object.fromEntries(
+    Object.entries(methods as Record<string, AnyMethod>).map(([name, method]) => [
+      name,
+      Object.assign((...args: ReadonlyArray<unknown>) => {
+        const call = method(...args)
+        return Effect.isEffect(call) ? cluster.drive(call, within) : call
+      }, method)
+    ])
+  ) as Methods

@@ -1,0 +1,88 @@
+/** What a test does with the nodes of its cluster, their network and their disks, and how it lets the time pass. */
+import type * as Duration from "effect/Duration"
+import type * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type { StartError } from "@effect-raft/core/RaftNode"
+import type { LocalNode, NodeState } from "@effect-raft/core/unstable"
+import type { StoreOwner } from "@effect-raft/core/RaftStorage"
+import type { NodeId } from "@effect-raft/core/Identity"
+import type { LogEntry } from "@effect-raft/core/LogEntry"
+import type * as LogIndex from "@effect-raft/core/LogEntry"
+import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
+import type * as MemoryNetwork from "../network/MemoryNetwork.ts"
+
+/**
+ * An awaited condition did not hold in time.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
+  what: Schema.String,
+  withinMillis: Schema.Finite
+}) {
+  override get message() {
+    return `${this.what}: not within ${this.withinMillis} ms`
+  }
+}
+
+/** The parts of a cluster that do not depend on its state machine. */
+export interface Nodes {
+  readonly nodeIds: ReadonlyArray<NodeId>
+  readonly network: MemoryNetwork.MemoryNetwork
+  readonly disk: FaultyDisk
+  readonly ownerOf: (nodeId: NodeId) => StoreOwner
+
+  /** Starts a stopped node with the contents of its disk. */
+  readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
+  /** Stops a node in an orderly way. */
+  readonly stop: (nodeId: NodeId) => Effect.Effect<void>
+  /** Simulates a power failure: unsynced writes are lost, unless `fate` is "Kept". */
+  readonly kill: (nodeId: NodeId, fate?: Fate) => Effect.Effect<void>
+  /** Like `kill`, and removes the data of the node, so that its disk is empty at the next `start`. */
+  readonly wipe: (nodeId: NodeId) => Effect.Effect<void>
+  readonly restart: (nodeId: NodeId) => Effect.Effect<void, StartError>
+  /** Whether a node was started and not stopped since, even if its start has not finished. */
+  readonly isUp: (nodeId: NodeId) => boolean
+  /** Like `isUp`, but its start has finished. */
+  readonly isRunning: (nodeId: NodeId) => boolean
+  /** A node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
+  readonly local: (nodeId: NodeId) => LocalNode.LocalNode
+  /** The state of a node after its last turn. */
+  readonly state: (nodeId: NodeId) => NodeState.NodeState
+
+  /** Advances the virtual time. */
+  readonly advance: (duration: Duration.Input) => Effect.Effect<void>
+  /** Runs an effect and advances the time until it ends. Fails with `NotReached` after `within` of virtual time. */
+  readonly drive: <A, E, R>(
+    effect: Effect.Effect<A, E, R>,
+    options?: { readonly within?: Duration.Input }
+  ) => Effect.Effect<A, E | NotReached, R>
+  /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
+  readonly until: (
+    what: string,
+    holds: () => boolean,
+    options?: { readonly within?: Duration.Input }
+  ) => Effect.Effect<void, NotReached>
+
+  /** Running nodes in the role of leader, newest term first. */
+  readonly leaders: () => ReadonlyArray<NodeId>
+  /** Waits for a leader that a majority follows. `among` restricts the candidates. */
+  readonly awaitLeader: (options?: {
+    readonly within?: Duration.Input
+    readonly among?: ReadonlyArray<NodeId>
+  }) => Effect.Effect<NodeId, NotReached>
+
+  /** The entries that a node has applied since its last start, without those in a snapshot. */
+  readonly applied: (nodeId: NodeId) => ReadonlyArray<LogEntry>
+  /** The last applied index of a node, by entries or by a snapshot. */
+  readonly appliedIndex: (nodeId: NodeId) => LogIndex.LogIndex
+  /** The last entry that any node has applied at an index. */
+  readonly appliedAt: (index: LogIndex.LogIndex) => LogEntry | undefined
+  /** The trace as text for people: one line for each event, in columns. */
+  readonly trace: () => ReadonlyArray<string>
+  /** Never succeeds. Dies as soon as an invariant is violated. */
+  readonly violated: Effect.Effect<never>
+  /** Dies with the first violation, if there was one. */
+  readonly check: Effect.Effect<void>
+}
