@@ -1,7 +1,7 @@
 /**
  * Spreads the keys of a state machine over a fixed number of Raft groups (sharding). Start with {@link Service}.
  *
- * Each group has its own log and leader, so that groups can use several cores. A command is atomic within its group;
+ * Each group has its own log, leader and processes, so that groups can use several cores. A command is atomic within its group;
  * there are no transactions across groups. The number of groups is part of each group's id, which every handshake checks,
  * so a client with another number cannot send a command to the wrong group.
  *
@@ -14,9 +14,6 @@ import * as GroupCountCheck from "./internal/client/GroupCountCheck.ts"
 import { GroupId } from "./internal/model/NodeId.ts"
 import { RaftClientTransport } from "./RaftClientTransport.ts"
 import type * as RaftConfig from "./RaftConfig.ts"
-import type * as RaftNode from "./RaftNode.ts"
-import type { RaftStorage } from "./RaftStorage.ts"
-import type { RaftTransport } from "./RaftTransport.ts"
 import type * as StateMachine from "./StateMachine.ts"
 
 const crcTable = Uint32Array.from({ length: 256 }, (_, byte) => {
@@ -79,8 +76,8 @@ export interface Groups<Methods> {
  * @since 0.1.0
  */
 export interface ClientOptions extends Omit<RaftConfig.ClientOptions, "endpoints" | "groupId" | "clusterId"> {
-  /** The client addresses of nodes that run all groups, or a function that returns those of each group. */
-  readonly endpoints: ReadonlyArray<string> | ((index: number) => ReadonlyArray<string>)
+  /** The client addresses of the nodes of the group with this index. */
+  readonly endpoints: (index: number) => ReadonlyArray<string>
 }
 
 /**
@@ -97,27 +94,15 @@ export interface Class<Self, Name extends string, Methods> extends Context.Servi
   /** The number of groups. */
   readonly count: number
   /**
-   * Runs a node of every group in this process, with leadership spread over `preferredLeaders`. `NodeRaft.layerServices`
-   * provides TCP and files.
-   */
-  readonly layer: (
-    options: Omit<RaftNode.Options, "groupId" | "preferredLeader"> & {
-      /** The ids of the nodes that should lead. Must be the same on every node, also with `join`. Default: `members`. */
-      readonly preferredLeaders?: ReadonlyArray<string> | undefined
-    }
-  ) => Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError, RaftTransport | RaftStorage>
-  /**
    * Connects to each group with its first call. `NodeRaft.layerClient` provides TCP. If the nodes have another number of
-   * groups, calls fail at once with the reason `Unreachable`, which names both numbers, and have no effect. If
-   * `endpoints` is a function, one node of group 0 must be up to confirm the number before the first call.
+   * groups, calls fail at once with the reason `Unreachable`, which names both numbers, and have no effect. One
+   * node of group 0 must be up to confirm the number before the first call.
    */
   readonly layerClient: (
     options: ClientOptions
   ) => Layer.Layer<Self, RaftConfig.InvalidOptions, RaftClientTransport>
   /** A separate state in memory for each group, for tests. */
   readonly layerMemory: Layer.Layer<Self>
-  /** The nodes of this process, by index. Only `layer` provides them. */
-  readonly Nodes: Context.Service<RaftNode.Of<Self>, ReadonlyArray<RaftNode.Any>>
 }
 
 const maxCount = 1024
@@ -162,9 +147,8 @@ export const Service =
     if (!Number.isInteger(count) || count < 1 || count > maxCount)
       throw new RangeError(`${name}: invalid count ${count}: expected an integer from 1 to ${maxCount}`)
     const Key = Context.Service<Self, Groups<Methods>>()(name)
-    const Nodes = Context.Service<RaftNode.Of<Self>, ReadonlyArray<RaftNode.Any>>(`${name}/Nodes`)
 
-    // Merged layers start and stop concurrently. Otherwise each leader would wait for the previous one's handover.
+    // Merged layers start and stop concurrently.
     const build = <A, E, R>(layerOf: (index: number) => Layer.Layer<A, E, R>) =>
       Effect.suspend(() => {
         const contexts: Array<Context.Context<A>> = []
@@ -178,39 +162,22 @@ export const Service =
       return { all, forKey: (key) => all[indexOf(key, count)]! }
     }
 
-    const statics: Pick<Class<Self, Name, Methods>, "layer" | "layerClient" | "layerMemory"> = {
-      layer: ({ preferredLeaders, ...options }) =>
-        build((index) =>
-          machine.layer({
-            ...options,
-            groupId: idOf(index, count),
-            preferredLeader: preferredLeaderOf(index, preferredLeaders ?? Object.keys(options.members ?? {}))
-          })
-        ).pipe(
-          Effect.map((contexts) => {
-            const nodes = contexts.map((context) => Context.get(context, machine.Node))
-            return Context.add(Context.make(Key, groupsOf(contexts)), Nodes, nodes)
-          }),
-          Layer.effectContext
-        ),
+    const statics: Pick<Class<Self, Name, Methods>, "layerClient" | "layerMemory"> = {
       layerClient: ({ endpoints, ...options }) =>
         build((index) =>
           machine.layerClient({
             ...options,
             groupId: idOf(index, count),
-            endpoints: typeof endpoints === "function" ? endpoints(index) : endpoints
+            endpoints: endpoints(index)
           })
         ).pipe(
           Effect.updateService(RaftClientTransport, (transport) =>
-            // A node that runs all groups checks the count itself.
-            typeof endpoints === "function"
-              ? GroupCountCheck.around(transport, GroupId.make(idOf(0, count)), endpoints(0))
-              : transport
+            GroupCountCheck.around(transport, GroupId.make(idOf(0, count)), endpoints(0))
           ),
           Effect.map(groupsOf),
           Layer.effect(Key)
         ),
       layerMemory: build(() => machine.layerMemory).pipe(Effect.map(groupsOf), Layer.effect(Key))
     }
-    return Object.assign(Key, statics, { count, Nodes })
+    return Object.assign(Key, statics, { count })
   }

@@ -7,4 +7,4 @@
  * @since 0.1.0
  */
 export { ClusterId, clusterIdOf, newStore, short, StoredIdentity } from "./internal/model/ClusterIdentity.ts"
-export { ClusterName, defaultGroup, groupCountOf, GroupId, NodeId } from "./internal/model/NodeId.ts"
+export { ClusterName, defaultGroup, GroupId, NodeId } from "./internal/model/NodeId.ts"

@@ -22,7 +22,6 @@ export {
   RaftClientService,
   RaftClientTransport,
   refusalOf,
-  refusalOfGroup,
   type Room,
   type ServerHandshake
 } from "./internal/ports/RaftClientTransport.ts"

@@ -26,7 +26,7 @@ describe.concurrent("planted bugs", () => {
     const found = await hunters.hunt(bug, { firstSeed: bug.seed ?? 1, runs: 1_000 })
     expect(found, "missed in 1,000 runs").not.toBeNull()
     if (found!.seed > (bug.seed ?? 1) + 20)
-      console.log(`"${bug.name}" is found sooner with seed: ${found!.seed}`)
+      process.stdout.write(`"${bug.name}" is found sooner with seed: ${found!.seed}\n`)
     expect(await hunters.tryWithout(bug, { firstSeed: found!.seed, runs: 1 })).toBeNull()
   })
 })

@@ -41,7 +41,6 @@ export const Page = () => {
               </a>
             </>
           )}
-          {hello !== undefined && hello.group !== null && <a href="./overview">Groups</a>}
           <a href="./docs">API</a>
         </nav>
       </header>

@@ -22,7 +22,7 @@ export type { GatewayOptions } from "./internal/Gateway.ts"
 export { SentMessages } from "./internal/SentMessages.ts"
 
 /**
- * Serves the page at `/` of the node's HTTP server, and a table of all groups of the node at `/overview`.
+ * Serves the page at `/` of the node's HTTP server.
  *
  * @example
  * ```ts
@@ -63,7 +63,7 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | NodeHttp.Node> =
     )
     // After a failure, the next request tries again: the process may only have had too many open files.
     const handlers = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
-    for (const name of ["page", "files", "overview", "events", "reports", "leader"] as const)
+    for (const name of ["page", "files", "events", "reports", "leader"] as const)
       yield* Routes.add(
         name,
         Effect.flatMap(handlers, (loaded) => loaded[name])

@@ -17,7 +17,6 @@ import { api, type Member, type Status } from "./internal/admin/Api.ts"
 
 export { api, Member, Status } from "./internal/admin/Api.ts"
 export { membersOf } from "./internal/admin/Members.ts"
-export { type Overview, overviewOf } from "./internal/admin/Overview.ts"
 
 /**
  * An operation has failed.

@@ -112,30 +112,6 @@ export const layer = <R>(
   )
 
 /**
- * One server for several groups in a process. Pass `Counters.Nodes`, or `Effect.all([Bank.Node, Jobs.Node])`, and start
- * the nodes with `attributes: { groupsHttp: url }`, so that their peers know the server's URL.
- *
- * Each group has the admin API and its own instance of `routes`, such as `Dashboard.layer`, below `/groups/ID`. That URL
- * works wherever the URL of a node does. `/groups`, `/metrics`, `/livez` and `/readyz` cover all groups.
- *
- * @category layers
- * @since 0.1.0
- */
-export const layerGroups = <R, RoutesError = never, RoutesNeed = never>(
-  nodes: Effect.Effect<ReadonlyArray<RaftNode.Any>, never, R>,
-  {
-    routes = Layer.empty,
-    ...options
-  }: Options & Security & { readonly routes?: Layer.Layer<never, RoutesError, RoutesNeed> | undefined }
-): Layer.Layer<never, InvalidOptions | TransportError | RoutesError, R | Exclude<RoutesNeed, NodeHttp>> =>
-  Layer.effectDiscard(
-    Effect.gen(function* () {
-      const { serve, settings } = yield* load(options)
-      yield* serve.serveGroups(settings, yield* nodes, routes)
-    })
-  )
-
-/**
  * The same server without a node and without routes, for a gateway in front of a cluster.
  *
  * @category layers

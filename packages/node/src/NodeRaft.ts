@@ -32,16 +32,17 @@ import { IsStarting } from "./internal/Starting.ts"
 import * as HttpSettings from "./internal/http/Settings.ts"
 
 /**
- * The files and ports of a node.
+ * A node: its place in the cluster, its files and its ports.
  *
  * @category options
  * @since 0.1.0
  */
-export interface ServiceOptions extends NodeHttp.Security {
+export interface Options<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
+  extends RaftNode.Options, NodeHttp.Security {
   /** The directory of the node's log and snapshots. Created if it does not exist. */
   readonly directory: string
-  /** The address at which the node listens for its peers, such as "127.0.0.1:7001". */
-  readonly listen: string
+  /** The address at which the node listens for its peers. Default: the address of this node in `members`, or `address`. */
+  readonly listen?: string | undefined
   /**
    * The address at which it listens for remote clients, or an object with that address, the advertised one, and limits.
    * Each limit for the memory of all clients is at most a sixteenth of the process's memory by default. Default: none.
@@ -49,18 +50,6 @@ export interface ServiceOptions extends NodeHttp.Security {
   readonly clients?: string | Omit<TcpClientServer.Options, keyof NodeHttp.Security> | undefined
   /** Wraps the transport between the nodes, for example to count or to drop messages. */
   readonly mapTransport?: ((transport: RaftTransport["Service"]) => RaftTransport["Service"]) | undefined
-}
-
-/**
- * A node: its place in the cluster, its files and its ports.
- *
- * @category options
- * @since 0.1.0
- */
-export interface Options<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
-  extends RaftNode.Options, Omit<ServiceOptions, "listen"> {
-  /** The address at which the node listens for its peers. Default: the address of this node in `members`, or `address`. */
-  readonly listen?: string | undefined
   /**
    * The address at which the node serves the admin API (`Admin.api`: status, probes, metrics, membership, leadership
    * transfer, backup), or an object with more options. With `tls` it uses HTTPS. Default: none.
@@ -157,30 +146,17 @@ const assemble = <Self, Name extends string, State, Command, Methods>(
 const withListen = <A extends { readonly listen: string }>(option: string | A) =>
   typeof option === "string" ? { listen: option } : option
 
-/**
- * The files and ports of a node, for several state machines in one process. They share one port and one directory, and
- * each has its own group:
- *
- * ```ts
- * const nodes = Layer.merge(
- *   Bank.layer({ nodeId: "n1", members, groupId: "bank" }),
- *   Jobs.layer({ nodeId: "n1", members, groupId: "jobs" })
- * ).pipe(Layer.provide(NodeRaft.layerServices({ listen: "127.0.0.1:7001", directory: "data/n1" })))
- * ```
- *
- * `NodeHttp.layerGroups` serves their admin APIs.
- *
- * @category layers
- * @since 0.1.0
- */
-export const layerServices = ({
+/** The files and ports of a node. */
+const layerServices = ({
   clients,
   directory,
   insecure,
   listen,
   mapTransport = (transport) => transport,
   tls
-}: ServiceOptions): Layer.Layer<RaftStorage | RaftTransport, InvalidOptions | TransportError> => {
+}: Pick<Options, "clients" | "directory" | "insecure" | "mapTransport" | "tls"> & {
+  readonly listen: string
+}): Layer.Layer<RaftStorage | RaftTransport, InvalidOptions | TransportError> => {
   const peers = Layer.effect(
     RaftTransport,
     Effect.map(TcpTransport.make({ listen, insecure, tls }), ({ transport }) => mapTransport(transport))

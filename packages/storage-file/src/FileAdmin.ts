@@ -4,7 +4,6 @@
  *
  * @since 0.1.0
  */
-import type { GroupId } from "@effect-raft/core/Identity"
 import type { LogIndex } from "@effect-raft/core/LogEntry"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
@@ -21,9 +20,9 @@ export { ContinueAfterInvalid, DirectoryNotEmpty, type RestoreOptions } from "./
 export { errnoMessage } from "./internal/fs/FileErrors.ts"
 
 /**
- * Reports the contents of a group's store, and whether a node can start on it. It changes nothing, and also works on a
+ * Reports the contents of a node's store, and whether a node can start on it. It changes nothing, and also works on a
  * damaged directory and while the node runs. Fails with `IoFailed` if it cannot read, and with `NotAStore` if the
- * directory contains other files. Default group: "default".
+ * directory contains other files.
  *
  * @example
  * ```ts
@@ -36,11 +35,8 @@ export { errnoMessage } from "./internal/fs/FileErrors.ts"
  * @category functions
  * @since 0.1.0
  */
-export const inspect = (
-  directory: string,
-  groupId?: GroupId
-): Effect.Effect<Inspect.InspectionReport, StorageError> =>
-  Effect.provide(Inspect.inspect(directory, groupId), NodeLogFileSystem.layer)
+export const inspect = (directory: string): Effect.Effect<Inspect.InspectionReport, StorageError> =>
+  Effect.provide(Inspect.inspect(directory), NodeLogFileSystem.layer)
 
 /**
  * Makes the stopped node of this directory the only member of a new cluster, durably. Use it only when a majority of the

@@ -1,5 +1,5 @@
 /**
- * A `RaftStorage` in files: a directory for each node, with a write-ahead log and snapshots for each group.
+ * A `RaftStorage` in files: a directory for each node, with a write-ahead log and snapshots.
  *
  * The directory is locked while a store in it is open. It always belongs to the same node and must not contain other files.
  *
@@ -29,7 +29,7 @@ export interface Options {
 }
 
 /**
- * The stores of the groups of one node in `directory`. Opening one may fail with any reason of `StorageError`.
+ * The store of a node in `directory`. Opening it may fail with any reason of `StorageError`.
  *
  * @example
  * ```ts

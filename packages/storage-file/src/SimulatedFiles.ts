@@ -61,10 +61,13 @@ export const make: Faults.MakeDisk = ({ onEvent, seed }) => {
       Effect.suspend(() => {
         const machine = machineOf(owner)
         if (machine.disk.isPowerOff()) losePower(machine)
-        return FileStore.make(filesOf(machine), options).pipe(
-          Effect.flatMap((storage) => storage.open(owner)),
-          Effect.tap(({ recovered }) => Effect.sync(() => recovered.notes.forEach(() => onEvent("tailsCut"))))
-        )
+        return FileStore.make(filesOf(machine), options)
+          .open(owner)
+          .pipe(
+            Effect.tap(({ recovered }) =>
+              Effect.sync(() => recovered.notes.forEach(() => onEvent("tailsCut")))
+            )
+          )
       })
   })
 

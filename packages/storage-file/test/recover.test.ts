@@ -234,7 +234,7 @@ describe("recovery is refused", () => {
         LogFileSystem.use((system) => system.openDirectory(directory)),
         files.layer
       )
-      assert.match(yield* refusal(files), /it has no data of group default/)
+      assert.match(yield* refusal(files), /it has no data of a node/)
       assert.isNull(yield* logOf(files))
     })
   )

@@ -1,5 +1,5 @@
 /**
- * Listens for remote clients and checks each connection. One listener serves all groups of a process.
+ * Listens for remote clients and checks each connection.
  *
  * The connections of clients that do not complete the handshake, send nothing, or do not read are closed.
  *
@@ -136,10 +136,10 @@ export const make: (
         options.address?.replace(/:0$/, address.slice(address.lastIndexOf(":"))) ??
         (isEveryAddress(address) ? null : address),
       authenticateWith: (authenticate) => void (connections.authenticate = authenticate),
-      serve: (group) =>
+      serve: (service) =>
         Effect.andThen(
-          reportCertificate(group.handshake().nodeId),
-          ClientConnections.serve(connections, group)
+          reportCertificate(service.handshake().nodeId),
+          ClientConnections.serve(connections, service)
         )
     }
     return { listener, address }

@@ -28,7 +28,6 @@ import * as Handshake from "./internal/net/Handshake.ts"
 import * as Listener from "./internal/net/Listener.ts"
 import * as RateLimitedWarning from "./internal/net/RateLimitedWarning.ts"
 import * as HandshakeFrames from "./internal/peers/HandshakeFrames.ts"
-import * as PeerLinks from "./internal/peers/PeerLinks.ts"
 import * as PeerListener from "./internal/peers/PeerListener.ts"
 import * as TcpEndpoint from "./internal/peers/TcpEndpoint.ts"
 import type { TlsFiles } from "./Tls.ts"
@@ -123,29 +122,23 @@ export const make: (
   function* (options) {
     const tcp = yield* settingsOf(options)
     const warn = RateLimitedWarning.make()
-    const endpoints = new Set<TcpEndpoint.TcpEndpoint>()
+    let current: TcpEndpoint.TcpEndpoint | undefined
     const { address, security } = yield* Listener.make(
       { ...tcp, connectionsFrom: "peers", warn },
-      (socket, security, slot) => PeerListener.handle(socket, security, slot, { ...tcp, endpoints, warn })
+      (socket, security, slot) =>
+        PeerListener.handle(socket, security, slot, { ...tcp, endpoint: () => current, warn })
     )
-
-    const links = yield* PeerLinks.make({
-      tcp,
-      security,
-      warn,
-      joinGroup: ({ clusterName, peer, self }, groupId) =>
-        endpointOf({ clusterName, groupId, nodeId: self }, endpoints)?.join(peer).group
-    })
 
     const open = Effect.fnUntraced(function* (endpoint: EndpointOptions) {
       const problem =
-        problemOf(endpoint, endpoints) ??
+        (current && `node ${current.identity.nodeId} is open here already; each node needs its own port`) ??
+        validateAttributes(endpoint) ??
         (security._tag === "Tls" ? security.credentials.requireNode(endpoint.nodeId) : undefined)
       if (problem !== undefined) return yield* listenFailed(tcp.listen, problem)
-      const opened = yield* TcpEndpoint.make(endpoint, links)
+      const opened = yield* TcpEndpoint.make(endpoint, { tcp, security, warn })
       yield* Effect.acquireRelease(
-        Effect.sync(() => endpoints.add(opened)),
-        () => Effect.sync(() => endpoints.delete(opened))
+        Effect.sync(() => (current = opened)),
+        () => Effect.sync(() => (current = undefined))
       )
       return opened
     })
@@ -179,24 +172,9 @@ export const layer = (
 const listenFailed = (address: PeerAddress, detail: string) =>
   Effect.fail(new TransportError({ reason: new ListenFailed({ address, detail }) }))
 
-const problemOf = (
-  { attributes, clusterName, groupId, nodeId }: EndpointOptions,
-  endpoints: ReadonlySet<TcpEndpoint.TcpEndpoint>
-): string | undefined => {
-  const bytes = HandshakeFrames.Accept.encode({ attributes: attributes ?? {}, introduction: "" }).byteLength
-  if (bytes > Handshake.maxBytes / 2) {
-    return `the attributes of ${nodeId} take ${bytes} bytes; at most ${Handshake.maxBytes / 2} can be sent to peers`
-  }
-  return endpointOf({ clusterName, groupId, nodeId }, endpoints) === undefined
-    ? undefined
-    : `group ${groupId} of node ${nodeId} is open here already; close it first, or give the other one its own groupId`
+const validateAttributes = ({ attributes = {}, nodeId }: EndpointOptions): string | undefined => {
+  const bytes = HandshakeFrames.Accept.encode({ attributes, introduction: "" }).byteLength
+  return bytes > Handshake.maxBytes / 2
+    ? `the attributes of ${nodeId} take ${bytes} bytes; at most ${Handshake.maxBytes / 2} can be sent to peers`
+    : undefined
 }
-
-const endpointOf = (
-  { clusterName, groupId, nodeId }: HandshakeFrames.ListeningNode,
-  endpoints: ReadonlySet<TcpEndpoint.TcpEndpoint>
-): TcpEndpoint.TcpEndpoint | undefined =>
-  Array.from(endpoints).find(
-    ({ identity }) =>
-      identity.clusterName === clusterName && identity.groupId === groupId && identity.nodeId === nodeId
-  )

@@ -1,9 +1,9 @@
-/** Several groups behind one port for clients. */
+/** Which group a port for clients serves, and when. */
 import type { ConnectFailed, RaftClientService } from "@effect-raft/core/RaftClientTransport"
 import { GroupId } from "@effect-raft/core/internal/model/NodeId"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
-import { assert, describe, it } from "@effect/vitest"
+import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
@@ -34,61 +34,33 @@ const connect = Effect.fnUntraced(function* (endpoint: string, groupId: GroupId)
 const refusal = (endpoint: string, groupId: GroupId): Effect.Effect<ConnectFailed, unknown> =>
   Effect.flip(Effect.scoped(connect(endpoint, groupId)))
 
-describe("several groups on one listener", () => {
-  it.live(
-    "clients reach the group that they expect, and the end of one group leaves the other's clients",
-    () =>
-      Effect.gen(function* () {
-        const { address, listener } = yield* TcpClientServer.make({ listen: "127.0.0.1:0" })
-        const scope = yield* Scope.make()
-        yield* Scope.provide(listener.serve(serviceOf(a)), scope)
-        yield* listener.serve(serviceOf(b))
-        const [one, other] = [yield* connect(address, a), yield* connect(address, b)]
-        assert.deepStrictEqual([one.groupId, other.groupId], [a, b])
+it.live("a client of another group is refused, and learns the node's group", () =>
+  Effect.gen(function* () {
+    const { layer } = yield* captureLog
+    const { address, listener } = yield* Effect.provide(
+      TcpClientServer.make({ listen: "127.0.0.1:0" }),
+      layer
+    )
+    yield* listener.serve(serviceOf(a))
+    const error = yield* refusal(address, b)
+    assert.isTrue(error.isRefusal)
+    assert.include(error.message, "the client expects group b, but node n1 belongs to group a")
+  })
+)
 
-        yield* Scope.close(scope, Exit.void)
-        yield* Queue.take(one.lost)
-        assert.strictEqual(Queue.sizeUnsafe(other.lost), 0)
-        yield* connect(address, b)
-      })
-  )
-
-  it.live("a client of a group that may still open is not refused, and learns the names of the groups", () =>
-    Effect.gen(function* () {
-      const { layer } = yield* captureLog
-      const { address, listener } = yield* Effect.provide(
-        TcpClientServer.make({ listen: "127.0.0.1:0" }),
-        layer
-      )
-      yield* listener.serve(serviceOf(a))
-      yield* listener.serve(serviceOf(b))
-      const error = yield* refusal(address, GroupId.make("c"))
-      assert.isFalse(error.isRefusal)
-      assert.match(error.message, /the client expects group c, but node n1 serves only a, b/)
-    })
-  )
-
-  it.live("while a set of groups opens, only a client with another count is refused", () =>
-    Effect.gen(function* () {
-      const { layer } = yield* captureLog
-      const { address, listener } = yield* Effect.provide(
-        TcpClientServer.make({ listen: "127.0.0.1:0" }),
-        layer
-      )
-      const [first, second] = [GroupId.make("0-of-2"), GroupId.make("1-of-2")]
-      yield* listener.serve(serviceOf(first))
-      assert.isFalse((yield* refusal(address, second)).isRefusal)
-      assert.isTrue((yield* refusal(address, GroupId.make("1-of-3"))).isRefusal)
-      yield* listener.serve(serviceOf(second))
-      assert.strictEqual((yield* connect(address, second)).groupId, second)
-    })
-  )
-
-  it.live("a client that comes before the first group is not refused, so that it tries again", () =>
-    Effect.gen(function* () {
-      const { layer } = yield* captureLog
-      const { address } = yield* Effect.provide(TcpClientServer.make({ listen: "127.0.0.1:0" }), layer)
-      assert.isFalse((yield* refusal(address, a)).isRefusal)
-    })
-  )
-})
+it.live("a client that comes before the node is open, or after it has stopped, may try again", () =>
+  Effect.gen(function* () {
+    const { layer } = yield* captureLog
+    const { address, listener } = yield* Effect.provide(
+      TcpClientServer.make({ listen: "127.0.0.1:0" }),
+      layer
+    )
+    assert.isFalse((yield* refusal(address, a)).isRefusal)
+    const scope = yield* Scope.make()
+    yield* Scope.provide(listener.serve(serviceOf(a)), scope)
+    const { lost } = yield* connect(address, a)
+    yield* Scope.close(scope, Exit.void)
+    yield* Queue.take(lost)
+    assert.isFalse((yield* refusal(address, a)).isRefusal)
+  })
+)

@@ -93,7 +93,7 @@ describe("MessageFrame", () => {
     )
     assert.match(
       detailOf((bytes) => bytes.writeUInt16LE(1, 6)),
-      /channel/
+      /reserved/
     )
     assert.match(
       detailOf((bytes) => bytes.writeDoubleLE(-1, 9)),

@@ -72,14 +72,12 @@ const openEnd = Effect.fnUntraced(function* (
   })
   const fiber = yield* connection
     .run({
-      onMessage: (_channel, message) => received.push(message),
-      onIntroduced: () => undefined,
-      onClosed: () => undefined,
-      onCheck: Effect.void
+      onMessage: (message) => received.push(message),
+      onIntroduced: () => undefined
     })
     .pipe(Effect.forkScoped({ startImmediately: true }))
   const send = (round: number, byteLength = MessageFrame.encodedBytes(message(round))) =>
-    connection.send({ message: message(round), byteLength, group: { channel: 0, isClosed: false } })
+    connection.send({ message: message(round), byteLength })
   return { send, fiber, received }
 })
 

@@ -11,7 +11,6 @@ const groups: ReadonlyArray<readonly [title: string, what: string, ...Array<Inte
     "Node",
     "The options of `NodeRaft.layer`",
     ["core/src/RaftNode.ts", "Options"],
-    ["node/src/NodeRaft.ts", "ServiceOptions"],
     ["node/src/NodeRaft.ts", "Options"],
     [http, "Security"]
   ],

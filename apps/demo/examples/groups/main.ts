@@ -2,7 +2,7 @@
 import { Effect } from "effect"
 import { ChildProcess } from "effect/process"
 import { NodeRuntime, NodeServices } from "@effect/platform-node"
-import { indexes, nodeIds, urlsOf } from "./places.ts"
+import { addressOf, indexes, nodeIds } from "./places.ts"
 
 const main = Effect.gen(function* () {
   for (const nodeId of nodeIds) {
@@ -11,7 +11,7 @@ const main = Effect.gen(function* () {
       yield* ChildProcess.make(process.execPath, args, { stdout: "inherit", stderr: "inherit" })
     }
   }
-  yield* Effect.log(`All groups of n1: ${urlsOf("n1")[0]}/overview`)
+  for (const index of indexes) yield* Effect.log(`Group ${index}: http://${addressOf("http", "n1", index)}`)
   return yield* Effect.never
 })
 NodeRuntime.runMain(main.pipe(Effect.scoped, Effect.provide(NodeServices.layer)))

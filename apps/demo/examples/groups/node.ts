@@ -4,7 +4,7 @@ import { Groups } from "@effect-raft/core"
 import { Dashboard } from "@effect-raft/dashboard"
 import { NodeRaft } from "@effect-raft/node"
 import { NodeRuntime } from "@effect/platform-node"
-import { addressOf, membersOf, nodeIds, tls, urlsOf } from "./places.ts"
+import { addressOf, membersOf, nodeIds, tls } from "./places.ts"
 import { Tally, Votes } from "./Votes.ts"
 
 const nodeId = process.argv[2] ?? "n1"
@@ -16,7 +16,7 @@ const start = process.argv.includes("--join")
 const node = NodeRaft.layer(Tally, {
   groupId: Groups.idOf(index, Votes.count),
   preferredLeader: Groups.preferredLeaderOf(index, nodeIds),
-  http: { listen: addressOf("http", nodeId, index), groups: urlsOf(nodeId) },
+  http: addressOf("http", nodeId, index),
   clients: addressOf("clients", nodeId, index),
   directory: `data/votes/${nodeId}-${index}`,
   nodeId,

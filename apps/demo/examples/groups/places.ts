@@ -24,9 +24,6 @@ export const addressOf = (kind: keyof typeof firstPorts, nodeId: string, index: 
     : `votes-${node + 1}.${domain}:${port}`
 }
 
-export const urlsOf = (nodeId: string) =>
-  indexes.map((index) => `${tls === undefined ? "http" : "https"}://${addressOf("http", nodeId, index)}`)
-
 export const membersOf = (index: number) =>
   Object.fromEntries(nodeIds.map((nodeId) => [nodeId, addressOf("peers", nodeId, index)]))
 

@@ -2,7 +2,7 @@
  * Flags that several commands use, with their parsing. Checks that need more than one flag are in the commands.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
-import { defaultGroup, GroupId, type NodeId } from "@effect-raft/core/Identity"
+import type { NodeId } from "@effect-raft/core/Identity"
 import * as Lease from "@effect-raft/kv/Lease"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
@@ -54,13 +54,6 @@ const parseName = (text: string): string => {
 /** A flag that takes the name of a node or cluster. */
 export const name = (flag: string) =>
   Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseName, messageOf))
-
-/** `--group NAME`, for a data directory with several groups. */
-export const group = name("group").pipe(
-  Flag.withDescription("The group, if the node has several"),
-  Flag.map((text) => GroupId.make(text)),
-  Flag.withDefault(defaultGroup)
-)
 
 /** `--directory DIR`: an existing directory, or one that can be created. Returns its absolute path. */
 export const directory = Flag.String("directory").pipe(

@@ -1,7 +1,6 @@
 /**
  * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It changes neither.
  */
-import type { GroupId } from "@effect-raft/core/Identity"
 import * as SqlBackup from "@effect-raft/sqlite/SqlBackup"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import { InspectionReport } from "@effect-raft/storage-file/FileAdmin"
@@ -27,7 +26,6 @@ export const inspect = Command.make(
     path: Argument.String("path").pipe(
       Argument.withDescription("The data directory of a node, or a backup file")
     ),
-    group: Flags.group,
     json: Flags.json("Print one JSON object"),
     sqlite: Flag.String("sqlite").pipe(
       Flag.withMetavar("FILE"),
@@ -35,9 +33,9 @@ export const inspect = Command.make(
       Flag.optional
     )
   },
-  Effect.fnUntraced(function* ({ group, json, path, sqlite }) {
+  Effect.fnUntraced(function* ({ json, path, sqlite }) {
     if (Option.isSome(sqlite)) return yield* toSqlite(path, sqlite.value, json)
-    yield* (yield* isFile(path)) ? ofBackup(path, json) : ofDirectory(path, group, json)
+    yield* (yield* isFile(path)) ? ofBackup(path, json) : ofDirectory(path, json)
   })
 ).pipe(
   Command.withDescription(
@@ -68,8 +66,8 @@ const toSqlite = Effect.fnUntraced(function* (path: string, target: string, json
   yield* Console.log(json ? BackupFile.toJson(report) : `${BackupFile.of(report)}\nSQLite file: ${target}`)
 })
 
-const ofDirectory = Effect.fnUntraced(function* (path: string, group: GroupId, json: boolean) {
-  const report = yield* FileAdmin.inspect(path, group).pipe(Effect.mapError((error) => fail(error.message)))
+const ofDirectory = Effect.fnUntraced(function* (path: string, json: boolean) {
+  const report = yield* FileAdmin.inspect(path).pipe(Effect.mapError((error) => fail(error.message)))
   yield* Console.log(json ? toJson(report) : of(report))
   const { verdict } = report
   if (verdict._tag === "Damaged" || verdict._tag === "UnsupportedFormat") {
@@ -116,20 +114,12 @@ const of = (report: InspectionReport): string =>
     `verdict: ${ofVerdict(report)}`
   ].join("\n")
 
-const about = ({
-  directory,
-  owner,
-  ids,
-  lastOpenedBy,
-  log,
-  otherGroups
-}: InspectionReport): ReadonlyArray<string> => [
+const about = ({ directory, owner, ids, lastOpenedBy, log }: InspectionReport): ReadonlyArray<string> => [
   `directory: ${directory}`,
   owner === null
     ? "owner: unknown"
     : `owner: node ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
   ...(ids === null ? [] : idsOf(ids)),
-  ...(otherGroups.length === 0 ? [] : [`other groups (--group NAME): ${otherGroups.join(", ")}`]),
   ...(lastOpenedBy === null ? [] : [`last opened by: ${lastOpenedBy}`]),
   ...(log === null
     ? ["log: cannot be read as a whole"]

@@ -15,7 +15,6 @@ const flags = {
   directory: Flags.directory.pipe(
     Flag.withDescription("The directory of the remaining node with the longest log; the node must be stopped")
   ),
-  group: Flags.group,
   address: Flags.place("address").pipe(
     Flag.withDescription("The node's address for other nodes; needed if its log does not have it"),
     Flag.map((address) => Host.formatHostPort(address)),
@@ -31,10 +30,9 @@ const flags = {
 export const recover = Command.make(
   "recover",
   flags,
-  Effect.fnUntraced(function* ({ address, directory, dryRun, group }) {
+  Effect.fnUntraced(function* ({ address, directory, dryRun }) {
     const recovery = yield* FileAdmin.recover({
       directory,
-      groupId: group,
       dryRun,
       address: Option.getOrUndefined(address)
     }).pipe(Effect.mapError((error) => fail(error.message)))

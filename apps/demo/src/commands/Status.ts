@@ -11,7 +11,6 @@ import * as Colours from "../client/Colours.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { CommandFailed, unavailable } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
-import * as GroupsStatus from "../client/GroupsStatus.ts"
 import * as Operator from "../client/Operator.ts"
 import * as Table from "../client/Table.ts"
 
@@ -36,23 +35,12 @@ export const status = Command.make(
       Flag.withDefault(Operator.statusMillis)
     ),
     tls: EndpointFlags.httpNodes.tls,
-    groups: Flag.Boolean("groups").pipe(
-      Flag.withDescription(
-        "Show all Raft groups of the first node that answers, and how many each member leads. Pass the URL of a group as --endpoint of any command to address that group"
-      ),
-      Flag.withDefault(false)
-    ),
     json: Flags.json(
       "Print JSON: an array with endpoint and status of each node. If a node does not answer, status is null and problem " +
-        "has the reason. Nodes that were found through another node also have member. With --groups: an object with groups and leaders"
+        "has the reason. Nodes that were found through another node also have member"
     )
   },
-  Effect.fnUntraced(function* ({ clusterId, endpoints, groups, json, timeoutMillis, tls }) {
-    if (groups)
-      return yield* Effect.provide(
-        GroupsStatus.print(endpoints, timeoutMillis, json),
-        ClientEndpoint.layerHttp(tls)
-      )
+  Effect.fnUntraced(function* ({ clusterId, endpoints, json, timeoutMillis, tls }) {
     const answers = yield* Effect.gen(function* () {
       const named = yield* Effect.forEach(endpoints, ask(timeoutMillis), { concurrency: 16 })
       const others = yield* Effect.forEach(otherMembers(named), askMember(timeoutMillis), { concurrency: 16 })
@@ -98,11 +86,7 @@ const answerAt = (text: string, timeoutMillis: number) =>
       request<Admin.Status, never>(({ node }) => node.status({}), timeoutMillis, { preflight: false }),
       {
         onSuccess: (status) => Effect.succeed<Answer>({ endpoint: url, status }),
-        onFailure: ({ detail, status }) =>
-          Effect.andThen(
-            status === 404 ? GroupsStatus.refuseNodeOfGroups(text, timeoutMillis) : Effect.void,
-            Effect.succeed<Answer>({ endpoint: url, status: null, problem: detail })
-          )
+        onFailure: ({ detail }) => Effect.succeed<Answer>({ endpoint: url, status: null, problem: detail })
       }
     )
   )

@@ -46,7 +46,7 @@ export const Hello = Schema.Struct({
   hasFaults: Schema.Boolean,
   /** Whether this server has the routes of `RaftWorkflowsHttp`. */
   hasWorkflows: Schema.Boolean,
-  /** The id of this group if the node has several, which `/overview` shows; otherwise `null`. */
+  /** The id of the node's group; `null` for the default one. */
   group: Schema.NullOr(Schema.String),
   /** Whether this server refuses all changes of keys, members and the leader, as that of `effect-raft chaos` does. */
   isReadOnly: Schema.Boolean,

@@ -1,6 +1,7 @@
 /**
  * The handlers of a node's dashboard. They are loaded with the first request.
  */
+import { defaultGroup } from "@effect-raft/core/Identity"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Endpoint from "@effect-raft/node/Endpoint"
@@ -18,7 +19,6 @@ import { leaderPath, type Refusal } from "./Contract.ts"
 import * as Events from "./Events.ts"
 import * as Hub from "./Hub.ts"
 import type { Notes } from "./Notes.ts"
-import * as Overview from "./Overview.ts"
 import * as Remote from "./Remote.ts"
 import * as Report from "./Report.ts"
 import { SentMessages } from "./SentMessages.ts"
@@ -40,7 +40,7 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
         about: {
           servedBy: raft.nodeId,
           hasFaults: false,
-          group: server.groups.length > 1 ? raft.groupId : null,
+          group: raft.groupId === defaultGroup ? null : raft.groupId,
           hasWorkflows: server.hasRoute("GET", "/workflows"),
           isReadOnly: false
         },
@@ -52,7 +52,6 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
   const lines = Stream.encodeText(Stream.map(own, (report) => `${JSON.stringify(report)}\n`))
   return {
     ...(yield* Site.make()),
-    overview: Overview.page(raft.nodeId, server),
     events: Events.make(server, hub),
     // A limit of its own: many open pages here must not make other nodes take this one for down.
     reports: Events.limited(Effect.sync(() => server.stream(lines, "application/x-ndjson"))),

@@ -25,7 +25,6 @@ export const filesPath = "/:file(^[\\w-]+\\.(?:css|js|woff2)$)"
 const routes = {
   page: ["GET", "/", {}],
   files: ["GET", filesPath, {}],
-  overview: ["GET", "/overview", {}],
   events: ["GET", "/events", stream],
   // Nodes have no password for each other. A report has nothing beyond `/status` and `/metrics`.
   reports: ["GET", "/reports", { ...stream, access: "open" }],

@@ -47,7 +47,10 @@ export const generate = (
   })
 
 /** Runs the load, and adds to its figures what an operation costs the servers. */
-export const measure = Effect.fnUntraced(function* (cluster: Cluster, spec: LoadSpec) {
+export const measure = Effect.fnUntraced(function* (
+  cluster: Cluster,
+  spec: LoadSpec
+): Effect.fn.Return<Readonly<Record<string, number>>, BenchFailed> {
   const pids = cluster.members.map(({ pid }) => pid())
   let before = ProcessUsage.ofAll(pids)
   const { figures, operations } = yield* generate(spec, {
@@ -58,5 +61,5 @@ export const measure = Effect.fnUntraced(function* (cluster: Cluster, spec: Load
     ...figures,
     serverCpuMicrosPerOp: (after.cpuMicros - before.cpuMicros) / Math.max(1, operations),
     serverResidentMb: after.residentBytes / 1_000_000
-  } as Readonly<Record<string, number>>
+  }
 })

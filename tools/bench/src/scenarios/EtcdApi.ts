@@ -3,7 +3,7 @@ import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
-import { type Cluster } from "../cluster/Cluster.ts"
+import type { Cluster } from "../cluster/Cluster.ts"
 import { type Bench, BenchFailed } from "../Scenario.ts"
 import * as Versus from "./Versus.ts"
 

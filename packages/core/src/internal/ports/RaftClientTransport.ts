@@ -185,7 +185,7 @@ export class RaftClientService extends Context.Service<
 >()("@effect-raft/core/RaftClientService") {}
 
 /**
- * A listener for remote clients. It serves all groups of the process.
+ * A listener for remote clients.
  *
  * @category models
  * @since 0.1.0
@@ -193,8 +193,8 @@ export class RaftClientService extends Context.Service<
 export interface ClientListener {
   /** The address at which clients reach it, to which other nodes redirect them; `null` if there is none. */
   readonly address: string | null
-  /** Serves the clients of one more group until the Scope closes; then their connections are closed. */
-  readonly serve: (group: RaftClientService["Service"]) => Effect.Effect<void, never, Scope.Scope>
+  /** Serves the clients of a node until the Scope closes; then their connections are closed. */
+  readonly serve: (service: RaftClientService["Service"]) => Effect.Effect<void, never, Scope.Scope>
   /**
    * Sets the function that identifies clients which connect with credentials, if the transport carries any. `owner` is the
    * caller that the client's certificate proves, and the result while credentials are ignored. If the function fails, the
@@ -430,23 +430,15 @@ export const refusalOf = (
     return `node ${nodeId} belongs to cluster ${clusterName}, but the client expects cluster ${wanted.clusterName}`
   if (wanted.clusterId !== null && clusterId !== null && wanted.clusterId !== clusterId)
     return `node ${nodeId} belongs to cluster ${clusterId}, but the client expects cluster ${wanted.clusterId}. Check the endpoints. If the cluster was restored, recovered or replaced, restart the client`
-  if (wanted.groupId !== groupId) return refusalOfGroup(wanted.groupId, nodeId, [groupId])
+  if (wanted.groupId !== groupId) return describeOtherGroup(wanted.groupId, nodeId, groupId)
   return wanted.machineName === machineName
     ? undefined
     : `group ${groupId} of node ${nodeId} runs the state machine ${machineName}, but the client expects ${wanted.machineName}. Set the client's groupId to a group that runs ${wanted.machineName}, or check the endpoints`
 }
 
-/**
- * Why a node that serves these groups refuses a client of another one.
- *
- * @category functions
- * @since 0.1.0
- */
-export const refusalOfGroup = (wanted: string, nodeId: string, served: ReadonlyArray<string>): string => {
-  const expected = groupCountOf(wanted)
-  const counts = served.map(groupCountOf).filter((count) => count !== undefined)
-  const [found] = counts
-  return expected === undefined || found === undefined || counts.includes(expected)
-    ? `the client expects group ${wanted}, but node ${nodeId} serves only ${served.join(", ")}`
+const describeOtherGroup = (wanted: string, nodeId: string, served: string): string => {
+  const [expected, found] = [groupCountOf(wanted), groupCountOf(served)]
+  return expected === undefined || found === undefined || expected === found
+    ? `the client expects group ${wanted}, but node ${nodeId} belongs to group ${served}`
     : `the client expects ${expected} groups, but the cluster of node ${nodeId} has ${found}. Set the client's count to ${found}, or check the endpoints`
 }

@@ -86,12 +86,6 @@ const status = HttpApiEndpoint.get("status", "/status", { success: Status })
   .annotate(OpenApi.Summary, "The status of this node")
   .annotate(Access, "open")
 
-const groups = HttpApiEndpoint.get("groups", "/groups", {
-  success: Schema.Struct({ groups: Schema.Array(Schema.String) })
-})
-  .annotate(OpenApi.Summary, "The URLs of all Raft groups of this node")
-  .annotate(Access, "open")
-
 const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, error: Unhealthy })
   .annotate(
     OpenApi.Summary,
@@ -157,14 +151,14 @@ const transferLeadership = HttpApiEndpoint.post("transferLeadership", "/leadersh
 }).annotate(OpenApi.Summary, "Transfer the leadership. Returns the new leader")
 
 /**
- * `GET /status`, `/groups`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`; `POST /membership` and `/leadership`. The last
+ * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`; `POST /membership` and `/leadership`. The last
  * two need the role `operator`, and only the leader accepts them.
  *
  * @category api
  * @since 0.1.0
  */
 export const api = HttpApi.make("effect-raft-admin").add(
-  HttpApiGroup.make("node").add(status, groups, health, livez, readyz, metrics, backup),
+  HttpApiGroup.make("node").add(status, health, livez, readyz, metrics, backup),
   HttpApiGroup.make("operator")
     .add(changeMembership, transferLeadership)
     .middleware(ApiError.RefuseBadRequests)

@@ -17,14 +17,13 @@ export interface Options {
   readonly node: RaftNode.Any
   /** This node's URL. */
   readonly url: () => string
-  readonly groups: () => ReadonlyArray<string>
   /** Samples the application's gauges. */
   readonly scrape: Effect.Effect<void>
 }
 
 export const layer = (options: Options) => Layer.merge(layerNode(options), layerOperator(options))
 
-const layerNode = ({ groups, node, scrape, url }: Options) =>
+const layerNode = ({ node, scrape, url }: Options) =>
   HttpApiBuilder.group(
     Api.api,
     "node",
@@ -50,7 +49,6 @@ const layerNode = ({ groups, node, scrape, url }: Options) =>
             machine: node.machineName,
             members: membersOf(node, url(), status)
           })),
-        groups: () => Effect.sync(() => ({ groups: groups() })),
         health: () =>
           Effect.flatMap(node.status, (status) =>
             failure === undefined ? serving(status) : unhealthy(status.leader, failure.message)

@@ -3,12 +3,11 @@
  */
 import * as Membership from "@effect-raft/core/Membership"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
-import * as GroupPaths from "../http/GroupPaths.ts"
 import type { Member } from "./Api.ts"
 
 /**
  * The members according to the status of a node, whose own URL is `url`. It knows the URLs of the others from their
- * attribute `http` or `groupsHttp`.
+ * attribute `http`.
  *
  * @category functions
  * @since 0.1.0
@@ -41,6 +40,5 @@ export const membersOf = (
 /** The URL of a node's HTTP API; `null` if unknown. */
 export const urlOf = (node: RaftNode.Any, ownUrl: string, id: string): string | null => {
   if (id === node.nodeId) return ownUrl
-  const { groupsHttp, http } = node.attributesOf(id)
-  return http ?? (groupsHttp === undefined ? null : GroupPaths.urlOf(groupsHttp, node.groupId))
+  return node.attributesOf(id)["http"] ?? null
 }

@@ -179,7 +179,7 @@ const notRouted = (method: string, path: string, methods: ReadonlyArray<string>)
       { error: "MethodNotAllowed", message: `${path} accepts ${allow}, not ${method}` },
       { status: 405, headers: { allow } }
     )
-  // Unless a layer has added a page there. Relative, because the routes of a group are below its path.
+  // Unless a layer has added a page there. Relative, because a proxy may serve the node below a path.
   if (path === "/" && method === "GET") return HttpServerResponse.redirect("./docs")
   return HttpServerResponse.jsonUnsafe(
     { error: "NoSuchPath", message: `${path} does not exist; /docs lists all paths` },

@@ -3,7 +3,6 @@
  * HTTP load it.
  */
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
-import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Context from "effect/Context"
@@ -23,7 +22,6 @@ import * as Handlers from "../admin/Handlers.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Callers from "./Callers.ts"
 import * as ClusterHeader from "./ClusterHeader.ts"
-import * as GroupPaths from "./GroupPaths.ts"
 import * as Guard from "./Guard.ts"
 import * as HttpServer from "./HttpServer.ts"
 import * as Permissions from "./Permissions.ts"
@@ -38,30 +36,9 @@ export const layer = (settings: Settings, node: RaftNode.Any) =>
     Effect.gen(function* () {
       const site = yield* adminSite(settings, node)
       const listener = yield* listen(settings, site, node.nodeId)
-      const url = settings.urlAt(listener.port)
-      return site.open({ ...listener, url, groups: settings.groups ?? [url] })
+      return site.open({ ...listener, url: settings.urlAt(listener.port) })
     })
   )
-
-/** A server with the admin API and the `routes` of each node, below the path of its group. */
-export const serveGroups = Effect.fnUntraced(function* <E, R>(
-  settings: Settings,
-  nodes: ReadonlyArray<RaftNode.Any>,
-  routes: Layer.Layer<never, E, R>
-) {
-  const sites = new Map<string, Effect.Success<ReturnType<typeof adminSite>>>()
-  for (const node of nodes) sites.set(node.groupId, yield* adminSite(settings, node))
-  const [first] = sites.values()
-  if (first === undefined)
-    return yield* new InvalidOptions({ option: "nodes", detail: "expected at least one" })
-  const all = GroupPaths.make(sites, () => first.table.find("GET", "/overview") !== undefined)
-  const listener = yield* listen(settings, all, nodes[0]?.nodeId)
-  const urlOf = (groupId: string) => GroupPaths.urlOf(settings.urlAt(listener.port), groupId)
-  const groups = settings.groups ?? Array.from(sites.keys(), urlOf)
-  const contexts = Array.from(sites, ([id, site]) => site.open({ ...listener, url: urlOf(id), groups }))
-  for (const context of contexts)
-    yield* Layer.build(Layer.provide(Layer.fresh(routes), Layer.succeedContext(context)))
-})
 
 /** A server without routes. */
 export const layerServer = (settings: Settings) =>
@@ -70,27 +47,27 @@ export const layerServer = (settings: Settings) =>
     Effect.gen(function* () {
       const site = yield* makeSite(settings)
       const listener = yield* listen(settings, site)
-      return site.serverAt({ ...listener, url: settings.urlAt(listener.port), groups: [] })
+      return site.serverAt({ ...listener, url: settings.urlAt(listener.port) })
     })
   )
 
 /** What is known once the server listens. */
-type Listening = Pick<Server["Service"], "url" | "groups" | "port" | "stopping">
+type Listening = Pick<Server["Service"], "url" | "port" | "stopping">
 
 /** Made before the server listens, so that the first request finds these routes. */
 const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNode.Any) {
   const site = yield* makeSite(settings, node)
   const { scrape, table } = site
   const badRequests = yield* Layer.build(ApiError.layerBadRequests)
-  let place: Pick<Listening, "url" | "groups"> = { url: "", groups: [] }
-  const options = { node, url: () => place.url, groups: () => place.groups, scrape }
+  let url = ""
+  const options = { node, url: () => url, scrape }
   const handlers = yield* Layer.build(
     Layer.provide(Handlers.layer(options), Layer.succeedContext(badRequests))
   )
   yield* Effect.provideContext(addApi(table)(AdminApi.api), handlers)
   yield* Docs.add(table, node.machineName)
   const open = (listening: Listening) => {
-    place = listening
+    url = listening.url
     return badRequests.pipe(Context.add(Server, site.serverAt(listening)), Context.add(Node, node))
   }
   return { ...site, open }
@@ -98,7 +75,7 @@ const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNod
 
 const listen = Effect.fnUntraced(function* (
   settings: Settings,
-  { handle, roleFor }: GroupPaths.Site,
+  { handle, roleFor }: Effect.Success<ReturnType<typeof makeSite>>,
   nodeId?: string
 ) {
   const platform = yield* Layer.build(NodeHttpServer.layerHttpServices)
@@ -136,7 +113,7 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
   const ownNames = [new URL(settings.urlAt(0)).host, ...settings.allowedHosts].map(Guard.nameOf)
   const guarded = Guard.make({ table, ownNames, roleOf, isStarting, admit })
   const handle = node === undefined ? guarded : ClusterHeader.check(node, guarded)
-  const roleFor: GroupPaths.Site["roleFor"] = ({ method, url }) => {
+  const roleFor = ({ method, url }: { readonly method: string; readonly url: string }) => {
     const path = table.canonical(RouteTable.pathOf(url))
     return ((path === undefined ? undefined : table.find(method, path)) ?? Rules.defaultsOf(method)).role
   }

@@ -45,8 +45,6 @@ export class Server extends Context.Service<
   {
     /** The URL at which clients and other nodes reach the server. */
     readonly url: string
-    /** The URLs of all groups of this node, as in `GET /groups`. */
-    readonly groups: ReadonlyArray<string>
     /** The port at which it listens. */
     readonly port: number
     /** Serves an `HttpApi`, and adds it to `/docs`. `NodeHttp.layerApi` is the same as a layer. */

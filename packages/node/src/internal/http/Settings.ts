@@ -22,11 +22,6 @@ export interface Options {
   readonly listen: string
   /** The URL for clients and other nodes. Required if `listen` is every address. Default: that of `listen`. */
   readonly url?: string | undefined
-  /**
-   * If each group of this node has its own process: the URLs of all of them, including this one, for
-   * `effect-raft status --groups` and the dashboard. Default: the groups of this server.
-   */
-  readonly groups?: ReadonlyArray<string> | undefined
   /** Host names that clients use, besides that of `url`, `localhost` and IP addresses. Requests for others get 403. */
   readonly allowedHosts?: ReadonlyArray<string> | undefined
   /** How long an idle connection stays open. Use more than the load balancer's timeout. Default: 75 seconds. */
@@ -59,7 +54,6 @@ export interface Security {
 const names: ReadonlyArray<keyof Options> = [
   "listen",
   "url",
-  "groups",
   "allowedHosts",
   "keepAliveTimeout",
   "maxConnections",
@@ -71,7 +65,7 @@ const isHttpUrl = (text: string): boolean => /^https?:$/.test(URL.parse(text)?.p
 export type Settings = Effect.Success<ReturnType<typeof resolve>>
 
 export const resolve = Effect.fnUntraced(function* (options: Options & Security) {
-  const { allowedHosts = [], groups, insecure = false, maxConnections, tls, url } = options
+  const { allowedHosts = [], insecure = false, maxConnections, tls, url } = options
   const invalid = (option: keyof Options, expected: string) =>
     new InvalidOptions({
       option: `http.${option}`,
@@ -91,13 +85,11 @@ export const resolve = Effect.fnUntraced(function* (options: Options & Security)
   const isEveryAddress = NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host)
   if (url === undefined ? isEveryAddress : !isHttpUrl(url))
     return yield* invalid("url", 'the URL at which clients reach this node, such as "https://db-1:7101"')
-  if (groups?.every(isHttpUrl) === false) return yield* invalid("groups", 'URLs such as "https://db-1:7101"')
   if (maxConnections !== undefined && !(Number.isInteger(maxConnections) && maxConnections > 0))
     return yield* invalid("maxConnections", "a positive integer")
   return {
     listen,
     tls,
-    groups,
     allowedHosts,
     maxConnections,
     /** The URL, given the actual port. */

@@ -1,5 +1,5 @@
 /**
- * Reports the contents of a group's store in a data directory. It changes nothing, and also works on damaged directories and while the node
+ * Reports the contents of a data directory. It changes nothing, and also works on damaged directories and while the node
  * runs. A write of a running node can look like a torn write.
  */
 import { join } from "node:path"
@@ -7,11 +7,10 @@ import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import { type StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import * as LogEntry from "@effect-raft/core/LogEntry"
 import { addToIndex, LogIndex, SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
-import { defaultGroup, GroupId, NodeId, StoredIdentity } from "@effect-raft/core/Identity"
+import { NodeId, StoredIdentity } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import * as GroupDirectory from "../fs/GroupDirectory.ts"
 import { LogFileSystem, ownerFileName, type ReadableDirectory, useFile } from "../fs/LogFileSystem.ts"
 import * as StoreDirectory from "../fs/StoreDirectory.ts"
 import * as Record from "../log/Record.ts"
@@ -25,16 +24,8 @@ import * as SnapshotFormat from "../snapshots/SnapshotFormat.ts"
 const maxAttempts = 5
 
 /** Fails with `IoFailed` if it cannot read, and with `NotAStore` if the directory is not a store. */
-export const inspect = Effect.fnUntraced(function* (
-  path: string,
-  groupId: GroupId = defaultGroup
-): Effect.fn.Return<InspectionReport, StorageError, LogFileSystem> {
-  const files = yield* LogFileSystem
-  const otherGroups =
-    groupId === defaultGroup ? yield* GroupDirectory.othersIn(files, yield* files.openReadOnly(path)) : []
-  const report = yield* inspectStore(yield* files.openReadOnly(GroupDirectory.pathOf(path, groupId)))
-  return { ...report, otherGroups }
-})
+export const inspect = (path: string): Effect.Effect<InspectionReport, StorageError, LogFileSystem> =>
+  Effect.flatMap(LogFileSystem, (files) => Effect.flatMap(files.openReadOnly(path), inspectStore))
 
 const inspectStore = Effect.fnUntraced(function* (directory: ReadableDirectory) {
   for (let attempt = 1; ; attempt++) {
@@ -64,7 +55,7 @@ const scanAll = Effect.fnUntraced(function* (directory: ReadableDirectory, names
   const owner = [...segments, ...snapshots].find((look) => look.owner !== null)?.owner ?? null
   const ids = yield* orProblem(StoreDirectory.read(directory))
   const log = yield* readLog(directory, owner, numbers, segments[0]?.problem)
-  const report: Omit<InspectionReport, "otherGroups"> = {
+  const report: InspectionReport = {
     directory: directory.path,
     lastOpenedBy: yield* ownerOf(directory, names),
     owner,
@@ -366,8 +357,6 @@ export const InspectionReport = Schema.Struct({
   owner: Schema.NullOr(StoreOwner),
   /** The ids of the store and of its cluster, and the first members of the cluster; `null` if they cannot be read, or are not there. */
   ids: Schema.NullOr(StoredIdentity),
-  /** The groups that have their own directory below this one. */
-  otherGroups: Schema.Array(GroupId),
   /** The state of the whole log; `null` if it cannot be read. */
   log: Schema.NullOr(
     Schema.Struct({

@@ -9,13 +9,7 @@
  * at the index in that record (see `Continuation`).
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import {
-  clusterIdOf,
-  defaultGroup,
-  type GroupId,
-  newStore,
-  type StoredIdentity
-} from "@effect-raft/core/Identity"
+import { clusterIdOf, newStore, type StoredIdentity } from "@effect-raft/core/Identity"
 import * as LogEntry from "@effect-raft/core/LogEntry"
 import { addToIndex, type LogIndex, type Term } from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
@@ -36,8 +30,6 @@ import * as Inspect from "./Inspect.ts"
  */
 export interface RecoverOptions {
   readonly directory: string
-  /** The group to recover. Others in the same directory are not changed. Default: "default". */
-  readonly groupId?: GroupId
   /** The new address of the node. Default: the one in the log. */
   readonly address?: string | undefined
   /**
@@ -117,18 +109,9 @@ const anotherCluster = ({ storeId }: StoredIdentity, { previous = Membership.ofV
 const refused = (location: string, detail: string) => Effect.fail(new RecoverRefused({ location, detail }))
 
 /** The owner in the directory. It is only read, because opening an empty directory would create a store. */
-const ownerIn = Effect.fnUntraced(function* ({ directory, groupId = defaultGroup }: Settings) {
-  const { owner, otherGroups, verdict } = yield* Inspect.inspect(directory, groupId)
-  if (owner === null || verdict._tag === "Empty") {
-    const others = otherGroups.length === 0 ? "" : `, only of ${otherGroups.join(", ")}`
-    return yield* refused(directory, `it has no data of group ${groupId}${others}`)
-  }
-  // The directory of one group alone would be locked by another lock than the node's.
-  if (owner.groupId !== groupId)
-    return yield* refused(
-      directory,
-      `it has the data of group ${owner.groupId}, not ${groupId}; give the data directory of the node, and the group`
-    )
+const ownerIn = Effect.fnUntraced(function* ({ directory }: Settings) {
+  const { owner, verdict } = yield* Inspect.inspect(directory)
+  if (owner === null || verdict._tag === "Empty") return yield* refused(directory, "it has no data of a node")
   return owner
 })
 
@@ -136,9 +119,7 @@ const open = (
   { directory, segmentBytes }: Settings,
   owner: StoreOwner
 ): Effect.Effect<LogStore, StorageError, LogFileSystem | Scope.Scope> =>
-  Effect.flatMap(LogFileSystem, (files) =>
-    FileStore.make(files, { directory, ...(segmentBytes === undefined ? {} : { segmentBytes }) })
-  ).pipe(Effect.flatMap((storage) => storage.open(owner)))
+  Effect.flatMap(LogFileSystem, (files) => FileStore.make(files, { directory, segmentBytes }).open(owner))
 
 const planOf = Effect.fnUntraced(function* (
   recovered: Omit<RecoveredState, "notes">,

@@ -1,7 +1,7 @@
 /**
- * Creates the store of a group from a backup, in a data directory that has no data of this group.
+ * Creates the store of a node from a backup, in an empty directory.
  *
- * During a restore the group's directory has the file `store.restoring`, and no node starts on it. So an interrupted restore cannot result in
+ * During a restore the directory has the file `store.restoring`, and no node starts on it. So an interrupted restore cannot result in
  * a node without data.
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
@@ -14,8 +14,6 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as FileStore from "../FileStore.ts"
-import * as DirectoryLock from "../fs/DirectoryLock.ts"
-import * as GroupDirectory from "../fs/GroupDirectory.ts"
 import { type LogDirectory, LogFileSystem } from "../fs/LogFileSystem.ts"
 import * as StoreDirectory from "../fs/StoreDirectory.ts"
 import * as WriteAheadLog from "../log/WriteAheadLog.ts"
@@ -96,12 +94,11 @@ export const restore = <E, R>(
   Effect.gen(function* () {
     const lastIndex = yield* chooseIndex(options)
     const files = yield* LogFileSystem
-    const root = yield* files.openDirectory(options.directory)
-    const directory = yield* GroupDirectory.open(root, options.owner.groupId)
+    const directory = yield* files.openDirectory(options.directory)
     yield* expectEmpty(directory)
     yield* begin(directory)
     yield* Effect.scoped(
-      Effect.andThen(root.lock, write(directory, { ...options, meta: { ...options.meta, lastIndex } }))
+      Effect.andThen(directory.lock, write(directory, { ...options, meta: { ...options.meta, lastIndex } }))
     )
     yield* directory.remove(StoreDirectory.restoringFileName)
     yield* directory.sync
@@ -130,10 +127,7 @@ const chooseIndex = Effect.fnUntraced(function* ({
 
 const expectEmpty = Effect.fnUntraced(function* (directory: LogDirectory) {
   const names = yield* directory.list
-  const ofOtherGroups = names.includes(GroupDirectory.parentName)
-    ? [GroupDirectory.parentName, DirectoryLock.lockFileName]
-    : []
-  const found = names.filter((name) => !StoreDirectory.isOfFileSystem(name) && !ofOtherGroups.includes(name))
+  const found = names.filter((name) => !StoreDirectory.isOfFileSystem(name))
   if (found.length === 0) return
   return yield* new DirectoryNotEmpty({ location: directory.path, found: StoreDirectory.shorten(found) })
 })

@@ -12,9 +12,7 @@ import {
   accessSync,
   closeSync,
   constants,
-  existsSync,
   openSync,
-  readdirSync,
   readFileSync,
   statSync,
   utimesSync,
@@ -28,11 +26,10 @@ import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as FileErrors from "./FileErrors.ts"
 import { ioFailed } from "./FileErrors.ts"
-import * as GroupDirectory from "./GroupDirectory.ts"
 import { ownerFileName } from "./LogFileSystem.ts"
 
 /** The file that is locked. */
-export const lockFileName = "store.lock"
+const lockFileName = "store.lock"
 
 /** How SQLite's messages begin. Deno's errors have no `errcode`. */
 const busy = "database is locked"
@@ -134,15 +131,11 @@ const whyNotOpened = (path: string, otherwise: unknown): unknown => {
   }
 }
 
-/** The owner that signed last. Each group has its own signature. */
+/** The owner that signed last. */
 const readOwner = (directory: string): string => {
   const nameless = "another process"
   try {
-    const groups = join(directory, GroupDirectory.parentName)
-    const stores = existsSync(groups) ? readdirSync(groups).map((name) => join(groups, name)) : []
-    const signed = [directory, ...stores].map((store) => join(store, ownerFileName)).filter(existsSync)
-    const latest = signed.toSorted((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs)[0]
-    return latest === undefined ? nameless : readFileSync(latest, "utf8").trim() || nameless
+    return readFileSync(join(directory, ownerFileName), "utf8").trim() || nameless
   } catch {
     return nameless
   }

@@ -69,8 +69,6 @@ export interface LogDirectory extends ReadableDirectory {
   readonly remove: (name: string) => Effect.Effect<void, StorageError>
   /** Makes all names durable. */
   readonly sync: Effect.Effect<void, StorageError>
-  /** Opens the directory at a path below this one. It has the same lock. A missing one is created durably. */
-  readonly subdirectory: (path: string) => Effect.Effect<LogDirectory, StorageError>
 }
 
 /** Opens a file for reading while `use` runs. */

@@ -116,13 +116,7 @@ const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
         name,
         renaming("remove", at(name), (done) => Fs.rm(at(name), done))
       ),
-    sync: syncDirectoryInPool(directory),
-    subdirectory: (path) =>
-      attempt("make the directory", at(path), () => {
-        expectLock()
-        StoreDirectory.make(at(path))
-        return toLogDirectory(at(path), lock)
-      })
+    sync: syncDirectoryInPool(directory)
   }
 }
 

@@ -17,7 +17,6 @@ import * as Schema from "effect/Schema"
 import * as SegmentHeader from "../log/SegmentHeader.ts"
 import * as SnapshotFormat from "../snapshots/SnapshotFormat.ts"
 import * as FileErrors from "./FileErrors.ts"
-import * as GroupDirectory from "./GroupDirectory.ts"
 import { type LogDirectory, ownerFileName, type ReadableDirectory } from "./LogFileSystem.ts"
 
 type Names = ReadonlyArray<string>
@@ -69,7 +68,6 @@ export const isOfFileSystem = (name: string): boolean => name.startsWith(".") ||
 
 const isExpected = (name: string): boolean =>
   isOfFileSystem(name) ||
-  name === GroupDirectory.parentName ||
   name.startsWith("store.") ||
   SegmentHeader.isUnfinishedOrRetired(name) ||
   isOfSnapshot(name)

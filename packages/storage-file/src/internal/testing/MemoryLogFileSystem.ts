@@ -269,8 +269,7 @@ const toLogDirectory = (machine: Machine, path: string): LogDirectory => {
       }),
     sync: rename("sync", "", () => {
       directory.durableNames = new Map(directory.names)
-    }),
-    subdirectory: (name) => Effect.sync(() => toLogDirectory(machine, join(path, name)))
+    })
   }
 }
 

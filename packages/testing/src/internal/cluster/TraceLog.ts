@@ -10,7 +10,7 @@ import { leaderOf, type NodeState, type RaftTracer, type Step } from "@effect-ra
 import type { Fate } from "../disk/FaultyDisk.ts"
 
 /** An object whose fields are printed, after its tag if it has one. */
-type Details = { readonly _tag?: string }
+type Details = object
 
 interface Line {
   readonly millis: number
@@ -39,7 +39,7 @@ export class TraceLog {
   /** Returns the tracer for a node's next run. */
   tracerOf(nodeId: NodeId): RaftTracer {
     let run: { state: NodeState.NodeState }
-    const add = <D extends Details>(details: D, prefix = "") => {
+    const add = (details: Details, prefix = "") => {
       if (this.running.get(nodeId) === run) this.add(run.state, details, prefix)
     }
     return {
@@ -66,7 +66,7 @@ export class TraceLog {
     this.running.delete(nodeId)
   }
 
-  private add<D extends Details>(state: NodeState.NodeState, details: D, prefix: string): void {
+  private add(state: NodeState.NodeState, details: Details, prefix: string): void {
     this.recorded.push({ millis: this.nowMillis(), state, prefix, details })
   }
 }
@@ -98,7 +98,7 @@ const formatLine = ({ details, millis, prefix, state }: Line): string =>
     prefix + formatFields(details)
   ].join(" ")
 
-const formatFields = ({ _tag, ...fields }: Details): string =>
+const formatFields = ({ _tag, ...fields }: { readonly _tag?: string }): string =>
   [
     ...(_tag === undefined ? [] : [_tag]),
     ...Object.entries(fields).flatMap(([name, value]) =>

@@ -2,23 +2,11 @@
  * The handshake between a client and a node, from either end. docs/client-protocol.md has the bytes.
  *
  * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine that it
- * expects. The node answers `Welcome`, `NotOpen` if the group may still open, or `Refuse` with the reason as text.
+ * expects. The node answers `Welcome`, `NotOpen` while it starts or stops, or `Refuse` with the reason as text.
  */
 import { anonymous } from "@effect-raft/core/Caller"
-import {
-  type ClientListener,
-  type RaftClientService,
-  refusalOf,
-  refusalOfGroup
-} from "@effect-raft/core/RaftClientTransport"
-import {
-  ClusterId,
-  ClusterName,
-  defaultGroup,
-  groupCountOf,
-  GroupId,
-  NodeId
-} from "@effect-raft/core/Identity"
+import { type ClientListener, type RaftClientService, refusalOf } from "@effect-raft/core/RaftClientTransport"
+import { ClusterId, ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { FrameReader, printable } from "../frames/FrameReader.ts"
@@ -62,7 +50,7 @@ export const Welcome = SchemaFrame.make(
   })
 )
 
-/** Why the client's group is not served now. Unlike after a refusal, the client tries again. */
+/** Why no client is served now. Unlike after a refusal, the client tries again. */
 const NotOpen = SchemaFrame.make(frameTypes, "NotOpen", Schema.String)
 
 /** The system does not reuse its chunks, so they may be kept, and only a frame in two pieces is copied. */
@@ -88,10 +76,10 @@ export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hel
 
 export type Authenticate = Parameters<NonNullable<ClientListener["authenticateWith"]>>[0]
 
-/** The node's part. Returns the group that the client has asked for. */
+/** The node's part. `current` returns the node while it serves clients. */
 export const answerHello = Effect.fnUntraced(function* (
   socket: CheckedSocket,
-  groups: ReadonlySet<RaftClientService["Service"]>,
+  current: () => RaftClientService["Service"] | undefined,
   maxAnswerBytes: number,
   slot: Slot,
   authenticate: Authenticate | undefined
@@ -106,15 +94,10 @@ export const answerHello = Effect.fnUntraced(function* (
   const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
   if (socket.proof.distrust !== undefined) return yield* refuse(socket.proof.distrust)
 
-  const served = Array.from(groups, (group) => ({ group, handshake: group.handshake() }))
-  if (served[0] === undefined) return yield* notOpen("no group is open here yet")
-  const wanted = served.find(({ handshake }) => handshake.groupId === hello.groupId)
-  if (wanted === undefined) {
-    const ids = served.map(({ handshake }) => handshake.groupId)
-    const detail = refusalOfGroup(hello.groupId, served[0].handshake.nodeId, ids)
-    return yield* mayOpen(hello.groupId, ids) ? notOpen(detail) : refuse(detail)
-  }
-  const refusal = refusalOf(hello, wanted.handshake)
+  const service = current()
+  if (service === undefined) return yield* notOpen("the node is starting or stopping")
+  const handshake = service.handshake()
+  const refusal = refusalOf(hello, handshake)
   if (refusal !== undefined) return yield* refuse(refusal)
   const { authorization } = hello
   const owner = socket.proof.caller ?? anonymous
@@ -127,16 +110,12 @@ export const answerHello = Effect.fnUntraced(function* (
   }
   // After the welcome the client may send a command, and must get a notice if it is evicted.
   slot.isIdle = () => false
-  yield* connection.write(Welcome.encode({ ...wanted.handshake, maxAnswerBytes }))
-  return { connection, ...wanted, caller, isLoginIgnored: authorization !== undefined && caller === owner }
+  yield* connection.write(Welcome.encode({ ...handshake, maxAnswerBytes }))
+  return {
+    connection,
+    handshake,
+    service,
+    caller,
+    isLoginIgnored: authorization !== undefined && caller === owner
+  }
 })
-
-/**
- * Groups open and close one by one, so a missing one may still come. Not so beside groups of another count, or if only
- * the default group is open, as in a process with a single group.
- */
-const mayOpen = (wanted: GroupId, open: ReadonlyArray<GroupId>): boolean => {
-  const count = groupCountOf(wanted)
-  const hasOtherCount = count !== undefined && open.some((id) => (groupCountOf(id) ?? count) !== count)
-  return !hasOtherCount && open.some((id) => id !== defaultGroup)
-}

@@ -45,10 +45,6 @@ const noBytes = new Uint8Array(0)
 export class FrameReader {
   /** Type of the current frame. */
   type = 0
-  /** Channel of the current frame. */
-  channel = 0
-  /** Whether frames may have other channels than 0. */
-  hasChannels = false
   private slab: Uint8Array = new Uint8Array(0)
   /** Kept views use the slab up to here; it must not be overwritten. */
   private slabKeptBytes = 0
@@ -114,9 +110,7 @@ export class FrameReader {
     if (this.end - this.frameEnd < frameHeaderBytes + bodyBytes) return false
     const header = this.view.getUint32(this.frameEnd + 4, true)
     this.type = header & 0xffff
-    this.channel = header >>> 16
-    if (this.channel !== 0 && !this.hasChannels)
-      throw new MalformedFrame({ detail: "a frame for a channel other than 0" })
+    if (header >>> 16 !== 0) throw new MalformedFrame({ detail: "a frame whose reserved bytes are not zero" })
     this.at = this.frameEnd + frameHeaderBytes
     this.frameEnd = this.at + bodyBytes
     return true

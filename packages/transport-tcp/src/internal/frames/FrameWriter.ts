@@ -8,7 +8,7 @@
  * | 0 | 4 | length of the body in bytes, little-endian, as are all numbers |
  * | 4 | 1 | type |
  * | 5 | 1 | zero |
- * | 6 | 2 | channel: the group that the frame belongs to, as numbered by its sender; zero between client and node |
+ * | 6 | 2 | reserved; zero |
  * | 8 | … | body |
  */
 
@@ -19,9 +19,9 @@ export const frameHeaderBytes = 8
 const minBufferBytes = 1024
 
 /** A whole frame. */
-export const frame = (type: number, body: Uint8Array = new Uint8Array(0), channel = 0): Uint8Array => {
+export const frame = (type: number, body: Uint8Array = new Uint8Array(0)): Uint8Array => {
   const writer = new FrameWriter(0)
-  writer.begin(type, body.byteLength, channel)
+  writer.begin(type, body.byteLength)
   writer.raw(body)
   return writer.take()
 }
@@ -40,11 +40,11 @@ export class FrameWriter {
     this.maxKeptBytes = maxKeptBytes
   }
 
-  begin(type: number, bodyBytes: number, channel = 0): void {
+  begin(type: number, bodyBytes: number): void {
     this.reserve(frameHeaderBytes + bodyBytes)
     this.uint32(bodyBytes)
     this.uint16(type)
-    this.uint16(channel)
+    this.uint16(0)
   }
 
   byte(value: number): void {

@@ -9,9 +9,9 @@ const frameType = 1
 export const encodedBytes = (message: RaftMessage.RaftMessage): number =>
   frameHeaderBytes + RaftMessage.encodedBytes(message)
 
-export const encode = (writer: FrameWriter, message: RaftMessage.RaftMessage, channel = 0): void => {
+export const encode = (writer: FrameWriter, message: RaftMessage.RaftMessage): void => {
   const bytes = RaftMessage.encodedBytes(message)
-  writer.begin(frameType, bytes, channel)
+  writer.begin(frameType, bytes)
   writer.encoded(message, bytes, RaftMessage.encode)
 }
 

@@ -10,7 +10,7 @@ const maxValueBytes = 1024 * 1024
 
 export interface SchemaFrame<A> {
   /** The whole frame. */
-  readonly encode: (value: A, channel?: number) => Uint8Array
+  readonly encode: (value: A) => Uint8Array
   /** Reads the current frame; throws `MalformedFrame`, also if it has another type. */
   readonly decode: (reader: FrameReader) => A
 }
@@ -27,7 +27,7 @@ export const make = <Name extends string, A>(
   const encode = Schema.encodeSync(codec)
   const decode = Schema.decodeUnknownResult(codec)
   return {
-    encode: (value, channel) => frame(types[name], encode(value), channel),
+    encode: (value) => frame(types[name], encode(value)),
     decode: (reader) => {
       if (reader.type !== types[name])
         throw new MalformedFrame({ detail: `a frame of type ${reader.type} during the handshake` })

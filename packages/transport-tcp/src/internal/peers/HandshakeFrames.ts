@@ -4,10 +4,7 @@
  * Both ends of a new connection first send a preamble (`frames/Preamble`). Then the dialling node sends `Hello`: cluster,
  * group, its own id, the id that it expects, and its attributes. If it does not trust the other end's certificate it
  * sends `Refuse` instead. The listener answers `Accept` with its own attributes, or `Refuse` with the reason as text,
- * and then closes.
- *
- * The handshake introduces one group. The others, and those that are opened later, are introduced on the open
- * connection with `Introduce`, and end with `Close`.
+ * and then closes. When a node's introduction changes, it sends `Introduce` on the open connection.
  */
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Schema from "effect/Schema"
@@ -21,18 +18,18 @@ export const frameTypes = {
   KeepAlive: 67,
   Introduce: 68,
   Ping: 69,
-  Pong: 70,
-  Close: 71
+  Pong: 70
 } as const
 
 export type Attributes = Readonly<Record<string, string>>
 
 /** What a node sends about itself. */
-const about = {
+const About = Schema.Struct({
   attributes: Schema.Record(Schema.String, Schema.String),
   /** Opaque to the transport: what the node's handler returned from `introduce`. */
   introduction: Schema.String
-}
+})
+export type About = typeof About.Type
 
 /** The dialling node, and the node that it expects. */
 export const Hello = SchemaFrame.make(
@@ -43,39 +40,16 @@ export const Hello = SchemaFrame.make(
     groupId: GroupId,
     from: NodeId,
     to: NodeId,
-    ...about
+    ...About.fields
   })
 )
 export type Hello = SchemaFrame.Value<typeof Hello>
 
 /** The listener accepts the dialling node. */
-export const Accept = SchemaFrame.make(frameTypes, "Accept", Schema.Struct(about))
-export type Accept = SchemaFrame.Value<typeof Accept>
+export const Accept = SchemaFrame.make(frameTypes, "Accept", About)
 
-/** Introduces a group on an open connection, or again when its introduction has changed. */
-export const Introduce = SchemaFrame.make(
-  frameTypes,
-  "Introduce",
-  Schema.Struct({
-    groupId: GroupId,
-    /** Whether the sender needs the peer's introduction too. */
-    expectsAnswer: Schema.Boolean,
-    ...about
-  })
-)
-export type Introduce = SchemaFrame.Value<typeof Introduce>
-
-/** The sender does not exchange messages of this group, or not any more. Also an answer to `Hello`. */
-export const Close = SchemaFrame.make(
-  frameTypes,
-  "Close",
-  Schema.Struct({
-    groupId: GroupId,
-    /** Why the sender refuses the peer; empty if the group is not open. */
-    refusal: Schema.String
-  })
-)
-export type Close = SchemaFrame.Value<typeof Close>
+/** The sender's introduction has changed. */
+export const Introduce = SchemaFrame.make(frameTypes, "Introduce", About)
 
 export const keepAlive = frame(frameTypes.KeepAlive)
 
@@ -90,10 +64,13 @@ export interface ListeningNode {
   readonly nodeId: NodeId
 }
 
-/** Why a dialling node is refused, as text for the logs of both ends; `undefined` if it is accepted. Ignores the group. */
-export const refusalOf = (hello: Hello, listening: ListeningNode): string | undefined => {
+/** Why a dialling node is refused, as text for the logs of both ends; `undefined` if it is accepted. */
+export const checkHello = (hello: Hello, listening: ListeningNode): string | undefined => {
   if (hello.clusterName !== listening.clusterName) {
     return `node ${listening.nodeId} belongs to cluster ${listening.clusterName}, node ${hello.from} to cluster ${hello.clusterName}`
+  }
+  if (hello.groupId !== listening.groupId) {
+    return `node ${listening.nodeId} belongs to group ${listening.groupId}, node ${hello.from} to group ${hello.groupId}; each group needs its own ports`
   }
   if (hello.to !== listening.nodeId) {
     return `node ${hello.from} expects node ${hello.to} at this address, but this is node ${listening.nodeId}`

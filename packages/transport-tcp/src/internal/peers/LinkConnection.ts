@@ -11,35 +11,26 @@ import * as MessageFrame from "../frames/MessageFrame.ts"
 import * as Connection from "../net/Connection.ts"
 import * as Outbox from "../net/Outbox.ts"
 import { ConnectionLost } from "../tls/PeerError.ts"
-import { Close, frameTypes, Introduce, keepAlive, ping, pong } from "./HandshakeFrames.ts"
+import { type About, frameTypes, Introduce, keepAlive, ping, pong } from "./HandshakeFrames.ts"
 import { maxFrameBytes, type TcpSettings } from "./TcpSettings.ts"
 
 export interface LinkHandler {
-  /** A message has arrived on a channel. */
-  readonly onMessage: (channel: number, message: RaftMessage) => void
-  /** The peer has introduced the group whose messages it sends on a channel. */
-  readonly onIntroduced: (channel: number, introduce: Introduce) => void
-  /** The peer does not exchange messages of a group, or not any more. */
-  readonly onClosed: (close: Close) => void
-  /** Runs every `keepAliveMillis`. */
-  readonly onCheck: Effect.Effect<void>
+  readonly onMessage: (message: RaftMessage) => void
+  /** The peer's introduction has changed. */
+  readonly onIntroduced: (about: About) => void
 }
 
 export interface OutgoingMessage {
   readonly message: RaftMessage
   /** Its encoded size. */
   readonly byteLength: number
-  /** The group that sends it. */
-  readonly group: { readonly channel: number; readonly isClosed: boolean }
 }
 
 export interface LinkConnection {
   /** Queues a message; `false` if the queue is full or the connection has ended. */
   readonly send: (outgoing: OutgoingMessage) => boolean
-  /** Introduces the group whose messages are sent on this channel. */
-  readonly introduce: (channel: number, introduce: Introduce) => void
-  /** Ends the messages of a group. */
-  readonly closeGroup: (close: Close) => void
+  /** Sends this node's changed introduction. */
+  readonly introduce: (about: About) => void
   /** Succeeds when the process at the other end has answered. Does not end if it does not, or if the connection ends. */
   readonly ping: Effect.Effect<void>
   /** Carries messages until the connection breaks. */
@@ -55,14 +46,14 @@ export type Settings = Limits & Pick<TcpSettings, "keepAliveMillis" | "silenceMi
  * A full queue drops the newest message, not the oldest: appends are pipelined, and without the oldest the peer would
  * reject all later ones. The peer rejects the next one instead, and the leader sends the entries again.
  */
-export const hasRoom = (
+export const hasCapacity = (
   { bytes, length }: Outbox.Amount,
   { byteLength }: OutgoingMessage,
   limits: Limits
 ): boolean =>
   length === 0 || (length < limits.maxUnsentMessages && bytes + byteLength <= limits.maxUnsentBytes)
 
-/** How many introductions, closes, pings and pongs may wait for a slow peer. They are never dropped. */
+/** How many introductions, pings and pongs may wait for a slow peer. They are never dropped. */
 const maxControlFrames = 1024
 
 export const make: (connection: Connection.Connection, settings: Settings) => Effect.Effect<LinkConnection> =
@@ -81,8 +72,8 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
           if (item instanceof Uint8Array) {
             controlFrames -= 1
             writer.raw(item)
-          } else if (!item.group.isClosed) {
-            MessageFrame.encode(writer, item.message, item.group.channel)
+          } else {
+            MessageFrame.encode(writer, item.message)
           }
         }
       },
@@ -106,17 +97,15 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
         case frameTypes.Pong:
           return void answered.openUnsafe()
         case frameTypes.Introduce:
-          return handler.onIntroduced(reader.channel, Introduce.decode(reader))
-        case frameTypes.Close:
-          return handler.onClosed(Close.decode(reader))
+          return handler.onIntroduced(Introduce.decode(reader))
       }
       const message = MessageFrame.decode(reader)
       if (message instanceof MalformedFrame) throw message
-      handler.onMessage(reader.channel, message)
+      handler.onMessage(message)
     }
 
     /** Checks once per `keepAliveMillis`, which is cheaper than reading the clock for each message. */
-    const watchdog = Effect.fnUntraced(function* (onCheck: Effect.Effect<void>) {
+    const watchdog = Effect.fnUntraced(function* () {
       let silentMillis = 0
       while (true) {
         yield* untilNextCheck(settings.keepAliveMillis)
@@ -126,7 +115,6 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
         if (!hasSent && !connection.isCongested()) control(keepAlive)
         connection.activity.hasReceived = false
         hasSent = false
-        yield* onCheck
       }
     })
 
@@ -135,10 +123,9 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
     return {
       send: (outgoing) => {
         hasSent = true
-        return hasRoom(outbox, outgoing, settings) && outbox.offer(outgoing)
+        return hasCapacity(outbox, outgoing, settings) && outbox.offer(outgoing)
       },
-      introduce: (channel, introduce) => control(Introduce.encode(introduce, channel)),
-      closeGroup: (close) => control(Close.encode(close)),
+      introduce: (about) => control(Introduce.encode(about)),
       ping: Effect.suspend(() => {
         answered.closeUnsafe()
         control(ping)
@@ -148,7 +135,7 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
         Connection.run(connection, {
           onFrame: (reader) => handle(reader, handler),
           outbox,
-          watchdog: watchdog(handler.onCheck)
+          watchdog: watchdog()
         })
     }
   })

@@ -2,24 +2,23 @@
  * Keeps a peer connected: dials its address while there is no connection, and logs why there is none.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import type { HandshakeRefusal } from "@effect-raft/core/RaftTransport"
-import type { ClusterName, NodeId } from "@effect-raft/core/Identity"
+import type { HandshakeRefusal, TransportHandler } from "@effect-raft/core/RaftTransport"
+import type { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import type * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
-import type * as Scope from "effect/Scope"
 import type * as Host from "effect/net/Host"
 import * as Connection from "../net/Connection.ts"
 import type { Security } from "../tls/Credentials.ts"
 import { ConnectionLost, DialFailed, NotOpenYet, type PeerError, Refused } from "../tls/PeerError.ts"
 import * as SecureSocket from "../tls/SecureSocket.ts"
-import type { GroupLink } from "./GroupLink.ts"
-import type { Accept, Hello } from "./HandshakeFrames.ts"
+import type { About, Attributes, Hello } from "./HandshakeFrames.ts"
 import * as PeerHandshake from "./PeerHandshake.ts"
 import type { TcpSettings } from "./TcpSettings.ts"
 
 export interface DiallerOptions {
   readonly clusterName: ClusterName
+  readonly groupId: GroupId
   readonly self: NodeId
   readonly tcp: TcpSettings
   readonly security: Security
@@ -27,28 +26,21 @@ export interface DiallerOptions {
   readonly warn: (message: string) => Effect.Effect<void>
 }
 
-/** What the handshake of a connection was about. */
-export interface FirstGroup {
-  readonly group: GroupLink
-  /** What this node sent in the handshake. */
-  readonly sentIntroduction: string
-}
-
 /** The link that is kept connected. */
 export interface DialledLink {
   readonly peer: NodeId
   readonly name: string
-  /** The groups in which the peer is a member. */
-  readonly members: ReadonlyArray<GroupLink>
-  readonly isEmpty: boolean
+  readonly handler: TransportHandler | undefined
+  attributes: Attributes
   readonly isConnected: boolean
   /** Open while there is no connection. */
   readonly noConnection: Latch.Latch
-  readonly refusalOf: (group: GroupLink, introduction: string) => Effect.Effect<HandshakeRefusal | undefined>
+  readonly introduce: () => About
+  readonly checkIntroduction: (introduction: string) => Effect.Effect<HandshakeRefusal | undefined>
   readonly carry: (
-    introduced: PeerHandshake.CompletedHandshake,
+    connection: Connection.Connection,
     dialled: boolean,
-    first: FirstGroup
+    sent: About
   ) => Effect.Effect<never, ConnectionLost>
   readonly dropWaiting: () => void
 }
@@ -57,13 +49,9 @@ export interface DialledLink {
  * How long a link waits after its last connection broke before it dials again. Usually the peer's process has just
  * ended, and attempts to connect would fail one after another while this node is busy with an election.
  */
-const pauseAfterLossMillis = 50
+const backoffAfterLossMillis = 50
 
 export class PeerDialler {
-  /** The address of the last attempt to connect. */
-  target: Host.HostPort | undefined
-  /** The group for which this node dials next. */
-  next: GroupLink | undefined
   private readonly link: DialledLink
   private readonly options: DiallerOptions
   /** The peer was connected, and no refused dial has been reported since. */
@@ -87,48 +75,30 @@ export class PeerDialler {
     this.hasJustLost = true
   }
 
-  /** Keeps a connection open until interrupted, or until no group is left. */
-  get run(): Effect.Effect<void> {
+  /** Keeps a connection open until interrupted. */
+  run(address: Host.HostPort): Effect.Effect<never> {
     const { redialMaxMillis, redialMinMillis } = this.options.tcp
     const backoff = Schedule.exponential(redialMinMillis).pipe(
       (growing) => Schedule.min([growing, Schedule.spaced(redialMaxMillis)]),
       Schedule.jittered
     )
     return this.link.noConnection.await.pipe(
-      Effect.andThen(this.pauseAfterLoss),
-      Effect.andThen(this.dialOnce),
+      Effect.andThen(this.backoffAfterLoss),
+      Effect.andThen(Effect.tapError(this.dial(address), (error) => this.reportFailure(error))),
       Effect.retry(backoff),
       // The backoff has no end, so nothing is left to fail with.
       Effect.orDie,
-      Effect.repeat({ while: () => !this.link.isEmpty }),
+      Effect.forever,
       Effect.annotateLogs({ fiber: `link to ${this.link.peer}` })
     )
   }
 
   /** Waits after a lost connection. If the peer dials in the meantime, this node does not need to. */
-  private get pauseAfterLoss(): Effect.Effect<void> {
+  private get backoffAfterLoss(): Effect.Effect<void> {
     return Effect.suspend(() => {
       if (!this.hasJustLost) return Effect.void
       this.hasJustLost = false
-      return Effect.andThen(Effect.sleep(pauseAfterLossMillis), this.link.noConnection.await)
-    })
-  }
-
-  /** Dials for each group in turn, because the peer may run only some of them, or know only some addresses. */
-  private get dialOnce(): Effect.Effect<void, PeerError> {
-    return Effect.suspend(() => {
-      if (this.link.isEmpty) return Effect.void
-      const { members } = this.link
-      const at = Math.max(
-        0,
-        members.findIndex((group) => group === this.next)
-      )
-      const group = members[at]
-      if (group?.address === undefined)
-        return Effect.fail(new DialFailed({ detail: "no address", isPortClosed: false }))
-      this.next = members[(at + 1) % members.length]
-      this.target = group.address
-      return Effect.tapError(this.dial(group, group.address), (error) => this.reportFailure(group, error))
+      return Effect.andThen(Effect.sleep(backoffAfterLossMillis), this.link.noConnection.await)
     })
   }
 
@@ -136,19 +106,17 @@ export class PeerDialler {
    * Connects and stays connected until the connection ends. Succeeds if the connection lasted a while, so that the next
    * attempt follows immediately; fails, like a refused connection, if it broke soon.
    */
-  private dial(group: GroupLink, address: Host.HostPort): Effect.Effect<void, PeerError> {
-    const { clusterName, security, self, tcp } = this.options
-    const { groupId, introduce } = group.options
+  private dial(address: Host.HostPort): Effect.Effect<void, PeerError> {
+    const { clusterName, groupId, security, self, tcp } = this.options
     return Effect.gen({ self: this }, function* () {
-      const hello = { clusterName, groupId, from: self, to: this.link.peer, ...introduce() }
-      const introduced = yield* connect({ address, security, tcp, hello, channel: group.channel })
-      const refusal = yield* this.link.refusalOf(group, introduced.introduction)
+      const hello = { clusterName, groupId, from: self, to: this.link.peer, ...this.link.introduce() }
+      const { about, connection } = yield* connect({ address, security, tcp, hello })
+      const refusal = yield* this.link.checkIntroduction(about.introduction)
       if (refusal?.isTemporary === true) return yield* new NotOpenYet({ detail: refusal.detail })
       if (refusal !== undefined) return yield* new Refused({ detail: refusal.detail, byThisNode: true })
-      group.attributes = introduced.attributes
+      this.link.attributes = about.attributes
       const sinceMillis = yield* Monotonic.currentMillis
-      const first = { group, sentIntroduction: hello.introduction }
-      return yield* Effect.catch(this.link.carry(introduced, true, first), (lost) =>
+      return yield* Effect.catch(this.link.carry(connection, true, hello), (lost) =>
         Effect.flatMap(Monotonic.currentMillis, (nowMillis) =>
           nowMillis - sinceMillis < tcp.redialMaxMillis ? Effect.fail(lost) : Effect.void
         )
@@ -157,11 +125,11 @@ export class PeerDialler {
   }
 
   /** Logs why there is no connection, and drops the messages that waited for it. */
-  private reportFailure(group: GroupLink, error: PeerError): Effect.Effect<void> {
+  private reportFailure(error: PeerError): Effect.Effect<void> {
     if (!this.link.isConnected) this.link.dropWaiting()
     if (error._tag === "DialFailed" && error.isPortClosed && this.wasConnected && !this.link.isConnected) {
       this.wasConnected = false
-      for (const member of this.link.members) member.lost()
+      this.link.handler?.onPeerLost(this.link.peer)
     }
     switch (error._tag) {
       case "DialFailed":
@@ -177,7 +145,7 @@ export class PeerDialler {
           `The node that answers for ${this.link.name} is not trusted: ${error.message}`
         )
       case "Refused":
-        group.options.handler.onRefused?.(this.link.peer, error.message)
+        this.link.handler?.onRefused?.(this.link.peer, error.message)
         return this.options.warn(
           error.byThisNode === true
             ? `This node refuses ${this.link.name}: ${error.message}`
@@ -201,29 +169,23 @@ interface DialOptions {
   readonly security: Security
   readonly tcp: TcpSettings
   readonly hello: Hello
-  /** The channel of the group in the hello. */
-  readonly channel: number
 }
 
 /** The connection closes with the scope. */
-const connect: (
-  options: DialOptions
-) => Effect.Effect<PeerHandshake.CompletedHandshake & Accept, PeerError, Scope.Scope> = Effect.fnUntraced(
-  function* ({ address, channel, hello, security, tcp }) {
-    const duration = tcp.handshakeTimeoutMillis
-    const connected = yield* SecureSocket.dial(address, security).pipe(
-      Effect.timeoutOrElse({
-        duration,
-        orElse: () =>
-          Effect.fail(new DialFailed({ detail: `no answer within ${duration} ms`, isPortClosed: false }))
-      })
-    )
-    return yield* PeerHandshake.sendHello(connected, hello, channel).pipe(
-      Effect.timeoutOrElse({
-        duration,
-        orElse: () =>
-          Effect.fail(new ConnectionLost({ detail: `no answer to the handshake in ${duration} ms` }))
-      })
-    )
-  }
-)
+const connect = Effect.fnUntraced(function* ({ address, hello, security, tcp }: DialOptions) {
+  const duration = tcp.handshakeTimeoutMillis
+  const connected = yield* SecureSocket.dial(address, security).pipe(
+    Effect.timeoutOrElse({
+      duration,
+      orElse: () =>
+        Effect.fail(new DialFailed({ detail: `no answer within ${duration} ms`, isPortClosed: false }))
+    })
+  )
+  return yield* PeerHandshake.sendHello(connected, hello).pipe(
+    Effect.timeoutOrElse({
+      duration,
+      orElse: () =>
+        Effect.fail(new ConnectionLost({ detail: `no answer to the handshake in ${duration} ms` }))
+    })
+  )
+})

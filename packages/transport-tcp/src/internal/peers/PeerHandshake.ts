@@ -5,17 +5,11 @@ import { FrameReader } from "../frames/FrameReader.ts"
 import * as Preamble from "../frames/Preamble.ts"
 import * as Connection from "../net/Connection.ts"
 import * as Handshake from "../net/Handshake.ts"
-import { CertificateRejected, NotOpenYet, type PeerError, type Refused } from "../tls/PeerError.ts"
+import { CertificateRejected, type PeerError, type Refused } from "../tls/PeerError.ts"
 import type { CheckedSocket } from "../tls/SecureSocket.ts"
-import { Accept, Close, frameTypes, Hello } from "./HandshakeFrames.ts"
+import { type About, Accept, Hello } from "./HandshakeFrames.ts"
 
 const protocol = Preamble.peerProtocol
-
-export interface CompletedHandshake {
-  readonly connection: Connection.Connection
-  /** The channel on which the peer sends the messages of the group in the handshake. */
-  readonly channel: number
-}
 
 /**
  * The dialling node's part: sends the hello and waits for the answer. It first checks the other end's certificate, and
@@ -23,69 +17,53 @@ export interface CompletedHandshake {
  */
 export const sendHello: (
   socket: CheckedSocket,
-  hello: Hello,
-  channel: number
-) => Effect.Effect<CompletedHandshake & Accept, PeerError, Scope.Scope> = Effect.fnUntraced(
-  function* (socket, hello, channel) {
-    const connection = yield* begin(socket)
-    const distrust = connection.proof.distrust ?? connection.proof.mismatchWith(hello.to)
-    if (distrust !== undefined) {
-      // So that the other end logs it too.
-      const reason = `node ${hello.from} dialled node ${hello.to} and does not trust the node that answered: ${distrust}`
-      yield* connection.writeLast(Preamble.encodeRefuse(protocol, reason))
-      return yield* new CertificateRejected({ detail: distrust })
-    }
-    yield* connection.write(Hello.encode(hello, channel))
-    yield* Handshake.receiveVersion(connection, protocol)
-    const accept = yield* Handshake.receive(connection, protocol, (frame) =>
-      frame.type === frameTypes.Close ? undefined : Accept.decode(frame)
-    )
-    if (accept === undefined)
-      return yield* new NotOpenYet({ detail: `group ${hello.groupId} is not open there` })
-    return { connection, channel: connection.reader.channel, ...accept }
+  hello: Hello
+) => Effect.Effect<
+  { readonly connection: Connection.Connection; readonly about: About },
+  PeerError,
+  Scope.Scope
+> = Effect.fnUntraced(function* (socket, hello) {
+  const connection = yield* begin(socket)
+  const distrust = connection.proof.distrust ?? connection.proof.mismatchWith(hello.to)
+  if (distrust !== undefined) {
+    // So that the other end logs it too.
+    const reason = `node ${hello.from} dialled node ${hello.to} and does not trust the node that answered: ${distrust}`
+    yield* connection.writeLast(Preamble.encodeRefuse(protocol, reason))
+    return yield* new CertificateRejected({ detail: distrust })
   }
-)
+  yield* connection.write(Hello.encode(hello))
+  yield* Handshake.receiveVersion(connection, protocol)
+  return { connection, about: yield* Handshake.receive(connection, protocol, Accept.decode) }
+})
 
 /** The listener's first part: waits for the hello and compares it with the dialling node's certificate. */
 export const receiveHello: (
   socket: CheckedSocket
-) => Effect.Effect<CompletedHandshake & { readonly hello: Hello }, PeerError, Scope.Scope> =
-  Effect.fnUntraced(function* (socket) {
-    const connection = yield* begin(socket)
-    const { distrust, mismatchWith } = connection.proof
-    const version = yield* Handshake.receiveVersion(connection, protocol)
-    if (distrust !== undefined)
-      return yield* refuse(connection, `the dialling node is not trusted: ${distrust}`)
-    const otherVersion = Preamble.refusalOf(version, protocol)
-    if (otherVersion !== undefined) return yield* refuse(connection, otherVersion)
-    const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
-    const mismatch = mismatchWith(hello.from)
-    if (mismatch !== undefined)
-      return yield* refuse(
-        connection,
-        `the dialling node says that it is node ${hello.from}, but ${mismatch}`
-      )
-    return { connection, channel: connection.reader.channel, hello }
-  })
-
-/** The listener does not have the group of the dialling node. */
-export const notOpen = (
-  connection: Connection.Connection,
-  { groupId }: Hello
-): Effect.Effect<never, NotOpenYet> =>
-  Effect.andThen(
-    connection.writeLast(Close.encode({ groupId, refusal: "" })),
-    Effect.fail(new NotOpenYet({ detail: `group ${groupId} is not open here yet` }))
-  )
+) => Effect.Effect<
+  { readonly connection: Connection.Connection; readonly hello: Hello },
+  PeerError,
+  Scope.Scope
+> = Effect.fnUntraced(function* (socket) {
+  const connection = yield* begin(socket)
+  const { distrust, mismatchWith } = connection.proof
+  const version = yield* Handshake.receiveVersion(connection, protocol)
+  if (distrust !== undefined)
+    return yield* refuse(connection, `the dialling node is not trusted: ${distrust}`)
+  const otherVersion = Preamble.refusalOf(version, protocol)
+  if (otherVersion !== undefined) return yield* refuse(connection, otherVersion)
+  const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
+  const mismatch = mismatchWith(hello.from)
+  if (mismatch !== undefined)
+    return yield* refuse(connection, `the dialling node says that it is node ${hello.from}, but ${mismatch}`)
+  return { connection, hello }
+})
 
 /** The listener refuses the dialling node, and the effect fails with the reason. */
 export const refuse = (connection: Connection.Connection, detail: string): Effect.Effect<never, Refused> =>
   Handshake.refuse(connection, protocol, detail)
 
 const begin = Effect.fnUntraced(function* (socket: CheckedSocket) {
-  const reader = new FrameReader(Handshake.maxBytes)
-  reader.hasChannels = true
-  const connection = yield* Connection.open(socket, reader)
+  const connection = yield* Connection.open(socket, new FrameReader(Handshake.maxBytes))
   yield* connection.write(Preamble.encode(protocol))
   return connection
 })

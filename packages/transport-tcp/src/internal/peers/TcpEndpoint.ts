@@ -1,8 +1,7 @@
-/** The endpoint of this node in one group: its part of the link to each peer. */
+/** The endpoint of a node: its link to each peer. */
 import {
   type Endpoint,
   type EndpointOptions,
-  type HandshakeRefusal,
   InvalidAddress,
   TransportError
 } from "@effect-raft/core/RaftTransport"
@@ -10,134 +9,98 @@ import type { PeerAddress } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
+import * as FiberMap from "effect/FiberMap"
 import * as Result from "effect/Result"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as Address from "../net/Address.ts"
-import type { Accept, ListeningNode, Hello } from "./HandshakeFrames.ts"
-import type { JoinedLink, PeerLinks } from "./PeerLinks.ts"
+import type { ListeningNode } from "./HandshakeFrames.ts"
+import { PeerLink, type PeerLinkOptions } from "./PeerLink.ts"
 
 /** An endpoint as the listener sees it. */
 export interface TcpEndpoint extends Endpoint {
   readonly identity: ListeningNode
-  /** Joins the link to a peer that has introduced this group. */
-  readonly join: (peer: NodeId) => JoinedLink
-  /** The answer to an accepted peer. */
-  readonly introduce: (peer: NodeId) => Accept
-  /** Why a dialling node is refused; `undefined` if it is accepted. */
-  readonly refusalOf: (hello: Hello) => Effect.Effect<HandshakeRefusal | undefined>
-  /** Joins the link to a peer that has dialled, for as long as the Scope is open, or longer if the peer is a member. */
-  readonly accept: (hello: Hello) => Effect.Effect<JoinedLink, never, Scope.Scope>
+  /** The link to a peer that has dialled. It lasts as long as the Scope, or longer if the peer is a member. */
+  readonly accept: (peer: NodeId) => Effect.Effect<PeerLink, never, Scope.Scope>
 }
 
-/** Opens a group of a node. Its part of the links closes with the scope. */
+/** Connects to the peers of a node. Its links close with the scope. */
 export const make: (
   endpoint: EndpointOptions,
-  links: PeerLinks
-) => Effect.Effect<TcpEndpoint, TransportError, Scope.Scope> = Effect.fnUntraced(function* (endpoint, links) {
-  const { clusterName, groupId, handler, nodeId } = endpoint
-  const introduce = (peer: NodeId): Accept => ({
-    attributes: endpoint.attributes ?? {},
-    introduction: handler.introduce?.(peer) ?? ""
-  })
-  const joined = new Map<NodeId, JoinedLink>()
-  const reconciling = yield* Semaphore.make(1)
-  let peers = new Map<NodeId, Host.HostPort>()
-  let isClosed = false
+  options: Pick<PeerLinkOptions, "security" | "tcp" | "warn">
+) => Effect.Effect<TcpEndpoint, TransportError, Scope.Scope> = Effect.fnUntraced(
+  function* (endpoint, options) {
+    const { attributes = {}, clusterName, groupId, handler, nodeId } = endpoint
+    const links = new Map<NodeId, PeerLink>()
+    const dialling = yield* FiberMap.make<NodeId>()
+    const reconciling = yield* Semaphore.make(1)
 
-  const pairWith = (peer: NodeId) => ({ clusterName, self: nodeId, peer })
+    const linkTo = (peer: NodeId): PeerLink => {
+      const known = links.get(peer)
+      if (known !== undefined) return known
+      const introduce = () => ({ attributes, introduction: handler.introduce?.(peer) ?? "" })
+      const link = new PeerLink({ ...options, clusterName, groupId, self: nodeId, peer, handler, introduce })
+      links.set(peer, link)
+      return link
+    }
 
-  const join = (peer: NodeId): JoinedLink => {
-    const known = joined.get(peer)
-    if (known !== undefined) return known
-    const link = links.get(pairWith(peer))
-    const group = link.join({
-      groupId,
-      handler,
-      introduce: () => introduce(peer),
-      onIdle: () => void joined.delete(peer)
+    const remove = (link: PeerLink): void => {
+      link.close()
+      if (links.get(link.peer) === link) links.delete(link.peer)
+    }
+
+    const reconcile = Effect.fnUntraced(function* (wanted: ReadonlyMap<NodeId, Host.HostPort>) {
+      for (const link of Array.from(links.values())) {
+        if (link.address === undefined || wanted.has(link.peer)) continue
+        remove(link)
+        yield* FiberMap.remove(dialling, link.peer)
+      }
+      for (const [peer, address] of wanted) {
+        // A peer whose address changes may already have dialled from its new address; that connection stays.
+        const link = linkTo(peer)
+        if (Equal.equals(link.address, address)) continue
+        link.address = address
+        yield* FiberMap.run(dialling, peer, link.dialler.run(address))
+      }
     })
-    group.isClosed = isClosed
-    joined.set(peer, { link, group })
-    return { link, group }
-  }
 
-  const leave = (peer: NodeId): Effect.Effect<void> => {
-    const found = joined.get(peer)
-    joined.delete(peer)
-    return found === undefined ? Effect.void : links.leave(pairWith(peer), found)
-  }
+    const setPeers = (addresses: ReadonlyMap<NodeId, PeerAddress>) =>
+      Effect.flatMap(Effect.fromResult(parseAll(nodeId, addresses)), (wanted) =>
+        reconciling.withPermits(1)(Effect.uninterruptible(reconcile(wanted)))
+      )
 
-  // --- peers -------------------------------------------------------------------------------------------
-
-  const reconcile = Effect.fnUntraced(function* (wanted: Map<NodeId, Host.HostPort>) {
-    const before = peers
-    // A peer whose address changes may already have dialled from its new address; that connection stays.
-    const gone = Array.from(before.keys()).filter((peer) => !wanted.has(peer))
-    peers = wanted
-    yield* Effect.forEach(gone, leave, { discard: true })
-    const added = Array.from(wanted).filter(([peer, address]) => !Equal.equals(before.get(peer), address))
-    yield* Effect.forEach(added, ([peer, address]) => links.configure(pairWith(peer), join(peer), address), {
-      discard: true
-    })
-  })
-
-  const setPeers = (addresses: ReadonlyMap<NodeId, PeerAddress>) =>
-    Effect.flatMap(Effect.fromResult(parseAll(nodeId, addresses)), (wanted) =>
-      reconciling.withPermits(1)(Effect.uninterruptible(reconcile(wanted)))
-    )
-
-  // --- accepted peers ----------------------------------------------------------------------------------
-
-  const accept = ({ attributes, from }: Hello) =>
-    Effect.acquireRelease(
-      Effect.sync(() => {
-        const accepted = join(from)
-        accepted.group.attributes = attributes
-        accepted.group.dialledByPeer += 1
-        return accepted
-      }),
-      ({ group, link }) =>
+    const accept = (peer: NodeId) =>
+      Effect.acquireRelease(
         Effect.sync(() => {
-          group.dialledByPeer -= 1
-          link.forgetIfIdle(group)
-        })
-    )
+          const link = linkTo(peer)
+          link.dialledByPeer += 1
+          return link
+        }),
+        (link) =>
+          Effect.sync(() => {
+            link.dialledByPeer -= 1
+            if (link.address === undefined && link.dialledByPeer === 0) remove(link)
+          })
+      )
 
-  yield* Effect.addFinalizer(() => {
-    isClosed = true
-    return Effect.forEach(Array.from(joined.keys()), leave, { concurrency: "unbounded", discard: true })
-  })
-  yield* setPeers(endpoint.peers)
-  return {
-    identity: { clusterName, groupId, nodeId },
-    join,
-    introduce,
-    refusalOf: ({ from, introduction }) =>
-      Effect.suspend(() => {
-        const known = joined.get(from)
-        return known === undefined
-          ? Effect.succeed(handler.onIntroduced?.(from, introduction))
-          : known.link.refusalOf(known.group, introduction)
-      }),
-    accept,
-    setPeers,
-    send: (to, message) => {
-      const found = joined.get(to)
-      return found !== undefined && found.link.send(found.group, message)
-    },
-    problemWith,
-    attributesOf: (peer) => joined.get(peer)?.group.attributes ?? {},
-    reintroduce: Effect.sync(() => {
-      for (const { group, link } of joined.values()) link.reintroduce(group)
-    })
+    yield* Effect.addFinalizer(() => Effect.sync(() => links.forEach(remove)))
+    yield* setPeers(endpoint.peers)
+    return {
+      identity: { clusterName, groupId, nodeId },
+      accept,
+      setPeers,
+      send: (to, message) => links.get(to)?.send(message) ?? false,
+      problemWith: validateAddress,
+      attributesOf: (peer) => links.get(peer)?.attributes ?? {},
+      reintroduce: Effect.sync(() => links.forEach((link) => link.reintroduce()))
+    }
   }
-})
+)
 
 /** Why no peer can be reached at this address; `undefined` if one can. */
-const problemWith = (address: PeerAddress): string | undefined => {
+const validateAddress = (address: PeerAddress): string | undefined => {
   const parsed = Address.parse(address)
   if (Result.isFailure(parsed)) return parsed.failure
   const { host } = parsed.success
