@@ -53,7 +53,7 @@ export const maxHeaderBytes = 13 + maxNameBytes
 export const anonymous: Caller = { name: null, epoch: 0 }
 
 /**
- * The caller of the state machine's methods, and of `RaftNode.channel`, in a node. The node's servers provide it for each
+ * The caller of the state machine's methods in a node. The node's servers provide it for each
  * request. Default: `undefined`, the node's own process, which may do everything. `RaftNode.read` is never checked.
  *
  * @category services

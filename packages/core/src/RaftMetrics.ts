@@ -1,7 +1,7 @@
 /**
  * The metrics of a node. Every series has the attributes `node` and `group`.
  *
- * `Raft.layer` records them. Export them with `effect/observability`, or read one with `Metric.value`. Most are read from
+ * Every node records them. Export them with `effect/observability`, or read one with `Metric.value`. Most are read from
  * the node when they are exported, so they add no work to a command.
  */
 import * as Metric from "effect/Metric"

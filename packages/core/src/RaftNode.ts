@@ -15,7 +15,6 @@ import type { Caller } from "./Caller.ts"
 import type { InvalidOptions, RaftConfig } from "./RaftConfig.ts"
 import type { IncompatibleSchema, MachineFailure, BinaryTooOld, RaftError } from "./RaftError.ts"
 import type { LogSummary } from "./internal/node/LogSummary.ts"
-import type { Channel } from "./internal/calls/Channel.ts"
 import type { QueryOptions } from "./internal/machine/Definition.ts"
 import type { EntryId } from "./internal/model/LogEntry.ts"
 import type { Membership, MembershipChange } from "./internal/model/Membership.ts"
@@ -222,9 +221,6 @@ export interface RaftNode<State, Command> {
 
   /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
   readonly failure: Effect.Effect<never, RaftError>
-
-  /** The state machine's methods in encoded form, for a gateway that serves them over another protocol. */
-  readonly channel: Channel
 
   /** What a listener of a `RaftClientTransport` calls to serve remote clients. */
   readonly clientService: RaftClientService["Service"]

@@ -18,7 +18,6 @@ import type { ClientOptions, InvalidOptions } from "./RaftConfig.ts"
 import type { AccessDenied, RaftError } from "./RaftError.ts"
 import type * as RaftNode from "./RaftNode.ts"
 import * as MachineLayers from "./internal/machine/MachineLayers.ts"
-import type { Channel } from "./internal/calls/Channel.ts"
 import type * as D from "./internal/machine/Definition.ts"
 import type { AnyDefinition } from "./internal/machine/Implementation.ts"
 import type { Change } from "./internal/machine/StateReplay.ts"
@@ -26,7 +25,6 @@ import type { RaftClientTransport } from "./internal/ports/RaftClientTransport.t
 import type { RaftStorage } from "./internal/ports/RaftStorage.ts"
 import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
 
-export type { Channel } from "./internal/calls/Channel.ts"
 export type {
   ApplyResult,
   CommandMethods,
@@ -100,14 +98,12 @@ export interface Class<Self, Name extends string, State, Command, Methods> exten
    * handler reads a clock, takes a random number, mutates the state or returns one that the Schema refuses.
    */
   readonly layerMemory: Layer.Layer<Self>
-  /** The methods over a protocol of your own; see {@link Channel}. */
-  readonly fromChannel: (channel: Channel) => Methods
   /** The node of this process. Only `layer` provides it. */
   readonly Node: Context.Service<RaftNode.Of<Self>, RaftNode.RaftNode<State, Command>>
   /** @internal For `@effect-raft/testing`; not covered by semantic versioning. */
   readonly internals: MachineLayers.Internals<Methods>
   /** Only for {@link StateOf} and {@link CommandOf}; absent at run time. */
-  readonly "~types": { readonly state: State; readonly command: Command }
+  readonly "~types": { readonly state: State; readonly command: Command; readonly methods: Methods }
 }
 
 /**

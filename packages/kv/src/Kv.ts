@@ -272,9 +272,7 @@ const enforceQuota = Effect.fnUntraced(function* (bytes: number) {
     const detail = "only a node can set the quota; provide NodeRaft.layer(KvMachine, …), or omit the option"
     return yield* new InvalidOptions({ option: "quotaBytes", detail })
   }
-  // Not the `KvMachine` of the context, which may be a client of another cluster.
-  const machine = KvMachine.fromChannel(node.channel)
-  yield* Leadership.run(KvMachine, () => Quota.enforce(machine, node, bytes)).pipe(
+  yield* Leadership.run(KvMachine, () => Quota.enforce(node, bytes)).pipe(
     Effect.provideService(KvMachine.Node, node),
     // It fails only with the node, which logs why.
     Effect.ignore,

@@ -41,8 +41,7 @@ export type ApplyResult<A, E> =
  * @since 0.1.0
  */
 export interface Version {
-  readonly "~types": { readonly state: ReadSql; readonly command: unknown }
-  readonly fromChannel: (channel: StateMachine.Channel) => unknown
+  readonly "~types": { readonly state: ReadSql; readonly command: unknown; readonly methods: unknown }
 }
 
 /**
@@ -146,7 +145,7 @@ export const Service =
         : never),
     StateMachine.CommandMethods<CO, CP, CA, Errors<CO, CE>> &
       StateMachine.QueryMethods<QO, QP, QA, QE> &
-      (Previous extends Version ? Omit<ReturnType<Previous["fromChannel"]>, keyof CO | keyof QO> : unknown)
+      (Previous extends Version ? Omit<Previous["~types"]["methods"], keyof CO | keyof QO> : unknown)
   > =>
     // The code below works with schemas and does not know their types.
     Machine.make(name, definition as unknown as Machine.Definition) as never

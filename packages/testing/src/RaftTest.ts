@@ -60,7 +60,7 @@ export interface Options<Machine, State> {
 }
 
 /**
- * A running cluster. Virtual time passes only in the methods of `client` and `at`, in `stop` and `restart`, and in
+ * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, in `stop` and `restart`, and in
  * `awaitLeader`, `until`, `drive` and `advance`. A node id that the cluster does not have is a defect.
  *
  * @category models
@@ -76,6 +76,11 @@ export interface Cluster<State, Command, Methods> {
   readonly client: Methods
   /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
   readonly at: (nodeId: string) => Methods
+  /** Like `at`, for a remote client that has this version of the state machine, such as one that was not upgraded yet. */
+  readonly remote: <Other>(
+    machine: Pick<Class<unknown, string, unknown, unknown, Other>, "internals">,
+    nodeId: string
+  ) => Other
   /** The `RaftNode` of a node's latest start. Its calls do not advance the time: pass them to `drive`. */
   readonly node: (nodeId: string) => RaftNode<State, Command>
   /** The state that a running node has now, which may be stale. */
@@ -216,6 +221,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       nodeIds,
       client: cluster.client,
       at: (nodeId) => cluster.at(known(nodeId)),
+      remote: (version, nodeId) => cluster.remote(version, known(nodeId)),
       node: (nodeId) => cluster.node(known(nodeId)),
       stateOf: (nodeId) => cluster.stateOf(known(nodeId)),
       start: (nodeId) => cluster.start(known(nodeId)),

@@ -162,11 +162,11 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "13-start-and-apply",
-    file: `${core}/Raft.ts`,
-    name: "serviceOf",
-    lines: ["submit:", "committed:"],
+    file: `${core}/machine/LocalNode.ts`,
+    name: "toRaftNode",
+    lines: ["const submit =", "  }"],
     uses: '"Appended"',
-    text: "`submit` is a proposal that waits only until its entry is appended. `committed` reads applied entries from the log."
+    text: "`submit` is a proposal that waits only until its entry is appended."
   },
   {
     pattern: "13-start-and-apply",

@@ -44,13 +44,13 @@ const catchUpMillis = 20_000
 type Streams = RaftTest.Streams<KvMachine["Service"]>
 
 /** `Kv` for watches only. It sees the cluster at this revision. */
-const kvOn = ({ Watch }: Streams, revision: number) => {
-  const unused = () => Effect.die(new Error("a watcher of the simulation only watches"))
-  const others = KvMachine.fromChannel({ propose: unused, query: unused, subscribe: () => Stream.never })
+const kvOn = Effect.fnUntraced(function* ({ Watch }: Streams, revision: number) {
+  // A watcher calls no other method, so an empty store stands in for them.
+  const others = Context.get(yield* Layer.build(Layer.fresh(KvMachine.layerMemory)), KvMachine)
   const Revision = Object.assign(() => Effect.succeed(revision), others.Revision)
   const machine = Layer.succeed(KvMachine, { ...others, Revision, Watch })
-  return Effect.map(Layer.build(Layer.provide(Kv.layer, machine)), Context.get(Kv))
-}
+  return Context.get(yield* Layer.build(Layer.provide(Kv.layer, machine)), Kv)
+})
 
 export const start: NonNullable<RaftTest.Workload<never, never, KvMachine["Service"]>["subscribers"]> =
   Effect.fnUntraced(function* ({ at, dice, nodeIds }) {

@@ -27,7 +27,7 @@ export const hasStackTrace = (text: string): boolean => /\bat .*\.[jt]s:\d+/.tes
 
 type Method = (...args: ReadonlyArray<unknown>) => unknown
 
-/** Every function in a service, by its path, such as "channel.propose" or "Get.changes". */
+/** Every function in a service, by its path, such as "Get.changes". */
 const methodsIn = (service: object, prefix = ""): Array<readonly [path: string, method: Method]> =>
   Object.entries(service).flatMap(([name, member]) => {
     // `clientService` is the end of the native protocol, and takes what a listener has decoded.

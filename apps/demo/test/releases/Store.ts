@@ -25,10 +25,7 @@ const services = Effect.gen(function* () {
   const node = yield* Raw
   const { implementation, makeMethods } = KvMachine.internals
   const channel = yield* connect(implementation, node.channel, { exactlyOnce: false })
-  return Fixture.layerWith(
-    makeMethods(channel),
-    () => LocalNode.toRaftNode(implementation, node, channel) as never
-  )
+  return Fixture.layerWith(makeMethods(channel), () => LocalNode.toRaftNode(implementation, node) as never)
 })
 
 /** The node, with small files. It takes a snapshot after every 20 entries, and keeps 5 of them in its log. */

@@ -70,7 +70,7 @@ describe("a command that no node could read later", () => {
         leader: cluster.at(leader),
         follower: cluster.at(follower),
         client: cluster.client,
-        channel: Values.fromChannel(cluster.node(follower).channel)
+        remote: cluster.remote(Values, follower)
       }
       const lastIndex = Effect.map(cluster.node(leader).status, (status) => status.lastIndex)
       // Opens the sessions, which adds entries.

@@ -5,9 +5,12 @@ import { Clock, Effect, Fiber, HashMap, Layer, Logger, Schema, Stream } from "ef
 import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
+import * as RemoteChannel from "../../src/internal/client/RemoteChannel.ts"
 import * as RemoteState from "../../src/internal/machine/RemoteState.ts"
 import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
 import { stepUnits } from "../../src/internal/machine/StateShape.ts"
+import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
+import { RaftClientTransport } from "../../src/internal/ports/RaftClientTransport.ts"
 
 const size = 4 * stepUnits
 
@@ -58,9 +61,20 @@ const inSmallTurns = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect
   return result
 })
 
+/** The channel of a remote client of the only node. */
+const remoteChannel = Effect.gen(function* () {
+  const { listen, transport } = yield* MemoryClientTransport.make
+  yield* listen("n1", (yield* Big.Node).clientService)
+  return yield* Effect.provideService(
+    RemoteChannel.make(Big.key, { endpoints: ["n1"] }),
+    RaftClientTransport,
+    transport
+  )
+})
+
 it.live("neither the node nor the client blocks for state(), changes() or a backup", () =>
   Effect.gen(function* () {
-    const client = Big.fromChannel((yield* Big.Node).channel)
+    const client = Big.internals.makeMethods(yield* remoteChannel)
     yield* client.Fill({ count: size })
     assert.strictEqual(HashMap.size(yield* inSmallTurns(client.state())), size)
     const [first] = yield* inSmallTurns(Stream.runCollect(Stream.take(client.changes(), 1)))
@@ -91,7 +105,7 @@ it.effect("a snapshot is taken, sent and restored, and the digests agree", () =>
 
 it.live("a client whose connection breaks within a state gets a whole one from the next node", () =>
   Effect.gen(function* () {
-    const [big, { channel }] = [yield* Big, yield* Big.Node]
+    const [big, channel] = [yield* Big, yield* remoteChannel]
     yield* big.Fill({ count: size })
     const subscribe: typeof channel.subscribe = (options) =>
       Stream.concat(
@@ -99,7 +113,7 @@ it.live("a client whose connection breaks within a state gets a whole one from t
         Stream.unwrap(Effect.as(big.Fill({ count: stepUnits }), channel.subscribe(options)))
       )
     const [first] = yield* Stream.runCollect(
-      Stream.take(Big.fromChannel({ ...channel, subscribe }).changes(), 1)
+      Stream.take(Big.internals.makeMethods({ ...channel, subscribe }).changes(), 1)
     )
     assert.strictEqual(HashMap.size(first!.state), stepUnits)
   }).pipe(Effect.provide(oneNode))

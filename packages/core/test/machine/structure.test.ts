@@ -1,5 +1,6 @@
 /** What a machine with a mutable structure can define: streams, its own codecs and its own digest. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -134,10 +135,10 @@ describe("a codec of a command", () => {
 describe("the channel of a node", () => {
   it.effect("carries commands, queries and streams, and refuses other bytes", () =>
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Chat)
+      const cluster = yield* TestCluster.make(Chat, { size: 3, seed: "1" })
       const leader = yield* cluster.awaitLeader()
-      const { channel } = cluster.node(cluster.nodeIds.find((nodeId) => nodeId !== leader)!)
-      const chat = Chat.fromChannel(channel)
+      const channel = cluster.channel(cluster.nodeIds.find((nodeId) => nodeId !== leader)!)
+      const chat = Chat.internals.makeMethods(channel)
       yield* cluster.drive(chat.Say({ line: "a" }))
       assert.strictEqual(yield* cluster.drive(chat.Count()), 1)
       assert.deepStrictEqual(yield* cluster.drive(firstLines(chat, 1)), ["a"])
@@ -147,6 +148,19 @@ describe("the channel of a node", () => {
         /no such command.*expected one of: Say/
       )
       assert.match((yield* Effect.flip(cluster.drive(channel.query(noise)))).message, /no such query/)
+    })
+  )
+
+  it.effect("rejects a command whose fencing token is stale, also without exactlyOnce", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Chat)
+      const leader = yield* cluster.awaitLeader()
+      const { term } = yield* cluster.node(leader).status
+      for (const chat of [cluster.at(leader), cluster.remote(Chat, leader)]) {
+        const { reason } = yield* Effect.flip(chat.Say({ line: "late" }, { token: term + 1 }))
+        assert.strictEqual(reason._tag, "StaleToken")
+      }
+      assert.strictEqual(yield* cluster.client.Count(), 0)
     })
   )
 })

@@ -94,7 +94,7 @@ describe("before the switch", () => {
     it.effect(`new and changed commands are refused by ${startWith.name}, also from a remote client`, () =>
       Effect.gen(function* () {
         const cluster = yield* RaftTest.make(V1, { size: 1, config: held, startWith })
-        const remote = V1.fromChannel(cluster.node("n1").channel)
+        const remote = cluster.remote(V1, "n1")
         for (const call of [
           cluster.client.Note({ note: "" }),
           cluster.at("n1").Set({ to: 1 }),
@@ -156,7 +156,7 @@ describe("after the switch", () => {
   it.effect("a binary skips a version, and replays a log from before the switch", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(V2, { size: 1, startWith: V0 })
-      yield* cluster.drive(V0.fromChannel(cluster.node("n1").channel).Add({ by: 7 }))
+      yield* cluster.remote(V0, "n1").Add({ by: 7 })
       yield* cluster.deploy("n1", V2)
       yield* cluster.client.Push()
       yield* cluster.restart("n1")
@@ -168,7 +168,7 @@ describe("after the switch", () => {
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(V1, { size: 1 })
       yield* cluster.client.Note({ note: "" })
-      const old = V0.fromChannel(cluster.node("n1").channel)
+      const old = cluster.remote(V0, "n1")
       yield* cluster.drive(old.Set({ to: 5 }))
       assert.deepStrictEqual(cluster.stateOf("n1"), { total: 5, note: "set" })
       assert.strictEqual(yield* cluster.drive(old.Add({ by: -1 })), 4)
@@ -194,9 +194,7 @@ describe("after the switch", () => {
           yield* cluster.advance("2 seconds")
           const before = yield* lastIndex
           for (const nodeId of cluster.nodeIds) {
-            const error = yield* Effect.flip(
-              cluster.drive(V0.fromChannel(cluster.node(nodeId).channel).Clear())
-            )
+            const error = yield* Effect.flip(cluster.remote(V0, nodeId).Clear())
             assert.deepNestedInclude(error, { "reason._tag": "InvalidCommand", outcome: "none" })
             assert.include(error.message, "version 1 of test/Versions does not accept the command Clear")
           }
@@ -232,11 +230,11 @@ describe("after the switch", () => {
   it.effect("changes() from before the switch has migrated states, and the commands that still exist", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(V1, { size: 1, startWith: V0 })
-      yield* cluster.drive(V0.fromChannel(cluster.node("n1").channel).Set({ to: 1 }))
+      yield* cluster.remote(V0, "n1").Set({ to: 1 })
       yield* cluster.client.Add({ by: 1 })
       yield* cluster.deploy("n1", V1)
       yield* cluster.client.Note({ note: "new" })
-      for (const { changes } of [cluster.client, V1.fromChannel(cluster.node("n1").channel)]) {
+      for (const { changes } of [cluster.client, cluster.remote(V1, "n1")]) {
         const following = yield* Effect.forkChild(Stream.runCollect(Stream.take(changes({ after: 0 }), 3)))
         assert.deepStrictEqual(
           (yield* cluster.drive(Fiber.join(following))).map(({ command, state }) => [command?._tag, state]),
@@ -273,7 +271,7 @@ describe("a command with another filter in the next version", () => {
   it.effect("is replayed with the Schema of its version", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(New, { size: 1, startWith: Old })
-      yield* cluster.drive(Old.fromChannel(cluster.node("n1").channel).Add({ by: 1 }))
+      yield* cluster.remote(Old, "n1").Add({ by: 1 })
       yield* cluster.deploy("n1", New)
       assert.strictEqual(yield* cluster.client.state(), 1)
       const [change] = yield* Stream.runCollect(Stream.take(cluster.client.changes({ after: 0 }), 1))

@@ -7,7 +7,8 @@
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
-import type { KvMachine, KvState } from "../KvMachine.ts"
+import * as Stream from "effect/Stream"
+import type { KvCommand, KvState } from "../KvMachine.ts"
 import { headerBytes } from "./store/RecordFormat.ts"
 
 type Node = Pick<RaftNode<KvState, unknown>, "read">
@@ -16,12 +17,16 @@ const everySecond = Schedule.spaced("1 second")
 
 const usageOf = (node: Node) => node.read((state) => state.usage(), { consistency: "stale" })
 
-/** Keeps the quota of the cluster at `bytes`. Run it on the leader. */
-export const enforce = (machine: KvMachine["Service"], node: Node, bytes: number): Effect.Effect<unknown> =>
+/**
+ * Keeps the quota of the cluster at `bytes`. Run it on the leader. It uses the node, because the `KvMachine` of the context
+ * may be a client of another cluster.
+ */
+export const enforce = (node: RaftNode<KvState, KvCommand>, bytes: number): Effect.Effect<unknown> =>
   Effect.gen(function* () {
     const { quotaBytes } = yield* usageOf(node)
     if (quotaBytes === bytes) return
-    yield* machine.SetQuota({ bytes })
+    const { index } = yield* node.submit({ _tag: "SetQuota", bytes })
+    yield* Stream.runHead(node.committed({ from: index }))
     yield* Effect.logInfo(
       `Changed the quota of the store from ${inMebibytes(quotaBytes)} to ${inMebibytes(bytes)}`
     )

@@ -1,10 +1,9 @@
 /** `KvMachine` below its methods: one copy without a node, and its services on a node of a test. */
 import type { RaftNode } from "@effect-raft/core/RaftNode"
-import type { ApplyMeta, Channel } from "@effect-raft/core/StateMachine"
+import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Stream from "effect/Stream"
 import * as Maintenance from "../../src/internal/Maintenance.ts"
 import type { WatchRequest } from "../../src/internal/watch/WatchCodec.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
@@ -30,17 +29,8 @@ export const replyOf = (command: KvCommand, reply: Uint8Array): Reply => {
 /** The bytes with which a client opens a watch. */
 export const watchRequest = (
   request: WatchRequest,
-  client: { readonly fromChannel: (channel: Channel) => Pick<KvMachine["Service"], "Watch"> } = KvMachine
-): Uint8Array => {
-  let bytes: Uint8Array | undefined
-  const { Watch } = client.fromChannel({
-    propose: () => Effect.never,
-    query: () => Effect.never,
-    subscribe: (options) => Stream.fromEffectDrain(Effect.sync(() => (bytes = options.request())))
-  })
-  Effect.runSync(Stream.runDrain(Watch(() => request)))
-  return bytes!
-}
+  client: { readonly internals: Pick<typeof internals, "implementation"> } = KvMachine
+): Uint8Array => client.internals.implementation.streamRequest({ _tag: "Watch", ...request })
 
 /** A copy of the machine. */
 export const make = (historyBytes?: number) => {

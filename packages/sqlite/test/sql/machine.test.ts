@@ -72,10 +72,8 @@ class Dated extends SqlMachine.Service<Dated>()("Users", {
 it.effect("an error, a violated constraint and an exception reach the caller, and change nothing", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Users)
-    const { channel } = cluster.node(yield* cluster.awaitLeader())
-    // As in a remote client, everything passes as bytes.
-    const users = Users.fromChannel(channel)
-    const add = (name: string) => cluster.drive(Effect.flip(users.Add({ name })))
+    const users = cluster.remote(Users, yield* cluster.awaitLeader())
+    const add = (name: string) => Effect.flip(users.Add({ name }))
     expect(yield* cluster.client.Add({ name: "ann" })).toBe(1)
     expect(yield* add("ann")).toEqual(
       new SqlMachine.ConstraintViolated({ kind: "Unique", constraint: "users.name" })

@@ -17,7 +17,7 @@ import type { ClusterId } from "../model/ClusterIdentity.ts"
 import type { ClusterName, GroupId } from "../model/NodeId.ts"
 import { Endpoints } from "./Endpoints.ts"
 
-/** The checked `RaftClient.Options`. */
+/** The checked `RemoteChannel.Options`. */
 export interface Settings {
   readonly transport: RaftClientTransport["Service"]
   readonly endpoints: ReadonlyArray<string>

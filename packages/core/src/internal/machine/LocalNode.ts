@@ -10,7 +10,7 @@ import { constVoid } from "effect/Function"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Backup from "../../Backup.ts"
-import { type Channel, invalidCommand, tryEager } from "../calls/Channel.ts"
+import { invalidCommand, tryEager } from "../calls/Channel.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
 import { RaftClientListener, type RaftClientService } from "../ports/RaftClientTransport.ts"
 import { fromReason, type RaftError } from "../../RaftError.ts"
@@ -95,8 +95,7 @@ const statusChanges = (node: RunningNode): Stream.Stream<AnnouncedStatus, RaftEr
 /** The public interface of a node. It validates all arguments, because a turn trusts its mail. */
 export const toRaftNode = (
   implementation: Implementation,
-  { attributes, channel, clientService, running: node }: LocalNode,
-  gateway: Channel
+  { attributes, channel, clientService, running: node }: LocalNode
 ): RaftNode<unknown, Tagged> => {
   const { machine, stateOf } = implementation
   const { config, owner } = node
@@ -181,20 +180,6 @@ export const toRaftNode = (
     }),
     outdated: node.untilOutdated,
     failure: node.failure,
-    channel: {
-      propose: (command, options) =>
-        Effect.flatMapEager(validate("channel.propose", { command, options }), (valid) =>
-          gateway.propose(command, valid.options)
-        ),
-      query: (query, options) =>
-        Effect.flatMapEager(validate("channel.query", { query, options }), (valid) =>
-          gateway.query(query, valid.options)
-        ),
-      subscribe: (options) =>
-        Stream.unwrap(
-          Effect.map(validate("channel.subscribe", { options }), () => gateway.subscribe(options))
-        )
-    },
     clientService
   }
 }

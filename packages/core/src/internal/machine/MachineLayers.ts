@@ -58,7 +58,7 @@ export const make = (name: string, definition: Implementation.AnyDefinition) => 
         })
         const channel = yield* connect(implementation, node.channel, options)
         return Context.make(Key, makeMethods(channel)).pipe(
-          Context.add(Node, LocalNode.toRaftNode(implementation, node, channel))
+          Context.add(Node, LocalNode.toRaftNode(implementation, node))
         )
       })
     )
@@ -90,7 +90,6 @@ export const make = (name: string, definition: Implementation.AnyDefinition) => 
     layer,
     layerClient,
     layerMemory: Layer.effect(Key, Effect.map(Memory.make(implementation), makeMethods)),
-    fromChannel: makeMethods,
     Node,
     internals
   })

@@ -46,9 +46,6 @@ export const parameters = {
   committed: Schema.Struct({ options: Schema.Struct({ from: LogIndex }) }),
   changeMembership: Schema.Struct({ change: MembershipChange }),
   transferLeadership: Schema.Struct({ options: options({ to: Schema.optional(NodeId) }) }),
-  "channel.propose": Schema.Struct({ command: Schema.Uint8Array, ...command.fields }),
-  "channel.query": Schema.Struct({ query: Schema.Uint8Array, ...query.fields }),
-  "channel.subscribe": Schema.Struct({ options: Schema.Struct({ request: Callback }) }),
 
   // The methods of a state machine
   command,

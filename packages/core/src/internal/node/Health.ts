@@ -1,5 +1,5 @@
 /**
- * Whether a node is up to date, and whether its disk works. Streams, `readStale`, the status and the metrics all ask here.
+ * Whether a node is up to date, and whether its disk works. Streams, the status and the metrics all ask here.
  *
  * The *lag* is the age of the applied state: the time since the last contact with a leader whose commit index this node
  * has applied. So it grows without a leader, and also while a follower hears the leader but does not keep up, whatever

@@ -211,7 +211,7 @@ export interface ClientListener {
 }
 
 /**
- * The listener that serves the group of a `Raft.layer`. Without one, a group has no remote clients.
+ * The listener that serves a node. Without one, it has no remote clients.
  *
  * @category services
  * @since 0.1.0

@@ -23,6 +23,11 @@ export interface ClusterMethods<State, Command, Methods> {
   readonly at: (nodeId?: NodeId) => Methods
   /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
   readonly methods: (nodeId: NodeId) => Methods
+  /** Like {@link at}, for the class of any version, and as in a remote client: also the state passes as bytes. */
+  readonly remote: <Other>(
+    machine: { readonly internals: { readonly makeMethods: (channel: Channel) => Other } },
+    nodeId: NodeId
+  ) => Other
   /** The channel below {@link methods}. */
   readonly channel: (nodeId: NodeId) => Channel
   /** The methods through one node as an application has them, with a session that is closed with the Scope. */
@@ -79,15 +84,14 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   for (const nodeId of nodeIds) each.set(nodeId, yield* open(() => nodeId, false))
   const channel = (nodeId: NodeId) => each.get(nodeId)!.channel
   const node = (nodeId: NodeId) =>
-    LocalNode.toRaftNode(implementation, cluster.local(nodeId), channel(nodeId)) as unknown as RaftNode<
-      State,
-      Command
-    >
+    LocalNode.toRaftNode(implementation, cluster.local(nodeId)) as unknown as RaftNode<State, Command>
 
   return {
     client: client.driven,
     at: (nodeId) => (nodeId === undefined ? any : each.get(nodeId)!).driven,
     methods: (nodeId) => each.get(nodeId)!.methods,
+    remote: ({ internals }, nodeId) =>
+      driven(cluster, internals.makeMethods({ ...channel(nodeId), local: undefined })),
     channel,
     connect: (nodeId) =>
       Effect.map(
