@@ -1,8 +1,11 @@
 import { assert, it } from "@effect/vitest"
+import { KvState } from "@effect-raft/kv/internal/machine/KvState"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
 import * as Schedule from "effect/Schedule"
+import * as Methods from "../src/internal/protocol/Methods.ts"
+import { Watchers } from "../src/internal/services/Watchers.ts"
 import * as Nodes from "./support/Nodes.ts"
 import { bytes, text } from "./support/Nodes.ts"
 
@@ -111,3 +114,29 @@ it.live(
       assert.include(messageOf(yield* Effect.exit(patient.next)), "etcdserver: server stopped")
     })
 )
+
+it("watches that are slow to resume are served over several turns", () => {
+  const state = new KvState(1024)
+  state.store.put("a", key, 2)
+  // The history no longer has revision 2, so each watch searches its range for later writes.
+  state.store.put("other", new Uint8Array(2000), 3)
+  let [nowMillis, wakes] = [0, 0]
+  const watchers = new Watchers({
+    header: (revision) => ({ cluster_id: 0n, member_id: 0n, raft_term: 0, revision }),
+    refusalOf: () => undefined,
+    wake: () => wakes++,
+    nowMillis: () => (nowMillis += 3)
+  })
+  const { decode, encode } = Methods.methods.Watch.request()
+  const request = decode(
+    encode({ request_union: { _tag: "create_request", value: { ...prefix, start_revision: 3 } } })
+  )
+  for (let watch = 0; watch < 6; watch++) watchers.handle(state, request)
+  state.store.put("a", key, 4)
+
+  for (let turn = 0; turn < 3; turn++) {
+    wakes = 0
+    assert.lengthOf(watchers.deliver(state), 2)
+    assert.strictEqual(wakes > 0, turn < 2)
+  }
+})

@@ -1,5 +1,7 @@
 /** Watch: many watches on one stream. One fiber handles the requests and the changes, so no response overtakes another. */
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Arr from "effect/Array"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
@@ -25,8 +27,10 @@ export const make = (
         let held = 0
         const awake = yield* Latch.make(false)
         const inbox = yield* Queue.bounded<WatchRequest, EtcdError>(64)
+        const clock = yield* Clock.Clock
+        const nowMillis = () => Monotonic.millisOf(clock)
         const watchers = yield* Effect.acquireRelease(
-          Effect.sync(() => new Watchers({ header, refusalOf, wake: () => awake.openUnsafe() })),
+          Effect.sync(() => new Watchers({ header, nowMillis, refusalOf, wake: () => awake.openUnsafe() })),
           (opened) => Effect.sync(() => opened.close())
         )
         // Watches continue when the client has sent its last request.

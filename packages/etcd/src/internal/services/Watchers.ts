@@ -3,6 +3,7 @@
  *
  * All methods run inside a read of the node, and return the responses to send, in order.
  */
+import { sliceMillis } from "@effect-raft/core/Monotonic"
 import type { Cursor } from "@effect-raft/core/StateMachine"
 import * as Key from "@effect-raft/kv/Key"
 import type { Bounds, Change } from "@effect-raft/kv/Kv"
@@ -45,6 +46,8 @@ export interface Options {
   readonly refusalOf: (state: KvState, range: Bounds) => EtcdError.EtcdError | undefined
   /** Asks for a call of `deliver`. It runs in the middle of a command. */
   readonly wake: () => void
+  /** A monotonic clock. */
+  readonly nowMillis: () => number
 }
 
 export class Watchers {
@@ -77,12 +80,15 @@ export class Watchers {
 
   deliver(state: KvState): ReadonlyArray<Response> {
     const responses: Array<Response> = []
+    const endMillis = this.options.nowMillis() + sliceMillis
     let bytes = 0
     // A watcher that is ready again is added at the end, and waits for the next call.
     for (let left = this.ready.size; left > 0 && bytes < batchBytes; left--) {
       const [watcher] = this.ready
       this.ready.delete(watcher!)
       bytes += eventBytes + this.deliverOne(state, watcher!, responses)
+      // Bytes do not limit the time: a watch that resumes without history searches its whole range, and sends nothing.
+      if (this.options.nowMillis() >= endMillis) break
     }
     if (this.ready.size > 0) this.options.wake()
     if (this.isTickDue || this.wantsProgress) this.reportProgress(state, responses)
