@@ -57,12 +57,15 @@ export interface Options {
   readonly tls?: Tls.TlsFiles | undefined
   /** Whether it may listen at another address than loopback without `tls`. Default: false. */
   readonly insecure?: boolean | undefined
-  /** Further connections are closed. Default: a quarter of the files that the process may open, at most 10,000. */
+  /**
+   * At this limit, the oldest connection that has sent nothing or has no valid certificate is closed; without one, further
+   * connections are. Default: a quarter of the files that the process may open, at most 10,000.
+   */
   readonly maxConnections?: number | undefined
   /**
-   * The memory for requests in transfer and for unread responses, of all connections together. Watches wait at a third of it. A range
-   * may take half of it, and one with a `limit` is cut short at an eighth. At the limit,
-   * the connection that uses the most is closed. Default: 256 MiB.
+   * The memory for requests in transfer and for unread responses, of all connections together. Watches, large ranges and
+   * large transactions wait at a third of it. A range may take half of it, and one with a `limit` is cut short at an eighth. At the
+   * limit, the connection that uses the most is closed. Default: 256 MiB.
    */
   readonly maxHeldBytes?: ByteSize.Input | undefined
   /** How often a watch with `progress_notify` hears of the revision while nothing changes. Default: 5 seconds. */

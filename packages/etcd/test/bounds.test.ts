@@ -1,4 +1,5 @@
 /** Clients that send too little or too much, or do not read. */
+import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -7,6 +8,8 @@ import { once } from "node:events"
 import * as Http2 from "node:http2"
 import * as Net from "node:net"
 import { gzipSync } from "node:zlib"
+import { temporaryDirectory } from "../../node/test/support/Places.ts"
+import * as EtcdClient from "../src/EtcdClient.ts"
 import * as Methods from "../src/internal/protocol/Methods.ts"
 import * as Nodes from "./support/Nodes.ts"
 import { bytes } from "./support/Nodes.ts"
@@ -209,5 +212,40 @@ it.live("a large range is cut short if it has a limit, and otherwise complete up
       kvs: Array<{ key: string }>
     }
     assert.deepStrictEqual([json.count, json.kvs.map(({ key }) => atob(key))], ["11", names.slice(0, 11)])
+  })
+)
+
+it.live("strangers and silent connections give up their places to new clients, and clients keep theirs", () =>
+  Effect.gen(function* () {
+    const [authority, directory] = [new Authority(), yield* temporaryDirectory]
+    const tlsOf = (name: string) => authority.issue(directory, { name, role: "node" })
+    const { url } = yield* Nodes.one({ tlsOf, server: { maxConnections: 4 } })
+    const connectClient = EtcdClient.make({ endpoint: url, tls: tlsOf("client") })
+    const watches = yield* Nodes.watchStream(yield* connectClient)
+    yield* watches.create({ key })
+
+    for (let strangers = 0; strangers < 2; strangers++) {
+      const session = Http2.connect(url, { rejectUnauthorized: false }).on("error", ignore)
+      yield* Effect.promise(() => once(session, "remoteSettings"))
+    }
+    for (let silent = 0; silent < 4; silent++) {
+      const socket = yield* connect(url)
+      yield* Effect.promise(() => once(socket, "connect"))
+    }
+    for (let clients = 0; clients < 3; clients++) yield* (yield* connectClient).call("Put", { key })
+    assert.isNotEmpty((yield* watches.next).events)
+  })
+)
+
+it.live("transactions whose results together exceed the memory wait for each other", () =>
+  Effect.gen(function* () {
+    const { etcd, kv } = yield* Nodes.one({ server })
+    for (const name of ["a1", "a2", "a3"]) yield* kv.put(name, value)
+    const success = [
+      { request: { _tag: "request_put", value: { key: bytes("b") } } },
+      { request: { _tag: "request_range", value: { key, range_end: bytes("b") } } }
+    ] as const
+    const done = yield* Effect.replicateEffect(etcd.call("Txn", { success }), 20, { concurrency: 20 })
+    for (const { responses } of done) assert.deepNestedInclude(responses[1], { "response.value.count": 3 })
   })
 )

@@ -51,6 +51,8 @@ export const make = Effect.fnUntraced(function* (options: Options) {
       })
     })
   const sockets = new Set<Net.Socket>()
+  /** By address, oldest first: connections that have sent nothing yet, or have no valid certificate. */
+  const strangers = new Map<string, Net.Socket>()
   const drained = yield* Latch.make(false)
   const peers = new Map<string, Peer>()
   const accountsOf = Memory.make(options.maxHeldBytes, say)
@@ -67,9 +69,26 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     )
   )
   server.on("connection", (socket) => {
+    const address = addressOf(socket)
     sockets.add(socket)
-    socket.once("close", () => sockets.delete(socket))
+    // The last place stays free as long as a stranger can give up one, so that strangers cannot keep clients out.
+    if (sockets.size >= options.maxConnections) evictStranger()
+    strangers.set(address, socket)
+    socket.once("close", () => {
+      sockets.delete(socket)
+      if (strangers.get(address) === socket) strangers.delete(address)
+    })
   })
+  const evictStranger = (): void => {
+    const [oldest] = strangers
+    if (oldest === undefined) return
+    const [address, socket] = oldest
+    strangers.delete(address)
+    sockets.delete(socket.destroy())
+    say(
+      `Closed an unidentified etcd connection for a new one: the limit of ${options.maxConnections} is reached`
+    )
+  }
   const destroy = Effect.sync(() => {
     server.close()
     for (const socket of sockets) socket.destroy()
@@ -92,16 +111,19 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     }
     peers.set(address, peer)
     socket.once("close", () => peers.get(address) === peer && peers.delete(address))
+    return peer
   }
 
   const listen = (serve: Record<"grpc" | "json", (socket: Net.Socket) => void>) =>
     Effect.callback<number, TransportError>((resume) => {
       server.on(credentials === undefined ? "connection" : "secureConnection", (socket: Net.Socket) => {
-        register(socket)
+        const { refusal } = register(socket)
         run(
-          Effect.map(protocolOf(socket), (protocol) =>
-            protocol === undefined ? socket.destroy() : serve[protocol](socket)
-          )
+          Effect.map(protocolOf(socket), (protocol) => {
+            if (protocol === undefined) return void socket.destroy()
+            if (refusal === undefined) strangers.delete(addressOf(socket))
+            serve[protocol](socket)
+          })
         )
       })
       server.on("error", (error: NodeJS.ErrnoException) =>

@@ -4,6 +4,7 @@ import type { Entry, Kv } from "@effect-raft/kv/Kv"
 import type { KvState } from "@effect-raft/kv/KvMachine"
 import type * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
+import * as Semaphore from "effect/Semaphore"
 import type * as EtcdError from "../protocol/EtcdError.ts"
 import type * as M from "../protocol/KvMessages.ts"
 import type { Init } from "../protocol/Table.ts"
@@ -25,6 +26,29 @@ const sizeOfResults = ({ results }: Done): number =>
     return bytes + ("previous" in result ? sizeOf([result.previous ?? []].flat()) : 0)
   }, 0)
 
+/** How many entries an operation may return. */
+const countMaxEntries = ({ _tag, value }: NonNullable<M.RequestOp["request"]>): number => {
+  switch (_tag) {
+    case "request_range":
+      return value.count_only
+        ? 0
+        : value.range_end.byteLength === 0
+          ? 1
+          : value.limit > 0
+            ? value.limit
+            : Infinity
+    case "request_delete_range":
+      return !value.prev_kv ? 0 : value.range_end.byteLength === 0 ? 1 : Infinity
+    default:
+      return _tag === "request_put" && value.prev_kv ? 1 : 0
+  }
+}
+
+/** A transaction that may return more entries than this is large. Those of Kubernetes and of locks return fewer. */
+const maxSmallEntries = 8
+/** A result has up to 12 MiB, and encoding it for the reply and for the socket allocates about nine times that. */
+const largeTxnBytes = 128 * 1024 * 1024
+
 /** Counts a result while its call waits, behind the reads of all other calls. */
 const keeping = <A, E>({ account }: Call, bytes: number, wait: Effect.Effect<A, E>): Effect.Effect<A, E> =>
   Effect.suspend(() => {
@@ -40,6 +64,8 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
   const read = Ranges.make(maxHeldBytes)
   /** A transaction is encoded at once. And it keeps its results while it reads more, so it must not make memory scarce. */
   const maxPastBytes = maxHeldBytes / 4
+  /** The size of a result is known only when it exists, and transactions that run together get theirs at once. */
+  const largeTxns = Semaphore.makeUnsafe(Math.ceil(maxHeldBytes / largeTxnBytes))
 
   /** No result of a command may depend on the history, which differs between nodes. The past does not change, so it is read before. */
   const readPast = Effect.fnUntraced(function* (
@@ -70,9 +96,9 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
     const pastRanges = ranges.filter(({ revision }) => revision > 0)
     const past = pastRanges.length === 0 ? undefined : yield* readPast(kv, pastRanges, call)
     const isStale = isRead && ranges.length > 0 && ranges.every(({ serializable }) => serializable)
-    const done = yield* kv.txn(Requests.txnOf(request), {
-      consistency: isStale ? "stale" : "linearizable"
-    })
+    const run = kv.txn(Requests.txnOf(request), { consistency: isStale ? "stale" : "linearizable" })
+    const isLarge = operations.reduce((sum, one) => sum + countMaxEntries(one), 0) > maxSmallEntries
+    const done = yield* isLarge ? largeTxns.withPermit(Effect.andThen(call.account.awaitRoom, run)) : run
     return {
       ...responseOf(request, done, past),
       header: yield* keeping(call, sizeOfResults(done), headerAfter(done.revision))
