@@ -22,6 +22,7 @@ import * as Logger from "effect/Logger"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as Struct from "effect/Struct"
 import * as Digest from "effect/crypto/Digest"
 import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"
@@ -149,7 +150,9 @@ Command.scenario(
 
     const ofCore = [
       ...varyOptions(values, RaftOptions.schemas),
-      ...varyOptions(values, ResolvedConfig.fields).map((config) => ({ config }))
+      ...varyOptions(values, Struct.pick(ResolvedConfig.fields, RaftOptions.configNames)).map((config) => ({
+        config
+      }))
     ]
     const { members, nodeId } = options
     const ports = Layer.merge(MemoryStorage.layer, MemoryTransport.layer)

@@ -37,18 +37,8 @@ export interface RaftConfig {
   /** The interval of an idle leader's heartbeats. Default: 100 ms. */
   readonly heartbeatInterval?: Duration.Input | undefined
   /**
-   * Whether a node asks for pre-votes before an election, so that a rejoining node does not disturb the leader
-   * (thesis, 9.6). Default: true.
-   */
-  readonly preVote?: boolean | undefined
-  /**
-   * Whether a leader without contact to a quorum steps down after an election timeout (thesis, 6.2), and voters
-   * ignore candidates while they hear from a leader (4.2.3). Default: true.
-   */
-  readonly checkQuorum?: boolean | undefined
-  /**
    * Whether a leader with a lease can answer reads with `consistency: "lease"` without a quorum round. Requires
-   * `checkQuorum` and clocks within `maxClockDriftPercent`. This setting and `electionTimeout` must be the same on
+   * clocks within `maxClockDriftPercent`. This setting and `electionTimeout` must be the same on
    * every node: while they differ, a lease read may miss a write. It delays elections: a broken connection to the
    * leader causes no early election, and a restarted node does not vote for an election timeout. Default: false.
    */
@@ -58,18 +48,6 @@ export interface RaftConfig {
    * difference is larger, a lease read may miss a write that another leader has acknowledged. Default: 10.
    */
   readonly maxClockDriftPercent?: number | undefined
-  /** The size of one append message. It contains at least one entry, even if that is larger. Default: 512 KiB. */
-  readonly maxAppendBytes?: ByteSize.Input | undefined
-  /** Entries that were sent to one follower and not acknowledged. At the limit the leader waits. Default: 16,384. */
-  readonly maxInflightEntries?: number | undefined
-  /** Bytes that were sent to one follower and not acknowledged. At the limit the leader waits. Default: 8 MiB. */
-  readonly maxInflightBytes?: ByteSize.Input | undefined
-  /**
-   * How many bytes of the committed log a learner may lack when it becomes a voter. Otherwise the change is
-   * rejected, because the learner could not help to form a quorum until it has caught up (thesis, section 4.2.1).
-   * Default: 1 MiB.
-   */
-  readonly maxPromotionLagBytes?: ByteSize.Input | undefined
   /**
    * Uncommitted bytes in a leader's log. At the limit, proposals fail with `Overloaded`. The same limit applies to
    * committed bytes that the state machine has not applied yet, and to the remote clients' requests that wait while
@@ -77,14 +55,6 @@ export interface RaftConfig {
    * queries. Default: 64 MiB.
    */
   readonly maxUncommittedBytes?: ByteSize.Input | undefined
-  /** Proposals and reads that wait in the mailbox. Further ones fail with `Overloaded`. Default: 16,384. */
-  readonly maxQueuedRequests?: number | undefined
-  /** Pending requests of one remote client's connection. Further ones fail with `Overloaded`. Default: 8,192. */
-  readonly maxClientRequests?: number | undefined
-  /** Streams of one remote client's connection. Further ones fail with `Overloaded`. Default: 1,024. */
-  readonly maxClientStreams?: number | undefined
-  /** Messages from peers that wait in the mailbox. Further ones are dropped, as a network might do. Default: 16,384. */
-  readonly maxQueuedMessages?: number | undefined
   /**
    * The size of one encoded command, at most 64 MiB. Larger ones fail with `CommandTooLarge`. Large commands delay
    * heartbeats, so they need a longer `electionTimeout`. Default: 1 MiB.
@@ -95,27 +65,11 @@ export interface RaftConfig {
   /** A snapshot is taken at the latest after this many bytes of log. Default: 64 MiB; on disk 8 MiB. */
   readonly snapshotEveryBytes?: ByteSize.Input | undefined
   /**
-   * The smallest log for which a snapshot is taken. Above it, a snapshot is due when the log is six times as large
-   * as the last snapshot, or, beyond eight times this value, twice as large. One second after the last entry, half
-   * the size of the last snapshot is sufficient. Default: 2 MiB.
-   */
-  readonly snapshotAtLeastBytes?: ByteSize.Input | undefined
-  /**
    * The largest number of entries that remain in the log before the end of a snapshot, for followers that are a
    * little behind. None remain if the snapshot covers the whole log and all followers respond. Default: 10,000;
-   * for a state on disk, of which some always remain, 250,000.
+   * for a state on disk, of which some always remain, 250,000. They take at most 16 MiB, or 32 MiB for a state on disk.
    */
   readonly snapshotTrailingEntries?: number | undefined
-  /**
-   * The largest size of these entries. Usually a quarter of what the snapshot covers remains, but at least 512 KiB.
-   * A leader keeps up to the whole size for a follower that still needs the entries. So the log is at most as large
-   * as this value and `snapshotEveryBytes` together, except while the leader sends a snapshot: then it also keeps
-   * the entries since the previous snapshot, or this many bytes if snapshots are more frequent. Default: 16 MiB.
-   * For a state on disk, as much remains as the state has, and four times this value during a transfer. Default: 32 MiB.
-   */
-  readonly snapshotTrailingBytes?: ByteSize.Input | undefined
-  /** The size of one piece of a snapshot that is sent to a follower. Default: 256 KiB. */
-  readonly snapshotPieceBytes?: ByteSize.Input | undefined
   /**
    * How long proposals and reads wait for a leader before they fail with `NoLeader`, and how long a proposal waits
    * for its result before it fails with `OutcomeUnknown`: on the leader from its entry in the log on, on another
@@ -139,19 +93,6 @@ export interface RaftConfig {
    * can still be rolled back. It has no effect after the switch. Default: no limit.
    */
   readonly maxMachineVersion?: number | undefined
-  /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. Default: 4,096. */
-  readonly maxSessions?: number | undefined
-  /**
-   * Pending commands of one session. Further ones fail with `Overloaded`; clients wait for room first. Default:
-   * 4,096.
-   */
-  readonly maxSessionReplies?: number | undefined
-  /**
-   * Bytes of replies that are kept for a session until its client acknowledges them. At the limit, only the lowest
-   * pending command is applied, and others fail with `Overloaded`. A client sends them again when there is room.
-   * Default: 64 KiB.
-   */
-  readonly maxSessionReplyBytes?: ByteSize.Input | undefined
 }
 
 /**

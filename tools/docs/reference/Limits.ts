@@ -1,4 +1,5 @@
 /** The limits that no option changes, from their constants. */
+import { ResolvedConfig } from "../../../packages/core/src/internal/model/ResolvedConfig.ts"
 import { defaultMaxValueBytes } from "../../../packages/kv/src/Kv.ts"
 import { constantOf } from "./Source.ts"
 import { table } from "./Table.ts"
@@ -16,10 +17,17 @@ const limit = (module: string, name: string): string => {
   return name.endsWith("Bytes") ? formatBytes(value) : format(value)
 }
 
+const settings = ResolvedConfig.make({})
+
 export const limits = (): string =>
   table(
     ["limit", "value", "beyond it"],
     [
+      ["queued requests per node", format(settings.maxQueuedRequests), "`Overloaded`"],
+      ["pending requests per connection", format(settings.maxClientRequests), "`Overloaded`"],
+      ["streams per connection", format(settings.maxClientStreams), "`Overloaded`"],
+      ["sessions", format(settings.maxSessions), "`Overloaded`"],
+      ["pending commands per session", format(settings.maxSessionReplies), "waits, then `Overloaded`"],
       ["key size", limit("kv/store/KvKey", "maxKeyBytes"), "`KeyInvalid`"],
       ["value size, by default", formatBytes(defaultMaxValueBytes), "`ValueTooLarge`"],
       ["highest and default quota", limit("kv/store/KvStore", "maxQuotaBytes"), "`StoreFull`"],

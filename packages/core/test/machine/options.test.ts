@@ -38,6 +38,7 @@ it.effect.each([
     { electionTimeoutMillis: 500 },
     /^electionTimeoutMillis: unknown option; expected one of: electionTimeout,/
   ],
+  [{ preVote: false }, /^preVote: unknown option/],
   [{ requestTimeout: 0 }, /"requestTimeout"/]
 ] as const)("a node refuses %j", ([config, message]) =>
   Effect.map(Effect.flip(start(config)), (error) => assert.match(error.message, message))

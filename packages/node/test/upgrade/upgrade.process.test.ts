@@ -20,7 +20,6 @@ type Id = (typeof nodeIds)[number]
 const config = {
   consistencyCheckInterval: 100,
   snapshotEveryEntries: 10,
-  snapshotAtLeastBytes: 1,
   snapshotTrailingEntries: 0
 }
 

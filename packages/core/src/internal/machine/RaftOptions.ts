@@ -40,12 +40,26 @@ const defaultsOnDisk = {
   snapshotTrailingBytes: 32 * 1024 * 1024
 }
 
+/** The settings that are options in `RaftConfig`. */
+export const configNames: ReadonlyArray<keyof typeof ResolvedConfig.fields> = [
+  "electionTimeoutMillis",
+  "heartbeatIntervalMillis",
+  "leaseReads",
+  "maxClockDriftPercent",
+  "maxUncommittedBytes",
+  "maxCommandBytes",
+  "snapshotEveryEntries",
+  "snapshotEveryBytes",
+  "snapshotTrailingEntries",
+  "requestTimeoutMillis",
+  "sessionTimeoutMillis",
+  "consistencyCheckIntervalMillis",
+  "maxMachineVersion"
+]
+
 /** Converts the `config` of a node to numbers. */
 export const toConfig = (config: RaftNode.Options["config"]) =>
-  Effect.andThen(
-    decodeOption("config", schemas.config, config),
-    toNumbers(config ?? {}, Object.keys(ResolvedConfig.fields))
-  )
+  Effect.andThen(decodeOption("config", schemas.config, config), toNumbers(config ?? {}, configNames))
 
 /** Validates all options before anything is started. */
 export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked, InvalidOptions> =>

@@ -1,5 +1,6 @@
 /**
- * The settings of a node as numbers, with their defaults and checks. The public module `RaftConfig` describes each.
+ * The settings of a node as numbers, with their defaults and checks. The public module `RaftConfig` describes
+ * those that are options. The others are described here, and only tests change them.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -22,32 +23,70 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
   Schema.Struct({
     electionTimeoutMillis: positive(500),
     heartbeatIntervalMillis: positive(100),
+    /**
+     * Whether a node asks for pre-votes before an election, so that a rejoining node does not disturb the leader
+     * (thesis, 9.6).
+     */
     preVote: enabled,
+    /**
+     * Whether a leader without contact to a quorum steps down after an election timeout (thesis, 6.2), and voters
+     * ignore candidates while they hear from a leader (4.2.3).
+     */
     checkQuorum: enabled,
     leaseReads: Schema.Boolean.pipe(Schema.withConstructorDefault(Effect.succeed(false))),
     maxClockDriftPercent: natural(10),
+    /** The size of one append message. It contains at least one entry, even if that is larger. */
     maxAppendBytes: sentBytes(512 * 1024),
+    /** Entries that were sent to one follower and not acknowledged. At the limit the leader waits. */
     maxInflightEntries: positive(16_384),
+    /** Bytes that were sent to one follower and not acknowledged. At the limit the leader waits. */
     maxInflightBytes: positive(8 * 1024 * 1024),
+    /**
+     * How many bytes of the committed log a learner may lack when it becomes a voter. Otherwise the change is
+     * rejected, because the learner could not help to form a quorum until it has caught up (thesis, section 4.2.1).
+     */
     maxPromotionLagBytes: natural(1024 * 1024),
     maxUncommittedBytes: positive(64 * 1024 * 1024),
+    /** Proposals and reads that wait in the mailbox. Further ones fail with `Overloaded`. */
     maxQueuedRequests: positive(16_384),
+    /** Pending requests of one remote client's connection. Further ones fail with `Overloaded`. */
     maxClientRequests: positive(8192),
+    /** Streams of one remote client's connection. Further ones fail with `Overloaded`. */
     maxClientStreams: positive(1024),
+    /** Messages from peers that wait in the mailbox. Further ones are dropped, as a network might do. */
     maxQueuedMessages: positive(16_384),
     maxCommandBytes: sentBytes(1024 * 1024),
     snapshotEveryEntries: positive(1_000_000),
     snapshotEveryBytes: positive(64 * 1024 * 1024),
+    /**
+     * The smallest log for which a snapshot is taken. Above it, a snapshot is due when the log is six times as large
+     * as the last snapshot, or, beyond eight times this value, twice as large. One second after the last entry, half
+     * the size of the last snapshot is sufficient.
+     */
     snapshotAtLeastBytes: positive(2 * 1024 * 1024),
     snapshotTrailingEntries: natural(10_000),
+    /**
+     * The largest size of the trailing entries. Usually a quarter of what the snapshot covers remains, but at least 512 KiB.
+     * A leader keeps up to the whole size for a follower that still needs the entries. So the log is at most as large
+     * as this value and `snapshotEveryBytes` together, except while the leader sends a snapshot: then it also keeps
+     * the entries since the previous snapshot, or this many bytes if snapshots are more frequent. For a state on disk,
+     * as much remains as the state has, and four times this value during a transfer.
+     */
     snapshotTrailingBytes: natural(16 * 1024 * 1024),
+    /** The size of one chunk of a snapshot that is sent to a follower. */
     snapshotPieceBytes: sentBytes(256 * 1024),
     requestTimeoutMillis: positive(3000),
     sessionTimeoutMillis: positive(60_000),
     consistencyCheckIntervalMillis: positive(600_000),
     maxMachineVersion: natural(Number.MAX_SAFE_INTEGER),
+    /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. */
     maxSessions: positive(4096),
+    /** Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first. */
     maxSessionReplies: positive(4096),
+    /**
+     * Bytes of replies that are kept for a session until its client acknowledges them. At the limit, only the lowest
+     * pending command is applied, and others fail with `Overloaded`. A client sends them again later.
+     */
     maxSessionReplyBytes: positive(64 * 1024)
   }).check(
     Schema.makeFilter((config) =>
