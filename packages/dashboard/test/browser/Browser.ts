@@ -49,7 +49,10 @@ export const it = test
       // Only ends what hangs. It is shorter than that of the test, so that the error says what was missing.
       page.setDefaultTimeout(120_000)
       pages.push(page)
-      page.on("console", (message) => complaints.push(`console: ${message.text()}`))
+      page.on("console", (message) => {
+        // Browsers log every error status, also that of a write whose condition has failed.
+        if (!message.text().includes("status of 412")) complaints.push(`console: ${message.text()}`)
+      })
       page.on("pageerror", (error) => complaints.push(`error: ${error.message}`))
       page.on("request", (request) => {
         if (!request.url().startsWith(`${origin}/`) && !request.url().startsWith("data:"))
