@@ -25,6 +25,9 @@ const maxStreamedBytes = 16 * 1024
 /** The request of a health check has only the name of a service. */
 const maxCheckBytes = 1024
 
+/** A larger response is written after its prefix, instead of being copied behind it. */
+const maxCopiedBytes = 64 * 1024
+
 const responseHeaders = { ":status": 200, "content-type": "application/grpc" }
 const succeeded = { "grpc-status": "0" }
 const withTrailers = { waitForTrailers: true, sendDate: false }
@@ -143,9 +146,15 @@ const handle = (
     return Effect.flatMap(request, (message) =>
       Effect.flatMap(route.unary(message, call), (response) => {
         const range = LargeRanges.split(response)
-        if (range === undefined) return Effect.succeed(write(stream, encode([response])))
-        account.add(range.bytes)
-        return writeRange(stream, method, range)
+        if (range !== undefined) {
+          account.add(range.bytes)
+          return writeRange(stream, method, range)
+        }
+        const bytes = method.response().encode(response)
+        account.add(bytes.length)
+        if (bytes.length <= maxCopiedBytes) return Effect.succeed(write(stream, GrpcMessages.frame([bytes])))
+        write(stream, GrpcMessages.makePrefix(bytes.length))
+        return Effect.succeed(write(stream, bytes))
       })
     )
 
