@@ -182,7 +182,7 @@ scenario(
           KvMachine.use(({ Delete }) => Delete({ key: "none" })),
           native(place, tls, true)
         )
-      expect((yield* Effect.flip(inSession(ann))).message).toContain("exactlyOnce: false")
+      expect((yield* Effect.flip(inSession(ann))).message).toContain("may not write any key")
       expect(yield* inSession(root)).toBe(false)
 
       expect(yield* state).toEqual(before)
@@ -281,14 +281,23 @@ scenario("passwords and tokens work on every node, and streams that are open end
       2, 0
     ])
 
+    // With the default client, which has a session.
+    const asRoot = { token: (yield* etcd.call("Authenticate", { name: "root", password: "r:t" })).token }
+    const kv = yield* logIn(other, "änn")
+    yield* etcd.call(
+      "RoleGrantPermission",
+      { name: "public", perm: { key: bytes("own"), permType: 1 } },
+      asRoot
+    )
+    yield* kv.put("own", bytes("hers"))
+    expect((yield* Effect.flip(kv.put("k", bytes("")))).reason).toMatchObject({ kind: "PermissionDenied" })
+
     // After the change of leader, with the same token.
     const create = { request_union: { _tag: "create_request" as const, value: publicKeys } }
     const watch = yield* Stream.toQueue(etcd.stream("Watch", Stream.make(create), { token }), { capacity: 1 })
     expect(yield* Queue.take(watch)).toMatchObject({ created: true, canceled: false })
-    const kv = yield* logIn(other, "änn")
     const followed = yield* Stream.toQueue(kv.follow({ prefix: "public/" }), { capacity: 1 })
     yield* Queue.take(followed)
-    const asRoot = { token: (yield* etcd.call("Authenticate", { name: "root", password: "r:t" })).token }
     yield* etcd.call("UserRevokeRole", { name: "ann", role: "public" }, asRoot)
     yield* etcd.call("Put", { key: bytes("public/late") }, asRoot)
     expect((yield* Queue.take(watch)).cancel_reason).toContain("permission denied")

@@ -63,7 +63,7 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     [
       "an endless file",
       ["put", "k", "--file", "/dev/zero", "-e", "http://127.0.0.1:1"],
-      "--file /dev/zero has more than 1634013 bytes"
+      "--file /dev/zero has more than 1634003 bytes"
     ],
     [
       "a key that is not UTF-8, as Node passes it on",

@@ -17,10 +17,11 @@ import type * as CertificateRole from "./CertificateRole.ts"
  * @since 0.1.0
  */
 export interface Caller {
-  /** The user, in at most {@link maxNameBytes} of UTF-8; `null` if the client has not said who it is. */
-  readonly name: string | null
-  /** The version of the user's password that was checked, so that `authorize` can refuse a previous one. 0 for a certificate. */
-  readonly epoch: number
+  /**
+   * What the server has found out about the client, in at most {@link maxIdBytes} of UTF-8; `null` for an anonymous one. Only
+   * `authorize` interprets it. For a client with just a certificate, it is the common name.
+   */
+  readonly id: string | null
   /**
    * The role that the client's certificate names. A caller with the role `node` is not checked, because it could write to
    * the log anyway. The node that receives a call checks the role; `authorize` must not depend on it.
@@ -29,12 +30,12 @@ export interface Caller {
 }
 
 /**
- * The longest name of a caller, in bytes.
+ * The longest id of a caller, in bytes.
  *
  * @category constants
  * @since 0.1.0
  */
-export const maxNameBytes = 255
+export const maxIdBytes = 272
 
 /**
  * The most that a caller adds to a command, in bytes. It counts for `maxCommandBytes`.
@@ -42,7 +43,7 @@ export const maxNameBytes = 255
  * @category constants
  * @since 0.1.0
  */
-export const maxHeaderBytes = 13 + maxNameBytes
+export const maxHeaderBytes = 6 + maxIdBytes
 
 /**
  * A client without credentials.
@@ -50,7 +51,7 @@ export const maxHeaderBytes = 13 + maxNameBytes
  * @category constants
  * @since 0.1.0
  */
-export const anonymous: Caller = { name: null, epoch: 0 }
+export const anonymous: Caller = { id: null }
 
 /**
  * The caller of the state machine's methods in a node. The node's servers provide it for each
@@ -62,25 +63,3 @@ export const anonymous: Caller = { name: null, epoch: 0 }
 export const Current = Context.Reference<Caller | undefined>("@effect-raft/core/Caller/Current", {
   defaultValue: () => undefined
 })
-
-/**
- * The owner of a verified certificate. The name is its common name, if it has exactly one.
- *
- * @category constructors
- * @since 0.1.0
- */
-export const ofCertificate = (
-  certificate: CertificateRole.Certificate,
-  roleOf: CertificateRole.RoleOf
-): Caller => {
-  const [name = "", ...others] = (certificate.subject ?? "")
-    .split(/\n| \+ /)
-    .filter((part) => part.startsWith("CN="))
-    .map((part) => part.slice(3).replaceAll(/\\(?:([0-9A-F]{2})|(.))/g, unescape))
-  const isValid = name !== "" && others.length === 0 && new TextEncoder().encode(name).length <= maxNameBytes
-  return { name: isValid ? name : null, epoch: 0, role: roleOf(certificate) }
-}
-
-/** RFC 2253, section 2.4. */
-const unescape = (_: string, hex: string | undefined, character: string): string =>
-  hex === undefined ? character : String.fromCharCode(Number.parseInt(hex, 16))

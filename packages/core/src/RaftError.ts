@@ -158,7 +158,7 @@ export class Forbidden extends Schema.TaggedError<Forbidden>()("Forbidden", {
  * @since 0.1.0
  */
 export class AccessDenied extends Schema.TaggedError<AccessDenied>()("AccessDenied", {
-  /** The client has not said who it is; its password or token is wrong or has expired; or the user lacks a permission. */
+  /** The client has not said who it is; its credentials are wrong or have expired; or it lacks a permission. */
   kind: Schema.Literals(["Unauthenticated", "InvalidCredentials", "PermissionDenied"]),
   detail: Schema.String
 }) {

@@ -29,6 +29,7 @@ export type {
   ApplyResult,
   CommandMethods,
   CommandOptions,
+  Call,
   Commands,
   CommandUnion,
   Consistency,
@@ -200,11 +201,20 @@ export const Service =
        */
       readonly previous?: Previous
       /**
-       * Why a client may not do everything; `undefined` if it may. It guards backups, membership, leadership, the dashboard,
-       * sessions, and all methods; a method with its own `authorize` can admit other callers too. Both must be deterministic,
-       * and must not change the state. An exception or any other result denies access. See the module `Caller`. Default: every client may do everything.
+       * Why a client may not make a call; `undefined` if it may. It is first asked without a `call`: a caller that it allows
+       * then may do everything, including backups, membership, leadership, the dashboard and `state()`. For other callers it is
+       * asked again with the method and its payload, or with `"~Session"`, which an `exactlyOnce` client needs for commands.
+       *
+       * It must be deterministic, and must not change the state. An exception or any other result denies access. See the
+       * module `Caller`. Default: every client may do everything.
        */
-      readonly authorize?: NoInfer<(state: D.StateOf<S>, caller: Caller) => AccessDenied | undefined>
+      readonly authorize?: NoInfer<
+        (
+          state: D.StateOf<S>,
+          caller: Caller,
+          call?: D.Call<CP> | D.Call<QP> | D.Call<SP>
+        ) => AccessDenied | undefined
+      >
       /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */
       readonly commands: D.Commands<D.StateOf<S>, CP, CA, CE, CO>
       /** Answered from the state of one node, without a log entry. `read` returns the answer, or `{ error }`. */

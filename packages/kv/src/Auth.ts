@@ -48,7 +48,7 @@ export interface Permission {
 export interface Credentials {
   readonly token?: string | undefined
   readonly user?: { readonly name: string; readonly password: Password } | undefined
-  /** The name in a verified certificate, as `Caller.ofCertificate` finds it. */
+  /** The name in a verified certificate, as `Tls.toCaller` finds it. */
   readonly certificateName?: string | undefined
   /** The role that this certificate names. */
   readonly role?: Caller["role"]

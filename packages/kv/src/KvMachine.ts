@@ -50,7 +50,37 @@ const define = <Self>(historyBytes: number) =>
   StateMachine.Service<Self>()("effect-raft/kv/KvMachine", {
     state: structure,
     initial: () => new KvState(historyBytes),
-    authorize: Rules.everything,
+    authorize: (state, caller, call) => {
+      switch (call?._tag) {
+        case "Get":
+          return Rules.readKey(state, call, caller)
+        case "Range":
+        case "Watch":
+          return Rules.readRange(state, call, caller)
+        case "Put":
+        case "Delete":
+          return Rules.writeKey(state, call, caller)
+        case "Txn":
+        case "ReadTxn":
+          return Rules.txn(state, call, caller)
+        case "~Session":
+        case "LeaseGrant":
+          return Rules.anyWriter(state, call, caller)
+        case "LeaseKeepAlive":
+        case "LeaseRevoke":
+          return Rules.changeLease(state, call, caller)
+        case "LeaseGet":
+          return Rules.readLease(state, call, caller)
+        case "Revision":
+          return Rules.anyUser(state, call, caller)
+        case "AuthUser":
+          return Rules.ownUser(state, call, caller)
+        case "AuthRole":
+          return Rules.ownRole(state, call, caller)
+        default:
+          return Rules.everything(state, caller)
+      }
+    },
     commands: {
       AuthChange: AuthMethods.change,
       Put: {
@@ -63,7 +93,6 @@ const define = <Self>(historyBytes: number) =>
           KvError.StoreFull
         ]),
         codecs: { payload: KeyCodecs.put, success: KeyCodecs.revision },
-        authorize: Rules.writeKey,
         apply: (state, put, { index }) => resultOf(state, KeyCommand.put(state.store, put, index))
       },
       /** Returns whether the key existed. */
@@ -71,14 +100,12 @@ const define = <Self>(historyBytes: number) =>
         payload: KeyCommand.Delete,
         success: Schema.Boolean,
         error: KvError.ConditionFailed,
-        authorize: Rules.writeKey,
         apply: (state, remove, { index }) => resultOf(state, KeyCommand.remove(state.store, remove, index))
       },
       Txn: {
         payload: TxnCommand,
         success: TxnDone,
         error: TxnApply.TxnError,
-        authorize: Rules.txn,
         codecs: { payload: TxnCodecs.txn, success: TxnCodecs.txnDone },
         apply: (state, txn, { index }) => resultOf(state, TxnApply.apply(state.store, txn, index))
       },
@@ -102,7 +129,6 @@ const define = <Self>(historyBytes: number) =>
         payload: LeaseCommand.Grant,
         success: LeaseId,
         error: Schema.Union([KvError.LeaseExists, KvError.TooManyLeases]),
-        authorize: Rules.grantLease,
         apply: (state, grant, meta) => resultOf(state, LeaseCommand.grant(state.store, grant, meta))
       },
       /** Returns the TTL in milliseconds. */
@@ -110,13 +136,11 @@ const define = <Self>(historyBytes: number) =>
         payload: ofLease,
         success: Schema.Int,
         error: KvError.LeaseNotFound,
-        authorize: Rules.changeLease,
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.renew(state.store, lease, meta))
       },
       LeaseRevoke: {
         payload: ofLease,
         error: KvError.LeaseNotFound,
-        authorize: Rules.changeLease,
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.revoke(state.store, lease, meta))
       },
       /** Deletes expired leases with their keys. If these are too many, it has to be repeated. */
@@ -131,7 +155,6 @@ const define = <Self>(historyBytes: number) =>
         payload: ofLease,
         success: LeaseCommand.LeaseStatus,
         error: KvError.LeaseNotFound,
-        authorize: Rules.readLease,
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.get(state.store, lease, meta))
       }
     },
@@ -144,13 +167,11 @@ const define = <Self>(historyBytes: number) =>
         payload: { key: Key },
         success: Schema.NullOr(Entry),
         codecs: { payload: KeyCodecs.get, success: KeyCodecs.entry },
-        authorize: Rules.readKey,
         read: (state, { key }) => state.get(key) ?? null
       },
       Range: {
         payload: RangeQuery.fields,
         success: RangeAnswer,
-        authorize: Rules.readRange,
         error: RangeRead.Refusal,
         codecs: { payload: TxnCodecs.rangeQuery, success: TxnCodecs.rangeAnswer },
         read: (state, query) => answerOf(state.range(query))
@@ -161,11 +182,10 @@ const define = <Self>(historyBytes: number) =>
         success: TxnDone,
         error: TxnApply.TxnError,
         codecs: { payload: TxnCodecs.readOnlyTxn, success: TxnCodecs.txnDone },
-        authorize: Rules.txn,
         read: (state, txn) => answerOf(TxnApply.apply(state.store, txn, state.revision))
       },
       /** The revision of the last write or deletion; 0 if there was none. */
-      Revision: { success: Schema.Natural, authorize: Rules.anyUser, read: (state) => state.revision },
+      Revision: { success: Schema.Natural, read: (state) => state.revision },
       /** The ids of all leases, the oldest first. */
       Leases: {
         success: Schema.Array(LeaseId),
@@ -180,7 +200,6 @@ const define = <Self>(historyBytes: number) =>
         payload: WatchRequest.fields,
         success: Schema.Uint8Array,
         codecs: { success: BinaryCodec.bytes },
-        authorize: Rules.readRange,
         open: (state, request, onReady) =>
           AuthMethods.woken(state, state.watches.open(request, onReady), onReady)
       }

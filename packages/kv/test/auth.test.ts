@@ -18,12 +18,13 @@ import { KvMachine } from "../src/KvMachine.ts"
 import * as Txn from "../src/Txn.ts"
 import * as AuthCommand from "../src/internal/auth/AuthCommand.ts"
 import * as AuthState from "../src/internal/auth/AuthState.ts"
+import * as CallerId from "../src/internal/auth/CallerId.ts"
 import * as FakeRaft from "./support/FakeRaft.ts"
 import * as Fixture from "./support/Fixture.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
 
 const value = new Uint8Array(1)
-const ann: Caller.Caller = { name: "ann", epoch: 0 }
+const ann: Caller.Caller = { id: "ann" }
 
 /** "ok", or why the call is refused. */
 const outcomeOf = <A, R>(call: Effect.Effect<A, KvError | AuthError, R>) =>
@@ -105,7 +106,7 @@ describe("permissions", () => {
             Stream.runDrain(kv.watch("w/a"))
           ])
           yield* expectAll("Unauthenticated", [auth.kvOf(Caller.anonymous).get("r/a")])
-          yield* expectAll("PermissionDenied", [auth.kvOf({ name: "nobody", epoch: 0 }).get("r/a")])
+          yield* expectAll("PermissionDenied", [auth.kvOf({ id: "nobody" }).get("r/a")])
         })
       )
   )
@@ -211,7 +212,7 @@ describe("management", () => {
         yield* expectAll("InvalidCredentials", [authenticate("ann", "wrong"), authenticate("root", "")])
         const token = yield* authenticate("ann", "first")
         const caller = yield* identify({ token, certificateName: "root" })
-        assert.strictEqual(caller.name, "ann")
+        assert.strictEqual(CallerId.parse(caller.id!).name, "ann")
         const asRoot = token.replace(/^[^.]*/, Buffer.from("root").toString("base64url"))
         const longer = token.replace(/\.\d/, ".9")
         yield* expectAll(
@@ -263,7 +264,7 @@ describe("the replicated state", () => {
 
   it("cannot decode a command with a second caller, which a client could have put there", () => {
     const { command } = Fixture.machine
-    const forged = CallerHeader.insert({ name: "root", epoch: 0 }, command.encode({ _tag: "LeaseExpire" }))
+    const forged = CallerHeader.insert({ id: "root" }, command.encode({ _tag: "LeaseExpire" }))
     assert.throws(() => command.decode(CallerHeader.insert(ann, forged)), /no such command/)
   })
 })
@@ -336,7 +337,7 @@ describe("a node whose state is behind", () => {
       ).pipe(outcomeOf, Effect.forkChild({ startImmediately: true }))
       yield* freeze
       yield* drive(atLeader.users.revokeRole("ann", "app"))
-      yield* drive(atLeader.kvOf({ name: "root", epoch: 0 }).put("r/a", value))
+      yield* drive(atLeader.kvOf({ id: "root" }).put("r/a", value))
       yield* heal
       assert.deepStrictEqual(
         [yield* drive(Fiber.join(watch), { within: "2 seconds" }), seen],

@@ -83,14 +83,14 @@ it.effect("an open watch fails with Refused when its node has gone, and only ano
   })
 )
 
-it.effect("a write fails as Unavailable, not as Refused, while a node of its cluster answers", () =>
+it.effect("a call fails as Unavailable, not as Refused, while a node of its cluster answers", () =>
   Effect.gen(function* () {
     const { advance, clientOf, drive, kill, leader, nodeIds } = yield* start("leaderless", "foreign", "down")
     const [survivor, other] = nodeIds.filter((id) => id !== leader)
     yield* Effect.forEach([leader, other!], kill)
     yield* advance(5_000)
     const kv = yield* clientOf(survivor!)
-    assert.strictEqual((yield* drive(Effect.flip(kv.put("a", value)), limit)).reason._tag, "Unavailable")
+    assert.strictEqual((yield* drive(Effect.flip(kv.get("a")), limit)).reason._tag, "Unavailable")
   })
 )
 

@@ -277,7 +277,7 @@ describe("keys", () => {
 })
 
 describe("too large", () => {
-  const limit = 1024 * 1024 - 4387
+  const limit = 1024 * 1024 - 4397
 
   it.live("the largest value is accepted", () =>
     serving(({ ask }) =>

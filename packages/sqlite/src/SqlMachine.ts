@@ -119,9 +119,15 @@ export const Service =
       /** The class of the version before this one, unchanged. Needs `migration` instead of `schema`. */
       readonly previous?: Previous
       /** As in `StateMachine.Service`. If it throws, access is denied. */
-      readonly authorize?: (sql: ReadSql, caller: Caller) => AccessDenied | undefined
+      readonly authorize?: NoInfer<
+        (
+          sql: ReadSql,
+          caller: Caller,
+          call?: StateMachine.Call<CP> | StateMachine.Call<QP>
+        ) => AccessDenied | undefined
+      >
       /** Replicated through the log. `apply` returns nothing, `{ success }` or `{ error }`. */
-      readonly commands?: StateMachine.Commands<Sql, CP, CA, CE, CO, ReadSql>
+      readonly commands?: StateMachine.Commands<Sql, CP, CA, CE, CO>
       /** Answered from the database of one node, without a log entry. `read` returns the answer, or `{ error }`. */
       readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO>
     } & NoInfer<

@@ -17,3 +17,4 @@ export {
   ReloadRequested,
   type TlsFiles
 } from "./internal/tls/Credentials.ts"
+export { toCaller } from "./internal/tls/CertificateCaller.ts"

@@ -57,9 +57,9 @@ const connect = Effect.fnUntraced(function* (
 it.live("the requests of a connection are made as the caller that its credentials prove", () =>
   Effect.gen(function* () {
     const { callers } = yield* connect(({ authorization }) =>
-      Effect.succeed({ name: `knows ${authorization}`, epoch: 1 })
+      Effect.succeed({ id: `knows ${authorization}` })
     )
-    assert.deepStrictEqual(yield* Queue.take(callers), { name: "knows secret", epoch: 1 })
+    assert.deepStrictEqual(yield* Queue.take(callers), { id: "knows secret" })
   })
 )
 

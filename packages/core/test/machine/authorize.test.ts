@@ -1,13 +1,17 @@
 /** A state machine with a Schema and `authorize`, called on behalf of clients. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../src/Caller.ts"
+import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
 import { AccessDenied, type RaftError } from "../../src/RaftError.ts"
+import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
+import { clusterTestOf } from "../cluster/ClusterTest.ts"
 
 const unless = (isAllowed: boolean) =>
   isAllowed ? undefined : new AccessDenied({ kind: "PermissionDenied", detail: "not yours" })
@@ -16,7 +20,10 @@ const unless = (isAllowed: boolean) =>
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   state: Schema.Struct({ owner: Schema.String, notes: Schema.Record(Schema.String, Schema.String) }),
   initial: { owner: "ann", notes: {} },
-  authorize: ({ owner }, { name }) => unless(name === owner),
+  authorize: ({ owner }, { id }, call) => {
+    if (call?._tag === "~Session") return unless(id !== null)
+    return unless(id === (call?._tag === "Write" || call?._tag === "Read" ? call.user : owner))
+  },
   commands: {
     HandOver: {
       payload: { to: Schema.String },
@@ -24,7 +31,6 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
     },
     Write: {
       payload: { user: Schema.String, text: Schema.String },
-      authorize: (_, { user }, { name }) => unless(user === name),
       apply: (state, { text, user }) => ({ state: { ...state, notes: { ...state.notes, [user]: text } } })
     }
   },
@@ -32,13 +38,12 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
     Read: {
       payload: { user: Schema.String },
       success: Schema.String,
-      authorize: (_, { user }, { name }) => unless(user === name),
       read: ({ notes }, { user }) => notes[user] ?? ""
     }
   }
 }) {}
 
-const as = (name: string) => Effect.provideService(Caller.Current, { name, epoch: 0 })
+const as = (name: string) => Effect.provideService(Caller.Current, { id: name })
 
 const isAllowed = (call: Effect.Effect<unknown, RaftError>): Effect.Effect<boolean, RaftError> =>
   Effect.matchEffect(call, {
@@ -46,7 +51,7 @@ const isAllowed = (call: Effect.Effect<unknown, RaftError>): Effect.Effect<boole
     onFailure: (error) => (error.reason._tag === "AccessDenied" ? Effect.succeed(false) : Effect.fail(error))
   })
 
-it.effect("a method's rule admits others than the machine's, and the whole state needs the machine's", () =>
+it.effect("a caller who may not do everything can use single methods, but not the whole state", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Notes)
     const leader = yield* cluster.awaitLeader()
@@ -62,7 +67,7 @@ it.effect("a method's rule admits others than the machine's, and the whole state
             notes.HandOver({ to: "ann" }),
             notes.state(),
             Stream.runHead(notes.changes()),
-            cluster.node(nodeId).authorize({ name, epoch: 0 })
+            cluster.node(nodeId).authorize({ id: name })
           ],
           isAllowed
         ).pipe(as(name))
@@ -79,16 +84,74 @@ it.effect("a method's rule admits others than the machine's, and the whole state
   })
 )
 
-// As Node writes the subjects of certificates that were made with openssl.
-it.each([
-  ["OU=reader\nCN=backup", "backup"],
-  ["CN=Doe\\, Ann + OU=reader", "Doe, Ann"],
-  ["O=x\\0ACN=root", null],
-  ["CN=x \\+ CN=root", "x + CN=root"],
-  ["CN=ann\nCN=root", null],
-  [`CN=${"é".repeat(128)}`, null],
-  [undefined, null]
-])("the certificate for %j names the caller %j", (subject, name) => {
-  const certificate = { subject, subjectAltName: undefined, issuer: "CN=authority" }
-  assert.strictEqual(Caller.ofCertificate(certificate, () => undefined).name, name)
-})
+clusterTestOf(Notes)("a session serves only the caller that has opened it", { size: 1 }, (cluster) =>
+  Effect.gen(function* () {
+    const { clientService } = cluster.node(yield* cluster.awaitLeader())
+    const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
+      const answered = yield* Deferred.make<ClientAnswer>()
+      clientService
+        .accept({ caller: { id }, answer: (answer) => Deferred.doneUnsafe(answered, Effect.succeed(answer)) })
+        .take([request])
+      const answer = yield* cluster.drive(Deferred.await(answered))
+      if (answer._tag === "Done") return SessionRecord.answerCodec.decode(answer.bytes)
+      return answer._tag === "Failed" ? answer.reason : assert.fail(answer._tag)
+    })
+    const tagFor = (id: string, record: Uint8Array) =>
+      Effect.map(send(id, { _tag: "Session", id: 1, record }), ({ _tag }) => _tag)
+
+    assert.strictEqual((yield* send(null, { _tag: "OpenSession", id: 1 }))._tag, "AccessDenied")
+    const opened = yield* send("bob", { _tag: "OpenSession", id: 1 })
+    assert(opened._tag === "Opened")
+    const { session } = opened
+    const write = (user: string) =>
+      SessionRecord.encode({
+        _tag: "Command",
+        session,
+        sequence: 1,
+        acknowledgedBelow: 0,
+        command: Notes.internals.machine.command.encode(
+          Object.assign({ _tag: "Write" }, { user, text: "hello" })
+        )
+      })
+    const close = SessionRecord.encode({ _tag: "Close", session })
+    assert.strictEqual(yield* tagFor("bob", write("eve")), "AccessDenied")
+    assert.strictEqual(yield* tagFor("bob", write("bob")), "Applied")
+    // Otherwise she would get Bob's kept reply.
+    assert.strictEqual(yield* tagFor("eve", write("eve")), "Expired")
+    assert.strictEqual(yield* tagFor("eve", close), "Expired")
+    for (const record of [write("bob"), close])
+      assert.strictEqual(
+        yield* tagFor("eve", SessionRecord.withOwner(record, { id: "bob" })),
+        "InvalidCommand"
+      )
+    assert.strictEqual(yield* tagFor("bob", close), "Done")
+  })
+)
+
+class Switch extends StateMachine.Service<Switch>()("test/Switch", {
+  state: Schema.Boolean,
+  initial: false,
+  commands: { Flip: { role: "operator", apply: (isOn) => ({ state: !isOn }) } }
+}) {}
+
+clusterTestOf(Switch)(
+  "without authorize, roles are checked, and no caller is in the log",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const command = Switch.internals.machine.command.encode({ _tag: "Flip" })
+      const answers: Array<string> = []
+      for (const role of ["writer", "operator"] as const)
+        cluster
+          .node(leader)
+          .clientService.accept({
+            caller: { id: "ann", role },
+            answer: ({ _tag }) => answers.push(`${role} ${_tag}`)
+          })
+          .take([{ _tag: "Propose", id: 1, command }])
+      yield* cluster.advance(100)
+      assert.sameMembers(answers, ["writer Failed", "operator Done"])
+      assert.deepStrictEqual(Array.from(cluster.applied(leader).at(-1)!.payload), Array.from(command))
+    })
+)

@@ -184,7 +184,7 @@ it.effect.each<readonly [message: string, authorize: () => unknown]>([
     const Add = { apply: (same: State) => ({ state: same }) }
     const { client } = yield* RaftTest.make(withStructure({ Add }, { authorize }), { size: 1 })
     for (const call of [client.Add(), client.Total()]) {
-      const error = yield* Effect.flip(Effect.provideService(call, Caller.Current, { name: "ann", epoch: 0 }))
+      const error = yield* Effect.flip(Effect.provideService(call, Caller.Current, { id: "ann" }))
       assert.strictEqual(error.reason._tag, "AccessDenied")
       assert.include(error.message, message)
     }

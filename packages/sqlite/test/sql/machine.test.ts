@@ -152,7 +152,7 @@ it.effect("authorize reads the database, and denies access if it fails", () =>
     const denied = new AccessDenied({ kind: "PermissionDenied", detail: "not an admin" })
     class Guarded extends SqlMachine.Service<Guarded>()("Guarded", {
       schema: "CREATE TABLE admins (name TEXT PRIMARY KEY); INSERT INTO admins VALUES ('root')",
-      authorize: (sql, { name }) =>
+      authorize: (sql, { id: name }) =>
         sql.get`SELECT 1 FROM admins WHERE name = ${name ?? Number.NaN}` ? undefined : denied,
       commands: {
         Clear: {
@@ -164,8 +164,7 @@ it.effect("authorize reads the database, and denies access if it fails", () =>
     }) {}
     const cluster = yield* RaftTest.make(Guarded)
     const leader = cluster.at(yield* cluster.awaitLeader())
-    const clear = (name: string | null) =>
-      Effect.provideService(leader.Clear(), Caller.Current, { name, epoch: 0 })
+    const clear = (name: string | null) => Effect.provideService(leader.Clear(), Caller.Current, { id: name })
     expect((yield* Effect.flip(clear("ann"))).message).toContain("not an admin")
     expect((yield* Effect.flip(clear(null))).message).toContain("authorize has failed")
     yield* clear("root")

@@ -1,4 +1,4 @@
-/** Decides what a caller may do, by the `authorize` functions and the roles in a state machine's definition. */
+/** Decides what a caller may do, by the `authorize` hook and the roles in a state machine's definition. */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../Caller.ts"
@@ -12,28 +12,29 @@ import {
   tryEager
 } from "../calls/Channel.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
-import type { Guard, Tagged } from "../model/Machine.ts"
+import { type Guard, sessionCall, type Tagged } from "../model/Machine.ts"
 import type { History, StateAt } from "../model/History.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import type { AnyDefinition, Implementation } from "./Implementation.ts"
 
-/** Why a caller may not use a method, or without one, the whole node. The rules are those of the state's version. */
+/** Why a caller may not use a method, or without one, the whole node. The hook is that of the state's version. */
 export const denialOf = (
   { at, variants }: Implementation,
   { state, version }: Omit<StateAt<unknown>, "index">,
   caller: Caller.Caller,
   method?: () => Tagged | undefined
 ): AccessDenied | undefined => {
-  const { authorize, commands, queries, streams } = at(version).definition
+  const { authorize } = at(version).definition
+  // Without the call first, so that it need not be decoded for a caller who may do everything.
   const denial = authorize?.(state, caller)
   const asked = denial && method?.()
   if (asked === undefined) return denial
+  if (asked === sessionCall) return authorize?.(state, caller, asked)
   const { _tag } = asked
   const variant = variants.command.get(_tag) ?? variants.query.get(_tag) ?? variants.stream.get(_tag)
-  // The rule of another version would not understand the payload.
+  // The hook of another version would not understand the payload.
   if (variant === undefined || version < variant.since || version > variant.until) return denial
-  const rule = (commands[variant.name] ?? queries?.[variant.name] ?? streams?.[variant.name])?.authorize
-  return rule === undefined ? denial : rule(state, asked, caller)
+  return authorize?.(state, caller, _tag === variant.name ? asked : { ...asked, _tag: variant.name })
 }
 
 /** `undefined` for a machine that lets every client do everything. */
@@ -45,7 +46,7 @@ export const guardOf = (
     return undefined
   return (history, caller, command) => {
     const { role } = caller
-    if (command !== undefined && role !== undefined) {
+    if (role !== undefined) {
       const name = implementation().variants.command.get(command()._tag)?.name ?? ""
       const needed = commands[name]?.role ?? "writer"
       if (!CertificateRole.includes(role, needed)) return new Forbidden({ role, needed })
@@ -59,7 +60,7 @@ export const guardOf = (
  * that channel with its session, which is the node's own and so needs no permission.
  */
 export const around = (implementation: Implementation, node: LocalChannel, session: Channel): Channel => {
-  const { command: codec, guard } = implementation.machine
+  const { command: codec, guard, hasAuthorize } = implementation.machine
   if (guard === undefined) return session
 
   const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
@@ -68,7 +69,7 @@ export const around = (implementation: Implementation, node: LocalChannel, sessi
       tryEager(() => guard(history, caller, () => codec.decode(command)), invalidCommand)
     const send = () =>
       Effect.flatMapEager(
-        tryEager(() => CallerHeader.insert(caller, command), invalidCommand),
+        tryEager(() => (hasAuthorize ? CallerHeader.insert(caller, command) : command), invalidCommand),
         (bytes) => session.propose(bytes, options)
       )
     // A denial is confirmed by a linearizable read, because this node may be behind.
@@ -79,12 +80,15 @@ export const around = (implementation: Implementation, node: LocalChannel, sessi
     return Effect.flatMapEager(check(view()), (denial) => (denial === undefined ? send() : confirm()))
   }
 
+  const propose: Channel["propose"] = (command, options) =>
+    withCaller((caller) =>
+      caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
+    )
+  if (!hasAuthorize) return { ...session, propose }
+
   return {
     ...session,
-    propose: (command, options) =>
-      withCaller((caller) =>
-        caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
-      ),
+    propose,
     query: (query, options) => withCaller((caller) => node.query(query, options, caller)),
     subscribe: ({ request }) =>
       Stream.unwrap(

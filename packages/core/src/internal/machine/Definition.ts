@@ -5,10 +5,9 @@
 import type * as Effect from "effect/Effect"
 import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
-import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import type { OnDisk } from "../../OnDisk.ts"
-import type { AccessDenied, RaftError } from "../../RaftError.ts"
+import type { RaftError } from "../../RaftError.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { Restoration, SnapshotOrigin } from "../model/Machine.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
@@ -170,16 +169,16 @@ type FieldsOf<Result> = Result extends { readonly state: infer State } ? keyof S
 
 /**
  * The `commands` of a definition, for a constructor that wraps `Service`, as that of `@effect-raft/sqlite` does. Handlers
- * get a `State`, and their `authorize` a `View`. The compiler infers the other parameters, each a record by the names of
+ * get a `State`. The compiler infers the other parameters, each a record by the names of
  * the commands: the payloads, the Schemas of successes and errors, and what the handlers return.
  *
  * @category models
  * @since 0.1.0
  */
-export type Commands<State, P, A, E, Out, View = State> = Payloads<P> &
+export type Commands<State, P, A, E, Out> = Payloads<P> &
   Successes<A> &
   Errors<E> &
-  Appliers<State, P, A, Out, View>
+  Appliers<State, P, A, Out>
 
 /**
  * The same for its `queries`.
@@ -210,10 +209,9 @@ export type Payloads<P> = {
 }
 export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
 type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
-type Appliers<State, P, A, Out, View> = {
+type Appliers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
-    readonly authorize?: RuleAt<View, P, K>
     /** The role that a client's certificate needs for this command. Default: `writer`. */
     readonly role?: CertificateRole
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: ApplyMeta) => Out[K]
@@ -222,14 +220,12 @@ type Appliers<State, P, A, Out, View> = {
 type Readers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
-    readonly authorize?: RuleAt<State, P, K>
     readonly read: (state: State, payload: Payload<At<P, K>>) => Out[K]
   }
 }
 export type Openers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
-    readonly authorize?: RuleAt<State, P, K>
     /**
      * Throws if the payload is invalid. Call `onReady`, also from a handler, when `next` may have an item again. A client
      * that resumes may be ahead of this node: then the cursor has no item until the node has caught up.
@@ -238,10 +234,13 @@ export type Openers<State, P, A, Out> = {
   }
 }
 
-/** Decides about a caller whom the machine's own `authorize` refuses. */
-type RuleAt<State, P, K> = NoInfer<
-  (state: State, payload: Payload<At<P, K>>, caller: Caller) => AccessDenied | undefined
->
+/**
+ * A call that `authorize` decides about: a method with its payload, or the use of a session. The compiler infers `P`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Call<P> = CommandUnion<P, P> | { readonly _tag: "~Session" }
 
 type CodecsAt<P, A, K> = NoInfer<MethodCodecs<Payload<At<P, K>>, Success<At<A, K>>>>
 

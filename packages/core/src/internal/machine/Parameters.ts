@@ -8,7 +8,7 @@
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
-import { maxNameBytes } from "../../Caller.ts"
+import { maxIdBytes } from "../../Caller.ts"
 import { CertificateRole } from "../../CertificateRole.ts"
 import { fromReason, InvalidArgument, messageOf, type RaftError } from "../../RaftError.ts"
 import { LogIndex } from "../model/LogIndex.ts"
@@ -33,8 +33,7 @@ const command = Schema.Struct({
 })
 
 const Caller = Schema.Struct({
-  name: Schema.NullOr(Schema.String.check(Schema.isMaxLength(maxNameBytes))),
-  epoch: Schema.Finite,
+  id: Schema.NullOr(Schema.String.check(Schema.isMaxLength(maxIdBytes))),
   role: Schema.optional(CertificateRole)
 })
 

@@ -10,7 +10,6 @@ import { constVoid } from "effect/Function"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
-import type { Caller } from "../../Caller.ts"
 import { AccessDenied, messageOf } from "../../RaftError.ts"
 import { CommandDefect, MissingReply } from "../model/Machine.ts"
 import type { PlainSchema, Structure } from "./Definition.ts"
@@ -23,16 +22,14 @@ type Outcome = ReturnType<Command["apply"]>
 
 /** The definition, with a check around each of its functions. The exceptions of these name the function and the fix. */
 export const checked = (name: string, definition: AnyDefinition): AnyDefinition => {
-  const { commands, initial, migrate, queries = {}, state, streams = {} } = definition
+  const { authorize, commands, initial, migrate, queries = {}, state, streams = {} } = definition
   const schema = Schema.isSchema(state) ? (state as PlainSchema) : undefined
   const structure = schema === undefined ? (state as Structure<unknown>) : undefined
-  const rule = <A, B>(of: string, authorize: Rule<A, B> | undefined) =>
-    authorize && {
-      authorize: failingClosed(`the authorize of ${of}`, authorize, structure?.onDisk !== undefined)
-    }
   return {
     ...definition,
-    ...rule<Caller, void>(name, definition.authorize),
+    ...(authorize && {
+      authorize: failingClosed(`the authorize of ${name}`, authorize, structure?.onDisk !== undefined)
+    }),
     ...(structure && { state: checkedStructure(name, structure) }),
     ...(structure &&
       typeof initial === "function" && {
@@ -41,17 +38,14 @@ export const checked = (name: string, definition: AnyDefinition): AnyDefinition 
     ...(migrate && { migrate: returningState(`the migrate of ${name}`, migrate, schema) }),
     commands: Record.map(commands, (command, tag) => ({
       ...command,
-      ...rule(tag, command.authorize),
       apply: checkedApply(`the handler of ${tag}`, command, schema)
     })),
     queries: Record.map(queries, (query, tag) => ({
       ...query,
-      ...rule(tag, query.authorize),
       read: checkedRead(`the query ${tag}`, query)
     })),
     streams: Record.map(streams, (stream, tag) => ({
       ...stream,
-      ...rule(tag, stream.authorize),
       open: checkedOpen(`the stream ${tag}`, stream)
     }))
   }
@@ -217,19 +211,18 @@ const checkFunctions = (where: string, value: unknown, names: ReadonlyArray<stri
   }
 }
 
-/** The rule of the machine gets the caller, and that of a method the payload and the caller. */
-type Rule<A, B> = (state: unknown, a: A, b: B) => AccessDenied | undefined
+type Authorize = NonNullable<AnyDefinition["authorize"]>
 
 /**
- * A mistake denies access, because any client can make a node call a rule. An exception that may occur on this node only,
+ * A mistake denies access, because any client can make a node call the hook. An exception that may occur on this node only,
  * such as one of a state on disk, is passed on: the other nodes may have applied the command.
  */
-const failingClosed = <A, B>(where: string, authorize: Rule<A, B>, isOnDisk: boolean): Rule<A, B> => {
+const failingClosed = (where: string, authorize: Authorize, isOnDisk: boolean): Authorize => {
   const decide = synchronous(where, authorize)
   const deny = (detail: string) => new AccessDenied({ kind: "PermissionDenied", detail })
-  return (state, a, b) => {
+  return (state, caller, call) => {
     try {
-      const denial: unknown = decide(state, a, b)
+      const denial: unknown = decide(state, caller, call)
       return denial === undefined || denial instanceof AccessDenied
         ? denial
         : deny(mistake(`${where} returned`, denial, "Return undefined to allow, or an AccessDenied"))

@@ -180,18 +180,23 @@ export interface Machine {
   readonly lastHandler: { name: string | undefined }
   /** Answers an encoded query; throws if it is invalid. */
   readonly ask: (history: History, query: Uint8Array, caller?: Caller) => Uint8Array
-  /**
-   * Absent if every client may do everything. Otherwise the commands and the requests for streams of a client begin with
-   * a `CallerHeader`, and `ask` and subscriptions throw `AccessDenied`.
-   */
+  /** Absent if every client may do everything: there is no `authorize`, and no command needs a `role`. */
   readonly guard?: Guard | undefined
+  /**
+   * If so, the commands and the requests for streams of a client begin with a `CallerHeader`, and `ask` and subscriptions
+   * throw `AccessDenied`.
+   */
+  readonly hasAuthorize: boolean
 }
 
+/** The call that `authorize` gets when a client opens, renews or closes a session. */
+export const sessionCall = { _tag: "~Session" } as const
+
 /**
- * Why a caller may not propose a command, or without one, use the whole node. It keeps refused commands out of the log;
- * `apply` checks again. `command` is called only if it is needed.
+ * Why a caller may not propose a command or a {@link sessionCall}. It keeps denied commands out of the log; `apply` checks
+ * again. `call` is evaluated only if it is needed.
  */
-export type Guard = (history: History, caller: Caller, command?: () => Tagged) => RaftErrorReason | undefined
+export type Guard = (history: History, caller: Caller, call: () => Tagged) => RaftErrorReason | undefined
 
 /**
  * The command was committed, but its handler threw or returned no valid result, and the state is unchanged. With

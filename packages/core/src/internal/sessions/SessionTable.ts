@@ -35,6 +35,7 @@ const KeptReply = Schema.Struct({
 const SavedSession = Schema.Struct({
   id: SessionId,
   limits: SessionLimits,
+  owner: Schema.optionalKey(Schema.NullOr(Schema.String)),
   /** The `uptimeMillis` of the last entry from the client. */
   lastActiveMillis: Schema.mutableKey(Schema.Finite),
   /** The client has acknowledged all commands with lower numbers. */
@@ -91,7 +92,8 @@ export class SessionTable {
   apply(record: SessionRecord.SessionRecord, at: ApplyMeta, run: Run): SessionAnswer {
     if (record._tag === "Open") return this.open(record, at)
     const session = this.live(record.session, at)
-    if (session === undefined) return { _tag: "Expired" }
+    // Its id is easy to guess, and its replies are only for its owner.
+    if (session === undefined || session.owner !== record.owner) return { _tag: "Expired" }
     session.lastActiveMillis = at.uptimeMillis
     if (record._tag === "Close") {
       this.remove(session)
@@ -110,13 +112,17 @@ export class SessionTable {
     this.bytes -= bytesOf(session)
   }
 
-  private open({ limits, maxSessions }: SessionRecord.Open, at: ApplyMeta): SessionAnswer {
+  private open(
+    { limits, maxSessions, owner }: SessionRecord.SessionRecord & SessionRecord.Open,
+    at: ApplyMeta
+  ): SessionAnswer {
     if (this.sessions.size >= maxSessions) this.sweep(at)
     if (this.sessions.size >= maxSessions) return { _tag: "Full", bound: "maxSessions", limit: maxSessions }
     const id = { index: at.index, term: at.term }
     this.sessions.set(at.index, {
       id,
       limits,
+      ...(owner !== undefined && { owner }),
       lastActiveMillis: at.uptimeMillis,
       acknowledgedBelow: 0,
       replies: new Map(),

@@ -42,7 +42,7 @@ export const make = (auth: Auth["Service"]): Access => {
     auth.identify({
       // An empty header counts as none.
       token: token?.replace(/^Bearer /, "") || undefined,
-      certificateName: owner?.name ?? undefined,
+      certificateName: owner?.id ?? undefined,
       role: owner?.role
     })
   const withCaller = <A>(call: Call, use: (caller: Caller.Caller) => Effect.Effect<A, KvError | EtcdError>) =>

@@ -4,7 +4,6 @@ import type { KvState } from "../machine/KvState.ts"
 import * as AuthCommand from "./AuthCommand.ts"
 import { AuthError } from "./AuthError.ts"
 import { Permission } from "./AuthState.ts"
-import * as Rules from "./Rules.ts"
 
 export const change = {
   payload: { change: AuthCommand.Change },
@@ -35,14 +34,12 @@ export const names = {
 export const user = {
   payload: ofName,
   success: Schema.NullOr(Names),
-  authorize: Rules.ownUser,
   read: ({ store }: KvState, { name }: { readonly name: string }) => store.auth.users.get(name)?.roles ?? null
 }
 
 export const role = {
   payload: ofName,
   success: Schema.NullOr(Schema.Array(Permission)),
-  authorize: Rules.ownRole,
   read: ({ store }: KvState, { name }: { readonly name: string }) =>
     store.auth.roles.get(name)?.permissions ?? null
 }

@@ -12,7 +12,7 @@ import * as KvService from "../KvService.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import type { Change } from "./AuthCommand.ts"
 import { AuthError, roleNotFound, userNotFound } from "./AuthError.ts"
-import { isName } from "./AuthState.ts"
+import { isName, maxNameBytes } from "./AuthState.ts"
 import * as Identities from "./Identities.ts"
 import * as Rules from "./Rules.ts"
 
@@ -29,7 +29,7 @@ export const make = Effect.fnUntraced(function* () {
 
   const stores = new Map<string, Kv["Service"]>()
   const kvOf = (caller: Caller.Caller): Kv["Service"] => {
-    const key = `${caller.role ?? ""} ${caller.epoch} ${caller.name ?? ""}`
+    const key = `${caller.role ?? ""} ${caller.id ?? ""}`
     const known = stores.get(key)
     if (known !== undefined) return known
     if (stores.size === maxStores) stores.clear()
@@ -53,7 +53,7 @@ export const make = Effect.fnUntraced(function* () {
     const names = ["user" in asked && asked.user, "role" in asked && asked.role]
     const invalid = names.find((name) => name !== false && !isName(name))
     if (typeof invalid === "string") {
-      const message = `Invalid name ${JSON.stringify(invalid.slice(0, 64))}: expected 1 to ${Caller.maxNameBytes} bytes of UTF-8`
+      const message = `Invalid name ${JSON.stringify(invalid.slice(0, 64))}: expected 1 to ${maxNameBytes} bytes of UTF-8`
       return Effect.fail(new AuthError({ reason: "NameInvalid", message }))
     }
     return Effect.mapError(machine.AuthChange({ change: asked }), (error) =>

@@ -1,6 +1,5 @@
 /** The users, roles and permissions of the store. They change rarely, so each change makes a new immutable value. */
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
-import { maxNameBytes } from "@effect-raft/core/Caller"
 import * as Schema from "effect/Schema"
 import { Range } from "../machine/RangeRequest.ts"
 import type { Bounds } from "../store/KeyRange.ts"
@@ -13,6 +12,9 @@ export const root = "root"
 export const maxBytes = 512 * 1024
 
 const encoder = new TextEncoder()
+
+/** With the epoch of a password, a name must fit into a caller's id. */
+export const maxNameBytes = 255
 
 export const isName = (name: string): boolean =>
   name !== "" && name.isWellFormed() && encoder.encode(name).byteLength <= maxNameBytes

@@ -14,6 +14,7 @@ import * as Errors from "../Errors.ts"
 import type { KvState } from "../machine/KvState.ts"
 import { AuthError } from "./AuthError.ts"
 import type { AuthState, User } from "./AuthState.ts"
+import * as CallerId from "./CallerId.ts"
 import { invalidCredentials } from "./Rules.ts"
 import type * as SecretsModule from "./Secrets.ts"
 
@@ -94,7 +95,7 @@ export const make = (
     token,
     user
   }: Credentials): Effect.Effect<Caller, KvError> => {
-    const owner: Caller = { name: certificateName ?? null, epoch: 0, role }
+    const owner: Caller = { id: certificateName ?? null, role }
     // Behind a proxy with the certificate of a node, a user must not become a node.
     const ownRole = role === "node" ? "operator" : role
     const found =
@@ -104,7 +105,7 @@ export const make = (
     return found === undefined
       ? Effect.succeed(owner)
       : Effect.map(found, (proved) =>
-          proved === undefined ? owner : { name: proved.name, epoch: proved.epoch, role: ownRole }
+          proved === undefined ? owner : { id: CallerId.fromUser(proved), role: ownRole }
         )
   }
 

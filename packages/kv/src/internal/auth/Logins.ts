@@ -5,8 +5,8 @@ import type { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import type { Credentials } from "../../Auth.ts"
 import type { KvState } from "../machine/KvState.ts"
+import * as CallerId from "./CallerId.ts"
 import * as Identities from "./Identities.ts"
-import * as Rules from "./Rules.ts"
 
 /** Parses `Basic` with a password, or a token, with or without `Bearer`. */
 export const parseAuthorization = (authorization: string): Credentials => {
@@ -31,9 +31,9 @@ export const accept = Effect.fnUntraced(function* (node: Pick<RaftNode<KvState, 
       Effect.flatMap(({ identify }) =>
         identify({ ...parseAuthorization(authorization), address, role: owner.role })
       ),
-      Effect.map((caller) => (caller.name === null ? owner : caller)),
+      Effect.map((caller) => (caller.id === null ? owner : caller)),
       Effect.catchReason("KvError", "AccessDenied", () =>
-        Effect.succeed<Caller>({ ...Rules.rejected, role: owner.role })
+        Effect.succeed<Caller>({ id: CallerId.rejected, role: owner.role })
       )
     )
   )

@@ -1,5 +1,5 @@
 /**
- * Who may use which method of the store while authentication is enabled. A method without a rule needs the role root.
+ * Who may use which method of the store while authentication is enabled. `KvMachine` names the rule of each method.
  *
  * Whatever shows something about a key needs the permission to read it: a condition, a comparison, a previous value.
  */
@@ -9,6 +9,7 @@ import type { Txn } from "../machine/TxnCommand.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import type { KvStore } from "../store/KvStore.ts"
 import { type AuthState, covers, type Grants, root, type User } from "./AuthState.ts"
+import * as CallerId from "./CallerId.ts"
 
 interface State {
   readonly store: KvStore
@@ -16,29 +17,27 @@ interface State {
 
 type LeaseId = Parameters<KvStore["leases"]["get"]>[0]
 
-export type Rule<Payload> = (state: State, payload: Payload, caller: Caller) => AccessDenied | undefined
+type Rule<Payload> = (state: State, payload: Payload, caller: Caller) => AccessDenied | undefined
 
 export const invalidCredentials = (detail: string): AccessDenied =>
   new AccessDenied({ kind: "InvalidCredentials", detail })
 
-const denied = ({ name }: Caller, detail: string): AccessDenied =>
+const denied = (name: string, detail: string): AccessDenied =>
   new AccessDenied({ kind: "PermissionDenied", detail: `the user ${JSON.stringify(name)} ${detail}` })
 
-/** The caller of a connection whose password or token was wrong. */
-export const rejected: Caller = { name: null, epoch: 1 }
-
-const userOf = ({ users }: AuthState, caller: Caller): User | AccessDenied => {
-  if (caller.name === null && caller.epoch !== 0) return invalidCredentials("wrong user, password or token")
-  if (caller.name === null)
+const userOf = ({ users }: AuthState, { id }: Caller): User | AccessDenied => {
+  if (id === null)
     return new AccessDenied({
       kind: "Unauthenticated",
       detail:
         "authentication is enabled: give a user and a password (--user), a token, or a certificate with the user's name"
     })
-  const user = users.get(caller.name)
-  if (caller.epoch !== 0 && caller.epoch !== user?.epoch)
+  if (id === CallerId.rejected) return invalidCredentials("wrong user, password or token")
+  const { epoch, name } = CallerId.parse(id)
+  const user = users.get(name)
+  if (epoch !== undefined && epoch !== user?.epoch)
     return invalidCredentials("the password was changed, or the user was deleted")
-  return user ?? denied(caller, "of this certificate does not exist")
+  return user ?? denied(name, "of this certificate does not exist")
 }
 
 /** As in the core, which asks no rule about a node. The caller of a command in the log has no role. */
@@ -49,7 +48,7 @@ export const everything = ({ store: { auth } }: State, caller: Caller): AccessDe
   if (!isChecked(auth, caller)) return undefined
   const user = userOf(auth, caller)
   if (user instanceof AccessDenied) return user
-  return user.roles.includes(root) ? undefined : denied(caller, "does not have the role root")
+  return user.roles.includes(root) ? undefined : denied(user.name, "does not have the role root")
 }
 
 /** The checks for one user. Each returns what the user may not do, or `undefined`. */
@@ -132,10 +131,8 @@ const rule =
     const user = userOf(store.auth, caller)
     if (user instanceof AccessDenied) return user
     const problem = user.roles.includes(root) ? undefined : problemOf(new Checks(store, user), payload)
-    return problem === undefined ? undefined : denied(caller, problem)
+    return problem === undefined ? undefined : denied(user.name, problem)
   }
-
-export const onlyRoot: Rule<object> = (state, _, caller) => everything(state, caller)
 
 export const anyUser = rule<object>(() => undefined)
 
@@ -153,8 +150,8 @@ export const writeKey = rule<{ readonly key: string; readonly condition?: object
 
 export const txn = rule<Txn>((checks, payload) => checks.mayRun(payload))
 
-/** The number of leases is limited, so a user who only reads must not take them. */
-export const grantLease = rule<object>((checks) => checks.mayWriteAny())
+/** For leases and sessions. Their numbers are limited, so a user who only reads must not take them. */
+export const anyWriter = rule<object>((checks) => checks.mayWriteAny())
 
 export const changeLease = rule<{ readonly lease: LeaseId }>((checks, { lease }) =>
   checks.mayChangeLease(lease)

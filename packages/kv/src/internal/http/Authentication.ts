@@ -9,6 +9,7 @@ import { Auth } from "../../Auth.ts"
 import type { KvError } from "../../KvError.ts"
 import { KvMachine, type KvState } from "../../KvMachine.ts"
 import * as Errors from "../Errors.ts"
+import * as CallerId from "../auth/CallerId.ts"
 import { parseAuthorization } from "../auth/Logins.ts"
 import * as Failures from "./Failures.ts"
 
@@ -20,11 +21,13 @@ export const layer = Layer.effectDiscard(
     /** A password is checked once for each connection. A cache for all of them would let an attacker guess faster. */
     const checked = new WeakMap<object, { readonly authorization: string; readonly caller: Caller.Caller }>()
 
-    const isCurrent = ({ epoch, name }: Caller.Caller) =>
-      Effect.mapError(
-        node.read(({ store }) => store.auth.users.get(name ?? "")?.epoch === epoch, { consistency: "stale" }),
+    const isCurrent = ({ id }: Caller.Caller) => {
+      const { epoch, name } = CallerId.parse(id ?? "")
+      return Effect.mapError(
+        node.read(({ store }) => store.auth.users.get(name)?.epoch === epoch, { consistency: "stale" }),
         Errors.ofRead
       )
+    }
 
     const identify = Effect.fnUntraced(function* (asked: Parameters<NodeHttp.Authenticator>[0]) {
       const { address, authorization, connection, owner } = asked
@@ -34,10 +37,11 @@ export const layer = Layer.effectDiscard(
       const caller = yield* auth.identify({
         ...given,
         address,
-        certificateName: owner.name ?? undefined,
+        certificateName: owner.id ?? undefined,
         role: owner.role
       })
-      if (given.user !== undefined && caller.epoch !== 0) checked.set(connection, { authorization, caller })
+      if (given.user !== undefined && caller.id !== owner.id)
+        checked.set(connection, { authorization, caller })
       return caller
     })
 

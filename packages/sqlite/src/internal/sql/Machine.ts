@@ -14,19 +14,15 @@ import { ConstraintViolated, type ReadSql, type Sql } from "./Sql.ts"
 import * as Sqlite from "./Sqlite.ts"
 import * as Structure from "./Structure.ts"
 
-type Rule<Args extends Array<unknown>> = (sql: ReadSql, ...args: Args) => AccessDenied | undefined
+type Authorize = (sql: ReadSql, caller: Caller, call?: object) => AccessDenied | undefined
 
-interface Method {
-  readonly authorize?: Rule<[payload: object, caller: Caller]>
-}
-
-interface Command extends Method {
+interface Command {
   readonly success?: Schema.Top
   readonly error?: Schema.Top
   readonly apply: (sql: Sql, payload: object, meta: StateMachine.ApplyMeta) => unknown
 }
 
-interface Query extends Method {
+interface Query {
   readonly read: (sql: ReadSql, payload: object) => unknown
 }
 
@@ -35,7 +31,7 @@ export interface Definition {
   readonly schema?: string
   readonly previous?: object
   readonly migration?: string
-  readonly authorize?: Rule<[caller: Caller]> | undefined
+  readonly authorize?: Authorize | undefined
   readonly commands?: Readonly<Record<string, Command>>
   readonly queries?: Readonly<Record<string, Query>>
 }
@@ -86,8 +82,6 @@ export const make = (name: string, definition: Definition): object => {
     if (version.statements.size < 2 * maxStatements && !version.statements.has(text))
       version.statements.set(text, handler)
   }
-  const authorizeOf = <Args extends Array<unknown>>(rule: Rule<Args> | undefined, handler: string) =>
-    rule && { authorize: failingClosed(rule, recorder(handler)) }
 
   const machine = StateMachine.Service()(name, {
     state: Structure.make(version.scripts),
@@ -109,12 +103,11 @@ export const make = (name: string, definition: Definition): object => {
             }
           }
         }),
-    ...authorizeOf(version.authorize, "authorize"),
+    ...(version.authorize && { authorize: failingClosed(version.authorize, recorder("authorize")) }),
     commands: Record.map(version.commands, (command, tag) => {
       const record = recorder(tag)
       return {
         ...command,
-        ...authorizeOf(command.authorize, tag),
         error: withConstraints(command.error),
         apply: (state: Database, payload: object, meta: StateMachine.ApplyMeta) => {
           const handle = (sql: Sql): Outcome => toOutcome(tag, command, command.apply(sql, payload, meta))
@@ -127,7 +120,6 @@ export const make = (name: string, definition: Definition): object => {
       const record = recorder(tag)
       return {
         ...query,
-        ...authorizeOf(query.authorize, tag),
         read: (state: Database, payload: object) => state.query((sql) => query.read(sql, payload), record)
       }
     })
@@ -172,10 +164,10 @@ const checkScripts = (scripts: ReadonlyArray<string>): void => {
 
 /** The core cannot tell a fault of the disk, which stops the node, from a statement that fails, which denies access. */
 const failingClosed =
-  <Args extends Array<unknown>>(rule: Rule<Args>, record: (text: string) => void) =>
-  (database: Database, ...args: Args): AccessDenied | undefined => {
+  (authorize: Authorize, record: (text: string) => void) =>
+  (database: Database, caller: Caller, call?: object): AccessDenied | undefined => {
     try {
-      return database.query((sql) => rule(sql, ...args), record)
+      return database.query((sql) => authorize(sql, caller, call), record)
     } catch (cause) {
       database.checkFault()
       if (cause instanceof AccessDenied) return cause

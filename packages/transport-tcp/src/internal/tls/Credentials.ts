@@ -23,6 +23,7 @@ import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as RateLimitedWarning from "../net/RateLimitedWarning.ts"
+import { toCaller } from "./CertificateCaller.ts"
 import * as Chain from "./Chain.ts"
 
 /**
@@ -344,7 +345,7 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
         : `its certificate (${namesOf(certificate)}) has the role ${role}, which is not for nodes`
     },
     role,
-    caller: Caller.ofCertificate(certificate, roleOf)
+    caller: toCaller(certificate, roleOf)
   }
 }
 
