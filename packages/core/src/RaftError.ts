@@ -182,7 +182,7 @@ export class MembershipRejected extends Schema.TaggedError<MembershipRejected>()
 }
 
 /**
- * The query does not match its schema, or the state machine does not support queries.
+ * The query does not match its schema, or its handler has thrown.
  *
  * @category errors
  * @since 0.1.0

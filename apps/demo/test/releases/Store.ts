@@ -19,7 +19,7 @@ export const nodeId = "n1"
 export const member = { id: nodeId, address: "127.0.0.1:7001" }
 
 /** The node below the methods, whose channel sends a command with a given session and sequence number. */
-export const Raw = Context.Service<LocalNode.LocalNode>("test/Raw")
+const Raw = Context.Service<LocalNode.LocalNode>("test/Raw")
 
 const services = Effect.gen(function* () {
   const node = yield* Raw

@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as StateMachine from "../../src/StateMachine.ts"
+import { encodeText } from "../cluster/Journal.ts"
 
 class LastSeen extends StateMachine.Service<LastSeen>()("test/LastSeen", {
   state: Schema.Int,
@@ -59,3 +60,10 @@ it.effect("a query and its stream fail with the query's error", () =>
     assert.strictEqual(yield* range.Width(), 2)
   }).pipe(Effect.provide(Range.layerMemory))
 )
+
+it("the bytes of a command do not change when another one is encoded", () => {
+  const first = encodeText("one")
+  const copy = first.slice()
+  encodeText("another")
+  assert.deepStrictEqual(first, copy)
+})

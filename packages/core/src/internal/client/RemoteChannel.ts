@@ -13,7 +13,6 @@ import { identity } from "effect/Function"
 import * as MutableRef from "effect/MutableRef"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
-import * as BinaryCodec from "../../BinaryCodec.ts"
 import { RaftClientTransport } from "../ports/RaftClientTransport.ts"
 import { type ClientOptions, decodeOption, InvalidOptions } from "../../RaftConfig.ts"
 import type { NodeChannel } from "../sessions/Session.ts"
@@ -69,7 +68,7 @@ export const make = Effect.fnUntraced(function* (
     },
     query: (query, options) => {
       const consistency = options?.consistency === "stale" ? "stale" : "linearizable"
-      return reader.call((id) => ({ _tag: "Query", id, consistency, query }), true, BinaryCodec.bytes.decode)
+      return reader.call((id) => ({ _tag: "Query", id, consistency, query }), true, identity)
     },
     subscribe: yield* Subscriptions.make(settings),
     attributes: () => ({ "raft.group": settings.groupId }),

@@ -155,7 +155,7 @@ export const attempt = <A>(handle: () => A, command = "a command"): A => {
 }
 
 /** Whether the stack or the memory of this process is exhausted. */
-export const isShortage = (cause: unknown): cause is RangeError =>
+const isShortage = (cause: unknown): cause is RangeError =>
   cause instanceof RangeError && /call stack|allocation failed/i.test(cause.message)
 
 class HandlerExhausted extends Error {

@@ -171,7 +171,6 @@ export class ConnectionStreams {
 
   private open(stream: ServedStream, request: Uint8Array): RaftErrorReason | undefined {
     const { subscribe } = this.owner.node
-    if (subscribe === undefined) return new InvalidQuery({ detail: "it does not support subscriptions" })
     try {
       stream.subscription = subscribe(request, stream.onReady)
       return undefined
