@@ -68,7 +68,11 @@ describe("a port in use", () => {
       yield* occupy(place.httpPort).pipe(
         Effect.andThen(run(["serve", ...place.flags])),
         Effect.map((ended) =>
-          expectPlain(ended, 1, new RegExp(`HTTP clients at 127.0.0.1:${place.httpPort}: the port is in use`))
+          expectPlain(
+            ended,
+            1,
+            new RegExp(`HTTP clients at 127.0.0.1:${place.httpPort}: the address is in use`)
+          )
         ),
         Effect.scoped
       )

@@ -71,7 +71,7 @@ describe("a cluster with certificates", () => {
           /CN=stranger.* authority that this node does not trust: CN=another auth/
         )
         const log = complaints({ errorLines: yield* node.errorLines })
-        expect(log).toMatch(/No TLS connection with a client at 127\.0\.0\.1: it uses http: on/)
+        expect(log).toMatch(/No TLS connection with 127\.0\.0\.1: it uses http: on/)
         expect(log).toMatch(/Refused a client at 127\.0\.0\.1: its certificate \(CN=stranger/)
 
         const trusting = flagsOf(new Authority("a third authority").issue(directory, { name: "lost" }))

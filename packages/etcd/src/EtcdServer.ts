@@ -4,13 +4,14 @@
  *
  * @since 0.1.0
  */
+import { NodeId } from "@effect-raft/core/Identity"
 import { InvalidOptions, toBytes, toMillis } from "@effect-raft/core/RaftConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
 import { Auth } from "@effect-raft/kv/Auth"
 import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import * as Listener from "@effect-raft/transport-tcp/Listener"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
@@ -22,10 +23,9 @@ import * as Layer from "effect/Layer"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as Result from "effect/Result"
-import type { Socket } from "node:net"
 import * as Gateway from "./internal/server/Gateway.ts"
 import * as Grpc from "./internal/server/Grpc.ts"
-import * as Listener from "./internal/server/Listener.ts"
+import * as Connections from "./internal/server/Connections.ts"
 import * as Metrics from "./internal/server/Metrics.ts"
 import * as Probes from "./internal/server/Probes.ts"
 import * as Routes from "./internal/server/Routes.ts"
@@ -134,32 +134,37 @@ const make = Effect.fnUntraced(function* (options: Options) {
     },
     { nodeId, cutOff: backend.cutOff, stopping }
   )
-  const listener = yield* Listener.make({ listen, tls, nodeId, maxConnections, maxHeldBytes })
-  const serveGrpc = yield* Grpc.make(routes, stopping)
-  const peerOf = (socket: Socket) => ({
-    ...listener.peerAt(Listener.addressOf(socket)),
-    address: socket.remoteAddress
-  })
+  const grpc = yield* Grpc.make(routes, stopping)
   const gateway = yield* Gateway.make({
     routes,
-    peerOf,
     version: MaintenanceService.version,
     probes: Probes.make(backend),
     metrics: Metrics.format(backend)
   })
-  port = yield* listener.listen({
-    grpc: (socket) => serveGrpc(socket, peerOf(socket)),
-    json: (socket) => void gateway.emit("connection", socket.resume())
+  const listener = yield* Listener.make({
+    connectionsFrom: "etcd clients",
+    listen: Host.formatHostPort(listen),
+    tls,
+    insecure: options.insecure,
+    nodeId: NodeId.make(nodeId),
+    handshakeTimeoutMillis: Connections.handshakeTimeoutMillis,
+    protocols: Connections.protocols,
+    maxConnections,
+    maxHeldBytes
   })
+  port = listener.port
+  yield* Connections.serve(listener, { grpc, json: gateway.accept })
 
+  // The listener's own finalizer then closes the connections that remain.
+  const finishCalls = Effect.andThen(
+    Effect.andThen(stopping.open, idle),
+    Effect.sync(gateway.closeIdleConnections)
+  )
   yield* Effect.addFinalizer(() =>
-    Effect.gen(function* () {
-      yield* listener.close
-      yield* stopping.open
-      yield* idle
-      gateway.closeIdleConnections()
-      yield* listener.drained
-    }).pipe(Effect.interruptible, Effect.timeoutOption(shutdownMillis), Effect.andThen(listener.destroy))
+    Effect.all([listener.drain, finishCalls], { concurrency: "unbounded" }).pipe(
+      Effect.interruptible,
+      Effect.timeoutOption(shutdownMillis)
+    )
   )
   return { url: url(), port }
 })
@@ -175,7 +180,7 @@ const names: ReadonlyArray<string> = [
 ] satisfies ReadonlyArray<keyof Options>
 
 const check = Effect.fnUntraced(function* (options: Options) {
-  const { insecure = false, maxConnections = TcpTransport.maxConnections("clients"), tls, url } = options
+  const { insecure = false, maxConnections = Listener.maxConnections("clients"), tls, url } = options
   const invalid = (option: keyof Options, expected: string) =>
     new InvalidOptions({
       option,

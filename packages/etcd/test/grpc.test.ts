@@ -1,4 +1,5 @@
 /** gRPC on the wire, with handlers that the tests supply. Timeouts run in virtual time. */
+import { MemoryBudget } from "@effect-raft/transport-tcp/Listener"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -37,10 +38,12 @@ const serve = Effect.fnUntraced(function* (
   const routes = Record.fromEntries(Methods.names.map((name) => [name, options.routes?.[name] ?? echo(name)]))
   const stopping = yield* Latch.make(false)
   const accept = yield* Grpc.make(routes as Routes, stopping)
-  const accounts = Memory.make(options.maxBytes ?? 2 ** 28, ignore)
-  const server = Net.createServer({ noDelay: true }, (socket) =>
-    accept(socket, { openAccount: accounts(socket), refusal: options.refusal })
-  )
+  const budget = new MemoryBudget(options.maxBytes ?? 2 ** 28)
+  const accounts = Memory.make(budget)
+  const server = Net.createServer({ noDelay: true }, (socket) => {
+    const share = budget.open(() => socket.destroy())
+    accept(socket.once("close", share.end), { openAccount: accounts(share), refusal: options.refusal })
+  })
   yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
   yield* next(server.listen(0, "127.0.0.1"), "listening")
   const dial = Effect.acquireRelease(

@@ -125,7 +125,7 @@ it.live("wrong options and a port in use are typed errors", () =>
       [{ listen: "10.0.0.1:2379" }, "Set tls, or insecure"],
       [{ listen: "0.0.0.0:2379", insecure: true }, "url: invalid value"],
       [{ listen: "127.0.0.1:0", progress: 1 }, "progress: unknown option"],
-      [{ listen: new URL(url).host }, "the port is in use"]
+      [{ listen: new URL(url).host }, "the address is in use"]
     ] as const
     for (const [options, message] of mistakes) {
       const error = yield* Effect.flip(Effect.provideContext(Layer.build(EtcdServer.layer(options)), context))

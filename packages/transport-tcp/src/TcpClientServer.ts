@@ -22,7 +22,6 @@ import * as NetAddress from "effect/net/NetAddress"
 import * as ClientConnections from "./internal/clients/ClientConnections.ts"
 import * as ConnectionLimit from "./internal/net/ConnectionLimit.ts"
 import * as Listener from "./internal/net/Listener.ts"
-import * as RateLimitedWarning from "./internal/net/RateLimitedWarning.ts"
 import type { TlsFiles } from "./internal/tls/Credentials.ts"
 
 /**
@@ -119,12 +118,14 @@ export const make: (
 ) => Effect.Effect<TcpClientServer, InvalidOptions | TransportError, Scope.Scope> = Effect.fnUntraced(
   function* (options) {
     const settings = yield* settingsOf(options)
-    const warn = RateLimitedWarning.make()
-    const connections = yield* ClientConnections.make({ ...settings, warn })
-    const { address, security } = yield* Listener.make(
-      { ...settings, connectionsFrom: "clients", warn },
-      (socket, security, slot) => ClientConnections.accept(connections, socket, security, slot)
-    )
+    const { address, memory, security, serve, warn } = yield* Listener.make({
+      ...settings,
+      connectionsFrom: "clients",
+      acceptsPlaintext: true,
+      maxHeldBytes: settings.maxUnfinishedBytes
+    })
+    const connections = yield* ClientConnections.make({ ...settings, memory, warn })
+    yield* serve((accepted) => ClientConnections.accept(connections, accepted))
     const reportCertificate = (nodeId: NodeId): Effect.Effect<void> => {
       const problem = security._tag === "Tls" ? security.credentials.requireNode(nodeId) : undefined
       return problem === undefined

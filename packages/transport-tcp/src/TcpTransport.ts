@@ -26,15 +26,12 @@ import type * as Scope from "effect/Scope"
 import * as ConnectionLimit from "./internal/net/ConnectionLimit.ts"
 import * as Handshake from "./internal/net/Handshake.ts"
 import * as Listener from "./internal/net/Listener.ts"
-import * as RateLimitedWarning from "./internal/net/RateLimitedWarning.ts"
 import * as HandshakeFrames from "./internal/peers/HandshakeFrames.ts"
 import * as PeerListener from "./internal/peers/PeerListener.ts"
 import * as TcpEndpoint from "./internal/peers/TcpEndpoint.ts"
 import type { TlsFiles } from "./Tls.ts"
 
 export { lookupForSocket as lookup } from "./internal/net/Address.ts"
-export { maxConnections } from "./internal/net/ConnectionLimit.ts"
-export { make as makeRateLimitedWarning } from "./internal/net/RateLimitedWarning.ts"
 
 /**
  * Settings of a transport; all but `listen` have a default.
@@ -121,13 +118,13 @@ export const make: (
 ) => Effect.Effect<TcpTransport, InvalidOptions | TransportError, Scope.Scope> = Effect.fnUntraced(
   function* (options) {
     const tcp = yield* settingsOf(options)
-    const warn = RateLimitedWarning.make()
     let current: TcpEndpoint.TcpEndpoint | undefined
-    const { address, security } = yield* Listener.make(
-      { ...tcp, connectionsFrom: "peers", warn },
-      (socket, security, slot) =>
-        PeerListener.handle(socket, security, slot, { ...tcp, endpoint: () => current, warn })
-    )
+    const { address, security, serve, warn } = yield* Listener.make({
+      ...tcp,
+      connectionsFrom: "peers",
+      acceptsPlaintext: true
+    })
+    yield* serve((accepted) => PeerListener.handle(accepted, { ...tcp, endpoint: () => current, warn }))
 
     const open = Effect.fnUntraced(function* (endpoint: EndpointOptions) {
       const problem =

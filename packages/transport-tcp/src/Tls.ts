@@ -1,6 +1,6 @@
 /**
- * Mutual TLS with certificates in files, as the transports use it (docs/guides/tls.md). An HTTPS server or client can use
- * the same certificates through {@link make} and {@link proofOf}.
+ * Mutual TLS with certificates in files, as the transports use it (docs/guides/tls.md). An HTTPS client can use
+ * the same certificates through {@link make}, and a server through `Listener`.
  *
  * The files are read again every ten seconds. To renew a certificate, replace the files; new connections use the new one.
  *
@@ -13,7 +13,6 @@ export {
   isLoopback,
   make,
   type Proof,
-  proofOf,
   ReloadRequested,
   type TlsFiles
 } from "./internal/tls/Credentials.ts"

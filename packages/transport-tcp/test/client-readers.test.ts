@@ -193,10 +193,7 @@ describe("clients that send incomplete requests", () => {
         most.write(begun)
         most.write(new Uint8Array(12 * answerBytes))
         yield* Effect.callback<void>((resume) => void most.resume().once("close", () => resume(Effect.void)))
-        assert.match(
-          yield* Queue.take(lines),
-          /the incomplete requests of all clients exceed maxUnfinishedBytes/
-        )
+        assert.match(yield* Queue.take(lines), /clients need the memory that it holds/)
       }).pipe(Effect.provide(Logger.layer([logger])))
     })
   )

@@ -123,7 +123,7 @@ describe("an HTTPS server", () => {
     Effect.gen(function* () {
       const { logged, port, served } = yield* start
       assert.isUndefined((yield* ask(port, undefined, { request: Http.get })).status)
-      yield* logged(/^Warn: No TLS connection with a client at .*: it uses http: on a port for https:/)
+      yield* logged(/^Warn: No TLS connection with .*: it uses http: on a port for https:/)
       assert.strictEqual(served(), 0)
     })
   )

@@ -200,6 +200,6 @@ it.live("invalid HTTP options are refused with their name", () =>
     assert.match(yield* refusal({ listen: n2, url: "db-1" }), /^http\.url: invalid value "db-1"/)
     assert.match(yield* refusal({ listen: n2, maxHeldBytes: -1 }), /^http\.maxHeldBytes: /)
     assert.match(yield* refusal({ listen: n2, keepAliveTimeout: NaN }), /^http\.keepAliveTimeout: /)
-    assert.match(yield* refusal(n1), /^Cannot listen for HTTP clients at .*: the port is in use/)
+    assert.match(yield* refusal(n1), /^Cannot listen for HTTP clients at .*: the address is in use/)
   })
 )

@@ -29,7 +29,6 @@ import type { Probe } from "./Probes.ts"
 
 export interface Options {
   readonly routes: Routes
-  readonly peerOf: (socket: Socket) => Peer
   readonly version: string
   readonly probes: ReadonlyMap<string, Probe>
   /** The text of `/metrics`. */
@@ -114,7 +113,7 @@ const counted = (lines: Stream.Stream<Uint8Array>, account: Account) =>
   })
 
 /** The server does not listen: the listener passes it connections. */
-export const make = Effect.fnUntraced(function* ({ metrics, peerOf, probes, routes, version }: Options) {
+export const make = Effect.fnUntraced(function* ({ metrics, probes, routes, version }: Options) {
   const pages = new Map<string, (peer: Peer) => Effect.Effect<HttpServerResponse.HttpServerResponse>>([
     [
       "/version",
@@ -205,8 +204,9 @@ export const make = Effect.fnUntraced(function* ({ metrics, peerOf, probes, rout
     return Effect.catch(serve(request, name, peer, account), (error) => Effect.succeed(failure(error)))
   }
 
+  const peers = new WeakMap<Socket, Peer>()
   const app = Effect.flatMap(HttpServerRequest, (request) => {
-    const peer = peerOf(NodeHttpServerRequest.toIncomingMessage(request).socket)
+    const peer = peers.get(NodeHttpServerRequest.toIncomingMessage(request).socket)!
     const account = peer.openAccount()
     NodeHttpServerRequest.toServerResponse(request).once("close", account.close)
     account.add(request.url.length + countHeaderBytes(request.headers))
@@ -225,5 +225,11 @@ export const make = Effect.fnUntraced(function* ({ metrics, peerOf, probes, rout
   // Node enforces these timeouts only after this event.
   server.emit("listening")
   yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
-  return server
+  return {
+    accept: (socket: Socket, peer: Peer): void => {
+      peers.set(socket, peer)
+      server.emit("connection", socket.resume())
+    },
+    closeIdleConnections: () => server.closeIdleConnections()
+  }
 })

@@ -1,12 +1,10 @@
 /**
- * Limits the memory that clients can use: for requests in transfer, and for responses that they do not read.
- *
- * At the limit, the connection that uses the most is closed. That also ends the calls that it has queued, and unlike an error it
- * cannot be taken for "no effect". Watches wait long before that, because their events are safe in the history.
+ * Counts the memory of each call in the listener's budget. Watches and large reads wait long before its limit, because
+ * their data is safe in the store. At the limit, the connection that holds the most is closed.
  */
+import type { MemoryBudget, Share } from "@effect-raft/transport-tcp/Listener"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import type { Socket } from "node:net"
 
 /** The memory of one call. */
 export interface Account {
@@ -20,80 +18,43 @@ export interface Account {
   readonly awaitRoom: Effect.Effect<void>
 }
 
-/** For a connection that has ended. */
-export const noAccount: Account = {
-  add: () => undefined,
-  close: () => undefined,
-  hasRoom: () => true,
-  awaitRoom: Effect.void
-}
-
 /** What a call takes besides its messages. */
 const callBytes = 2048
 /** How long watches wait for other clients to read. */
-const patienceMillis = 5000
+const stallTimeoutMillis = 5000
 
-/** Returns a function that takes a new connection, and returns how its calls open their accounts. */
-export const make = (maxBytes: number, say: (message: string) => void) => {
-  const connections = new Map<Socket, { bytes: number }>()
+/** Returns a function that takes the share of a connection, and returns how its calls open their accounts. */
+export const make = (budget: MemoryBudget) => {
   // Events count twice while they are encoded, and that must not reach the limit.
-  const scarceBytes = maxBytes / 3
-  const hasRoom = Latch.makeUnsafe(true)
-  let heldBytes = 0
-
-  const hold = (bytes: number): void => {
-    heldBytes += bytes
-    if (heldBytes > scarceBytes) hasRoom.closeUnsafe()
-    else hasRoom.openUnsafe()
-  }
-  const forget = (socket: Socket): void => {
-    const bytes = connections.get(socket)?.bytes ?? 0
-    connections.delete(socket)
-    hold(-bytes)
-  }
-  const shrinkTo = (bytes: number): void => {
-    if (heldBytes <= bytes) return
-    for (const [socket] of Array.from(connections).toSorted(
-      ([, one], [, other]) => other.bytes - one.bytes
-    )) {
-      say(
-        `Closed an etcd connection from ${socket.remoteAddress}: its unfinished requests and unread responses take too much of the ${maxBytes} bytes for all clients`
-      )
-      forget(socket)
-      socket.destroy()
-      if (heldBytes <= bytes) return
-    }
-  }
+  const scarceBytes = budget.maxBytes / 3
+  const hasCapacity = Latch.makeUnsafe(true)
+  budget.onChange = () =>
+    budget.heldBytes > scarceBytes ? hasCapacity.closeUnsafe() : hasCapacity.openUnsafe()
   const awaitRoom = Effect.suspend(() =>
-    hasRoom.isOpen()
+    hasCapacity.isOpen()
       ? Effect.void
-      : hasRoom.await.pipe(
+      : hasCapacity.await.pipe(
           Effect.timeoutOrElse({
-            duration: patienceMillis,
-            orElse: () => Effect.sync(() => shrinkTo(scarceBytes))
+            duration: stallTimeoutMillis,
+            orElse: () => Effect.sync(() => void budget.reclaim(scarceBytes))
           })
         )
   )
+  const hasRoom = () => hasCapacity.isOpen()
 
-  return (socket: Socket): (() => Account) => {
-    const connection = { bytes: 0 }
-    connections.set(socket, connection)
-    socket.once("close", () => forget(socket))
-    return () => {
-      let [held, isOpen] = [0, true]
-      const add = (bytes: number): void => {
-        if (!isOpen || !connections.has(socket)) return
-        held += bytes
-        connection.bytes += bytes
-        hold(bytes)
-        shrinkTo(maxBytes)
-      }
-      const close = (): void => {
-        add(-held)
-        isOpen = false
-      }
-      add(callBytes)
-      return { add, close, hasRoom: () => hasRoom.isOpen(), awaitRoom }
+  return (share: Share) => (): Account => {
+    let [held, isOpen] = [0, true]
+    const add = (bytes: number): void => {
+      if (!isOpen) return
+      held += bytes
+      share.add(bytes)
+      if (budget.heldBytes > budget.maxBytes) budget.reclaim(budget.maxBytes)
     }
+    const close = (): void => {
+      add(-held)
+      isOpen = false
+    }
+    add(callBytes)
+    return { add, close, hasRoom, awaitRoom }
   }
 }

@@ -8,7 +8,7 @@
  * if necessary from other connections, which are closed: a client that loses its connection knows that the outcome is unknown.
  */
 import type { IncomingMessage } from "node:http"
-import type { Socket } from "node:net"
+import type * as Listener from "@effect-raft/transport-tcp/Listener"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
@@ -25,34 +25,24 @@ const maxBodyBytes = 2 * 1024 * 1024
 /** Smaller bodies are always accepted, so that probes and small writes work at the limit. */
 const alwaysBytes = 16 * 1024
 
-/** The memory that one connection uses. */
-interface Share {
-  readonly socket: Socket
-  isOpen: boolean
+/** What this module knows of a connection. */
+export interface Connection extends Pick<Listener.Accepted, "share" | "socket"> {
   unanswered: number
-  bytes: number
-  /** Since when it uses memory. */
-  sinceMillis: number
 }
 
 export interface Options {
-  /** The limit for all connections together. */
-  readonly maxBytes: number
-  /** A connection that has used memory for this time is closed if another one needs it. */
-  readonly patienceMillis: number
-  /** Logs a warning. */
-  readonly say: (message: string) => void
+  readonly memory: Listener.MemoryBudget
+  /** A connection that has held memory for this time is closed if another one needs it. */
+  readonly stallTimeoutMillis: number
+  readonly warn: (message: string) => void
 }
 
-/** The pause between two looks for room. */
-const pauseMillis = 50
+/** The time between two checks for free memory. */
+const pollMillis = 50
 
 /** A middleware that answers with 503 at the limit. */
-export const make = ({ maxBytes, patienceMillis, say }: Options) => {
-  const shares = new WeakMap<Socket, Share>()
-  /** Connections that use memory, the longest first. */
-  const holding = new Set<Share>()
-  let heldBytes = 0
+export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
+  const { maxBytes } = memory
   /**
    * Waits for a turn of the event loop in which no other large value is copied and written. Hundreds of them in one turn would delay
    * probes, and the node's heartbeats, by seconds.
@@ -64,46 +54,15 @@ export const make = ({ maxBytes, patienceMillis, say }: Options) => {
     })
   )
 
-  const hold = (share: Share, bytes: number): void => {
-    if (!share.isOpen) return
-    if (share.bytes === 0) share.sinceMillis = performance.now()
-    share.bytes += bytes
-    heldBytes += bytes
-    if (share.bytes === 0) holding.delete(share)
-    else holding.add(share)
+  const close = ({ share, socket }: Connection, reason: string): void => {
+    if (share.isOpen) warn(`Closed an HTTP connection from ${socket.remoteAddress}: ${reason}`)
+    share.end()
+    socket.destroy()
   }
 
-  const end = (share: Share): void => {
-    hold(share, -share.bytes)
-    share.isOpen = false
-  }
-
-  const close = (share: Share, why: string): void => {
-    if (share.isOpen) say(`Closed an HTTP connection from ${share.socket.remoteAddress}: ${why}`)
-    end(share)
-    share.socket.destroy()
-  }
-
-  /** Closes connections that have used memory for `ageMillis`, until there is room. */
-  const makeRoom = (bytes: number, ageMillis: number): boolean => {
-    if (bytes <= alwaysBytes) return true
-    const oldEnough = performance.now() - ageMillis
-    for (const share of holding) {
-      if (heldBytes + bytes <= maxBytes || share.sinceMillis > oldEnough) break
-      close(share, "others need the memory that it uses")
-    }
-    return heldBytes + bytes <= maxBytes
-  }
-
-  const shareOf = (socket: Socket): Share => {
-    const known = shares.get(socket)
-    if (known !== undefined) return known
-    const share: Share = { socket, isOpen: true, unanswered: 0, bytes: 0, sinceMillis: 0 }
-    shares.set(socket, share)
-    // Responses that wait for earlier ones get no event when the connection ends.
-    socket.once("close", () => end(share))
-    return share
-  }
+  /** Closes connections that have held memory for `ageMillis`, until `bytes` more fit. */
+  const reclaim = (bytes: number, ageMillis: number): boolean =>
+    bytes <= alwaysBytes || memory.reclaim(maxBytes - bytes, ageMillis)
 
   const message = `HTTP clients use all ${maxBytes} bytes of memory that this node has for them. Retry later, or use another node`
   const refusal = HttpServerResponse.jsonUnsafe(
@@ -113,34 +72,36 @@ export const make = ({ maxBytes, patienceMillis, say }: Options) => {
 
   return <E, R>(
     request: HttpServerRequest,
+    connection: Connection,
     isWrite: boolean,
-    app: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>
+    app: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>,
+    onFinished: () => void
   ): Effect.Effect<HttpServerResponse.HttpServerResponse, E, R> => {
     const incoming = NodeHttpServerRequest.toIncomingMessage(request) as IncomingMessage
-    const { socket } = incoming
-    const share = shareOf(socket)
-    if (share.unanswered >= maxUnanswered) {
-      close(share, `more than ${maxUnanswered} requests unanswered`)
+    const { share, socket } = connection
+    if (connection.unanswered >= maxUnanswered) {
+      close(connection, `more than ${maxUnanswered} requests unanswered`)
       return Effect.succeed(refusal)
     }
     const bodyBytes = bodyBytesOf(incoming)
-    if (!makeRoom(bodyBytes, patienceMillis)) return Effect.succeed(refusal)
+    if (!reclaim(bodyBytes, stallTimeoutMillis)) return Effect.succeed(refusal)
     /** What this request uses now. */
     let bytes = 0
     const use = (wantedBytes: number): void => {
-      hold(share, wantedBytes - bytes)
+      share.add(wantedBytes - bytes)
       bytes = wantedBytes
     }
     use(bodyBytes)
-    share.unanswered += 1
+    connection.unanswered += 1
     const response = NodeHttpServerRequest.toServerResponse(request)
     response.once("finish", () => {
-      share.unanswered -= 1
+      connection.unanswered -= 1
       use(0)
+      onFinished()
     })
     // Without a listener, Node would also close connections that wait for a long request of an operator.
     response.on("timeout", () => {
-      if (socket.writableLength > 0) close(share, "it does not read its response")
+      if (socket.writableLength > 0) close(connection, "it does not read its response")
     })
     /** Never fails for a write. */
     const reserve = (answerBytes: number): boolean => {
@@ -148,8 +109,8 @@ export const make = ({ maxBytes, patienceMillis, say }: Options) => {
       if (isWrite && answerBytes > alwaysBytes) {
         // Otherwise the request's own body could be the reason to close its connection.
         use(0)
-        makeRoom(wantedBytes, 0)
-      } else if (!makeRoom(answerBytes, patienceMillis)) return false
+        reclaim(wantedBytes, 0)
+      } else if (!reclaim(answerBytes, stallTimeoutMillis)) return false
       use(wantedBytes)
       return true
     }
@@ -159,13 +120,13 @@ export const make = ({ maxBytes, patienceMillis, say }: Options) => {
         reserve(piecesBytes)
           ? Effect.void
           : Effect.sync(() => reserve(piecesBytes)).pipe(
-              Effect.delay(pauseMillis),
+              Effect.delay(pollMillis),
               Effect.repeat({
                 until: (isReserved) => isReserved,
-                times: Math.ceil(patienceMillis / pauseMillis)
+                times: Math.ceil(stallTimeoutMillis / pollMillis)
               }),
               Effect.map((isReserved) => {
-                if (!isReserved) close(share, message)
+                if (!isReserved) close(connection, message)
               })
             )
       )

@@ -1,24 +1,16 @@
 /**
  * The HTTP server of a node. With certificates it uses HTTPS, and clients need a certificate too.
  */
-import { constants } from "node:crypto"
 import * as Http from "node:http"
-import * as Https from "node:https"
-import type { AddressInfo, Socket } from "node:net"
-import { TLSSocket } from "node:tls"
-import * as CertificateRole from "@effect-raft/core/CertificateRole"
+import type { Socket } from "node:net"
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import { ListenFailed, TransportError } from "@effect-raft/core/RaftTransport"
-import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import * as Listener from "@effect-raft/transport-tcp/Listener"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Function from "effect/Function"
-import type * as Scope from "effect/Scope"
-import type { ServeError } from "effect/http/HttpServerError"
+import * as Scope from "effect/Scope"
 import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Host from "effect/net/Host"
@@ -66,23 +58,108 @@ export interface Options
   readonly nodeId?: string | undefined
 }
 
-/** The response to all requests of a refused connection, except probes; `undefined` for other connections. */
-type Refuse = (socket: Socket) => Effect.Effect<HttpServerResponse.HttpServerResponse> | undefined
+interface Connection extends Listener.Accepted, HttpMemory.Connection {
+  /** When its last response was finished, or it was opened. */
+  usedMillis: number
+}
 
-/** Listens until the scope closes. */
+/** Listens until the scope closes. Connections wait until `serve` is called. */
 export const make = Effect.fnUntraced(function* (options: Options) {
-  const { keepAliveTimeoutMillis, listen, tls } = options
-  const warn = TcpTransport.makeRateLimitedWarning()
-  const warnNow = Effect.runForkWith(yield* Effect.context())
-  const say = (message: string) => void warnNow(warn(message))
-  const cannotListen = (detail: string) =>
-    new TransportError({
-      reason: new ListenFailed({
-        connectionsFrom: "HTTP clients",
-        address: Host.formatHostPort(listen),
-        detail
+  const {
+    maxConnections = Listener.maxConnections("clients"),
+    nodeId,
+    stallTimeoutMillis = defaultStallMillis
+  } = options
+  const listener = yield* Listener.make({
+    connectionsFrom: "HTTP clients",
+    listen: Host.formatHostPort(options.listen),
+    tls: options.tls,
+    // `Settings` has checked the address.
+    insecure: true,
+    nodeId: nodeId === undefined ? undefined : NodeId.make(nodeId),
+    handshakeTimeoutMillis: handshakeMillis,
+    protocols: ["http/1.1"],
+    maxConnections,
+    acceptsExcess: true,
+    maxHeldBytes: options.maxHeldBytes ?? defaultMaxHeldBytes
+  })
+  const { memory, security, warn } = listener
+  if (
+    security._tag === "Tls" &&
+    security.credentials.roleOf(security.credentials.certificate()) === undefined
+  )
+    yield* Effect.logWarning(withoutRole)
+  const clock = yield* Clock.Clock
+  const runFork = Effect.runForkWith(yield* Effect.context())
+  const withinMemory = HttpMemory.make({
+    memory,
+    stallTimeoutMillis: stallTimeoutMillis / 10,
+    warn: (message) => void runFork(warn(message))
+  })
+  const connections = new WeakMap<Socket, Connection>()
+  const tooMany = tooManyConnections(maxConnections)
+
+  /** The response to all requests of a rejected connection, except probes; `undefined` for other connections. */
+  const reject = ({ proof: { distrust }, slot, socket }: Connection) =>
+    distrust !== undefined
+      ? Effect.as(warn(`Refused a client at ${socket.remoteAddress}: ${distrust}`), clientRefused(distrust))
+      : slot.isExcess
+        ? Effect.succeed(tooMany)
+        : undefined
+
+  const accept = (server: Http.Server) => (accepted: Listener.Accepted) =>
+    Effect.callback<void>((resume) => {
+      const { slot, socket } = accepted
+      if (socket.closed) return resume(Effect.void)
+      const connection: Connection = { ...accepted, unanswered: 0, usedMillis: Monotonic.millisOf(clock) }
+      connections.set(socket, connection)
+      slot.isIdle = () =>
+        connection.unanswered === 0 && Monotonic.millisOf(clock) - connection.usedMillis > minIdleMillis
+      // A client may send its request and then close its end, and still wait for the response.
+      socket.allowHalfOpen = true
+      server.emit(
+        "connection",
+        socket.once("close", () => resume(Effect.void))
+      )
+      if (slot.isExcess) socket.setTimeout(excessMillis)
+    })
+
+  const serve = Effect.fnUntraced(function* <E>(
+    app: Effect.Effect<
+      HttpServerResponse.HttpServerResponse,
+      E,
+      HttpServerRequest.HttpServerRequest | Scope.Scope
+    >
+  ) {
+    const guarded = Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
+      const connection = connections.get(NodeHttpServerRequest.toIncomingMessage(request).socket)!
+      const role = options.roleFor(request)
+      // A node that refused its probes would be restarted.
+      const rejection = role === "anyone" ? undefined : reject(connection)
+      if (rejection !== undefined) return rejection
+      return withinMemory(request, connection, role !== "reader", app, () => {
+        connection.usedMillis = Monotonic.millisOf(clock)
+        connection.slot.touch()
       })
     })
+    // Its own scope, so that requests are interrupted only after the orderly shutdown below.
+    const scope = yield* Scope.fork(yield* Effect.scope, "parallel")
+    const server = makeServer(options, yield* NodeHttpServer.makeHandler(guarded, { scope }))
+    server.timeout = stallTimeoutMillis
+    yield* listener.serve(accept(server))
+    yield* Effect.addFinalizer(() =>
+      // Closing the server closes its idle connections.
+      Effect.all([listener.drain, Effect.sync(() => server.close())], { concurrency: "unbounded" }).pipe(
+        Effect.interruptible,
+        Effect.timeoutOption(shutdownMillis)
+      )
+    )
+  })
+  return { port: listener.port, serve }
+})
+
+/** A server that gets its connections from the listener. */
+const makeServer = ({ keepAliveTimeoutMillis }: Options, handler: Http.RequestListener): Http.Server => {
   const settings = {
     keepAliveTimeout: keepAliveTimeoutMillis,
     headersTimeout: requestMillis,
@@ -90,165 +167,27 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     // No other protocol is served, and Node's timeouts do not apply to an upgraded connection.
     shouldUpgradeCallback: () => false
   }
-  const node =
-    tls === undefined
-      ? Http.createServer(settings)
-      : yield* Effect.mapError(makeHttps(settings, tls, options.nodeId, say), ({ message }) =>
-          cannotListen(message)
-        )
-  node.timeout = options.stallTimeoutMillis ?? defaultStallMillis
-  const withinMemory = HttpMemory.make({
-    maxBytes: options.maxHeldBytes ?? defaultMaxHeldBytes,
-    patienceMillis: node.timeout / 10,
-    say
-  })
-  const refuseExcess = bound(
-    node,
-    options.maxConnections ?? TcpTransport.maxConnections("clients"),
-    yield* Clock.Clock,
-    say
-  )
-  const server = yield* NodeHttpServer.make(() => node, {
-    host: Host.formatHost(listen.host),
-    port: listen.port,
-    gracefulShutdownTimeout: shutdownMillis
-  }).pipe(
-    Effect.mapError(({ cause }: ServeError) => {
-      const detail =
-        (cause as NodeJS.ErrnoException).code === "EADDRINUSE" ? "the port is in use" : String(cause)
-      return cannotListen(detail)
-    })
-  )
-  const roleOf = yield* CertificateRole.RoleOf
-  // Once for each connection, because it takes longer than a request.
-  const proofOf = Function.memoize((socket: TLSSocket) => Tls.proofOf(socket, roleOf))
-  const refuseDistrusted: Refuse = (socket) => {
-    const distrust = socket instanceof TLSSocket ? proofOf(socket).distrust : undefined
-    return distrust === undefined ? undefined : refusalOf(distrust, socket.remoteAddress, warn)
-  }
-  const serve = <E>(
-    app: Effect.Effect<
-      HttpServerResponse.HttpServerResponse,
-      E,
-      HttpServerRequest.HttpServerRequest | Scope.Scope
-    >
-  ): Effect.Effect<void, never, Scope.Scope> =>
-    server.serve(
-      Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
-        const { socket } = NodeHttpServerRequest.toIncomingMessage(request)
-        const role = options.roleFor(request)
-        // A node that refused its probes would be restarted.
-        const refusal = role === "anyone" ? undefined : (refuseDistrusted(socket) ?? refuseExcess(socket))
-        return refusal ?? withinMemory(request, role !== "reader", app)
-      })
-    )
-  return { port: (node.address() as AddressInfo).port, serve }
-})
+  const server = Http.createServer(settings, handler)
+  // Node enforces these timeouts only after this event.
+  server.emit("listening")
+  return server
+}
 
-/**
- * Serves at most `max` connections. A further one evicts the one that has been idle longest. If there is none, an eighth
- * more are accepted and get a 503; all others are closed.
- */
-const bound = (
-  server: Http.Server,
-  max: number,
-  clock: Clock.Clock,
-  say: (message: string) => void
-): Refuse => {
-  const excess = new WeakSet<Socket>()
+const tooManyConnections = (max: number) => {
   const message =
     `This node serves ${max} HTTP connections at a time, and all are in use. Close idle ones, use another node, ` +
     "or raise the limit of open files (ulimit -n) and restart the node"
-  const served = new Map<Socket, { requests: number; usedMillis: number }>()
-  const evictIdlest = (): boolean => {
-    let idlest: Socket | undefined
-    let oldestMillis = Monotonic.millisOf(clock) - minIdleMillis
-    for (const [socket, { requests, usedMillis }] of served) {
-      if (requests > 0 || usedMillis >= oldestMillis) continue
-      idlest = socket
-      oldestMillis = usedMillis
-    }
-    return idlest !== undefined && served.delete(idlest.destroy())
-  }
-  server.on("request", ({ socket }, response) => {
-    const use = served.get(socket)
-    if (use === undefined) return
-    use.requests += 1
-    response.on("close", () => {
-      use.requests -= 1
-      use.usedMillis = Monotonic.millisOf(clock)
-    })
-  })
-  server.on(server instanceof Https.Server ? "secureConnection" : "connection", (socket: Socket) => {
-    if (served.size < max || evictIdlest()) {
-      served.set(socket, { requests: 0, usedMillis: Monotonic.millisOf(clock) })
-      socket.once("close", () => served.delete(socket))
-      return
-    }
-    excess.add(socket)
-    socket.setTimeout(excessMillis)
-    say(message)
-  })
-  server.maxConnections = max + Math.ceil(max / 8)
-  server.on("drop", () => say(message))
-  const refusal = HttpServerResponse.jsonUnsafe(
+  return HttpServerResponse.jsonUnsafe(
     { error: "Unavailable", message, outcome: "none", reason: "TooManyConnections" },
     { status: 503, headers: { "retry-after": "1", connection: "close" } }
   )
-  return (socket) => (excess.has(socket) ? Effect.succeed(refusal) : undefined)
 }
 
-const describe = (error: Error): string => {
-  if ("code" in error && error.code === "ERR_SSL_HTTP_REQUEST") return "it uses http: on a port for https:"
-  // OpenSSL's message is a path through its sources; the reason alone is in a field of its own.
-  return "reason" in error ? String(error.reason) : error.message
-}
+const clientRefused = (distrust: string) =>
+  HttpServerResponse.jsonUnsafe(
+    { error: "ClientRefused", message: `This client is refused: ${distrust}`, outcome: "none" },
+    { status: 403 }
+  )
 
 const withoutRole =
   "The certificate of this node has no role, so clients whose certificates have none may change everything (docs/guides/tls.md)"
-
-const makeHttps = Effect.fnUntraced(function* (
-  settings: Http.ServerOptions,
-  files: Tls.TlsFiles,
-  nodeId: string | undefined,
-  say: (message: string) => void
-) {
-  const credentials = yield* Tls.make(files)
-  const problem = nodeId === undefined ? undefined : credentials.requireNode(NodeId.make(nodeId))
-  if (problem !== undefined) return yield* new Tls.CredentialsInvalid({ detail: problem })
-  if (credentials.roleOf(credentials.certificate()) === undefined) yield* Effect.logWarning(withoutRole)
-  let pem = credentials.pem()
-  const options = {
-    requestCert: true,
-    // The connection stays open, so that the client gets the reason.
-    rejectUnauthorized: false,
-    minVersion: "TLSv1.3",
-    handshakeTimeout: handshakeMillis,
-    // With a ticket, a client could connect again without its certificate, also when that has expired.
-    secureOptions: constants.SSL_OP_NO_TICKET
-  } as const
-  const server = Https.createServer({ ...pem, ...options, ...settings })
-  server.prependListener("connection", () => {
-    if (credentials.pem() === pem) return
-    pem = credentials.pem()
-    server.setSecureContext({ ...pem, ...options })
-  })
-  server.prependListener("secureConnection", credentials.supervise)
-  server.on("tlsClientError", (error, { remoteAddress }) => {
-    say(`No TLS connection with a client at ${remoteAddress}: ${describe(error)}`)
-  })
-  return server
-})
-
-const refusalOf = (
-  distrust: string,
-  host: string | undefined,
-  warn: (message: string) => Effect.Effect<void>
-) =>
-  Effect.as(
-    warn(`Refused a client at ${host}: ${distrust}`),
-    HttpServerResponse.jsonUnsafe(
-      { error: "ClientRefused", message: `This client is refused: ${distrust}`, outcome: "none" },
-      { status: 403 }
-    )
-  )

@@ -1,33 +1,93 @@
-/** Listens at a port, for peers or for clients, and runs a fiber for each connection. */
+/** Listens at a port, and runs a fiber for each connection. */
 import * as Net from "node:net"
+import { TLSSocket } from "node:tls"
+import type { NodeId } from "@effect-raft/core/Identity"
 import { ListenFailed, TransportError } from "@effect-raft/core/RaftTransport"
-import type { PeerAddress } from "@effect-raft/core/Membership"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
+import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
+import * as Credentials from "../tls/Credentials.ts"
+import * as SecureSocket from "../tls/SecureSocket.ts"
 import * as Address from "./Address.ts"
 import * as Connection from "./Connection.ts"
-import * as Credentials from "../tls/Credentials.ts"
+import * as Handshake from "./Handshake.ts"
+import { MemoryBudget, type Share } from "./MemoryBudget.ts"
+import * as RateLimitedWarning from "./RateLimitedWarning.ts"
 
-export interface ListenerOptions extends Credentials.Options {
-  readonly connectionsFrom: "peers" | "clients"
-  readonly listen: PeerAddress
-  /** A further connection evicts the one that has been idle longest. If none is idle, it is closed immediately. */
+/**
+ * Where a listener listens, and its limits.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface Options extends Credentials.Options {
+  /** Who connects, for messages. */
+  readonly connectionsFrom: ListenFailed["connectionsFrom"]
+  /** Such as "127.0.0.1:7001". */
+  readonly listen: string
+  /** The node to which the certificate must belong. Default: any. */
+  readonly nodeId?: NodeId | undefined
+  /** The time limit for the TLS handshake. */
+  readonly handshakeTimeoutMillis: number
+  /** The protocols that TLS offers (ALPN), the preferred one first. Default: none. */
+  readonly protocols?: ReadonlyArray<string> | undefined
+  /** A further connection evicts the one that has been idle longest. If none is idle, it is closed. */
   readonly maxConnections: number
-  readonly warn: (message: string) => Effect.Effect<void>
+  /** Passes on up to an eighth more connections, with `slot.isExcess`, so that the protocol can tell them why. */
+  readonly acceptsExcess?: boolean | undefined
+  /** Passes on a connection that does not use TLS although it must, with a rejected proof, for the same reason. */
+  readonly acceptsPlaintext?: boolean | undefined
+  /** The limit of the memory budget. Default: none. */
+  readonly maxHeldBytes?: number | undefined
 }
 
+/**
+ * A port that is open.
+ *
+ * @category models
+ * @since 0.1.0
+ */
 export interface Listener {
   /** The address, with the actual port if port 0 was requested. */
-  readonly address: PeerAddress
+  readonly address: string
+  readonly port: number
   readonly security: Credentials.Security
+  readonly memory: MemoryBudget
+  /** Logs a warning, but the same text at most once a minute, because a port scanner would fill the log. */
+  readonly warn: (message: string) => Effect.Effect<void>
+  /**
+   * Sets the handler of all connections; those that came earlier have waited for it. It is interrupted when the listener
+   * closes, and the socket is destroyed when it ends.
+   */
+  readonly serve: (
+    handle: (accepted: Accepted) => Effect.Effect<void, never, Scope.Scope>
+  ) => Effect.Effect<void>
+  /** Stops accepting, and waits until all connections have ended. */
+  readonly drain: Effect.Effect<void>
+  /** Closes all connections. */
+  readonly closeAll: Effect.Effect<void>
+}
+
+/**
+ * A connection after its TLS handshake. The protocol must check `proof` before it trusts anything that it reads.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Accepted extends SecureSocket.CheckedSocket {
+  readonly slot: Slot
+  readonly share: Share
 }
 
 /**
  * A connection's place among the listener's `maxConnections`. It begins as idle, and eviction interrupts its handler, so
  * that sockets which never complete a handshake cannot keep others out. The handler replaces these functions.
+ *
+ * @category models
+ * @since 0.1.0
  */
 export interface Slot {
   isIdle: () => boolean
@@ -35,32 +95,118 @@ export interface Slot {
   evict: () => void
   /** Records that the connection is in use now. */
   readonly touch: () => void
+  /** It is above the limit: see `acceptsExcess`. */
+  readonly isExcess: boolean
 }
 
-/** Handles a connection. It is interrupted when the listener closes. The socket is destroyed when it ends. */
-export type Handler = (socket: Net.Socket, security: Credentials.Security, slot: Slot) => Effect.Effect<void>
+/**
+ * Listens until the scope closes, which closes all connections.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const make: (options: Options) => Effect.Effect<Listener, TransportError, Scope.Scope> =
+  Effect.fnUntraced(function* (options) {
+    const { connectionsFrom, listen, maxConnections, nodeId } = options
+    const failed = (detail: string) =>
+      new TransportError({ reason: new ListenFailed({ connectionsFrom, address: listen, detail }) })
+    const target = yield* Effect.mapError(Effect.fromResult(Address.parse(listen)), failed)
+    const security = yield* Effect.mapError(Credentials.makeSecurity(options), ({ detail }) => failed(detail))
+    const problem =
+      Credentials.refusalOf(security, target.host) ??
+      (security._tag === "Tls" && nodeId !== undefined ? security.credentials.requireNode(nodeId) : undefined)
+    if (problem !== undefined) return yield* failed(problem)
 
-/** Listens until the scope closes. Closing waits for all connections to end. */
-export const make: (
-  options: ListenerOptions,
-  handle: Handler
-) => Effect.Effect<Listener, TransportError, Scope.Scope> = Effect.fnUntraced(function* (options, handle) {
-  const { connectionsFrom, listen, maxConnections, warn } = options
-  const failed = (detail: string) =>
-    new TransportError({ reason: new ListenFailed({ connectionsFrom, address: listen, detail }) })
-  const target = yield* Effect.mapError(Effect.fromResult(Address.parse(listen)), failed)
-  const security = yield* Effect.mapError(Credentials.makeSecurity(options), ({ detail }) => failed(detail))
-  const refusal = Credentials.refusalOf(security, target.host)
-  if (refusal !== undefined) return yield* failed(refusal)
+    const warn = RateLimitedWarning.make()
+    const memory = new MemoryBudget(options.maxHeldBytes ?? Infinity)
+    const connections = yield* FiberSet.make<void>()
+    const fork = yield* FiberSet.runtime(connections)()
+    const isServing = yield* Latch.make(false)
+    let handle: Parameters<Listener["serve"]>[0]
+    const slots = makeSlots(options, (message) => void fork(warn(message)))
 
-  const connections = yield* FiberSet.make<void>()
-  const fork = yield* FiberSet.runtime(connections)()
+    const run = (raw: Net.Socket, slot: Slot, share: Share): Effect.Effect<void> => {
+      const host = raw.remoteAddress ?? "unknown"
+      const secure = SecureSocket.accept(raw, security, options.protocols)
+      return (
+        security._tag === "Plain" ? secure : Handshake.timeout(options.handshakeTimeoutMillis)(secure)
+      ).pipe(
+        Effect.matchEffect({
+          onFailure: ({ message }) => warn(`No TLS connection with ${host}: ${message}`),
+          onSuccess: (checked) =>
+            security._tag === "Tls" &&
+            !(checked.socket instanceof TLSSocket) &&
+            options.acceptsPlaintext !== true
+              ? warn(`No TLS connection with ${host}: it uses http: on a port for https:`)
+              : isServing.whenOpen(Effect.suspend(() => handle({ ...checked, slot, share })))
+        }),
+        Effect.scoped,
+        Connection.reportDefects,
+        Effect.ignore
+      )
+    }
+
+    const server = Net.createServer(socketOptions, (raw) => {
+      // Readers and writers handle the error. Without a listener here it would end the process.
+      raw.on("error", () => {})
+      const host = raw.remoteAddress
+      const slot = slots.take(host, () => fiber.interruptUnsafe())
+      if (slot === undefined) return void raw.destroy()
+      const share = memory.open(() => {
+        fork(warn(`Closed a connection from ${host}: ${connectionsFrom} need the memory that it holds`))
+        raw.destroy()
+      })
+      const fiber: Fiber.Fiber<void> = fork(run(raw, slot, share))
+      fiber.addObserver(() => {
+        slots.release(slot)
+        share.end()
+        raw.destroy()
+      })
+    })
+    // An evicted connection stays open until its client has read the notice.
+    server.maxConnections = maxConnections + Math.ceil(maxConnections / 8)
+    server.on("drop", (dropped) => slots.warnOfLimit(dropped?.remoteAddress))
+
+    const drained = yield* Latch.make(false)
+    const drain = Effect.suspend(() => {
+      if (server.listening) server.close(() => drained.openUnsafe())
+      return drained.await
+    })
+    const closeAll = FiberSet.clear(connections)
+    yield* Effect.acquireRelease(
+      Effect.callback<void, TransportError>((resume) => {
+        server.on("error", (error) =>
+          server.listening
+            ? fork(warn(`Cannot accept ${connectionsFrom}: ${error.message}`))
+            : resume(Effect.fail(failed(explain(error))))
+        )
+        server.listen({ host: Host.formatHost(target.host), port: target.port }, () => resume(Effect.void))
+      }),
+      () => Effect.all([drain, closeAll], { concurrency: "unbounded" })
+    )
+    const { port } = server.address() as Net.AddressInfo
+    const address = Host.formatHostPort(Host.hostPortUnsafe(target.host, port))
+    const serve: Listener["serve"] = (handler) =>
+      Effect.suspend(() => {
+        handle = handler
+        return Effect.asVoid(isServing.open)
+      })
+    return { address, port, security, memory, warn, serve, drain, closeAll }
+  })
+
+/** The system's keep-alive ends connections whose other end has vanished, in protocols without pings. */
+const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
+
+/** Keeps the number of connections within the limit. */
+const makeSlots = (
+  { acceptsExcess, connectionsFrom, maxConnections }: Options,
+  warn: (message: string) => void
+) => {
   const slots = new Set<Slot & { lastUse: number }>()
   /** Orders the uses of all connections, which is cheaper than reading a clock. */
   let uses = 0
-  const limitReached = `the limit of ${maxConnections} connections is reached`
-  const warnOfDrop = (host: string | undefined) =>
-    void fork(warn(`Closed a connection from ${host}: ${limitReached}`))
+  const limitReached = `the limit of ${maxConnections} connections is reached for ${connectionsFrom}`
+  const warnOfLimit = (host: string | undefined) => warn(`Closed a connection from ${host}: ${limitReached}`)
 
   /** Returns `false` if no connection is idle. */
   const evictIdlest = (): boolean => {
@@ -69,54 +215,29 @@ export const make: (
     if (idlest === undefined) return false
     slots.delete(idlest)
     idlest.evict()
-    fork(warn(`Closed an idle connection for a new one: ${limitReached}`))
+    warn(`Closed an idle connection for a new one: ${limitReached}`)
     return true
   }
 
-  const server = Net.createServer({ noDelay: true }, (socket) => {
-    // Readers and writers handle the error. Without a listener here it would end the process.
-    socket.on("error", () => {})
-    if (slots.size >= maxConnections && !evictIdlest()) {
-      warnOfDrop(socket.remoteAddress)
-      socket.destroy()
-      return
-    }
-    const slot = {
-      lastUse: ++uses,
-      isIdle: () => true,
-      evict: () => fiber.interruptUnsafe(),
-      touch: () => void (slot.lastUse = ++uses)
-    }
-    slots.add(slot)
-    const fiber: Fiber.Fiber<void> = fork(
-      Effect.ignore(Connection.reportDefects(handle(socket, security, slot)))
-    )
-    fiber.addObserver(() => {
-      slots.delete(slot)
-      socket.destroy()
-    })
-  })
-  // An evicted connection stays open until its client has read the notice.
-  server.maxConnections = maxConnections + Math.ceil(maxConnections / 8)
-  server.on("drop", (dropped) => warnOfDrop(dropped?.remoteAddress))
-  yield* Effect.acquireRelease(
-    Effect.callback<void, TransportError>((resume) => {
-      server.once("error", (error) => resume(Effect.fail(failed(explain(error)))))
-      server.listen({ host: Host.formatHost(target.host), port: target.port }, () => resume(Effect.void))
-    }),
-    () => Effect.all([closed(server), FiberSet.clear(connections)], { concurrency: "unbounded" })
-  )
-  return { address: addressOf(server, target), security }
-})
-
-/** Stops listening immediately, and waits for the last connection. */
-const closed = (server: Net.Server): Effect.Effect<void> =>
-  Effect.callback((resume) => void server.close(() => resume(Effect.void)))
-
-const addressOf = (server: Net.Server, { host, port }: Host.HostPort): string => {
-  const address = server.address()
-  const actual = typeof address === "object" && address !== null ? address.port : port
-  return Host.formatHostPort(Host.hostPortUnsafe(host, actual))
+  return {
+    warnOfLimit,
+    /** `undefined` if the connection must be closed. */
+    take: (host: string | undefined, evict: () => void): Slot | undefined => {
+      const isExcess = slots.size >= maxConnections && !evictIdlest()
+      if (isExcess) warnOfLimit(host)
+      if (isExcess && acceptsExcess !== true) return undefined
+      const slot = {
+        lastUse: ++uses,
+        isExcess,
+        isIdle: () => true,
+        evict,
+        touch: () => void (slot.lastUse = ++uses)
+      }
+      if (!isExcess) slots.add(slot)
+      return slot
+    },
+    release: (slot: Slot): void => void slots.delete(slot as Slot & { lastUse: number })
+  }
 }
 
 /** Explains why the node cannot listen at an address. */

@@ -4,13 +4,10 @@
  * Any process can connect: a peer, a peer of another cluster, a browser, a port scanner. Until it has completed the
  * handshake, its time and memory are limited, and a failure is logged in one line.
  */
-import type * as Net from "node:net"
 import * as Effect from "effect/Effect"
 import * as Handshake from "../net/Handshake.ts"
-import type { Slot } from "../net/Listener.ts"
-import type { Security } from "../tls/Credentials.ts"
+import type { Accepted } from "../net/Listener.ts"
 import { NotOpenYet, type PeerError } from "../tls/PeerError.ts"
-import * as SecureSocket from "../tls/SecureSocket.ts"
 import * as HandshakeFrames from "./HandshakeFrames.ts"
 import * as PeerHandshake from "./PeerHandshake.ts"
 import type { TcpEndpoint } from "./TcpEndpoint.ts"
@@ -24,13 +21,11 @@ export interface HandlerOptions {
 
 /** Exchanges messages with a peer until the connection ends. */
 export const handle = (
-  raw: Net.Socket,
-  security: Security,
-  slot: Slot,
+  accepted: Accepted,
   { endpoint, handshakeTimeoutMillis, warn }: HandlerOptions
 ): Effect.Effect<void> => {
-  const host = raw.remoteAddress ?? "unknown"
-  return acceptHandshake(raw, security, slot, endpoint).pipe(
+  const host = accepted.socket.remoteAddress ?? "unknown"
+  return acceptHandshake(accepted, endpoint).pipe(
     Handshake.timeout(handshakeTimeoutMillis),
     Effect.tapError((error) => logRefusal(host, error, warn)),
     Effect.flatMap(({ connection, link, sent }) => link.carry(connection, false, sent)),
@@ -56,13 +51,8 @@ const logRefusal = (host: string, error: PeerError, warn: HandlerOptions["warn"]
   }
 }
 
-const acceptHandshake = Effect.fnUntraced(function* (
-  raw: Net.Socket,
-  security: Security,
-  slot: Slot,
-  open: HandlerOptions["endpoint"]
-) {
-  const { connection, hello } = yield* PeerHandshake.receiveHello(yield* SecureSocket.accept(raw, security))
+const acceptHandshake = Effect.fnUntraced(function* (accepted: Accepted, open: HandlerOptions["endpoint"]) {
+  const { connection, hello } = yield* PeerHandshake.receiveHello(accepted)
   const endpoint = open()
   if (endpoint === undefined) return yield* new NotOpenYet({ detail: "no node is open at this address now" })
   const mismatch = HandshakeFrames.checkHello(hello, endpoint.identity)
@@ -72,7 +62,7 @@ const acceptHandshake = Effect.fnUntraced(function* (
   if (refusal?.isTemporary === true) return yield* new NotOpenYet({ detail: refusal.detail })
   if (refusal !== undefined) return yield* PeerHandshake.refuse(connection, refusal.detail)
   // A peer is never evicted: it would connect again at once.
-  slot.isIdle = () => false
+  accepted.slot.isIdle = () => false
   link.attributes = hello.attributes
   const sent = link.introduce()
   yield* connection.write(HandshakeFrames.Accept.encode(sent))

@@ -315,12 +315,7 @@ export const rejectedProof = (distrust: string): Proof => ({
   caller: Caller.anonymous
 })
 
-/**
- * The proof from an open TLS connection.
- *
- * @category functions
- * @since 0.1.0
- */
+/** The proof from an open TLS connection. */
 export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): Proof => {
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined) return rejectedProof("it presents no certificate")

@@ -22,7 +22,7 @@ export interface CheckedSocket {
   readonly proof: Credentials.Proof
 }
 
-/** Both ends are nodes or clients of this library, so older versions are not needed. */
+/** Every current client has it, so older versions are not needed. */
 const minVersion = "TLSv1.3"
 
 /** A certificate is requested; the caller checks the resulting proof. */
@@ -34,23 +34,30 @@ const checkedByCaller = { requestCert: true, rejectUnauthorized: false, minVersi
  */
 export const accept = (
   raw: Net.Socket,
-  security: Credentials.Security
+  security: Credentials.Security,
+  protocols?: ReadonlyArray<string>
 ): Effect.Effect<CheckedSocket, ConnectionLost, Scope.Scope> =>
   Effect.acquireRelease(
     security._tag === "Plain"
       ? Effect.succeed(plain(raw))
-      : Effect.onError(acceptTls(raw, security.credentials), () => Effect.sync(() => raw.destroy())),
+      : Effect.onError(acceptTls(raw, security.credentials, protocols), () =>
+          Effect.sync(() => raw.destroy())
+        ),
     ({ socket }) => Effect.sync(() => socket.destroy()),
     { interruptible: true }
   )
 
 const plain = (socket: Net.Socket): CheckedSocket => ({ socket, proof: Credentials.notRequired })
 
-const acceptTls = Effect.fnUntraced(function* (raw: Net.Socket, credentials: Credentials.Credentials) {
+const acceptTls = Effect.fnUntraced(function* (
+  raw: Net.Socket,
+  credentials: Credentials.Credentials,
+  protocols: ReadonlyArray<string> | undefined
+) {
   if ((yield* firstByte(raw)) !== tlsClientHello) {
     return { socket: raw, proof: Credentials.rejectedProof(withoutTls) }
   }
-  const socket = yield* tlsHandshake(raw, credentials)
+  const socket = yield* tlsHandshake(raw, credentials, protocols)
   return secure(socket, credentials)
 })
 
@@ -89,10 +96,15 @@ const firstByte = (raw: Net.Socket): Effect.Effect<number | undefined, Connectio
  */
 const tlsHandshake = (
   raw: Net.Socket,
-  credentials: Credentials.Credentials
+  credentials: Credentials.Credentials,
+  protocols: ReadonlyArray<string> | undefined
 ): Effect.Effect<Tls.TLSSocket, ConnectionLost> =>
   Effect.callback((resume) => {
-    const server = Tls.createServer({ ...credentials.pem(), ...checkedByCaller })
+    const server = Tls.createServer({
+      ...credentials.pem(),
+      ...checkedByCaller,
+      ALPNProtocols: protocols && Array.from(protocols)
+    })
     // During the handshake a half-closed connection counts as closed.
     const { allowHalfOpen } = raw
     raw.allowHalfOpen = false
