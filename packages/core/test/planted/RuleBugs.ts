@@ -76,7 +76,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a vote for a longer log of an older term",
-    seed: 151,
+    seed: 456,
     claim: "the log with the later last term is more up-to-date (paper, 5.4.1)",
     file: "consensus/RaftLog.ts",
     find: "other.lastLogTerm > log.lastTerm ||",
@@ -187,7 +187,8 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     file: "consensus/StableStorage.ts",
     find: "event.ticket >= durability.truncationTicket",
     replace: "true",
-    aim: Aims.all(Aims.usurped, Aims.busy, Aims.slowDisks)
+    aim: Aims.all(Aims.usurped, Aims.busy, Aims.slowDisks),
+    seed: 50
   },
 
   // --- commitment ---------------------------------------------------------------------------------

@@ -55,7 +55,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "the last try speaks for all",
-    seed: 72,
+    seed: 93,
     claim: "a command that may have happened did not surely not happen (RaftError.outcome)",
     file: "sessions/Session.ts",
     find: "mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error",
