@@ -134,9 +134,10 @@ export class Auth extends Context.Service<
     readonly requireRoot: (caller: Caller) => Effect.Effect<void, KvError>
     /** Fails unless the caller is a user, or authentication is disabled, as far as this node knows. */
     readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError>
-    /** Fails unless the caller may read the range, as far as this node knows. */
-    readonly requireRead: (caller: Caller, range: KeyRange) => Effect.Effect<void, KvError>
-    /** The same for this state, inside `RaftNode.read`. A cursor of `Watch.open` becomes ready when permissions change. */
+    /**
+     * Why the caller may not read the range in this state; call it inside `RaftNode.read`. A cursor of `Watch.open` becomes
+     * ready when permissions change.
+     */
     readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError | undefined
   }
 >()("effect-raft/kv/Auth") {

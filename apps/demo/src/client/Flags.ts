@@ -81,7 +81,7 @@ const troubleWithDirectory = (path: string) =>
   )
 
 /** Reads a whole number. `Flag.Int` would not name the unit or the range when it gets `2s` or `1.5`. */
-export const wholeNumber =
+const wholeNumber =
   (expected: string, least: number, most = Number.MAX_SAFE_INTEGER) =>
   (text: string): number => {
     const value = text.trim() === "" ? NaN : Number(text)
@@ -153,7 +153,7 @@ export const isHttpUrl = (text: string): boolean =>
   URL.canParse(text) && /^https?:$/.test(new URL(text).protocol)
 
 /** Reads the id of a lease. */
-export const leaseId = (text: string): Lease.Id => {
+const leaseId = (text: string): Lease.Id => {
   const id = Lease.parseId(text)
   if (id === undefined)
     throw new Error("the id of a lease in hexadecimal, as `etcdctl lease grant` prints it")

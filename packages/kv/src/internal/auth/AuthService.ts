@@ -46,9 +46,6 @@ export const make = Effect.fnUntraced(function* () {
       Effect.flatMap((denial) => (denial === undefined ? Effect.void : Errors.fail(denial)))
     )
 
-  const requireRead: Auth["Service"]["requireRead"] = (caller, range) =>
-    require((state) => Rules.readRange(state, { range }, caller))
-
   const change = (asked: Change): Effect.Effect<void, AuthError | KvError> => {
     const names = ["user" in asked && asked.user, "role" in asked && asked.role]
     const invalid = names.find((name) => name !== false && !isName(name))
@@ -86,7 +83,6 @@ export const make = Effect.fnUntraced(function* () {
     ...Identities.make(node, Secrets),
     kvOf,
     requireRoot,
-    requireRead,
     requireUser: (caller) => require((state) => Rules.anyUser(state, {}, caller)),
     checkRead: (state, caller, range) => {
       const denial = Rules.readRange(state, { range }, caller)

@@ -54,7 +54,7 @@ export const get = (store: KvStore, id: LeaseId, meta: ApplyMeta) => {
   return lease === undefined ? new KvError.LeaseNotFound({ lease: id }) : statusOf(lease, meta)
 }
 
-export const statusOf = (lease: Lease, time: LeaseTime): typeof LeaseStatus.Type => ({
+const statusOf = (lease: Lease, time: LeaseTime): typeof LeaseStatus.Type => ({
   lease: lease.id,
   ttlMillis: lease.ttlMillis,
   remainingMillis: leaseRemainingMillis(lease, time),

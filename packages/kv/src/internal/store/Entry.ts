@@ -17,11 +17,10 @@ export const isStateRevision = (number: number): boolean => number === 0 || isRe
 
 const asBytes = SchemaTransformation.transform({ decode: KeyText.fromBytes, encode: KeyText.toBytes })
 
-/** A key in JSON, which can write the escapes of `KeyText`. */
-export const JsonKey = Schema.String.check(Schema.makeFilter((key: string) => KvKey.problemWith(key)))
+const ValidKey = Schema.String.check(Schema.makeFilter((key: string) => KvKey.problemWith(key)))
 
 /** A key in a command, a query or a reply. It is encoded as bytes, because the encoding of strings replaces escapes. */
-export const Key = Schema.Uint8Array.pipe(Schema.decodeTo(JsonKey, asBytes))
+export const Key = Schema.Uint8Array.pipe(Schema.decodeTo(ValidKey, asBytes))
 
 /** As `Key`, for the bound of a range. */
 export const Bound = Schema.Uint8Array.pipe(Schema.decodeTo(Schema.String, asBytes))

@@ -20,12 +20,10 @@ export const parse = (text: string): LeaseId | undefined =>
 
 const expected = "a lease id (hexadecimal, at most 63 bits, not 0)"
 
-/** An id or 0, which a comparison uses for "no lease". Encoded as text, because a JSON number has only 53 bits. */
-export const OrZero = Schema.String.check(Schema.isPattern(hex, { expected })).pipe(
+/** Encoded as text, because a JSON number has only 53 bits. */
+export const LeaseId = Schema.String.check(Schema.isPattern(hex, { expected })).pipe(
   Schema.decodeTo(
-    Schema.BigInt.check(Schema.makeFilter(isInt64, { expected })),
+    Schema.BigInt.check(Schema.makeFilter(isValid, { expected })),
     SchemaTransformation.transform({ decode: fromHex, encode: format })
   )
 )
-
-export const LeaseId = OrZero.check(Schema.makeFilter(isValid, { expected }))
