@@ -184,7 +184,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "an older snapshot takes the place of a newer one",
-    test: "storage-file/test/inspect",
+    test: "storage-file/test/file-storage",
     claim: "an old snapshot never removes what is newer (paper, 7)",
     file: "snapshots/Snapshots.ts",
     find: "if (newest !== undefined && header.meta.lastIndex < newest.snapshot.header.meta.lastIndex) {",
