@@ -46,6 +46,6 @@ const stateOf = ({ members }: Cluster, id: string): "starting" | "paused" | "dow
   if (member === undefined) return undefined
   if (member.isPaused()) return "paused"
   const { _tag } = SubscriptionRef.getUnsafe(member.life)
-  if (_tag === "Starting") return "starting"
+  if (_tag === "NotStarted" || _tag === "Starting") return "starting"
   return _tag === "Ended" ? "down" : undefined
 }

@@ -75,7 +75,10 @@ export const start = Effect.fnUntraced(function* (options: GatewayOptions) {
       )
     })
   })
-  const guarded = GatewayAccess.make(() => nodes().filter(({ id }) => stateOf(id) === undefined))
+  const guarded = GatewayAccess.make(
+    () => nodes().filter(({ id }) => stateOf(id) === undefined),
+    () => nodes().some(({ id }) => stateOf(id) === "starting")
+  )
   const { files, page } = yield* Site.make()
   yield* Routes.add("page", guarded(page))
   yield* Routes.add("files", guarded(files))

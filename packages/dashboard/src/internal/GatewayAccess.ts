@@ -7,6 +7,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as HttpBody from "effect/http/HttpBody"
@@ -16,8 +17,8 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { Refusal } from "./Contract.ts"
 import type { Handler } from "./Routes.ts"
 
-/** `running` returns the nodes whose processes run. */
-export const make = (running: () => ReadonlyArray<{ readonly url: string }>) => {
+/** `running` returns the nodes whose processes run, and `isStarting` whether another one is about to. */
+export const make = (running: () => ReadonlyArray<{ readonly url: string }>, isStarting: () => boolean) => {
   /** The `authorization` header of each open stream. */
   const streams = new Set<{ readonly authorization: string | undefined }>()
   let stoppedBy: { readonly authorization: string | undefined } | undefined
@@ -76,9 +77,16 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>) => 
       (stream) => Effect.sync(() => streams.delete(stream))
     )
 
+  /** `up` and `chaos` print the page's URL before their nodes listen. */
+  const awaitFirstNode = Effect.sync(() => running().length === 0 && isStarting()).pipe(
+    Effect.repeat({ while: (isBooting) => isBooting, schedule: Schedule.spaced("100 millis") }),
+    Effect.timeoutOption("30 seconds")
+  )
+
   return (handler: Handler): Handler =>
     Effect.gen(function* () {
       const { authorization } = (yield* HttpServerRequest).headers
+      if (!isKnown(authorization)) yield* awaitFirstNode
       const rejection = yield* check(authorization)
       if (rejection !== undefined) return rejection
       const response = yield* handler
