@@ -10,7 +10,7 @@ const forNode = (command: string, n: number) =>
   command
     .replaceAll(/\bn1\b(?!=)/g, `n${n}`)
     .replaceAll(/(--(?:listen|http) 127\.0\.0\.1:7\d0)1/g, `$1${n}`)
-    .replaceAll(/(--(?:listen|http) 10\.0\.0\.)1/g, `$1${n}`)
+    .replaceAll(/(--(?:listen|http|clients) 10\.0\.0\.)1/g, `$1${n}`)
 
 /** Starts n2 and n3 as the first command of the block starts n1. */
 const withOthers = (block: string) =>
