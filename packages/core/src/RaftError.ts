@@ -10,13 +10,10 @@
 import * as Schema from "effect/Schema"
 import { CertificateRole } from "./CertificateRole.ts"
 import { LogIndex } from "./internal/model/LogIndex.ts"
-import { CommandFailed } from "./internal/model/Machine.ts"
 import { describe, MembershipRejection } from "./internal/model/Membership.ts"
 import { NodeId } from "./internal/model/NodeId.ts"
 import { SessionId, show } from "./internal/model/SessionId.ts"
 import { Term } from "./internal/model/Term.ts"
-
-export { CommandFailed } from "./internal/model/Machine.ts"
 
 /**
  * This node is not the leader, or is transferring its leadership. The call had no effect.
@@ -101,6 +98,25 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
 }) {
   override get message() {
     return `Overloaded: ${this.bound} (${this.limit}) is reached; try again later`
+  }
+}
+
+/**
+ * The command was committed, but its handler threw or returned no valid result, and the state is unchanged. With
+ * `isApplied` the command took effect, but its reply is missing, does not match the schema, or was too large to be kept.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandFailed", {
+  index: LogIndex,
+  isApplied: Schema.Boolean,
+  detail: Schema.String
+}) {
+  override get message() {
+    return this.isApplied
+      ? `The command at index ${this.index} was applied, but there is no reply: ${this.detail}`
+      : `The command at index ${this.index} failed, and the state is unchanged: ${this.detail}`
   }
 }
 

@@ -31,13 +31,13 @@ export { StoreId } from "./internal/model/ClusterIdentity.ts"
 export * as LogEntry from "./internal/model/LogEntry.ts"
 export * as LogIndex from "./internal/model/LogIndex.ts"
 export {
-  CommandFailed,
   type CommandResult,
   type Instance,
   type Machine,
   restoreFrom,
   type Tagged
 } from "./internal/model/Machine.ts"
+export { CommandFailed } from "./RaftError.ts"
 export * as Membership from "./internal/model/Membership.ts"
 export type { Configuration } from "./internal/model/Membership.ts"
 export * as RaftMessage from "./internal/model/RaftMessage.ts"

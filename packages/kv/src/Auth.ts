@@ -6,57 +6,17 @@
  *
  * @since 0.1.0
  */
-import type { Caller } from "@effect-raft/core/Caller"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import type * as Redacted from "effect/Redacted"
-import type { Bounds, KeyRange, Kv } from "./Kv.ts"
-import type { KvError } from "./KvError.ts"
-import type { KvMachine, KvState } from "./KvMachine.ts"
-import type { AuthError } from "./internal/auth/AuthError.ts"
+import type { Kv } from "./Kv.ts"
+import type { KvMachine } from "./KvMachine.ts"
+import type { AuthApi } from "./internal/auth/AuthApi.ts"
 import * as AuthService from "./internal/auth/AuthService.ts"
 
+export type { Credentials, Password, Permission } from "./internal/auth/AuthApi.ts"
 export { AuthError } from "./internal/auth/AuthError.ts"
-
-/**
- * A password. Only its scrypt hash is stored.
- *
- * @category models
- * @since 0.1.0
- */
-export type Password = string | Redacted.Redacted
-
-/**
- * What a role allows for the keys of a range.
- *
- * @category models
- * @since 0.1.0
- */
-export interface Permission {
-  readonly range: Bounds
-  readonly access: "read" | "write" | "readwrite"
-}
-
-/**
- * What a client has presented. A token counts before a password, and a password before a certificate.
- *
- * @category models
- * @since 0.1.0
- */
-export interface Credentials {
-  readonly token?: string | undefined
-  readonly user?: { readonly name: string; readonly password: Password } | undefined
-  /** The name in a verified certificate, as `Tls.toCaller` finds it. */
-  readonly certificateName?: string | undefined
-  /** The role that this certificate names. */
-  readonly role?: Caller["role"]
-  /** The client's IP address. Passwords are checked one at a time, and addresses take turns. */
-  readonly address?: string | undefined
-}
-
-type Result<A = void> = Effect.Effect<A, AuthError | KvError>
 
 /**
  * Manages users and roles, and checks clients. A `KvError` with the reason `AccessDenied` means that the caller may not do
@@ -82,65 +42,7 @@ type Result<A = void> = Effect.Effect<A, AuthError | KvError>
  * @category services
  * @since 0.1.0
  */
-export class Auth extends Context.Service<
-  Auth,
-  {
-    /** `revision` is 1 in a new store, and one more after each change of users or roles. */
-    readonly status: Effect.Effect<{ readonly enabled: boolean; readonly revision: number }, KvError>
-    /** Needs the user root with the role root. */
-    readonly enable: Result
-    /** Also ends all tokens. */
-    readonly disable: Result
-
-    /** A name has 1 to 255 bytes of UTF-8. All users, roles and permissions together can take 512 KiB. */
-    readonly users: {
-      readonly list: Result<ReadonlyArray<string>>
-      /** A user may read itself. */
-      readonly get: (name: string) => Result<{ readonly roles: ReadonlyArray<string> }>
-      /** With `null` or an empty password, only a certificate with this common name identifies the user. */
-      readonly add: (name: string, password: Password | null) => Result
-      /** Ends the user's tokens, and the watches that were opened with the previous password. */
-      readonly changePassword: (name: string, password: Password | null) => Result
-      readonly delete: (name: string) => Result
-      /** The role root allows everything, and need not be added first. */
-      readonly grantRole: (name: string, role: string) => Result
-      readonly revokeRole: (name: string, role: string) => Result
-    }
-
-    readonly roles: {
-      readonly list: Result<ReadonlyArray<string>>
-      /** A user may read its own roles. */
-      readonly get: (name: string) => Result<{ readonly permissions: ReadonlyArray<Permission> }>
-      readonly add: (name: string) => Result
-      /** Also revokes it from all users. */
-      readonly delete: (name: string) => Result
-      /** Replaces a permission for the same range. */
-      readonly grantPermission: (name: string, access: Permission["access"], range: KeyRange) => Result
-      /** The range must be the one that was granted. */
-      readonly revokePermission: (name: string, range: KeyRange) => Result
-    }
-
-    /** Checks a password, and returns a token. A node accepts it for an hour after it was issued, or last used there. */
-    readonly authenticate: (
-      name: string,
-      password: Password,
-      options?: Pick<Credentials, "address">
-    ) => Result<string>
-    /** Who a client is. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
-    readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError>
-    /** The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect. */
-    readonly kvOf: (caller: Caller) => Kv["Service"]
-    /** Fails unless the caller may do everything. Linearizable. */
-    readonly requireRoot: (caller: Caller) => Effect.Effect<void, KvError>
-    /** Fails unless the caller is a user, or authentication is disabled, as far as this node knows. */
-    readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError>
-    /**
-     * Why the caller may not read the range in this state; call it inside `RaftNode.read`. A cursor of `Watch.open` becomes
-     * ready when permissions change.
-     */
-    readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError | undefined
-  }
->()("effect-raft/kv/Auth") {
+export class Auth extends Context.Service<Auth, AuthApi>()("effect-raft/kv/Auth") {
   /** On a node of the store. The permissions hold without this layer too. */
   static readonly layer: Layer.Layer<Auth, never, Kv | KvMachine | RaftNode.Of<KvMachine>> = Layer.fresh(
     Layer.effect(

@@ -26,138 +26,35 @@
  */
 import type * as Lease from "./Lease.ts"
 import { requestOf, txnResultOf } from "./internal/TxnResults.ts"
+import type {
+  Comparison,
+  DeleteOperation,
+  NestedTxn,
+  Operation,
+  PutOperation,
+  RangeOperation,
+  RangeOptions,
+  Txn,
+  TxnResult
+} from "./internal/TxnTypes.ts"
 import type * as TxnCommand from "./internal/machine/TxnCommand.ts"
-import type { Entry, Revision } from "./internal/store/Entry.ts"
+import type { Revision } from "./internal/store/Entry.ts"
 import * as KeyRange from "./internal/store/KeyRange.ts"
 
-/**
- * A condition of a transaction. The functions below make them: `hasRevision`, for example.
- *
- * @category models
- * @since 0.1.0
- */
-export type Comparison = TxnCommand.Comparison
-export type PutOperation = typeof TxnCommand.PutOperation.Type
-export type DeleteOperation = typeof TxnCommand.DeleteOperation.Type
-export type RangeOperation = typeof TxnCommand.RangeOperation.Type
-/**
- * A transaction as an operation of another one.
- *
- * @category models
- * @since 0.1.0
- */
-export interface NestedTxn<
-  Then extends ReadonlyArray<Operation> = ReadonlyArray<Operation>,
-  Else extends ReadonlyArray<Operation> = ReadonlyArray<Operation>
-> {
-  readonly _tag: "Txn"
-  readonly if: ReadonlyArray<Comparison>
-  readonly then: Then
-  readonly else: Else
-}
-/**
- * What a transaction does if its comparisons hold, or if they do not.
- *
- * @category models
- * @since 0.1.0
- */
-export type Operation = PutOperation | DeleteOperation | RangeOperation | NestedTxn
-
-/**
- * A transaction: if all comparisons hold, the operations of `then` are applied, otherwise those of `else`.
- *
- * @category models
- * @since 0.1.0
- */
-export interface Txn<Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>> {
-  readonly if?: ReadonlyArray<Comparison>
-  readonly then?: Then
-  readonly else?: Else
-}
-
-/**
- * Which entries of a range are returned, and in which order.
- *
- * @category options
- * @since 0.1.0
- */
-export interface RangeOptions {
-  /** The most entries. Default: as many as fit, which is 10,000 and 4 MiB without `complete`. With 0, the keys are only counted. */
-  readonly limit?: number | undefined
-  /**
-   * Default: `"key"`. Equal entries are in the order of their keys. Any other order, and each filter, looks at the whole range, and fails with
-   * `RangeTooLarge` above 20,000 keys.
-   */
-  readonly sortBy?: "key" | "version" | "createRevision" | "revision" | "value" | undefined
-  /** Whether the order is descending. Default: false. */
-  readonly reverse?: boolean | undefined
-  /** Whether the entries have empty values. Default: false. */
-  readonly keysOnly?: boolean | undefined
-  /**
-   * Returns all entries that `limit` allows. If the whole answer had more than 20,000 entries or 12 MiB, the call fails with `ResultTooLarge`,
-   * and changes nothing. Default: false.
-   */
-  readonly complete?: boolean | undefined
-  /** A filter: only entries with at least this `revision`. All filters include their bound. */
-  readonly minRevision?: number | undefined
-  readonly maxRevision?: number | undefined
-  readonly minCreateRevision?: number | undefined
-  readonly maxCreateRevision?: number | undefined
-}
-
-/**
- * The entries of a range at one revision.
- *
- * @category models
- * @since 0.1.0
- */
-export interface RangeResult {
-  /** The revision of the state. A watch with `after: revision` has every later change. */
-  readonly revision: number
-  readonly entries: ReadonlyArray<Entry>
-  /** The number of keys in the range, before the filters. */
-  readonly count: number
-  /** Whether more entries pass the filters than were returned. Always false with `limit: 0`, as for etcd's `count_only`. */
-  readonly more: boolean
-  /** The rest of the range; `null` if all entries are there, or if they are not sorted by key. */
-  readonly next: KeyRange.Bounds | null
-}
-
-/**
- * The result of an operation. `revision` is that of the state after it: that of the transaction from its first write on.
- *
- * @category models
- * @since 0.1.0
- */
-export type ResultOf<Op> = Op extends PutOperation
-  ? { readonly revision: number; readonly previous: Entry | null }
-  : Op extends DeleteOperation
-    ? { readonly revision: number; readonly count: number; readonly previous: ReadonlyArray<Entry> }
-    : Op extends RangeOperation
-      ? RangeResult
-      : Op extends NestedTxn<infer Then, infer Else>
-        ? TxnResult<Then, Else>
-        : never
-
-/**
- * The result of each operation, in their order.
- *
- * @category models
- * @since 0.1.0
- */
-export type Results<Operations extends ReadonlyArray<Operation>> = {
-  readonly [Place in keyof Operations]: ResultOf<Operations[Place]>
-}
-
-/**
- * Whether the comparisons held, and the results of the operations that were applied.
- *
- * @category models
- * @since 0.1.0
- */
-export type TxnResult<Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>> =
-  | { readonly succeeded: true; readonly results: Results<Then> }
-  | { readonly succeeded: false; readonly results: Results<Else> }
+export type {
+  Comparison,
+  DeleteOperation,
+  NestedTxn,
+  Operation,
+  PutOperation,
+  RangeOperation,
+  RangeOptions,
+  RangeResult,
+  ResultOf,
+  Results,
+  Txn,
+  TxnResult
+} from "./internal/TxnTypes.ts"
 
 /**
  * Compares a number of each key in a range with any integer. The comparison holds if it does for every key. A missing key has 0 in all

@@ -82,16 +82,13 @@ const outcomeOf = (_tag: string): string => {
   return first === second ? first! : "either"
 }
 
-const fileOf = (tag: string): string =>
-  tag === "CommandFailed" ? "core/src/internal/model/Machine.ts" : "core/src/RaftError.ts"
-
 export const raftErrors = (): string =>
   table(
     ["reason", "outcome", "meaning and what to do"],
     Object.entries(raftAdvice).map(([tag, advice]) => [
       code(tag),
       outcomeOf(tag),
-      `${summaryOf(fileOf(tag), tag)} **${advice}**`
+      `${summaryOf("core/src/RaftError.ts", tag)} **${advice}**`
     ])
   )
 

@@ -1,9 +1,8 @@
 /** The frames between native clients and nodes, and the records of sessions. */
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
-import { NoLeader, NotLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
+import { CommandFailed, NoLeader, NotLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { CommandFailed } from "@effect-raft/core/internal/model/Machine"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { Term } from "@effect-raft/core/internal/model/Term"
 import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"

@@ -1,12 +1,12 @@
 /** The service `Kv`, made of the methods of its state machine. It checks all arguments, so that errors say which is invalid. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import type { CompareAndSetResult, Kv, PutOptions } from "../Kv.ts"
 import * as KvError from "../KvError.ts"
 import type { KvMachine } from "../KvMachine.ts"
 import * as Txn from "../Txn.ts"
 import * as Errors from "./Errors.ts"
 import * as LeaseHolder from "./LeaseHolder.ts"
+import type { CompareAndSetResult, PutOptions, Store } from "./Store.ts"
 import * as TxnResults from "./TxnResults.ts"
 import * as WatchStreams from "./WatchStreams.ts"
 import type { Condition } from "./machine/KeyCommand.ts"
@@ -17,10 +17,10 @@ import * as KeyRange from "./store/KeyRange.ts"
 import * as KvKey from "./store/KvKey.ts"
 import * as LeaseId from "./store/LeaseId.ts"
 
-export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["Service"] => {
+export const make = (machine: KvMachine["Service"], maxValueBytes: number): Store => {
   const leases = LeaseHolder.operations(machine)
 
-  const put: Kv["Service"]["put"] = (key, value, options) => {
+  const put: Store["put"] = (key, value, options) => {
     const problem = KvKey.problemWith(key)
     if (problem !== undefined) return Errors.invalidKey(problem)
     const bytes = value.byteLength
@@ -34,7 +34,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
     return Errors.write(machine.Put(lease === undefined ? payload : { ...payload, lease }), bytes)
   }
 
-  const range: Kv["Service"]["range"] = (range, options = {}) => {
+  const range: Store["range"] = (range, options = {}) => {
     const problem = KeyRange.mistakeIn(range)
     if (problem !== undefined) return Errors.invalidKey(problem)
     const { revision } = options
@@ -48,12 +48,12 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Kv["
     )
   }
 
-  const txn: Kv["Service"]["txn"] = <
+  const txn: Store["txn"] = <
     const Then extends ReadonlyArray<Txn.Operation>,
     const Else extends ReadonlyArray<Txn.Operation>
   >(
     parts: Txn.Txn<Then, Else>,
-    options?: Parameters<Kv["Service"]["txn"]>[1]
+    options?: Parameters<Store["txn"]>[1]
   ) =>
     Effect.suspend(() => {
       const { _tag, ...payload }: TxnCommand.TxnOperation = Txn.txn(parts)

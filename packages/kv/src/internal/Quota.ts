@@ -8,10 +8,15 @@ import type { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import type { KvCommand, KvState } from "../KvMachine.ts"
+import type { KvState } from "./machine/KvState.ts"
 import { headerBytes } from "./store/RecordFormat.ts"
 
 type Node = Pick<RaftNode<KvState, unknown>, "read">
+
+interface SetQuota {
+  readonly _tag: "SetQuota"
+  readonly bytes: number
+}
 
 const everySecond = Schedule.spaced("1 second")
 
@@ -21,7 +26,10 @@ const usageOf = (node: Node) => node.read((state) => state.usage(), { consistenc
  * Keeps the quota of the cluster at `bytes`. Run it on the leader. It uses the node, because the `KvMachine` of the context
  * may be a client of another cluster.
  */
-export const enforce = (node: RaftNode<KvState, KvCommand>, bytes: number): Effect.Effect<unknown> =>
+export const enforce = (
+  node: Node & Pick<RaftNode<KvState, unknown>, "committed"> & Pick<RaftNode<KvState, SetQuota>, "submit">,
+  bytes: number
+): Effect.Effect<unknown> =>
   Effect.gen(function* () {
     const { quotaBytes } = yield* usageOf(node)
     if (quotaBytes === bytes) return

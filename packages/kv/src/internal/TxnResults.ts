@@ -1,5 +1,5 @@
 /** Converts between what callers of `Kv` pass and receive, and the payloads and replies of the state machine. */
-import type { Operation, RangeOptions, RangeResult, TxnResult } from "../Txn.ts"
+import type { Operation, RangeOptions, RangeResult, TxnResult } from "./TxnTypes.ts"
 import * as RangeRequest from "./machine/RangeRequest.ts"
 import type * as TxnCommand from "./machine/TxnCommand.ts"
 import * as KeyRange from "./store/KeyRange.ts"

@@ -4,10 +4,17 @@
  * each workflow that waits for it; `resume` for each child that has ended. Its timers are requests to another entity with that id.
  */
 import { clockType, isWorkflowRun, type Request, runKey } from "../machine/Message.ts"
-import type { Messages } from "../machine/Messages.ts"
 import { field, parse } from "./Outcome.ts"
 import type { Step } from "./Views.ts"
-import { byArrival, nameOf, workflowPrefix } from "./WorkflowIndex.ts"
+import { byArrival, nameOf, type WorkflowIndex, workflowPrefix } from "./WorkflowIndex.ts"
+
+/** The lookups in the stored messages. */
+interface Messages {
+  readonly workflows: WorkflowIndex
+  withKey(key: string | null): Request | undefined
+  withIds(ids: ReadonlyArray<string>): ReadonlyArray<Request>
+  ofEntity(entityType: string, entityId: string): ReadonlyArray<Request>
+}
 
 /** The deferred that asks a workflow to stop. */
 export const interruptName = "Workflow/InterruptSignal"

@@ -6,9 +6,8 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../RaftError.ts"
+import { CommandFailed, NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../RaftError.ts"
 import type { ProposalKind } from "../model/LogEntry.ts"
-import { CommandFailed } from "../model/Machine.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply, RaftMessage } from "../model/RaftMessage.ts"
 import * as Spans from "../model/Spans.ts"

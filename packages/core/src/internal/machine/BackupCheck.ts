@@ -12,7 +12,7 @@ import type { Machine } from "../model/Machine.ts"
 import * as Signature from "../model/Signature.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as Replica from "../node/Replica.ts"
-import * as Implementation from "./Implementation.ts"
+import { compile } from "./Compiler.ts"
 
 /**
  * Reads the contents of a backup to their end and loads them as a node would, so it needs as much memory as a node.
@@ -55,7 +55,7 @@ const beginRestore = (machine: Machine | undefined, meta: SnapshotMeta) => {
 /** Stands in for a state machine that the caller does not have. */
 const ignoreState = (version: number): Machine => {
   const restore = () => ({ add: constVoid, finish: constVoid })
-  const { machine } = Implementation.make("unknown", {
+  const { machine } = compile("unknown", {
     state: Schema.Null,
     initial: null,
     commands: { None: { apply: (state) => ({ state }) } }

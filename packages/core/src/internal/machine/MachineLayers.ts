@@ -15,8 +15,8 @@ import { toNumbers } from "../model/Settings.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import * as Session from "../sessions/Session.ts"
 import * as Authorization from "./Authorization.ts"
-import type { AnySchemas } from "./Codecs.ts"
-import * as Implementation from "./Implementation.ts"
+import type { AnyDefinition, AnySchemas, Implementation } from "./Implementation.ts"
+import { compile } from "./Compiler.ts"
 import * as LocalNode from "./LocalNode.ts"
 import * as Memory from "./Memory.ts"
 import * as Methods from "./Methods.ts"
@@ -25,7 +25,7 @@ import * as RaftOptions from "./RaftOptions.ts"
 /** What the testing kit needs of a class. */
 export interface Internals<Methods> {
   readonly machine: Machine
-  readonly implementation: Implementation.Implementation
+  readonly implementation: Implementation
   readonly makeMethods: (channel: Channel) => Methods
   readonly commands: Readonly<Record<string, AnySchemas>>
   readonly schemas: Readonly<Record<string, AnySchemas>>
@@ -33,7 +33,7 @@ export interface Internals<Methods> {
 
 /** The channel that the methods of a node's own process use: with a session, and on behalf of the current caller. */
 export const connect = (
-  implementation: Implementation.Implementation,
+  implementation: Implementation,
   channel: LocalChannel,
   { exactlyOnce }: Pick<RaftNode.Options, "exactlyOnce">
 ): Effect.Effect<Channel, never, Scope.Scope> =>
@@ -42,8 +42,8 @@ export const connect = (
   )
 
 /** The key of a state machine's service, with the static members of its class. */
-export const make = (name: string, definition: Implementation.AnyDefinition) => {
-  const implementation = Implementation.make(name, definition)
+export const make = (name: string, definition: AnyDefinition) => {
+  const implementation = compile(name, definition)
   const { machine } = implementation
   const Key = Context.Service<object, object>(name)
   const Node = Context.Service<RaftNode.Of<unknown>, RaftNode.RaftNode<unknown, Tagged>>(`${name}/Node`)

@@ -5,11 +5,9 @@
  * version has a new variant, and keeps the earlier one for the clients that still send it.
  */
 import * as Signature from "../model/Signature.ts"
-import { type AnySchemas, payloadOf, type Variant } from "./Codecs.ts"
+import { payloadOf } from "./Codecs.ts"
+import type { AnySchemas, Variant, Variants } from "./Implementation.ts"
 import * as SchemaSignature from "./SchemaSignature.ts"
-
-/** By `_tag`: the name for a current variant, and "name@since" for an earlier one. */
-export type Variants = ReadonlyMap<string, Variant>
 
 /** The variants of one kind of method in `version`, after those of the version before it. */
 export const next = (

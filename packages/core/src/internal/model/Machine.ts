@@ -1,15 +1,14 @@
 /**
  * The interface of a replicated state machine, as a node uses it. The module `StateMachine` makes one from a
- * definition (see machine/Implementation).
+ * definition (see machine/Compiler).
  */
-import * as Schema from "effect/Schema"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 import type { Caller } from "../../Caller.ts"
 import type { OnDisk } from "../../OnDisk.ts"
 import type { RaftErrorReason } from "../../RaftError.ts"
 import type { ApplyMeta } from "./ApplyMeta.ts"
 import type { History } from "./History.ts"
-import { LogIndex } from "./LogIndex.ts"
+import type { LogIndex } from "./LogIndex.ts"
 import type { Signature } from "./Signature.ts"
 import type * as StateDigest from "./StateDigest.ts"
 
@@ -197,22 +196,3 @@ export const sessionCall = { _tag: "~Session" } as const
  * again. `call` is evaluated only if it is needed.
  */
 export type Guard = (history: History, caller: Caller, call: () => Tagged) => RaftErrorReason | undefined
-
-/**
- * The command was committed, but its handler threw or returned no valid result, and the state is unchanged. With
- * `isApplied` the command took effect, but its reply is missing, does not match the schema, or was too large to be kept.
- *
- * @category errors
- * @since 0.1.0
- */
-export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandFailed", {
-  index: LogIndex,
-  isApplied: Schema.Boolean,
-  detail: Schema.String
-}) {
-  override get message() {
-    return this.isApplied
-      ? `The command at index ${this.index} was applied, but there is no reply: ${this.detail}`
-      : `The command at index ${this.index} failed, and the state is unchanged: ${this.detail}`
-  }
-}

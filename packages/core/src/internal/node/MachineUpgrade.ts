@@ -11,7 +11,7 @@ import * as Result from "effect/Result"
 import { messageOf } from "../../RaftError.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { Machine } from "../model/Machine.ts"
-import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import * as SupportedVersion from "../model/SupportedVersion.ts"
 import type { MachineSnapshot } from "../model/Snapshot.ts"
 import { toPayload } from "../model/UpgradeEntry.ts"
 import type { DiskSnapshots } from "./DiskSnapshots.ts"
@@ -27,12 +27,14 @@ export const run = Effect.fnUntraced(function* (
   machine: Machine,
   onDisk: DiskSnapshots | undefined
 ) {
-  const supported = highestOf(machine, node.state().config)
+  const supported = SupportedVersion.highest(machine, node.state().config)
   while (node.machineVersion() < supported) {
     const state = node.state()
     // With a timeout, because a peer may restart with a newer binary, which changes nothing in the status.
     const changed = node.nextStatus(node.nowMillis() + state.config.electionTimeoutMillis)
-    const versions = NodeState.peersOf(state).map((peer) => ofAttributes(node.attributesOf(peer)))
+    const versions = NodeState.peersOf(state).map((peer) =>
+      SupportedVersion.fromAttributes(node.attributesOf(peer))
+    )
     const common = Math.min(supported, ...versions)
     // The rehearsal needs the state with all entries of earlier terms.
     const isReady = state.role._tag === "Leader" && common > node.machineVersion()
@@ -91,23 +93,3 @@ const rehearse = Effect.fnUntraced(function* (
 const describeFailure = (from: number, to: number, problem: string): string =>
   `The group stays at version ${from} of its state machine, because the migration to version ${to} failed on a copy of ` +
   `the state: ${problem}. Nothing was changed. Deploy a binary with a correct migration, or the previous one`
-
-/** The transport attribute that contains the highest version that a node supports. */
-const attribute = "machineVersion"
-
-/** The attributes by which a node announces the highest version that it supports. */
-export const attributesOf = (machine: Versioned, config: ResolvedConfig): Record<string, string> => {
-  const version = highestOf(machine, config)
-  return version === 0 ? {} : { [attribute]: `${version}` }
-}
-
-type Versioned = Pick<Machine, "version">
-
-const highestOf = ({ version }: Versioned, config: ResolvedConfig): number =>
-  Math.min(version, config.maxMachineVersion)
-
-/** The version in a peer's attributes; 0 while it has not connected. */
-const ofAttributes = (attributes: Readonly<Record<string, string>>): number => {
-  const version = Number(attributes[attribute] ?? "0")
-  return Number.isSafeInteger(version) && version >= 0 ? version : 0
-}

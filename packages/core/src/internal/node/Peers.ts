@@ -17,11 +17,11 @@ import {
   type TransportHandler
 } from "../ports/RaftTransport.ts"
 import * as Signature from "../model/Signature.ts"
+import * as SupportedVersion from "../model/SupportedVersion.ts"
 import * as CatchUpLog from "./CatchUpLog.ts"
 import * as DroppedMessages from "./DroppedMessages.ts"
 import * as EngineCheck from "./EngineCheck.ts"
 import * as Handshakes from "./Handshakes.ts"
-import * as MachineUpgrade from "./MachineUpgrade.ts"
 import type { Node, Options } from "./Node.ts"
 import * as PeerDirectory from "./PeerDirectory.ts"
 import * as Reasons from "./Reasons.ts"
@@ -105,7 +105,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     ...node.owner,
     attributes: {
       ...attributes,
-      ...MachineUpgrade.attributesOf(machine, node.config),
+      ...SupportedVersion.toAttributes(machine, node.config),
       ...EngineCheck.attributesOf(engine)
     },
     peers: directory.peers(),

@@ -3,7 +3,7 @@
  * command from a session is applied.
  */
 import { constVoid } from "effect/Function"
-import { messageOf, BinaryTooOld } from "../../RaftError.ts"
+import { BinaryTooOld, CommandFailed, messageOf } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { History } from "../model/History.ts"
@@ -11,7 +11,6 @@ import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import {
   CommandDefect,
-  CommandFailed,
   type CommandResult,
   type Instance,
   type Machine,

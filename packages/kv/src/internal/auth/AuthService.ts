@@ -3,7 +3,7 @@ import * as Caller from "@effect-raft/core/Caller"
 import type { AccessDenied, RaftError } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import type { Auth, Password } from "../../Auth.ts"
+import type { AuthApi, Password } from "./AuthApi.ts"
 import { Kv } from "../../Kv.ts"
 import type { KvError } from "../../KvError.ts"
 import { KvMachine, type KvState } from "../../KvMachine.ts"
@@ -116,7 +116,7 @@ export const make = Effect.fnUntraced(function* () {
       revokePermission: (role, keys) =>
         withRange(keys, (range) => ({ _tag: "RevokePermission", role, range }))
     }
-  } satisfies Auth["Service"]
+  } satisfies AuthApi
 })
 
 const ask = <A>(query: Effect.Effect<A, RaftError>) => Effect.mapError(query, Errors.ofRead)

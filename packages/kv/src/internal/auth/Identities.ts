@@ -8,7 +8,7 @@ import type { Consistency } from "@effect-raft/core/StateMachine"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
-import type { Auth, Credentials } from "../../Auth.ts"
+import type { AuthApi, Credentials } from "./AuthApi.ts"
 import type { KvError } from "../../KvError.ts"
 import * as Errors from "../Errors.ts"
 import type { KvState } from "../machine/KvState.ts"
@@ -32,7 +32,7 @@ const wrongPassword = "wrong user or password"
 export const make = (
   node: Pick<RaftNode<KvState, never>, "read">,
   Secrets: typeof SecretsModule
-): Pick<Auth["Service"], "authenticate" | "identify"> => {
+): Pick<AuthApi, "authenticate" | "identify"> => {
   const read = (consistency: Consistency) =>
     Effect.mapError(
       node.read(({ store }) => store.auth, { consistency }),
@@ -109,17 +109,15 @@ export const make = (
         )
   }
 
-  const authenticate: Auth["Service"]["authenticate"] = Effect.fnUntraced(
-    function* (name, password, options) {
-      const auth = yield* read("linearizable")
-      const { secret } = auth.data
-      if (secret === null)
-        return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
-      const user = yield* byPassword(name, password, options?.address)(auth)
-      if (user === undefined) return yield* Errors.fail(invalidCredentials(wrongPassword))
-      return Secrets.tokenOf(secret, user, Math.ceil((yield* Clock.currentTimeMillis) + tokenTtlMillis))
-    }
-  )
+  const authenticate: AuthApi["authenticate"] = Effect.fnUntraced(function* (name, password, options) {
+    const auth = yield* read("linearizable")
+    const { secret } = auth.data
+    if (secret === null)
+      return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
+    const user = yield* byPassword(name, password, options?.address)(auth)
+    if (user === undefined) return yield* Errors.fail(invalidCredentials(wrongPassword))
+    return Secrets.tokenOf(secret, user, Math.ceil((yield* Clock.currentTimeMillis) + tokenTtlMillis))
+  })
 
   return { authenticate, identify }
 }
