@@ -7,8 +7,8 @@ import * as NodeModule from "node:module"
 import * as NodePath from "node:path"
 import * as NodeVersion from "./NodeVersion.ts"
 
-const complaint = NodeVersion.complaintAbout(process.versions)
-if (complaint === undefined) {
+const error = NodeVersion.check(process.versions)
+if (error === undefined) {
   // Before the modules load, because until then SIGUSR1 would open a debugger: see Signals.ts.
   process.on("SIGUSR1", () => undefined)
   // Not in the default, the temporary directory, because every user of this machine can write there. A bundle writes nothing
@@ -20,6 +20,6 @@ if (complaint === undefined) {
   // Not `await`, because the bundle is CommonJS.
   void import("./Program.ts").then(({ run }) => run())
 } else {
-  process.stderr.write(`effect-raft: ${complaint}\n`)
+  process.stderr.write(`effect-raft: ${error}\n`)
   process.exitCode = 1
 }

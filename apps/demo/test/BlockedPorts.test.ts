@@ -6,7 +6,7 @@ import * as Ports from "../src/cluster/Ports.ts"
 const allPorts = Array.from({ length: 65_536 }, (_, port) => port)
 
 /** The error of `fetch` for a port. `fetch` refuses a blocked port before it connects. */
-const refusalOf = (port: number) =>
+const rejection = (port: number) =>
   Effect.promise(() =>
     fetch(`http://127.0.0.1:${port}`).then(
       () => "answered",
@@ -18,7 +18,7 @@ it.live("the blocked ports are refused by fetch", () =>
   Effect.gen(function* () {
     const blocked = allPorts.filter(Ports.isBlocked)
     expect(blocked).toContain(6_000)
-    const refusals = yield* Effect.forEach(blocked, refusalOf, { concurrency: 8 })
+    const refusals = yield* Effect.forEach(blocked, rejection, { concurrency: 8 })
     expect(new Set(refusals)).toEqual(new Set(["Error: bad port"]))
   })
 )

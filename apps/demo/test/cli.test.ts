@@ -156,22 +156,20 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
 describe("a runtime", () => {
   it("that is an old Node.js is refused, and the message has its version", () => {
     for (const node of ["18.20.4", "20.20.2", "22.9.0", "22.18.1"]) {
-      expect(NodeVersion.complaintAbout({ node })).toContain(
-        `this is Node ${node}, and 22.19 or newer is needed`
-      )
+      expect(NodeVersion.check({ node })).toContain(`this is Node ${node}, and 22.19 or newer is needed`)
     }
     for (const node of ["22.19.0", "23.0.0", "26.10.0"]) {
-      expect(NodeVersion.complaintAbout({ node })).toBeUndefined()
+      expect(NodeVersion.check({ node })).toBeUndefined()
     }
-    expect(NodeVersion.complaintAbout(process.versions)).toBeUndefined()
+    expect(NodeVersion.check(process.versions)).toBeUndefined()
   })
 
   it("that only imitates Node.js is refused, and the message has its own name", () => {
     const node = "26.3.0"
-    expect(NodeVersion.complaintAbout({ node, deno: "2.9.6" })).toBe(
+    expect(NodeVersion.check({ node, deno: "2.9.6" })).toBe(
       "this is Deno 2.9.6, and Node 22.19 or newer is needed"
     )
-    expect(NodeVersion.complaintAbout({ node, bun: "1.5.0" })).toBe(
+    expect(NodeVersion.check({ node, bun: "1.5.0" })).toBe(
       "this is Bun 1.5.0, and Node 22.19 or newer is needed"
     )
   })

@@ -26,26 +26,26 @@ const install = Effect.map(Shell.open(["readme-node.ts", "Counter.ts"]), (exampl
     )
 }))
 
-const founders = [1, 2, 3]
+const bootstrapMembers = [1, 2, 3]
 
 Command.scenario("status, member add, transfer, backup and restore work on the counter", () =>
   Effect.gen(function* () {
     const { address, directory, increment, paste, start, untilReady, url } = yield* install
     NodeFs.symlinkSync("readme-node.ts", NodePath.join(directory, "node.ts"))
-    const nodes = yield* Effect.forEach(founders, start)
-    yield* Effect.forEach(founders, untilReady)
+    const nodes = yield* Effect.forEach(bootstrapMembers, start)
+    yield* Effect.forEach(bootstrapMembers, untilReady)
     expect(yield* increment(5)).toBe(5)
 
-    const admin = yield* Admin.make({ endpoints: founders.map(url) })
+    const admin = yield* Admin.make({ endpoints: bootstrapMembers.map(url) })
     const { leader, machine } = yield* admin.status
     expect(machine).toBe("app/Counter")
-    const follower = founders.find((n) => `n${n}` !== leader)!
+    const follower = bootstrapMembers.find((n) => `n${n}` !== leader)!
     const run = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", url(follower)])
     const outputOf = (...args: ReadonlyArray<string>) =>
       Effect.map(run(...args), ({ outputLines }) => outputLines.join("\n"))
 
     const status = yield* outputOf("status")
-    for (const n of founders) expect(status).toMatch(new RegExp(`^${url(n)} +n${n} +voter`, "m"))
+    for (const n of bootstrapMembers) expect(status).toMatch(new RegExp(`^${url(n)} +n${n} +voter`, "m"))
     expect((yield* Http.request("GET", `${url(follower)}/metrics`)).text).toMatch(
       /^raft_has_leader\{.*\} 1$/m
     )
@@ -95,7 +95,7 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
 
     // seats.process.test.ts starts restored nodes.
     NodeFs.rmSync(data, { recursive: true })
-    const members = founders.flatMap((n) => ["--member", `n${n}=${address(n)}`])
+    const members = bootstrapMembers.flatMap((n) => ["--member", `n${n}=${address(n)}`])
     const place = ["--directory", NodePath.join(data, "n1"), "--node-id", "n1"]
     yield* InProcess.run([
       "restore",

@@ -1,7 +1,7 @@
 /** The dashboard of nodes that were started with `serve`: what each tells about the others, and what it refuses. */
 import Dns from "node:dns"
 import * as http from "node:http"
-import { json as jsonOf } from "node:stream/consumers"
+import { json as toJson } from "node:stream/consumers"
 import * as NodeHttpClient from "@effect-raft/node/internal/http/HttpClient"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Events from "@effect-raft/dashboard/internal/Events"
@@ -23,7 +23,7 @@ const postByName = (url: string, host: string, body: unknown) =>
         const headers = { ...json, host, origin: `http://${host}`, "sec-fetch-site": "same-origin" }
         http
           .request(url, { method: "POST", headers }, (response) => {
-            jsonOf(response).then((json) => resolve({ status: response.statusCode, json }), reject)
+            toJson(response).then((json) => resolve({ status: response.statusCode, json }), reject)
           })
           .on("error", reject)
           .end(JSON.stringify(body))

@@ -30,7 +30,7 @@ const keeping = (sent: Array<NodeId>) =>
       Effect.succeed({
         send: (to) => to !== n1 && sent.push(to) > 0,
         setPeers: () => Effect.void,
-        problemWith: () => undefined,
+        validateAddress: () => undefined,
         attributesOf: () => ({}),
         reintroduce: Effect.void
       })

@@ -18,11 +18,11 @@ import * as Serving from "./Serving.ts"
 
 /** Standard error has one line that names the problem, and no stack trace. */
 const expectPlain = (ended: Ended, code: number, message: RegExp) => {
-  const complaints = ended.errorLines.join("\n")
-  const messages = complaints.split("\n").filter((line) => line.startsWith("effect-raft: "))
-  expect(messages, complaints).toHaveLength(1)
+  const errors = ended.errorLines.join("\n")
+  const messages = errors.split("\n").filter((line) => line.startsWith("effect-raft: "))
+  expect(messages, errors).toHaveLength(1)
   expect(messages[0]).toMatch(message)
-  expect(complaints).not.toMatch(/^\s+at /m)
+  expect(errors).not.toMatch(/^\s+at /m)
   expect(ended.code).toBe(code)
 }
 

@@ -5,7 +5,7 @@ import { scenario } from "./Command.ts"
 import * as Shell from "./Shell.ts"
 import { linesOf } from "./ShellBlocks.ts"
 
-/** A command for n1, changed for another founding member. */
+/** A command for n1, changed for another bootstrap member. */
 const forNode = (command: string, n: number) =>
   command
     .replaceAll(/\bn1\b(?!=)/g, `n${n}`)

@@ -1,5 +1,5 @@
 /** The simulator's check of transactions and ranges finds a store that applies only a part of some transactions. */
-import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert, it } from "@effect/vitest"
 import { metaAt } from "../../../packages/core/test/cluster/Meta.ts"
 import { workload } from "../src/sim/KvWorkload.ts"
@@ -11,9 +11,9 @@ import * as Fixture from "../../../packages/kv/test/support/Fixture.ts"
 const verdictWith = (changed: (command: KvCommand, index: number) => KvCommand): string | undefined => {
   const instance = Fixture.make()
   const history: Array<Call<KvState, KvCommand>> = []
-  const dice = new Dice()
+  const rng = new Rng()
   for (let count = 0; count < 1000; count++) {
-    const input = workload.next({ dice, client: 1, count, last: history.at(-1) })
+    const input = workload.next({ rng, client: 1, count, last: history.at(-1) })
     const meta = metaAt(count)
     const { _tag, value } =
       typeof input === "function"

@@ -107,8 +107,8 @@ describe("docs/compatibility.md", () => {
       new UnsupportedFormat({ location, found: 2, supported: 1 }).message,
       new NewerBackup({ found: 2, supported: 1 }).message,
       new BinaryTooOld({ index: LogIndex.make(4711), version: 1, supported: 0 }).message,
-      String(Preamble.refusalOf(2, Preamble.peerProtocol)),
-      String(Preamble.refusalOf(2, Preamble.clientProtocol))
+      String(Preamble.checkVersion(2, Preamble.peerProtocol)),
+      String(Preamble.checkVersion(2, Preamble.clientProtocol))
     ])
       assert.include(page, message)
   })

@@ -11,7 +11,7 @@ import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
 
 const onFullDisk = { shell: 'exec "$@" > /dev/full' }
-const complaint = /^effect-raft: standard output cannot be written: .*$/gm
+const error = /^effect-raft: standard output cannot be written: .*$/gm
 
 describe("a command whose output cannot be written", () => {
   Command.scenario(
@@ -26,7 +26,7 @@ describe("a command whose output cannot be written", () => {
         const commands = [["get", "big"], ["status"], ["member", "list", "--json"]]
         for (const command of commands) {
           const { code, stderr } = yield* Command.run([...command, ...endpoint], "", onFullDisk)
-          expect([command, code, stderr.match(complaint)]).toEqual([
+          expect([command, code, stderr.match(error)]).toEqual([
             command,
             1,
             [expect.stringContaining("ENOSPC")]
@@ -37,10 +37,7 @@ describe("a command whose output cannot be written", () => {
         const shell = `trap "" XFSZ; ulimit -f 500; exec "$@" > ${file}`
         const partial = yield* Command.run(["get", "big", ...endpoint], "", { shell })
         expect(NodeFs.statSync(file).size).toBeGreaterThan(0)
-        expect([partial.code, partial.stderr.match(complaint)]).toEqual([
-          1,
-          [expect.stringContaining("EFBIG")]
-        ])
+        expect([partial.code, partial.stderr.match(error)]).toEqual([1, [expect.stringContaining("EFBIG")]])
 
         const headOnly = yield* Command.run(["get", "big", ...endpoint], "", {
           shell: '{ "$@"; echo "exit code $?" >&2; } | head -c 1'
@@ -57,9 +54,9 @@ describe("a command whose reader has stopped reading", () => {
     let most = 0
     const write = process.stdout.write.bind(process.stdout)
     process.stdout.write = (...args) => {
-      const hasRoom = write(...args)
+      const hasCapacity = write(...args)
       most = Math.max(most, process.stdout.writableLength)
-      return hasRoom
+      return hasCapacity
     }
     process.on("exit", () => writeFileSync(process.env.REPORT, String(most)))`)}`
   const valueBytes = 200_000
@@ -132,7 +129,7 @@ describe("a process that runs until it is stopped", () => {
         yield* answers(urls[at]!)
         program.kill("SIGTERM")
         expect(yield* program.ended).toBe(0)
-        expect(program.stderr().match(complaint)).toEqual([expect.stringContaining("continues without it")])
+        expect(program.stderr().match(error)).toEqual([expect.stringContaining("continues without it")])
       }
     })
   )

@@ -25,7 +25,7 @@ const serve = (place: Serving.Place, files: Files) =>
     url: `https://127.0.0.1:${place.httpPort}`
   }))
 
-const complaints = ({ errorLines }: Pick<InProcess.Ended, "errorLines">) => errorLines.join("\n")
+const errors = ({ errorLines }: Pick<InProcess.Ended, "errorLines">) => errorLines.join("\n")
 
 describe("a cluster with certificates", () => {
   scenario("serves a client with a certificate through any node", () =>
@@ -56,29 +56,29 @@ describe("a cluster with certificates", () => {
 
         const plain = yield* InProcess.run(["get", "k", "--endpoint", place!.url, "--timeout", "1000"])
         expect(plain.code).toBe(3)
-        expect(complaints(plain)).toMatch(/If the node uses TLS, write https: instead of http:$/)
+        expect(errors(plain)).toMatch(/If the node uses TLS, write https: instead of http:$/)
 
         const blank = yield* InProcess.run(["get", "k", "--endpoint", node.url, "--timeout", "1000"])
         expect(blank.code).toBe(3)
-        expect(complaints(blank)).toMatch(/certificate.*--tls-cert, --tls-key and --tls-ca$/)
+        expect(errors(blank)).toMatch(/certificate.*--tls-cert, --tls-key and --tls-ca$/)
 
         const files = new Authority("another authority").issue(directory, { name: "stranger" })
         NodeFs.writeFileSync(files.authorityFile, authority.pem)
         const stranger = ["put", "k", "v", "--endpoint", node.url, ...flagsOf(files)]
         const refused = yield* InProcess.run(stranger)
         expect(refused.code).toBe(2)
-        expect(complaints(refused)).toMatch(
+        expect(errors(refused)).toMatch(
           /CN=stranger.* authority that this node does not trust: CN=another auth/
         )
-        const log = complaints({ errorLines: yield* node.errorLines })
+        const log = errors({ errorLines: yield* node.errorLines })
         expect(log).toMatch(/No TLS connection with 127\.0\.0\.1: it uses http: on/)
         expect(log).toMatch(/Refused a client at 127\.0\.0\.1: its certificate \(CN=stranger/)
 
         const trusting = flagsOf(new Authority("a third authority").issue(directory, { name: "lost" }))
         const lost = ["get", "k", "--endpoint", node.url, "--timeout", "2000", ...trusting]
-        const distrusted = yield* InProcess.run(lost)
-        expect(distrusted.code).toBe(3)
-        expect(complaints(distrusted)).toMatch(/https:.*: self-signed certificate in certificate chain$/)
+        const untrusted = yield* InProcess.run(lost)
+        expect(untrusted.code).toBe(3)
+        expect(errors(untrusted)).toMatch(/https:.*: self-signed certificate in certificate chain$/)
       })
   )
 
@@ -105,13 +105,13 @@ describe("a cluster with certificates", () => {
       const good = authority.issue(directory, { name: "n1" })
       const foreign = yield* start(authority.issue(directory, { name: "n2" }))
       expect(foreign.code).toBe(1)
-      expect(complaints(foreign)).toMatch(
+      expect(errors(foreign)).toMatch(
         /^effect-raft: .*this is node n1, but the certificate in .*n2\.crt names CN=n2/m
       )
       const missing = yield* start({ ...good, keyFile: "/nowhere.key" })
       expect(missing.code).toBe(1)
-      expect(complaints(missing)).toMatch(/^effect-raft: .*\/nowhere\.key cannot be read/m)
-      expect(complaints(missing)).not.toMatch(/^\s+at /m)
+      expect(errors(missing)).toMatch(/^effect-raft: .*\/nowhere\.key cannot be read/m)
+      expect(errors(missing)).not.toMatch(/^\s+at /m)
     })
   )
 })

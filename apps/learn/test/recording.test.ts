@@ -6,7 +6,7 @@ import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as Recording from "../src/recording/Recording.ts"
 import * as ScriptRecording from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
-import { Dice } from "../../../packages/core/test/rules/Dice.ts"
+import { Rng } from "../../../packages/core/test/rules/Rng.ts"
 
 const [n1, n2] = [NodeId.make("n1"), NodeId.make("n2")]
 
@@ -85,21 +85,21 @@ const { defaultSettings: settings } = SimulatedRun
 
 /** A run with acts at random times, in which the time passes in portions like those of a page. */
 const playWith = (seed: number): SimulatedRun.SimulatedRun => {
-  const dice = new Dice(seed)
+  const rng = new Rng(seed)
   const run = SimulatedRun.start({ seed: `${seed}`, settings, acts: [] })
-  const anyNode = () => NodeId.make(`n${1 + dice.below(settings.size)}`)
+  const anyNode = () => NodeId.make(`n${1 + rng.below(settings.size)}`)
   const anyAct = (): SimulatedRun.Act =>
-    dice.pick<SimulatedRun.Act>([
-      { _tag: "Propose", node: anyNode(), command: `c${dice.below(100)}` },
-      { _tag: "Propose", node: anyNode(), command: `c${dice.below(100)}` },
+    rng.pick<SimulatedRun.Act>([
+      { _tag: "Propose", node: anyNode(), command: `c${rng.below(100)}` },
+      { _tag: "Propose", node: anyNode(), command: `c${rng.below(100)}` },
       { _tag: "Crash", node: anyNode() },
       { _tag: "Restart", node: anyNode() },
       { _tag: "CutOff", nodes: [anyNode(), anyNode()] },
       { _tag: "Heal" }
     ])
   while (run.nowMillis < 8_000) {
-    run.runUntil(run.nowMillis + 1000 / 60 + dice.fraction())
-    if (dice.oneIn(20)) run.act(anyAct())
+    run.runUntil(run.nowMillis + 1000 / 60 + rng.fraction())
+    if (rng.oneIn(20)) run.act(anyAct())
   }
   return run
 }

@@ -37,7 +37,7 @@ spec:
           image: effect-raft
           args:
             - serve
-            # The folder `create` replaces this line by the founding members.
+            # The folder `create` replaces this line by the bootstrap members.
             - --join
             - --node-id=$(POD)
             # Not the volume itself, which can contain lost+found.

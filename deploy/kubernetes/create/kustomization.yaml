@@ -1,4 +1,4 @@
-# Creates the cluster: its three nodes start as founding members. Apply the folder `cluster` when `effect-raft status` shows a leader.
+# Creates the cluster: its three nodes start as bootstrap members. Apply the folder `cluster` when `effect-raft status` shows a leader.
 resources: [../cluster]
 patches:
   - target: { kind: StatefulSet, name: effect-raft }

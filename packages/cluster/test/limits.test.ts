@@ -28,7 +28,7 @@ import * as VirtualRunner from "./support/VirtualRunner.ts"
 
 const maxBytes = 10_000
 
-const refusalOf = (payload: unknown) => {
+const rejection = (payload: unknown) => {
   const bytes = JSON.stringify(payload).length
   return bytes > maxBytes
     ? Effect.fail(new RaftError({ reason: new CommandTooLarge({ bytes, maxBytes }) }))
@@ -41,9 +41,9 @@ const machine = Layer.effect(
   Effect.map(ClusterMachine, (service) => ({
     ...service,
     SaveReplies: (...args: Parameters<typeof service.SaveReplies>) =>
-      refusalOf(args[0]) ?? service.SaveReplies(...args),
+      rejection(args[0]) ?? service.SaveReplies(...args),
     SaveRequest: (...args: Parameters<typeof service.SaveRequest>) =>
-      refusalOf(args[0]) ?? service.SaveRequest(...args)
+      rejection(args[0]) ?? service.SaveRequest(...args)
   }))
 ).pipe(Layer.provide(ClusterMachine.layerMemory))
 

@@ -36,18 +36,18 @@ const filled = () => {
   return state
 }
 
-const restore = (bytes: Uint8Array, pieceBytes: number) => {
+const restore = (bytes: Uint8Array, chunkBytes: number) => {
   const restoring = structure.restore({ index: 0, version: 0 })
-  for (let at = 0; at < bytes.byteLength; at += pieceBytes) restoring.add(bytes.subarray(at, at + pieceBytes))
+  for (let at = 0; at < bytes.byteLength; at += chunkBytes) restoring.add(bytes.subarray(at, at + chunkBytes))
   return restoring.finish(new ClusterState())
 }
 
 describe("a snapshot", () => {
   const bytesOf = (state: ClusterState) => Bytes.concat(Array.from(structure.snapshot(state)))
 
-  it.each([1, 3, 4, 5, 1000, 1e9])("restores the same state from pieces of %i bytes", (pieceBytes) => {
+  it.each([1, 3, 4, 5, 1000, 1e9])("restores the same state from chunks of %i bytes", (chunkBytes) => {
     const state = filled()
-    const restored = restore(bytesOf(state), pieceBytes)
+    const restored = restore(bytesOf(state), chunkBytes)
     assert.deepStrictEqual(restored.records(), state.records())
     // Nodes compare their snapshots, and what a command deletes depends on the order of the indexes.
     for (const one of [state, restored]) assert.strictEqual(one.messages.deleteFinished("Counter", 1e9, 1), 1)

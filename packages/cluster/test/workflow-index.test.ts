@@ -81,7 +81,7 @@ describe("the list of workflows", () => {
     const state = filled()
     state.messages.reset("6", null, metaAt(2e5, 2e5))
     const restoring = structure.restore({ index: 0, version: 0 })
-    for (const piece of structure.snapshot(state)) restoring.add(piece)
+    for (const part of structure.snapshot(state)) restoring.add(part)
     const [before, after] = [state, restoring.finish(new ClusterState())].map((one) => ({
       page: Reads.list(one, { ...all, limit: 1e9 }),
       counts: one.messages.workflows.counts(),
@@ -175,7 +175,7 @@ describe("a step, result or timer without a run", () => {
     save(5, "Workflow/A", "early", "run", 0)
     for (const i of [1, 2, 3, 4]) end(state, i, result(null))
     const restoring = structure.restore({ index: 0, version: 0 })
-    for (const piece of structure.snapshot(state)) restoring.add(piece)
+    for (const part of structure.snapshot(state)) restoring.add(part)
     state = restoring.finish(new ClusterState())
     for (const i of [6, 7, 8]) save(i, "Counter", String(i), "add", 2e6)
     assert.sameMembers(

@@ -149,11 +149,13 @@ export const Service =
     const Key = Context.Service<Self, Groups<Methods>>()(name)
 
     // Merged layers start and stop concurrently.
-    const build = <A, E, R>(layerOf: (index: number) => Layer.Layer<A, E, R>) =>
+    const build = <A, E, R>(makeLayer: (index: number) => Layer.Layer<A, E, R>) =>
       Effect.suspend(() => {
         const contexts: Array<Context.Context<A>> = []
         const layers = Array.from({ length: count }, (_, index) =>
-          Layer.tap(Layer.fresh(layerOf(index)), (context) => Effect.sync(() => (contexts[index] = context)))
+          Layer.tap(Layer.fresh(makeLayer(index)), (context) =>
+            Effect.sync(() => (contexts[index] = context))
+          )
         )
         return Effect.as(Layer.build(Layer.mergeAll(Layer.empty, ...layers)), contexts)
       })

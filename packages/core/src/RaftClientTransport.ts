@@ -21,8 +21,8 @@ export {
   RaftClientListener,
   RaftClientService,
   RaftClientTransport,
-  refusalOf,
-  type Room,
+  checkHello,
+  type Capacity,
   type ServerHandshake
 } from "./internal/ports/RaftClientTransport.ts"
 export { layer as layerMemory } from "./internal/memory/MemoryClientTransport.ts"

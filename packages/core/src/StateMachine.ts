@@ -59,7 +59,7 @@ export { ofBytes as digestOf } from "./internal/model/StateDigest.ts"
  */
 export interface StateMethods<State, Command> {
   /**
-   * The whole state. Linearizable by default. A remote client receives a large one in pieces, from a node that is up to
+   * The whole state. Linearizable by default. A remote client receives a large one in chunks, from a node that is up to
    * date; a query for the part that it needs is much faster.
    */
   readonly state: (options?: D.QueryOptions) => Effect.Effect<State, RaftError>

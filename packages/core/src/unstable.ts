@@ -8,7 +8,7 @@
  * @since 0.1.0
  */
 export { type Channel, invalidCommand } from "./internal/calls/Channel.ts"
-export type { Action, KeepSnapshotPiece, Persist, SendWhenDurable } from "./internal/consensus/Action.ts"
+export type { Action, KeepSnapshotChunk, Persist, SendWhenDurable } from "./internal/consensus/Action.ts"
 export * as Configurations from "./internal/consensus/Configurations.ts"
 export * as Election from "./internal/consensus/Election.ts"
 export type { Event, SnapshotReceived, SnapshotTaken } from "./internal/consensus/Event.ts"

@@ -26,21 +26,21 @@ const header: Backup.BackupHeader = {
   }
 }
 
-const piecesOf = (...sizes: ReadonlyArray<number>): ReadonlyArray<Uint8Array> =>
+const chunksOf = (...sizes: ReadonlyArray<number>): ReadonlyArray<Uint8Array> =>
   sizes.map((size, number) => new Uint8Array(size).map((_, at) => (at + number * 31) % 251))
 
-const bytesOf = (pieces: ReadonlyArray<Uint8Array>) =>
-  Effect.map(Stream.runCollect(Backup.encode(header, Stream.fromArray(pieces))), (parts) =>
+const bytesOf = (chunks: ReadonlyArray<Uint8Array>) =>
+  Effect.map(Stream.runCollect(Backup.encode(header, Stream.fromArray(chunks))), (parts) =>
     Uint8Array.from(Buffer.concat(parts))
   )
 
-/** Reads a backup that comes in chunks of this size. */
-const read = (bytes: Uint8Array, chunkBytes = bytes.byteLength) =>
+/** Reads a backup that comes in buffers of this size. */
+const read = (bytes: Uint8Array, bufferBytes = bytes.byteLength) =>
   Effect.gen(function* () {
-    const chunks = Array.from({ length: Math.ceil(bytes.byteLength / chunkBytes) }, (_, at) =>
-      bytes.subarray(at * chunkBytes, (at + 1) * chunkBytes)
+    const buffers = Array.from({ length: Math.ceil(bytes.byteLength / bufferBytes) }, (_, at) =>
+      bytes.subarray(at * bufferBytes, (at + 1) * bufferBytes)
     )
-    const backup = yield* Backup.open(Stream.fromArray(chunks))
+    const backup = yield* Backup.open(Stream.fromArray(buffers))
     const contents = Buffer.concat(yield* Stream.runCollect(backup.contents))
     return { header: backup.header, contents, digest: Buffer.from(backup.digest()).toString("hex") }
   }).pipe(Effect.scoped)
@@ -49,14 +49,14 @@ const test = (name: string, body: () => Effect.Effect<void, unknown, Digest.Dige
   it.effect(name, () => Effect.provide(body(), Digest.layerWebCrypto))
 
 describe("a backup", () => {
-  test("is the same after encoding and decoding, in chunks of any size", () =>
+  test("is the same after encoding and decoding, in buffers of any size", () =>
     Effect.gen(function* () {
-      const pieces = piecesOf(0, 1, 1_000, 3, 0)
-      const bytes = yield* bytesOf(pieces)
-      for (const chunkBytes of [1, 7, 64, 5_000]) {
-        const found = yield* read(bytes, chunkBytes)
+      const chunks = chunksOf(0, 1, 1_000, 3, 0)
+      const bytes = yield* bytesOf(chunks)
+      for (const bufferBytes of [1, 7, 64, 5_000]) {
+        const found = yield* read(bytes, bufferBytes)
         assert.deepStrictEqual(found.header, header)
-        assert.deepStrictEqual(Uint8Array.from(found.contents), Uint8Array.from(Buffer.concat(pieces)))
+        assert.deepStrictEqual(Uint8Array.from(found.contents), Uint8Array.from(Buffer.concat(chunks)))
       }
     }))
 
@@ -65,20 +65,20 @@ describe("a backup", () => {
       assert.strictEqual((yield* read(yield* bytesOf([]))).contents.byteLength, 0)
     }))
 
-  test("splits a piece that is larger than maxPieceBytes", () =>
+  test("splits a chunk that is larger than maxChunkBytes", () =>
     Effect.gen(function* () {
-      const pieces = piecesOf(2 * Backup.maxPieceBytes + 5)
-      const bytes = yield* bytesOf(pieces)
+      const chunks = chunksOf(2 * Backup.maxChunkBytes + 5)
+      const bytes = yield* bytesOf(chunks)
       const backup = yield* Backup.open(Stream.succeed(bytes))
-      const sizes = Array.from(yield* Stream.runCollect(backup.contents), (piece) => piece.byteLength)
-      assert.deepStrictEqual(sizes, [Backup.maxPieceBytes, Backup.maxPieceBytes, 5])
+      const sizes = Array.from(yield* Stream.runCollect(backup.contents), (chunk) => chunk.byteLength)
+      assert.deepStrictEqual(sizes, [Backup.maxChunkBytes, Backup.maxChunkBytes, 5])
     }).pipe(Effect.scoped))
 
   test("has the same final digest for each reader, and another one if its content differs", () =>
     Effect.gen(function* () {
-      const one = yield* read(yield* bytesOf(piecesOf(100, 20)), 3)
-      const again = yield* read(yield* bytesOf(piecesOf(100, 20)))
-      const other = yield* read(yield* bytesOf(piecesOf(100, 21)))
+      const one = yield* read(yield* bytesOf(chunksOf(100, 20)), 3)
+      const again = yield* read(yield* bytesOf(chunksOf(100, 20)))
+      const other = yield* read(yield* bytesOf(chunksOf(100, 21)))
       assert.strictEqual(one.digest, again.digest)
       assert.notStrictEqual(one.digest, other.digest)
     }))
@@ -87,7 +87,7 @@ describe("a backup", () => {
 describe("an incomplete or damaged backup", () => {
   test("is refused wherever it was truncated", () =>
     Effect.gen(function* () {
-      const bytes = yield* bytesOf(piecesOf(50, 20))
+      const bytes = yield* bytesOf(chunksOf(50, 20))
       for (let end = 0; end < bytes.byteLength; end++) {
         const result = yield* Effect.result(read(bytes.subarray(0, end)))
         assert.isTrue(Result.isFailure(result), `cut at ${end}`)
@@ -98,7 +98,7 @@ describe("an incomplete or damaged backup", () => {
 
   test("is refused with one bit changed in any byte", () =>
     Effect.gen(function* () {
-      const bytes = yield* bytesOf(piecesOf(50, 20))
+      const bytes = yield* bytesOf(chunksOf(50, 20))
       for (let at = 0; at < bytes.byteLength; at++) {
         const changed = bytes.slice()
         changed[at]! ^= 1 << (at % 8)
@@ -106,16 +106,16 @@ describe("an incomplete or damaged backup", () => {
       }
     }))
 
-  test("is refused if a piece is missing, two pieces are swapped or bytes follow the end", () =>
+  test("is refused if a chunk is missing, two chunks are swapped or bytes follow the end", () =>
     Effect.gen(function* () {
-      const pieces = piecesOf(30, 30, 30)
-      const bytes = yield* bytesOf(pieces)
-      const pieceBytes = Backup.lengthBytes + 30 + Backup.digestBytes
+      const chunks = chunksOf(30, 30, 30)
+      const bytes = yield* bytesOf(chunks)
+      const chunkBytes = Backup.lengthBytes + 30 + Backup.digestBytes
       const endBytes = Backup.lengthBytes + Backup.totalBytes + Backup.digestBytes
-      const first = bytes.byteLength - endBytes - 3 * pieceBytes
+      const first = bytes.byteLength - endBytes - 3 * chunkBytes
       const part = (number: number) =>
-        bytes.subarray(first + number * pieceBytes, first + (number + 1) * pieceBytes)
-      const rest = bytes.subarray(first + 3 * pieceBytes)
+        bytes.subarray(first + number * chunkBytes, first + (number + 1) * chunkBytes)
+      const rest = bytes.subarray(first + 3 * chunkBytes)
       const wrong = [
         [bytes.subarray(0, first), part(0), part(2), rest],
         [bytes.subarray(0, first), part(1), part(0), part(2), rest],

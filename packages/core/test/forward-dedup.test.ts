@@ -2,7 +2,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import { ForwardDedup, type Decision } from "../src/internal/calls/ForwardDedup.ts"
 import type { Term } from "../src/internal/model/Term.ts"
-import { Dice } from "./rules/Dice.ts"
+import { Rng } from "./rules/Rng.ts"
 
 const term = 3 as Term
 
@@ -59,11 +59,11 @@ describe("a leader that receives forwarded commands", () => {
 
   it("accepts each command once in 1,000 random orders", () => {
     for (let seed = 0; seed < 1000; seed++) {
-      const dice = new Dice(seed)
+      const rng = new Rng(seed)
       const check = leader()
       const taken = new Set<number>()
       for (let arrival = 0; arrival < 60; arrival++) {
-        const id = 100 + dice.below(20)
+        const id = 100 + rng.below(20)
         expect(check(id), `seed ${seed}, id ${id}`).toBe(taken.has(id) ? "Ignore" : "Accept")
         taken.add(id)
       }

@@ -23,7 +23,7 @@ const introduction: ClusterIdentity.Introduction = {
   location: "",
   machineName: "test",
   cluster: null,
-  founders: [n1, n2],
+  bootstrapMembers: [n1, n2],
   restoredFrom: null,
   peerIs: "Voter",
   isLeader: false,

@@ -139,24 +139,24 @@ describe("the file format", () => {
   )
 
   const line = { client: 1, op: "get", key: "k", output: "v", call_ns: 1, return_ns: 2, status: "ok" }
-  const refusalOf = (text: string) => Effect.map(Effect.flip(KvModel.decode(text)), ({ message }) => message)
+  const rejection = (text: string) => Effect.map(Effect.flip(KvModel.decode(text)), ({ message }) => message)
 
   it.effect("reports which line is invalid, and why", () =>
     Effect.gen(function* () {
       const good = `${JSON.stringify(line)}\n`
       const bad = (change: object) => `${good}${good}${JSON.stringify({ ...line, ...change })}\n`
       assert.match(
-        yield* refusalOf(`${good}${good}{`),
+        yield* rejection(`${good}${good}{`),
         /^Line 3 of the history cannot be read: it is not JSON/
       )
-      assert.match(yield* refusalOf(bad({ status: "maybe" })), /^Line 3 [^]*status/)
-      assert.match(yield* refusalOf(bad({ op: "put" })), /^Line 3 [^]*a put needs a value/)
+      assert.match(yield* rejection(bad({ status: "maybe" })), /^Line 3 [^]*status/)
+      assert.match(yield* rejection(bad({ op: "put" })), /^Line 3 [^]*a put needs a value/)
       assert.match(
-        yield* refusalOf(bad({ return_ns: 0 })),
+        yield* rejection(bad({ return_ns: 0 })),
         /^Line 3 [^]*return_ns must not be before call_ns/
       )
-      assert.match(yield* refusalOf(bad({ op: "cas", value: "w" })), /^Line 3 [^]*true or false/)
-      assert.match(yield* refusalOf(bad({ output: true })), /^Line 3 [^]*a text or null/)
+      assert.match(yield* rejection(bad({ op: "cas", value: "w" })), /^Line 3 [^]*true or false/)
+      assert.match(yield* rejection(bad({ output: true })), /^Line 3 [^]*a text or null/)
     })
   )
 })

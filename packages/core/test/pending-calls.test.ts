@@ -64,7 +64,7 @@ describe("PendingCalls", () => {
 
   it("behaves like a map in random operations", () => {
     let seed = 7
-    const dice = (sides: number) => {
+    const rng = (sides: number) => {
       seed = (seed * 48271) % 2147483647
       return seed % sides
     }
@@ -73,17 +73,17 @@ describe("PendingCalls", () => {
     let last = -1
     for (let step = 0; step < 30_000; step++) {
       // Mostly in order, sometimes not.
-      if (dice(100) < 52) {
+      if (rng(100) < 52) {
         const item = { made: step }
         last = calls.add(item)
         model.set(last, item)
       } else {
         const keys = Array.from(model.keys())
-        const number = dice(10) === 0 ? (keys[dice(keys.length + 1)] ?? last + 1) : (keys[0] ?? 0)
+        const number = rng(10) === 0 ? (keys[rng(keys.length + 1)] ?? last + 1) : (keys[0] ?? 0)
         assert.strictEqual(calls.take(number), model.get(number))
         model.delete(number)
-        if (dice(400) === 0) {
-          const some = dice(2) === 0
+        if (rng(400) === 0) {
+          const some = rng(2) === 0
           const taken = calls.takeWhere(({ made }) => some || made % 3 === 0)
           const expected = Array.from(model).filter(([, { made }]) => some || made % 3 === 0)
           assert.deepStrictEqual(

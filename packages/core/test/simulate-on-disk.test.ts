@@ -61,7 +61,7 @@ it.effect("the group switches its version between commands, and nodes recover st
     const { counters } = yield* RaftTest.simulate(
       Sums,
       {
-        next: ({ dice }) => ({ _tag: "Add", by: dice.within([1, 1_000]) }),
+        next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 1_000]) }),
         invariant: ({ after, before }) => void (hasBothVersions ||= before > 0 && after > 0)
       },
       {

@@ -1,5 +1,5 @@
 /**
- * A machine restores a snapshot from the leader's pieces if all of them have arrived, and otherwise from the disk;
+ * A machine restores a snapshot from the leader's chunks if all of them have arrived, and otherwise from the disk;
  * never before the snapshot is on the disk.
  */
 import { assert, it } from "@effect/vitest"
@@ -18,7 +18,7 @@ import { index } from "./rules/Harness.ts"
 const journal = (...commands: ReadonlyArray<string>): Uint8Array => {
   const machine = Journal.internals.machine.make()
   for (const [position, command] of commands.entries()) machine.apply(append(command), metaAt(position))
-  return Uint8Array.from(Array.from(machine.snapshot()).flatMap((piece) => Array.from(piece)))
+  return Uint8Array.from(Array.from(machine.snapshot()).flatMap((chunk) => Array.from(chunk)))
 }
 
 const snapshotAt = (lastIndex: number, id: string): SnapshotMeta => ({
@@ -50,7 +50,7 @@ const setUp = () => {
   const restorer = SnapshotRestorer.make(replica.restore, snapshots)
   const arrive = (snapshot: SnapshotMeta, bytes: Uint8Array, from: number, to: number) => {
     for (let offset = from; offset < to; offset += 7)
-      restorer.addPiece({ snapshot, offset, data: bytes.subarray(offset, Math.min(offset + 7, to)) })
+      restorer.addChunk({ snapshot, offset, data: bytes.subarray(offset, Math.min(offset + 7, to)) })
   }
   return { replica, disk, restorer, arrive }
 }
@@ -59,7 +59,7 @@ const bytes = journal("one", "two", "three", "four")
 const { byteLength } = bytes
 const commands = ["one", "two", "three", "four"]
 
-it.effect("a snapshot whose pieces have all arrived is not read from the disk", () =>
+it.effect("a snapshot whose chunks have all arrived is not read from the disk", () =>
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     const meta = snapshotAt(4, "a")
@@ -73,7 +73,7 @@ it.effect("a snapshot whose pieces have all arrived is not read from the disk", 
   })
 )
 
-it.effect("a snapshot that is not on the disk is not restored from its pieces", () =>
+it.effect("a snapshot that is not on the disk is not restored from its chunks", () =>
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     arrive(snapshotAt(4, "a"), bytes, 0, byteLength)
@@ -137,7 +137,7 @@ it.effect("a newer snapshot replaces an incomplete one", () =>
   })
 )
 
-it.effect("the pieces of another snapshot do not complete a snapshot", () =>
+it.effect("the chunks of another snapshot do not complete a snapshot", () =>
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     const meta = snapshotAt(4, "a")
@@ -149,7 +149,7 @@ it.effect("the pieces of another snapshot do not complete a snapshot", () =>
   })
 )
 
-it.effect("the snapshot on the disk is read if the pieces are those of another one", () =>
+it.effect("the snapshot on the disk is read if the chunks are those of another one", () =>
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     arrive(snapshotAt(4, "a"), bytes, 0, byteLength)
@@ -160,7 +160,7 @@ it.effect("the snapshot on the disk is read if the pieces are those of another o
   })
 )
 
-it.effect("arrived pieces are dropped when the log has passed the end of their snapshot", () =>
+it.effect("arrived chunks are dropped when the log has passed the end of their snapshot", () =>
   Effect.gen(function* () {
     const { arrive, disk, restorer } = setUp()
     const meta = snapshotAt(4, "a")
@@ -173,7 +173,7 @@ it.effect("arrived pieces are dropped when the log has passed the end of their s
   })
 )
 
-it.effect("invalid pieces are reported at the installation and change nothing", () =>
+it.effect("invalid chunks are reported at the installation and change nothing", () =>
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     const meta = snapshotAt(4, "a")

@@ -64,7 +64,7 @@ const run = (options: {
           uptimeMillis: 0,
           sessionBytes: 0,
           machineVersion: 0,
-          pieces: [new Uint8Array(bytes)]
+          chunks: [new Uint8Array(bytes)]
         })
       })
       // The snapshot is written before the next entry.
@@ -136,7 +136,7 @@ it.effect("after each failure it waits twice as long, up to five minutes", () =>
           machineVersion: 0,
           termStartMillis: 0,
           uptimeMillis: 0,
-          pieces: []
+          chunks: []
         })
       })
       yield* TestClock.adjust("1 second")
@@ -155,15 +155,15 @@ const collectYoung = (): void => {
 
 it.effect("the memory of written snapshots is freed by the next collections of young objects", () =>
   Effect.gen(function* () {
-    const pieceBytes = 256 * 1024
+    const chunkBytes = 256 * 1024
     collectYoung()
     const before = process.memoryUsage().arrayBuffers
     const gaps = yield* run({
-      stateBytes: Array.from({ length: 40 }, () => pieceBytes),
+      stateBytes: Array.from({ length: 40 }, () => chunkBytes),
       config: Build.config({ snapshotEveryEntries: 10 })
     })
     assert.strictEqual(gaps.length, 40)
     for (let i = 0; i < 3; i++) collectYoung()
-    assert.isBelow(process.memoryUsage().arrayBuffers - before, 4 * pieceBytes)
+    assert.isBelow(process.memoryUsage().arrayBuffers - before, 4 * chunkBytes)
   })
 )

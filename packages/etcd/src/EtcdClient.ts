@@ -152,7 +152,7 @@ export const make: (
         Effect.callback((resume) => {
           const deadline = Date.now() + timeoutMillis
           const call = connected().makeUnaryRequest(
-            ...wireOf(name),
+            ...toWire(name),
             request as object,
             toMetadata(metadata),
             { deadline },
@@ -165,7 +165,7 @@ export const make: (
         Stream.unwrap(
           Effect.gen(function* () {
             const call = yield* Effect.acquireRelease(
-              Effect.sync(() => connected().makeBidiStreamRequest(...wireOf(name), toMetadata(metadata))),
+              Effect.sync(() => connected().makeBidiStreamRequest(...toWire(name), toMetadata(metadata))),
               // Cancelling emits an error, which nobody reads any more.
               (opened) => Effect.sync(() => opened.on("error", () => undefined).cancel())
             )
@@ -195,7 +195,7 @@ const settings: Grpc.ClientOptions = {
   "grpc.max_reconnect_backoff_ms": 1000
 }
 
-const wireOf = (name: Methods.Name) => {
+const toWire = (name: Methods.Name) => {
   const { request, response } = Methods.any(name)
   return [
     Methods.pathOf(name),

@@ -48,13 +48,13 @@ const rawClient = Effect.fnUntraced(function* (url: string) {
         ...headers
       })
       .on("error", ignore)
-  const refusalOf = (name: Methods.Name, frame: Buffer, headers = {}) =>
+  const rejection = (name: Methods.Name, frame: Buffer, headers = {}) =>
     Effect.callback<string>((resume) => {
       open(name, headers)
         .once("response", (response) => resume(Effect.succeed(decodeURI(String(response["grpc-message"])))))
         .end(frame)
     })
-  return { open, refusalOf, closed: Effect.promise(() => closed) }
+  return { open, rejection, closed: Effect.promise(() => closed) }
 })
 
 it.live("a connection may send its first bytes one by one, or end after one", () =>
@@ -72,14 +72,14 @@ it.live("a connection may send its first bytes one by one, or end after one", ()
 it.live("requests that would take long to decode are refused, and the largest transaction is not", () =>
   Effect.gen(function* () {
     const { etcd, url } = yield* Nodes.one()
-    const { refusalOf } = yield* rawClient(url)
+    const { rejection } = yield* rawClient(url)
     // Unknown fields, which no later check would count.
     const fields = frameOf(Buffer.alloc(100_000, Buffer.from([0x78, 0])))
-    assert.include(yield* refusalOf("Txn", fields), "too many operations")
-    assert.include(yield* refusalOf("Watch", fields), "request is too large")
-    assert.include(yield* refusalOf("Put", frameOf(Buffer.from([0x0a, 9]))), "invalid request")
+    assert.include(yield* rejection("Txn", fields), "too many operations")
+    assert.include(yield* rejection("Watch", fields), "request is too large")
+    assert.include(yield* rejection("Put", frameOf(Buffer.from([0x0a, 9]))), "invalid request")
     const compressed = frameOf(gzipSync(new Uint8Array(1_000_000)), { isCompressed: true })
-    assert.include(yield* refusalOf("Put", compressed, { "grpc-encoding": "gzip" }), "turn compression off")
+    assert.include(yield* rejection("Put", compressed, { "grpc-encoding": "gzip" }), "turn compression off")
 
     const post = (path: string, body: string) =>
       Effect.promise(async () => (await fetch(`${url}/v3/${path}`, { method: "POST", body })).text())

@@ -123,7 +123,7 @@ it("watches that are slow to resume are served over several turns", () => {
   let [nowMillis, wakes] = [0, 0]
   const watchers = new Watchers({
     header: (revision) => ({ cluster_id: 0n, member_id: 0n, raft_term: 0, revision }),
-    refusalOf: () => undefined,
+    checkRead: () => undefined,
     wake: () => wakes++,
     nowMillis: () => (nowMillis += 3)
   })

@@ -46,7 +46,7 @@ export const compare: (one: string, other: string) => number = KeyText.compare
  * @category functions
  * @since 0.1.0
  */
-export const problemWith: (key: string) => string | undefined = KvKey.problemWith
+export const validate: (key: string) => string | undefined = KvKey.validate
 
 /**
  * The size of the longest key. A prefix or the bound of a range can be twice as long.

@@ -57,13 +57,13 @@ export const make = (revision: number): KvImport => {
       }),
     add: (entry) =>
       Effect.suspend(() => {
-        const problem = KvKey.problemWith(entry.key)
+        const problem = KvKey.validate(entry.key)
         if (problem !== undefined) return Errors.invalidKey(problem)
         const invalid = [entry.revision, entry.createRevision].find(
           (one) => !isRevision(one) || one > revision
         )
         if (invalid !== undefined) return Errors.invalidRevision(invalid)
-        const refusal = store.hasRoomFor([entry])
+        const refusal = store.hasCapacityFor([entry])
           ? LeaseCommand.checkKeys(store, [entry])
           : new KvError.StoreFull()
         return refusal === undefined ? Effect.sync(() => store.putEntry(entry)) : Errors.fail(refusal)

@@ -25,7 +25,7 @@
  * @since 0.1.0
  */
 import type * as Lease from "./Lease.ts"
-import { requestOf, txnResultOf } from "./internal/TxnResults.ts"
+import { toRequest, toTxnResult } from "./internal/TxnResults.ts"
 import type {
   Comparison,
   DeleteOperation,
@@ -154,7 +154,7 @@ export { del as delete }
  */
 export const range = (range: KeyRange.KeyRange, options?: RangeOptions): RangeOperation => ({
   _tag: "Range",
-  ...requestOf(range, options)
+  ...toRequest(range, options)
 })
 
 /**
@@ -192,4 +192,4 @@ export const txn = <
  */
 export const fromReply: <Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>>(
   reply: TxnCommand.TxnDone
-) => TxnResult<Then, Else> = txnResultOf
+) => TxnResult<Then, Else> = toTxnResult

@@ -68,7 +68,7 @@ export const open = (
   onReady: () => void
 ): Cursor<Event> => {
   const bounds = KeyRange.from(range)
-  const problem = KeyRange.problemWith(bounds)
+  const problem = KeyRange.validateBounds(bounds)
   if (problem !== undefined) throw new RangeError(`Invalid range: ${problem}`)
   const watch = state.watches.open({ range: bounds, after, previous, entries: "None" }, onReady)
   const decode = WatchCodec.decoder()

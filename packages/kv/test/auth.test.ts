@@ -72,7 +72,7 @@ describe("permissions", () => {
     () =>
       onOneNode(
         Effect.fnUntraced(function* (auth) {
-          const kv = auth.kvOf(ann)
+          const kv = auth.kvFor(ann)
           const nested = (operation: Txn.Operation) => kv.txn({ else: [Txn.txn({ else: [operation] })] })
           yield* expectAll("ok", [
             kv.get("r/a"),
@@ -105,24 +105,24 @@ describe("permissions", () => {
             Stream.runDrain(kv.entries({ prefix: "" })),
             Stream.runDrain(kv.watch("w/a"))
           ])
-          yield* expectAll("Unauthenticated", [auth.kvOf(Caller.anonymous).get("r/a")])
-          yield* expectAll("PermissionDenied", [auth.kvOf({ id: "nobody" }).get("r/a")])
+          yield* expectAll("Unauthenticated", [auth.kvFor(Caller.anonymous).get("r/a")])
+          yield* expectAll("PermissionDenied", [auth.kvFor({ id: "nobody" }).get("r/a")])
         })
       )
   )
 
   it.effect("ranges of several roles that touch are joined, and etcd's first key stands for all", () =>
     onOneNode(
-      Effect.fnUntraced(function* ({ kvOf, roles, users }) {
+      Effect.fnUntraced(function* ({ kvFor, roles, users }) {
         yield* roles.add("more")
         yield* users.grantRole("ann", "more")
         yield* roles.grantPermission("more", "read", { from: "r0", to: "rw/" })
-        yield* expectAll("ok", [kvOf(ann).range({ from: "r/", to: "rw0" })])
-        yield* expectAll("PermissionDenied", [kvOf(ann).range({ from: "r/", to: "rw1" })])
+        yield* expectAll("ok", [kvFor(ann).range({ from: "r/", to: "rw0" })])
+        yield* expectAll("PermissionDenied", [kvFor(ann).range({ from: "r/", to: "rw1" })])
         yield* roles.grantPermission("more", "read", { from: "\0" })
-        yield* expectAll("ok", [kvOf(ann).range({ prefix: "" })])
+        yield* expectAll("ok", [kvFor(ann).range({ prefix: "" })])
         yield* roles.delete("more")
-        yield* expectAll("PermissionDenied", [kvOf(ann).get("r0")])
+        yield* expectAll("PermissionDenied", [kvFor(ann).get("r0")])
       })
     )
   )
@@ -130,7 +130,7 @@ describe("permissions", () => {
   it.effect("a lease neither shows nor deletes nor keeps alive the keys of others", () =>
     onOneNode(
       Effect.fnUntraced(function* (auth, trusted) {
-        const { leases, put, txn } = auth.kvOf(ann)
+        const { leases, put, txn } = auth.kvFor(ann)
         const [own, foreign] = [yield* leases.grant("1 minute"), yield* trusted.leases.grant("1 minute")]
         yield* trusted.put("secret", value, { lease: foreign })
         const uses = (lease: bigint) => [
@@ -207,7 +207,7 @@ describe("management", () => {
 
   it.effect("a token ends an hour after its last use, and with its password; a watch only with that", () =>
     onOneNode(
-      Effect.fnUntraced(function* ({ authenticate, identify, kvOf, users }) {
+      Effect.fnUntraced(function* ({ authenticate, identify, kvFor, users }) {
         yield* users.changePassword("ann", "first")
         yield* expectAll("InvalidCredentials", [authenticate("ann", "wrong"), authenticate("root", "")])
         const token = yield* authenticate("ann", "first")
@@ -219,7 +219,7 @@ describe("management", () => {
           "InvalidCredentials",
           [asRoot, longer, "", "..."].map((forged) => identify({ token: forged }))
         )
-        const watch = yield* Effect.forkChild(outcomeOf(Stream.runDrain(kvOf(caller).watch("r/a"))))
+        const watch = yield* Effect.forkChild(outcomeOf(Stream.runDrain(kvFor(caller).watch("r/a"))))
         for (const hours of [1, 2]) {
           yield* TestClock.setTime(hours * (3_600_000 - 1))
           yield* expectAll("ok", [identify({ token })])
@@ -229,7 +229,7 @@ describe("management", () => {
         assert.isUndefined(watch.pollUnsafe())
         const next = yield* authenticate("ann", "first")
         yield* users.changePassword("ann", "first")
-        yield* expectAll("InvalidCredentials", [identify({ token: next }), kvOf(caller).put("w/a", value)])
+        yield* expectAll("InvalidCredentials", [identify({ token: next }), kvFor(caller).put("w/a", value)])
         assert.strictEqual(yield* Fiber.join(watch), "InvalidCredentials")
       })
     )
@@ -304,7 +304,7 @@ describe("a node whose state is behind", () => {
         yield* drive(before(atLeader))
         yield* freeze
         yield* drive(meanwhile(atLeader))
-        const kv = atFollower.kvOf(caller)
+        const kv = atFollower.kvFor(caller)
         yield* expectAll("ok", [kv.get("rw/a", { consistency: "stale" })])
         yield* heal
         yield* drive(
@@ -323,7 +323,7 @@ describe("a node whose state is behind", () => {
       yield* freeze
       yield* drive(atLeader.roles.grantPermission("app", "write", "new"))
       yield* heal
-      yield* drive(expectAll("ok", [atFollower.kvOf(ann).put("new", value)]))
+      yield* drive(expectAll("ok", [atFollower.kvFor(ann).put("new", value)]))
     })
   )
 
@@ -332,12 +332,12 @@ describe("a node whose state is behind", () => {
       const { atFollower, atLeader, drive, freeze, heal } = yield* start
       yield* drive(atLeader.enable)
       const seen: Array<unknown> = []
-      const watch = yield* Stream.runForEach(atFollower.kvOf(ann).watch({ prefix: "r/" }), (item) =>
+      const watch = yield* Stream.runForEach(atFollower.kvFor(ann).watch({ prefix: "r/" }), (item) =>
         Effect.sync(() => seen.push(item))
       ).pipe(outcomeOf, Effect.forkChild({ startImmediately: true }))
       yield* freeze
       yield* drive(atLeader.users.revokeRole("ann", "app"))
-      yield* drive(atLeader.kvOf({ id: "root" }).put("r/a", value))
+      yield* drive(atLeader.kvFor({ id: "root" }).put("r/a", value))
       yield* heal
       assert.deepStrictEqual(
         [yield* drive(Fiber.join(watch), { within: "2 seconds" }), seen],

@@ -29,7 +29,7 @@ const start = Effect.fnUntraced(function* (seed: string, ...broken: ReadonlyArra
   const nodes = yield* VirtualNodes.make(seed)
   const leader = yield* nodes.awaitLeader()
   const clientOf = (...endpoints: ReadonlyArray<string>) =>
-    nodes.kvOf({ endpoints: [...broken, ...endpoints] }, withBrokenEndpoints)
+    nodes.kvFor({ endpoints: [...broken, ...endpoints] }, withBrokenEndpoints)
   return { ...nodes, clientOf, leader }
 })
 

@@ -3,7 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import { HashIndex } from "../src/internal/store/HashIndex.ts"
 import { KeyProbe } from "../src/internal/store/KvKey.ts"
 import { Page } from "../src/internal/store/Page.ts"
-import { diceFrom } from "./dice.ts"
+import { makeRng } from "./rng.ts"
 import { recordsOf } from "./records.ts"
 
 const value = new Uint8Array(1)
@@ -54,15 +54,15 @@ const hashes = {
 describe("a table of records", () => {
   for (const [name, hashOf] of Object.entries(hashes)) {
     it(`has the contents of a map, and its forks those of their time, with hashes that are ${name}`, () => {
-      const dice = diceFrom(3)
+      const rng = makeRng(3)
       const tested = tableOf(hashOf)
       const { table } = tested
       const model = new Map<string, number>()
       const forks: Array<readonly [HashIndex, ReadonlyMap<string, number>]> = []
       for (let i = 1; i <= 48_000; i++) {
-        const key = `key ${dice(8000)}`
+        const key = `key ${rng(8000)}`
         // It grows, and then shrinks to almost nothing.
-        if (dice(8) < (i < 24_000 ? 1 : 7)) {
+        if (rng(8) < (i < 24_000 ? 1 : 7)) {
           assert.strictEqual(tested.delete(key), model.delete(key))
         } else {
           const isNew = !model.has(key)
@@ -78,11 +78,11 @@ describe("a table of records", () => {
     })
 
     it(`has its records in an order that depends only on its keys, with hashes that are ${name}`, () => {
-      const dice = diceFrom(8)
+      const rng = makeRng(8)
       const one = tableOf(hashOf)
       for (let i = 0; i < 20_000; i++) {
-        if (dice(4) === 0) one.delete(`key ${dice(9000)}`)
-        else one.set(`key ${dice(9000)}`, i)
+        if (rng(4) === 0) one.delete(`key ${rng(9000)}`)
+        else one.set(`key ${rng(9000)}`, i)
       }
       const other = tableOf(hashOf)
       for (const [key, revision] of sorted(contentsOf(one.table))) other.set(key, revision)

@@ -31,7 +31,7 @@ const progress = (revision: number): Watch.Event => ({ _tag: "Changes", revision
 
 const restored = (state: KvState): KvState => {
   const restore = structure.restore({ index: state.revision } as Parameters<typeof structure.restore>[0])
-  for (const piece of structure.snapshot(state)) restore.add(piece)
+  for (const chunk of structure.snapshot(state)) restore.add(chunk)
   return restore.finish(new KvState(mebibyte))
 }
 

@@ -6,7 +6,7 @@ import { Journal } from "../src/internal/store/Journal.ts"
 import { ByteRange } from "../src/internal/store/JournalPage.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
 import * as RecordFormat from "../src/internal/store/RecordFormat.ts"
-import { diceFrom } from "./dice.ts"
+import { makeRng } from "./rng.ts"
 
 const recordOf = (entry: Entry): Uint8Array => {
   const key = Key.toBytes(entry.key)
@@ -35,7 +35,7 @@ interface Change {
 const keys = ["a", "a/1", "a/2", "b", "ключ", "\u{1F511}", "\udcff"]
 
 /** A store that writes all changes to a journal and to an array. */
-const storeWith = (maxBytes: number, dice: (sides: number) => number) => {
+const storeWith = (maxBytes: number, rng: (sides: number) => number) => {
   const journal = new Journal(maxBytes, 0)
   const entries = new Map<string, Entry>()
   const changes: Array<Change> = []
@@ -60,11 +60,11 @@ const storeWith = (maxBytes: number, dice: (sides: number) => number) => {
 
   /** Changes one or several keys at one revision. */
   const write = (maxValueBytes: number) => {
-    revision += 1 + dice(3)
-    const first = dice(keys.length)
-    const count = dice(4) === 0 ? 1 + dice(keys.length) : 1
+    revision += 1 + rng(3)
+    const first = rng(keys.length)
+    const count = rng(4) === 0 ? 1 + rng(keys.length) : 1
     for (let at = first; at < first + count; at++) {
-      const value = dice(4) === 0 ? undefined : new Uint8Array(dice(maxValueBytes)).fill(dice(256))
+      const value = rng(4) === 0 ? undefined : new Uint8Array(rng(maxValueBytes)).fill(rng(256))
       change(keys[at % keys.length]!, value)
     }
   }
@@ -95,14 +95,14 @@ describe("the journal", () => {
     { maxBytes: 20_000, maxValueBytes: 4000 },
     { maxBytes: 1_000_000, maxValueBytes: 100 }
   ])("of $maxBytes bytes has all changes after its oldest revision", ({ maxBytes, maxValueBytes }) => {
-    const dice = diceFrom(maxBytes + 1)
-    const { changes, journal, write } = storeWith(maxBytes, dice)
+    const rng = makeRng(maxBytes + 1)
+    const { changes, journal, write } = storeWith(maxBytes, rng)
     for (let round = 0; round < 1000; round++) {
       write(maxValueBytes)
-      if (dice(10) > 0) continue
+      if (rng(10) > 0) continue
       const last = changes.at(-1)?.revision ?? 0
-      const after = journal.oldest + dice(last - journal.oldest + 2)
-      const range = KeyRange.from([{}, { prefix: "a" }, { prefix: "a/" }, "a", { from: "b" }][dice(5)]!)
+      const after = journal.oldest + rng(last - journal.oldest + 2)
+      const range = KeyRange.from([{}, { prefix: "a" }, { prefix: "a/" }, "a", { from: "b" }][rng(5)]!)
       const expected = changes.filter(
         (change) => change.revision > after && KeyRange.contains(range, change.key)
       )
@@ -119,8 +119,8 @@ describe("the journal", () => {
   })
 
   it("keeps most of the changes that fit into its limit", () => {
-    const dice = diceFrom(5)
-    const { changes, journal, write } = storeWith(100_000, dice)
+    const rng = makeRng(5)
+    const { changes, journal, write } = storeWith(100_000, rng)
     for (let round = 0; round < 5000; round++) write(100)
     const kept = changes.filter(({ revision }) => revision > journal.oldest)
     const bytes = kept.reduce(

@@ -3,13 +3,13 @@ import { assert, describe, it } from "@effect/vitest"
 import { KeyOrder } from "../src/internal/store/KeyOrder.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
 import * as KvKey from "../src/internal/store/KvKey.ts"
-import { diceFrom } from "./dice.ts"
+import { makeRng } from "./rng.ts"
 
 // In the order of UTF-16 code units, the characters above U+FFFF come before U+E000.
 const characters = ["\0", "a", "b", "\u007f", "é", "\ud7ff", "\ue000", "\uffff", "\u{10000}", "\u{10ffff}"]
 
-const textFrom = (dice: (sides: number) => number, maxLength: number): string =>
-  Array.from({ length: dice(maxLength + 1) }, () => characters[dice(characters.length)]!).join("")
+const textFrom = (rng: (sides: number) => number, maxLength: number): string =>
+  Array.from({ length: rng(maxLength + 1) }, () => characters[rng(characters.length)]!).join("")
 
 const compareBytes = (one: string, other: string) => Buffer.compare(Buffer.from(one), Buffer.from(other))
 
@@ -18,12 +18,12 @@ const isWithin = ({ from, to }: KeyRange.Bounds, key: string) =>
 
 describe("the order of keys", () => {
   it("has the keys of every range in the order of their bytes, and so have its forks", () => {
-    const dice = diceFrom(17)
+    const rng = makeRng(17)
     const order = new KeyOrder()
     const keys = new Set<string>()
     const forks: Array<readonly [KeyOrder, ReadonlySet<string>]> = []
     const check = (order: KeyOrder, keys: ReadonlySet<string>) => {
-      const bounds = { from: textFrom(dice, 2), to: dice(4) === 0 ? null : textFrom(dice, 2) }
+      const bounds = { from: textFrom(rng, 2), to: rng(4) === 0 ? null : textFrom(rng, 2) }
       const expected = Array.from(keys)
         .filter((key) => isWithin(bounds, key))
         .toSorted(compareBytes)
@@ -34,8 +34,8 @@ describe("the order of keys", () => {
     }
     check(order, keys)
     for (let round = 0; round < 4000; round++) {
-      const key = textFrom(dice, 4).repeat(dice(10) === 0 ? 60 : 1)
-      if (KvKey.problemWith(key) !== undefined) continue
+      const key = textFrom(rng, 4).repeat(rng(10) === 0 ? 60 : 1)
+      if (KvKey.validate(key) !== undefined) continue
       if (keys.has(key)) {
         order.delete(key)
         keys.delete(key)
@@ -43,9 +43,9 @@ describe("the order of keys", () => {
         order.add(key)
         keys.add(key)
       }
-      if (dice(20) === 0) check(order, keys)
-      if (dice(400) === 0) forks.push([order.fork(), new Set(keys)])
-      if (dice(40) === 0 && forks.length > 0) check(...forks[dice(forks.length)]!)
+      if (rng(20) === 0) check(order, keys)
+      if (rng(400) === 0) forks.push([order.fork(), new Set(keys)])
+      if (rng(40) === 0 && forks.length > 0) check(...forks[rng(forks.length)]!)
     }
     assert.isAbove(forks.length, 3)
   })
@@ -89,10 +89,10 @@ describe("the memory of the order", () => {
 
 describe("a range", () => {
   it("of a prefix has exactly the keys that begin with it", () => {
-    const dice = diceFrom(3)
+    const rng = makeRng(3)
     let found = 0
     for (let round = 0; round < 20_000; round++) {
-      const [prefix, key] = [textFrom(dice, 2), textFrom(dice, 4)]
+      const [prefix, key] = [textFrom(rng, 2), textFrom(rng, 4)]
       assert.strictEqual(KeyRange.contains(KeyRange.from({ prefix }), key), key.startsWith(prefix))
       if (key.startsWith(prefix)) found++
     }

@@ -2,9 +2,9 @@
 import { assert, it } from "@effect/vitest"
 import * as Key from "../src/Key.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
-import { diceFrom } from "./dice.ts"
+import { makeRng } from "./rng.ts"
 
-const dice = diceFrom(1)
+const rng = makeRng(1)
 // The borders of well-formed UTF-8, and the bytes of U+FFFD and of the byte order mark.
 const bytes = [
   ...[0, 0x61, 0x7f, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbb, 0xbd, 0xbf],
@@ -12,15 +12,15 @@ const bytes = [
 ]
 const texts = ["\ud7ff", "\ue000", "\ufffd", "\ufeff", "\uffff", "😀", "\u{1f480}", "\u{10ffff}"]
 const part = () =>
-  dice(4) === 0 ? Buffer.from(texts[dice(texts.length)]!) : Buffer.of(bytes[dice(bytes.length)]!)
-const random = (maxParts: number) => Buffer.concat(Array.from({ length: dice(maxParts + 1) }, part))
+  rng(4) === 0 ? Buffer.from(texts[rng(texts.length)]!) : Buffer.of(bytes[rng(bytes.length)]!)
+const random = (maxParts: number) => Buffer.concat(Array.from({ length: rng(maxParts + 1) }, part))
 
 it("any bytes have a string that returns them, and UTF-8 has its text", () => {
   for (let round = 0; round < 10_000; round++) {
     const original = Buffer.concat([random(5), part()])
     const key = Key.fromBytes(original)
     assert.isTrue(original.equals(Key.toBytes(key)), original.toString("hex"))
-    assert.isUndefined(Key.problemWith(key))
+    assert.isUndefined(Key.validate(key))
     const text = original.toString()
     assert.strictEqual(key === text, original.equals(Buffer.from(text)))
   }
@@ -41,9 +41,9 @@ it("order and prefixes are those of the bytes", () => {
 it("a string is a key only if its bytes return it", () => {
   const units = ["a", "é", "\ud83d", "\ude00", "\udc7f", "\udc80", "\udca9", "\udcc3", "\udce0", "\udcf0"]
   for (let round = 0; round < 10_000; round++) {
-    const text = Array.from({ length: 1 + dice(5) }, () => units[dice(units.length)]).join("")
+    const text = Array.from({ length: 1 + rng(5) }, () => units[rng(units.length)]).join("")
     const isKey = Key.fromBytes(Key.toBytes(text)) === text
-    assert.strictEqual(Key.problemWith(text) === undefined, isKey, JSON.stringify(text))
+    assert.strictEqual(Key.validate(text) === undefined, isKey, JSON.stringify(text))
   }
 })
 

@@ -99,21 +99,17 @@ describe("keys", () => {
     let keys = 0
     for (const key of longTexts()) {
       const size = Buffer.byteLength(key)
-      assert.strictEqual(
-        KvKey.problemWith(key) === undefined,
-        size <= 4096,
-        `${size} bytes, ${key.slice(-6)}`
-      )
+      assert.strictEqual(KvKey.validate(key) === undefined, size <= 4096, `${size} bytes, ${key.slice(-6)}`)
       if (size > 4096) continue
       keys++
       const command = { _tag: "Put", key, value: bytes("x") } as const
       const instance = Fixture.make()
       const decoded = codec.decode(encode(command)) as KvCommand
       instance.apply(decoded, metaAt(0))
-      const pieces = Array.from(instance.snapshot())
-      assert.isTrue(Buffer.concat(pieces).includes(key), "all of the key is kept")
+      const chunks = Array.from(instance.snapshot())
+      assert.isTrue(Buffer.concat(chunks).includes(key), "all of the key is kept")
       const restored = Fixture.make()
-      Machine.restoreFrom(restored, pieces)
+      Machine.restoreFrom(restored, chunks)
       for (const { view } of [instance, restored]) assert.strictEqual(view().get(key)?.revision, 1)
     }
     assert.isAbove(keys, 1000)
@@ -122,7 +118,7 @@ describe("keys", () => {
   it.each(["a", "a/b", "../a", " ", "\n", "\uFEFFbom", "ключ", "k".repeat(4096), "é".repeat(2048)])(
     "%j is valid",
     (key) => {
-      assert.isUndefined(KvKey.problemWith(key))
+      assert.isUndefined(KvKey.validate(key))
       const command = { _tag: "Delete", key } as const
       assert.deepStrictEqual(codec.decode(encode(command)), command)
     }
@@ -131,7 +127,7 @@ describe("keys", () => {
   it.each(["", "\udcc3\udca9", "\uD800", "k".repeat(4097), "é".repeat(2049), "x".repeat(4095) + "é"])(
     "%j is invalid",
     (key) => {
-      assert.isString(KvKey.problemWith(key))
+      assert.isString(KvKey.validate(key))
       assert.throws(() => encode({ _tag: "Delete", key }), Schema.SchemaError)
     }
   )

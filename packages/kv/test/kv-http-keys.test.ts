@@ -204,10 +204,7 @@ describe("consistency", () => {
 })
 
 describe("keys", () => {
-  const anyKey = Arbitrary.filter(
-    Arbitrary.schema(Schema.String),
-    (key) => KvKey.problemWith(key) === undefined
-  )
+  const anyKey = Arbitrary.filter(Arbitrary.schema(Schema.String), (key) => KvKey.validate(key) === undefined)
 
   it.live("any key can be written and read, and is different from the others", () =>
     serving(({ ask, raft }) =>

@@ -7,7 +7,7 @@ import { metaAt } from "../../core/test/cluster/Meta.ts"
 import type { KvCommand, KvState } from "../src/KvMachine.ts"
 import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
-import { diceFrom } from "./dice.ts"
+import { makeRng } from "./rng.ts"
 import * as Commands from "./support/Commands.ts"
 import * as Fixture from "./support/Fixture.ts"
 
@@ -125,32 +125,32 @@ describe("the machine", () => {
     assert.deepStrictEqual(instance.view().get("a")?.value, bytes("kept"))
   })
 
-  it("the pieces of a snapshot are bounded, and a value larger than a piece survives", () => {
+  it("the chunks of a snapshot are bounded, and a value larger than a chunk survives", () => {
     const instance = Fixture.make()
-    const large = Uint8Array.from({ length: 2 * KvSnapshot.maxPieceBytes + 17 }, (_, at) => at % 251)
+    const large = Uint8Array.from({ length: 2 * KvSnapshot.maxChunkBytes + 17 }, (_, at) => at % 251)
     instance.apply({ _tag: "Put", key: "large", value: large }, metaAt(0))
     instance.apply({ _tag: "Put", key: "small", value: bytes("x") }, metaAt(1))
-    const pieces = Array.from(instance.snapshot())
-    assert.isAbove(pieces.length, 2)
-    for (const piece of pieces) assert.isAtMost(piece.byteLength, KvSnapshot.maxPieceBytes)
+    const chunks = Array.from(instance.snapshot())
+    assert.isAbove(chunks.length, 2)
+    for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)
     const restored = Fixture.make()
-    Machine.restoreFrom(restored, pieces)
+    Machine.restoreFrom(restored, chunks)
     assert.deepStrictEqual(plain(restored.view().get("large")), { value: large, revision: 1 })
     assert.deepStrictEqual(plain(restored.view().get("small")), { value: bytes("x"), revision: 2 })
   })
 
   it.each(Array.from({ length: 60 }, (_, left) => left))(
-    "a record that leaves %i bytes of its piece is restored, and so is the next record",
+    "a record that leaves %i bytes of its chunk is restored, and so is the next record",
     (left) => {
       // The header and the key take 39 bytes.
-      const value = new Uint8Array(KvSnapshot.maxPieceBytes - 39 - left).fill(left)
+      const value = new Uint8Array(KvSnapshot.maxChunkBytes - 39 - left).fill(left)
       const instance = Fixture.make()
       for (const [position, key] of ["a", "b"].entries()) {
         instance.apply({ _tag: "Put", key, value }, metaAt(position))
-        const pieces = Array.from(instance.snapshot())
-        for (const piece of pieces) assert.isAtMost(piece.byteLength, KvSnapshot.maxPieceBytes)
+        const chunks = Array.from(instance.snapshot())
+        for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)
         const restored = Fixture.make()
-        Machine.restoreFrom(restored, pieces)
+        Machine.restoreFrom(restored, chunks)
         assert.strictEqual(restored.view().size, position + 1)
         assert.deepStrictEqual(plain(restored.view().get(key)), { value, revision: position + 1 })
       }
@@ -161,7 +161,7 @@ describe("the machine", () => {
     { what: "a small state", keys: 100, valueBytes: 100 },
     { what: "a state with many keys", keys: 5000, valueBytes: 10 },
     { what: "a state with many bytes", keys: 100, valueBytes: 20_000 }
-  ])("a snapshot of $what does not change, however late its pieces are read", ({ keys, valueBytes }) => {
+  ])("a snapshot of $what does not change, however late its chunks are read", ({ keys, valueBytes }) => {
     const instance = Fixture.make()
     const write = (key: number, position: number) =>
       instance.apply(
@@ -173,16 +173,16 @@ describe("the machine", () => {
     const taken = instance.snapshot()
     for (let key = 0; key < keys; key += 2) write(key, keys + key)
     instance.apply({ _tag: "Delete", key: "k1" }, metaAt(2 * keys))
-    const pieces = Array.from(taken)
-    assert.isTrue(Buffer.concat(pieces).equals(Buffer.concat(before)))
+    const chunks = Array.from(taken)
+    assert.isTrue(Buffer.concat(chunks).equals(Buffer.concat(before)))
     const restored = Fixture.make()
-    Machine.restoreFrom(restored, pieces)
+    Machine.restoreFrom(restored, chunks)
     assert.strictEqual(restored.view().get("k0")?.revision, 1)
     assert.strictEqual(restored.view().size, keys)
   })
 
-  it("writes between the pieces of a snapshot do not change it, nor do writes to a machine that was restored from it", () => {
-    const dice = diceFrom(7)
+  it("writes between the chunks of a snapshot do not change it, nor do writes to a machine that was restored from it", () => {
+    const rng = makeRng(7)
     const keys = 4000
     let position = 0
     const write = (instance: ReturnType<typeof Fixture.make>, key: number) =>
@@ -194,21 +194,21 @@ describe("the machine", () => {
     for (let key = 0; key < keys; key++) write(instance, key)
     const before = Buffer.concat(Array.from(instance.snapshot()))
     const taken: Array<Uint8Array> = []
-    for (const piece of instance.snapshot()) {
-      taken.push(piece)
-      for (let writes = 0; writes < 2000; writes++) write(instance, dice(keys))
+    for (const chunk of instance.snapshot()) {
+      taken.push(chunk)
+      for (let writes = 0; writes < 2000; writes++) write(instance, rng(keys))
     }
     assert.isTrue(Buffer.concat(taken).equals(before))
 
     // As large as the pages in which a machine keeps what is written to it.
     const pageBytes = 64 * 1024
-    const pieces = Array.from({ length: Math.ceil(before.byteLength / pageBytes) }, (_, at) =>
+    const chunks = Array.from({ length: Math.ceil(before.byteLength / pageBytes) }, (_, at) =>
       Uint8Array.from(before.subarray(at * pageBytes, (at + 1) * pageBytes))
     )
     const restored = Fixture.make()
-    Machine.restoreFrom(restored, pieces)
+    Machine.restoreFrom(restored, chunks)
     for (let writes = 0; writes < 10 * keys; writes++) write(restored, writes % keys)
-    assert.isTrue(Buffer.concat(pieces).equals(before))
+    assert.isTrue(Buffer.concat(chunks).equals(before))
   })
 
   it("copies with the same contents have the same digest, whatever their history is", () => {
@@ -253,15 +253,15 @@ describe("the machine", () => {
     assert.throws(() => Array.from(taken), "A snapshot is read once")
   })
 
-  it("a small state is encoded immediately, and a larger one piece by piece, so that the event loop is not blocked", () => {
+  it("a small state is encoded immediately, and a larger one chunk by chunk, so that the event loop is not blocked", () => {
     const encodeSmall = (keys: number, valueBytes: number) => {
       const store = new KvStore()
       for (let key = 0; key < keys; key++) store.put(`k${key}`, new Uint8Array(valueBytes), key + 1)
-      const pieces = KvSnapshot.encodeSmall(store.current, new Uint8Array())
-      if (pieces === undefined) return undefined
+      const chunks = KvSnapshot.encodeSmall(store.current, new Uint8Array())
+      if (chunks === undefined) return undefined
       const asked = Array.from(KvSnapshot.encode(store.fork(), new Uint8Array()))
-      assert.isTrue(Buffer.concat(pieces).equals(Buffer.concat(asked)))
-      return pieces.length
+      assert.isTrue(Buffer.concat(chunks).equals(Buffer.concat(asked)))
+      return chunks.length
     }
     assert.strictEqual(encodeSmall(0, 0), 1)
     assert.deepStrictEqual([encodeSmall(2048, 256), encodeSmall(2049, 256)], [3, undefined])
@@ -278,8 +278,8 @@ describe("the machine", () => {
         original.apply({ _tag: "Put", key, value: bytes("") }, metaAt(at))
       return Buffer.concat(Array.from(original.snapshot()))
     }
-    const assertRefused = (pieces: ReadonlyArray<Uint8Array>, reason: RegExp) =>
-      assert.throws(() => Machine.restoreFrom(Fixture.make(), pieces), Schema.SchemaError, reason)
+    const assertRefused = (chunks: ReadonlyArray<Uint8Array>, reason: RegExp) =>
+      assert.throws(() => Machine.restoreFrom(Fixture.make(), chunks), Schema.SchemaError, reason)
 
     it("is refused if a key has two records", () => {
       assertRefused([whole().copyWithin(secondRecord, 48, secondRecord)], /the key "[ab]" has two records/)
@@ -291,10 +291,10 @@ describe("the machine", () => {
       assertRefused([snapshot], /invalid number of keys/)
     })
 
-    it("is restored with empty pieces between its parts and at its end, and keeps none of them", () => {
+    it("is restored with empty chunks between its parts and at its end, and keeps none of them", () => {
       const [snapshot, reading] = [whole(), new KvSnapshot.Decoder()]
       const empty = new Uint8Array()
-      for (const piece of [snapshot.subarray(0, 40), empty, snapshot.subarray(40), empty]) reading.add(piece)
+      for (const chunk of [snapshot.subarray(0, 40), empty, snapshot.subarray(40), empty]) reading.add(chunk)
       const { current } = reading.finish()
       assert.strictEqual(current.size, 2)
       for (const { bytes } of current.index.keptPages) assert.isAbove(bytes.byteLength, 0)
@@ -323,8 +323,8 @@ describe("the machine", () => {
     assert.throws(() => Machine.restoreFrom(instance, [whole, whole]), Schema.SchemaError)
     const thrice = Buffer.concat([whole, whole, whole])
     for (let cut = 0; cut < thrice.byteLength; cut++) {
-      const pieces = [thrice.subarray(0, cut), thrice.subarray(cut)]
-      assert.throws(() => Machine.restoreFrom(instance, pieces), Schema.SchemaError)
+      const chunks = [thrice.subarray(0, cut), thrice.subarray(cut)]
+      assert.throws(() => Machine.restoreFrom(instance, chunks), Schema.SchemaError)
     }
     assert.strictEqual(instance.view().get("own")?.revision, 1)
     assert.strictEqual(instance.view().size, 1)

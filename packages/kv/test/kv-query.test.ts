@@ -59,14 +59,14 @@ describe("the codec of queries", () => {
 })
 
 describe("the slab", () => {
-  it("returns pieces of any size that do not overlap", () => {
+  it("returns chunks of any size that do not overlap", () => {
     const slab = new ByteSlab()
-    const pieces = Array.from({ length: 500 }, (_, i) => ({
-      piece: slab.take((i * 7919) % 12_000),
+    const chunks = Array.from({ length: 500 }, (_, i) => ({
+      chunk: slab.take((i * 7919) % 12_000),
       byte: i % 251
     }))
-    for (const { byte, piece } of pieces) piece.fill(byte)
-    for (const { byte, piece } of pieces) assert.isTrue(piece.every((found) => found === byte))
+    for (const { byte, chunk } of chunks) chunk.fill(byte)
+    for (const { byte, chunk } of chunks) assert.isTrue(chunk.every((found) => found === byte))
   })
 
   it("does not change encoded commands when others are encoded", () => {

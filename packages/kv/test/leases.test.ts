@@ -3,11 +3,11 @@ import { assert, describe, it } from "@effect/vitest"
 import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
 import * as Leases from "../src/internal/store/Leases.ts"
-import { diceFrom } from "./dice.ts"
+import { makeRng } from "./rng.ts"
 
 const restored = (store: KvStore): KvStore => {
   const reading = new KvSnapshot.Decoder()
-  for (const piece of KvSnapshot.encode(store.fork(), KvSnapshot.preambleOf(store))) reading.add(piece)
+  for (const chunk of KvSnapshot.encode(store.fork(), KvSnapshot.makePreamble(store))) reading.add(chunk)
   return reading.finish()
 }
 
@@ -38,18 +38,18 @@ class Model {
 
 describe("leases", () => {
   it("end when they are not renewed, and their keys with them", () => {
-    const dice = diceFrom(5)
+    const rng = makeRng(5)
     const model = new Model()
     let store = new KvStore()
     let [nowMillis, termStartMillis, ended, restores] = [0, 0, 0, 0]
     for (let revision = 1; revision <= 20_000; revision++) {
-      nowMillis += dice(300)
-      const key = `k${dice(30)}`
-      const lease = model.leases[dice(model.leases.length + 1)]?.id ?? null
-      switch (dice(8)) {
+      nowMillis += rng(300)
+      const key = `k${rng(30)}`
+      const lease = model.leases[rng(model.leases.length + 1)]?.id ?? null
+      switch (rng(8)) {
         case 0:
           if (model.leases.length === 10) break
-          store.leases.grant(BigInt(revision), 1000 * (1 + dice(9)), nowMillis)
+          store.leases.grant(BigInt(revision), 1000 * (1 + rng(9)), nowMillis)
           model.leases = [
             ...model.leases,
             {
@@ -69,7 +69,7 @@ describe("leases", () => {
           )
           break
         case 2:
-          if (lease === null || dice(5) > 0) break
+          if (lease === null || rng(5) > 0) break
           store.endLease(store.leases.get(lease)!, revision)
           model.end([lease])
           break
@@ -96,8 +96,8 @@ describe("leases", () => {
           store.put(key, value, revision, lease)
           model.keys.set(key, lease)
       }
-      if (dice(100) === 0) termStartMillis = nowMillis
-      if (dice(50) === 0) {
+      if (rng(100) === 0) termStartMillis = nowMillis
+      if (rng(50) === 0) {
         store = restored(store)
         restores++
       }
@@ -135,7 +135,7 @@ describe("leases", () => {
     leases.grant(1n, 1000, 0)
     for (let at = 1; at < Leases.maxLeaseKeys; at++) leases.attach(`k${at}`, 1n)
     const problem = (...keys: ReadonlyArray<readonly [string, bigint | null]>) =>
-      leases.problemWith(keys.map(([key, lease]) => ({ key, lease })))
+      leases.checkKeys(keys.map(([key, lease]) => ({ key, lease })))
     assert.isUndefined(problem(["a", 1n], ["b", null], ["k1", 1n]))
     assert.deepStrictEqual(problem(["a", 1n], ["b", 2n]), { _tag: "LeaseNotFound", lease: 2n })
     assert.deepStrictEqual(problem(["a", 1n], ["b", 1n]), { _tag: "LeaseFull", lease: 1n })

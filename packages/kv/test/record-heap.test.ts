@@ -8,7 +8,7 @@ import type { HashIndex } from "../src/internal/store/HashIndex.ts"
 import { KeyProbe } from "../src/internal/store/KvKey.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
 import type { Records } from "../src/internal/store/Records.ts"
-import { diceFrom } from "./dice.ts"
+import { makeRng } from "./rng.ts"
 import { created, heldBytes, recordsOf } from "./records.ts"
 
 const valueBytes = 1024
@@ -123,15 +123,15 @@ describe("RecordHeap", () => {
 
   it("needs at most about twice the memory of its records, whatever is overwritten and deleted", () => {
     const records = new KvStore()
-    const dice = diceFrom(5)
+    const rng = makeRng(5)
     const live = new Map<string, number>()
     const check = () => {
       const liveBytes = Array.from(live.values()).reduce((total, bytes) => total + recordBytes(bytes), 0)
       assert.isAtMost(heldBytes(records.current.index), 2 * liveBytes + 16 * pageBytes)
     }
     for (let revision = 1; revision <= 40_000; revision++) {
-      const key = `key ${dice(3000)}`
-      const bytes = [40, 300, 4000, 9000][dice(4)]!
+      const key = `key ${rng(3000)}`
+      const bytes = [40, 300, 4000, 9000][rng(4)]!
       put(records, key, revision, bytes)
       live.set(key, bytes)
       if (revision % 8000 === 0) check()
@@ -152,11 +152,11 @@ describe("RecordHeap", () => {
       [300, 1000],
       [10, 6000]
     ] as const) {
-      const dice = diceFrom(keys)
+      const rng = makeRng(keys)
       const records = new KvStore()
       const model = new Map<string, number>()
       for (let revision = 1; revision <= 20_000; revision++) {
-        const key = `k${dice(keys)}`
+        const key = `k${rng(keys)}`
         put(records, key, revision, bytes)
         model.set(key, revision)
       }
@@ -166,7 +166,7 @@ describe("RecordHeap", () => {
   })
 
   it("does not change values that were returned, forked or stored", () => {
-    const dice = diceFrom(11)
+    const rng = makeRng(11)
     const records = new KvStore()
     const model = new Map<string, number>()
     const shown: Array<NonNullable<ReturnType<Records["get"]>>> = []
@@ -182,23 +182,23 @@ describe("RecordHeap", () => {
     }
     for (let revision = 1; revision < 40_000; revision++) {
       // Some keys are written often, some sometimes, and some once.
-      const key = [`hot ${dice(20)}`, `warm ${dice(2000)}`, `cold ${revision}`][Math.floor(dice(30) / 14)]!
+      const key = [`hot ${rng(20)}`, `warm ${rng(2000)}`, `cold ${revision}`][Math.floor(rng(30) / 14)]!
       put(records, key, revision, bytesOf(revision))
       model.set(key, revision)
-      if (dice(500) === 0) {
-        const [some] = Array.from(model.keys()).slice(dice(model.size))
+      if (rng(500) === 0) {
+        const [some] = Array.from(model.keys()).slice(rng(model.size))
         shown.push(records.current.get(some!)!)
       }
-      if (dice(900) === 0) {
-        const [some] = Array.from(model.keys()).slice(dice(model.size))
+      if (rng(900) === 0) {
+        const [some] = Array.from(model.keys()).slice(rng(model.size))
         assert.isTrue(records.delete(some!, revision))
         model.delete(some!)
       }
       // Most forks end soon, while older ones are still read.
-      if (dice(500) === 0) records.endFork(records.fork())
-      if (dice(1000) === 0) forks.push([records.fork(), new Map(model)])
+      if (rng(500) === 0) records.endFork(records.fork())
+      if (rng(1000) === 0) forks.push([records.fork(), new Map(model)])
       if (forks.length > 3) {
-        const [[ended, then]] = forks.splice(dice(forks.length), 1) as [(typeof forks)[number]]
+        const [[ended, then]] = forks.splice(rng(forks.length), 1) as [(typeof forks)[number]]
         expectForked(ended, then)
         records.endFork(ended)
       }
@@ -212,16 +212,16 @@ describe("RecordHeap", () => {
 
 describe("a restored state", () => {
   const restored = (from: KvStore) => {
-    const pieces = Array.from(KvSnapshot.encode(from.fork(), KvSnapshot.preambleOf(from)))
+    const chunks = Array.from(KvSnapshot.encode(from.fork(), KvSnapshot.makePreamble(from)))
     const reading = new KvSnapshot.Decoder()
-    for (const piece of pieces) reading.add(piece)
+    for (const chunk of chunks) reading.add(chunk)
     return {
       records: reading.finish(),
-      buffers: new Set<ArrayBufferLike>(pieces.map(({ buffer }) => buffer))
+      buffers: new Set<ArrayBufferLike>(chunks.map(({ buffer }) => buffer))
     }
   }
 
-  it("has its records in the pieces of the snapshot, except those that were split", () => {
+  it("has its records in the chunks of the snapshot, except those that were split", () => {
     const written = new KvStore()
     for (let i = 0; i < 2000; i++) put(written, `k${i}`, i)
     const { buffers, records } = restored(written)
@@ -236,7 +236,7 @@ describe("a restored state", () => {
     assert.isBelow(moved.length, buffers.size)
   })
 
-  it("frees a piece of which few records are left, and writes into none", () => {
+  it("frees a chunk of which few records are left, and writes into none", () => {
     const written = new KvStore()
     for (let i = 0; i < 2000; i++) put(written, `k${i}`, i)
     const { records } = restored(written)

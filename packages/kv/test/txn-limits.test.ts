@@ -35,7 +35,7 @@ const storeOf = (keys: number, valueBytes: number) => {
   return { apply, view: instance.view() }
 }
 
-const tagOf = (operations: TxnCommand.Txn) => TxnCommand.problemWith(operations)?._tag
+const tagOf = (operations: TxnCommand.Txn) => TxnCommand.validate(operations)?._tag
 
 describe("a transaction is refused before the log", () => {
   const keys = (count: number) => Array.from({ length: count }, (_, at) => put(`k${at}`))

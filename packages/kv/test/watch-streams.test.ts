@@ -225,7 +225,7 @@ it.effect("a native client of another cluster is refused for good", () =>
   Effect.gen(function* () {
     const nodes = yield* VirtualNodes.make("refused")
     yield* nodes.propose(put("a"))
-    const kv = yield* nodes.kvOf({ clusterId: "d".repeat(32) })
+    const kv = yield* nodes.kvFor({ clusterId: "d".repeat(32) })
     const reasonOfGet = Effect.map(
       nodes.drive(Effect.flip(kv.get("a")), { within: "30 seconds" }),
       ({ reason }) => reason._tag

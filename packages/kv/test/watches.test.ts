@@ -10,10 +10,10 @@ import * as KeyRange from "../src/internal/store/KeyRange.ts"
 import { KvStore } from "../src/internal/store/KvStore.ts"
 import * as WatchCodec from "../src/internal/watch/WatchCodec.ts"
 import { Watches } from "../src/internal/watch/Watches.ts"
-import { diceFrom } from "./dice.ts"
+import { makeRng } from "./rng.ts"
 import { HistoryModel, type Write } from "./support/HistoryModel.ts"
 
-type Dice = (sides: number) => number
+type Rng = (sides: number) => number
 
 const keys = ["a", "a/1", "a/2", "b", "b/1", "ключ", "\u{1F511}", "\udcd0", "\udcd0\udcff", "\udcff"]
 const ranges: ReadonlyArray<KeyRange.KeyRange> = [
@@ -42,8 +42,8 @@ class Node {
 
   restoreFrom(other: Node): void {
     const reading = new KvSnapshot.Decoder()
-    for (const piece of KvSnapshot.encode(other.store.current, KvSnapshot.preambleOf(other.store)))
-      reading.add(piece)
+    for (const chunk of KvSnapshot.encode(other.store.current, KvSnapshot.makePreamble(other.store)))
+      reading.add(chunk)
     this.store = reading.finish()
     this.watches.restored(this.store, this.store.current.revision)
     this.applied = other.applied
@@ -137,43 +137,43 @@ class Client {
   }
 }
 
-const writeOf = (dice: Dice, revision: number, maxValueBytes: number): Write => {
-  const count = dice(4) === 0 ? 1 + dice(5) : 1
-  const value = () => (dice(4) === 0 ? undefined : new Uint8Array(dice(maxValueBytes)).fill(dice(256)))
+const writeOf = (rng: Rng, revision: number, maxValueBytes: number): Write => {
+  const count = rng(4) === 0 ? 1 + rng(5) : 1
+  const value = () => (rng(4) === 0 ? undefined : new Uint8Array(rng(maxValueBytes)).fill(rng(256)))
   return {
     revision,
-    values: new Map(Array.from({ length: count }, () => [keys[dice(keys.length)]!, value()]))
+    values: new Map(Array.from({ length: count }, () => [keys[rng(keys.length)]!, value()]))
   }
 }
 
 const run = (seed: number, historyBytes: number, maxValueBytes: number) => {
-  const dice = diceFrom(seed)
+  const rng = makeRng(seed)
   const model = new HistoryModel()
   const nodes = Array.from({ length: 3 }, () => new Node(historyBytes))
-  const anyNode = () => nodes[dice(nodes.length)]!
+  const anyNode = () => nodes[rng(nodes.length)]!
   const clients = (["None", "IfCompacted", "First"] as const).flatMap((entries) =>
     ranges.map((range, at) => new Client(model, range, 0, { entries, previous: at % 2 === 0 }))
   )
   for (const client of clients) client.connect(anyNode())
   let revision = 0
   for (let round = 0; round < 2000; round++) {
-    revision += 1 + dice(3)
-    model.write(writeOf(dice, revision, maxValueBytes))
+    revision += 1 + rng(3)
+    model.write(writeOf(rng, revision, maxValueBytes))
     for (const node of nodes)
-      while (node.applied < model.writes.length && dice(5) > 0) node.apply(model.writes[node.applied]!)
-    const client = clients[dice(clients.length)]!
+      while (node.applied < model.writes.length && rng(5) > 0) node.apply(model.writes[node.applied]!)
+    const client = clients[rng(clients.length)]!
     // Some do not read for a long time.
-    if (dice(3) === 0) while (client.read()) continue
-    if (dice(10) === 0) client.read(true)
-    if (dice(100) === 0) client.connect(anyNode())
-    if (dice(10) === 0) {
+    if (rng(3) === 0) while (client.read()) continue
+    if (rng(10) === 0) client.read(true)
+    if (rng(100) === 0) client.connect(anyNode())
+    if (rng(10) === 0) {
       const node = anyNode()
       const { journal, store } = node.watches
-      const past = dice(store.current.revision - journal.oldestState + 5)
+      const past = rng(store.current.revision - journal.oldestState + 5)
       checkPast(model, node, client.range, store.current.revision + 2 - past)
     }
     const [one, other] = [anyNode(), anyNode()]
-    if (dice(100) === 0 && one.applied > other.applied) other.restoreFrom(one)
+    if (rng(100) === 0 && one.applied > other.applied) other.restoreFrom(one)
   }
   for (const node of nodes) while (node.applied < model.writes.length) node.apply(model.writes[node.applied]!)
   for (const client of clients) {

@@ -291,11 +291,11 @@ const ofOperation = (
   }
 }
 
-/** A state on disk is copied before the first piece is sent. Meanwhile the node must answer other requests. */
-const firstPieceTimeout = "5 minutes"
+/** A state on disk is copied before the first chunk is sent. Meanwhile the node must answer other requests. */
+const firstChunkTimeout = "5 minutes"
 const livenessTimeout = "5 seconds"
-/** The timeout between two pieces. */
-const nextPieceSeconds = 60
+/** The timeout between two chunks. */
+const nextChunkSeconds = 60
 
 const beginBackup = (endpoint: Node) => {
   const { request, url } = endpoint
@@ -307,7 +307,7 @@ const beginBackup = (endpoint: Node) => {
     })
   return Effect.mapBoth(
     Effect.raceFirst(
-      request(({ node }) => node.backup({}), firstPieceTimeout),
+      request(({ node }) => node.backup({}), firstChunkTimeout),
       untilSilent
     ),
     {
@@ -322,8 +322,8 @@ const beginBackup = (endpoint: Node) => {
         bytes.pipe(
           Stream.mapError(({ message }) => interrupted(message)),
           Stream.timeoutOrElse({
-            duration: Duration.seconds(nextPieceSeconds),
-            orElse: () => Stream.fail(interrupted(`no data for ${nextPieceSeconds} s`))
+            duration: Duration.seconds(nextChunkSeconds),
+            orElse: () => Stream.fail(interrupted(`no data for ${nextChunkSeconds} s`))
           })
         )
     }

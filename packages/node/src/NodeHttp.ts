@@ -24,7 +24,7 @@ export {
   apiError,
   BadRequest,
   type Denial,
-  denialOf,
+  toDenial,
   failureOf,
   Forbidden,
   OutcomeUnknown,

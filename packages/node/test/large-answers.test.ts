@@ -66,7 +66,7 @@ it.live("an answer above the limit fails, and other calls on the connection succ
   }).pipe(Effect.scoped)
 )
 
-it.live("a state above the limit arrives in pieces", () =>
+it.live("a state above the limit arrives in chunks", () =>
   Effect.gen(function* () {
     const texts = yield* start
     yield* texts.Count()

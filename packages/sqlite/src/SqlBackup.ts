@@ -85,5 +85,5 @@ const dropBytes = <E, R>(bytes: Stream.Stream<Uint8Array, E, R>, count: number) 
   Stream.mapAccum(
     bytes,
     () => count,
-    (left, piece) => [Math.max(0, left - piece.byteLength), [piece.subarray(left)]]
+    (left, chunk) => [Math.max(0, left - chunk.byteLength), [chunk.subarray(left)]]
   )

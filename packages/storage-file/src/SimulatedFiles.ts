@@ -12,7 +12,7 @@
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import * as Faults from "@effect-raft/testing/Faults"
-import { type Dice, makeDice } from "@effect-raft/testing/Faults"
+import { type Rng, makeRng } from "@effect-raft/testing/Faults"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -24,7 +24,7 @@ import * as SegmentHeader from "./internal/log/SegmentHeader.ts"
 
 /** The machine of a node. */
 interface Machine {
-  readonly dice: Dice
+  readonly rng: Rng
   readonly onEvent: (event: Faults.DiskEvent) => void
   disk: MemoryLogFileSystem.MemoryLogFileSystem
   gate: Latch.Latch
@@ -110,25 +110,25 @@ export const make: Faults.MakeDisk = ({ onEvent, seed }) => {
 }
 
 const newMachine = (seed: string, onEvent: Machine["onEvent"]): Machine => {
-  const dice = makeDice(seed)
+  const rng = makeRng(seed)
   return {
-    dice,
+    rng,
     onEvent,
     disk: MemoryLogFileSystem.make(),
     gate: Latch.makeUnsafe(true),
     isHanging: false,
     // Only an fsync that takes time can be interrupted by a power failure.
-    fsyncMillis: dice.oneOf([0, 1, 5]),
+    fsyncMillis: rng.oneOf([0, 1, 5]),
     latencyMillis: 0
   }
 }
 
 const drawOptions = (seed: string): FileStore.Options => {
-  const dice = makeDice(`${seed}/files`)
+  const rng = makeRng(`${seed}/files`)
   return {
     directory: "/store",
-    segmentBytes: dice.oneOf([4_096, 4_096, 8_192, 65_536]),
-    snapshotChunkBytes: dice.oneOf([64, 1_000, 65_536])
+    segmentBytes: rng.oneOf([4_096, 4_096, 8_192, 65_536]),
+    snapshotChunkBytes: rng.oneOf([64, 1_000, 65_536])
   }
 }
 
@@ -141,20 +141,20 @@ const crash = (machine: Machine, fate: Faults.Fate): void => {
   waiting.openUnsafe()
 }
 
-const losePower = ({ dice, disk, onEvent }: Machine): void => {
+const losePower = ({ rng, disk, onEvent }: Machine): void => {
   const unsyncedBytes = disk.unsyncedBytes()
-  const bytes = drawLeftBytes(dice, unsyncedBytes)
+  const bytes = drawLeftBytes(rng, unsyncedBytes)
   const isTorn = "sectors" in bytes || (bytes.firstBytes > 0 && bytes.firstBytes < unsyncedBytes)
   if (unsyncedBytes > 0 && isTorn) onEvent("tornWrites")
-  disk.restart({ bytes, names: drawLeftNames(dice) })
+  disk.restart({ bytes, names: drawLeftNames(rng) })
 }
 
 /** The unsynced bytes that are left: none, the first ones, or a random set of sectors. */
-const drawLeftBytes = (dice: Dice, unsyncedBytes: number): RestartOptions["bytes"] => {
-  const salt = dice.next()
-  const firstBytes = dice.within([0, dice.oneOf([100, 700, unsyncedBytes])])
+const drawLeftBytes = (rng: Rng, unsyncedBytes: number): RestartOptions["bytes"] => {
+  const salt = rng.next()
+  const firstBytes = rng.within([0, rng.oneOf([100, 700, unsyncedBytes])])
   const torn = { firstBytes: Math.min(firstBytes, unsyncedBytes) }
-  return dice.oneOf([
+  return rng.oneOf([
     { firstBytes: 0 },
     torn,
     torn,
@@ -162,12 +162,12 @@ const drawLeftBytes = (dice: Dice, unsyncedBytes: number): RestartOptions["bytes
   ])
 }
 
-const drawLeftNames = (dice: Dice): RestartOptions["names"] => {
-  const salt = dice.next()
-  return dice.oneOf(["Lost", "Kept", (name: string) => isSpared(salt, name)])
+const drawLeftNames = (rng: Rng): RestartOptions["names"] => {
+  const salt = rng.next()
+  return rng.oneOf(["Lost", "Kept", (name: string) => isSpared(salt, name)])
 }
 
-const isSpared = (salt: number, what: string): boolean => makeDice(`${salt}/${what}`).happens(0.5)
+const isSpared = (salt: number, what: string): boolean => makeRng(`${salt}/${what}`).happens(0.5)
 
 const release = (machine: Machine): void => {
   machine.isHanging = false
@@ -181,10 +181,10 @@ const operationsAhead = [0, 6] as const
  * Makes one of the next operations fail with an error of the disk, or with a power failure, after which nothing works until the node is
  * restarted.
  */
-const failSoon = ({ dice, disk, onEvent }: Machine, fate: Faults.Fate): void => {
-  const operations = dice.within(operationsAhead)
+const failSoon = ({ rng, disk, onEvent }: Machine, fate: Faults.Fate): void => {
+  const operations = rng.within(operationsAhead)
   if (fate === "Lost") return disk.powerOffAfter(operations)
-  disk.failAfter(operations, dice.oneOf(["EIO", "ENOSPC"]), (operation) =>
+  disk.failAfter(operations, rng.oneOf(["EIO", "ENOSPC"]), (operation) =>
     onEvent(operation === "fsync" ? "failedFsyncs" : "failedWrites")
   )
 }

@@ -39,7 +39,7 @@ const read = (file: Uint8Array) =>
   Effect.runSync(SectorFormat.read(fileOf(file), { bytes: file.byteLength, stamp }))
 
 describe("SectorFormat", () => {
-  it("writes the same layout in one portion and in many, and reads it in one piece and in many", () => {
+  it("writes the same layout in one portion and in many, and reads it in one chunk and in many", () => {
     const layOut = SectorFormat.makeLayout()
     for (const bytes of [1, 507, 508, 509, 70_000, 520_000, 524_288, 530_000, 1_100_003]) {
       for (const position of [sectorBytes, sectorBytes + 1, endOf(3) - 1, endOf(3), endOf(3) + 200]) {
@@ -80,7 +80,7 @@ describe("SectorFormat", () => {
     assert.strictEqual(stamps.lastIndexOf(stamp), file.byteLength / sectorBytes - 1)
     // The next sector is always read, because a torn write may have left data in it.
     assert.strictEqual(records[endOf(file.byteLength / sectorBytes - 1)], 0x77)
-    // The next piece is read as well, but none after it.
+    // The next chunk is read as well, but none after it.
     assert.strictEqual(records[endOf((2 * portionBytes) / sectorBytes - 1) - 1], 0x77)
     assert.strictEqual(records.at(-1), 0)
   })

@@ -46,12 +46,12 @@ describe("a node that needs a new segment while the process has too many open fi
                 Effect.forEach(batches, (batch) => store.write(batch), { discard: true }),
                 { startImmediately: true }
               )
-              yield* TestClock.adjust(10 * NodeLogFileSystem.pauseMillis)
+              yield* TestClock.adjust(10 * NodeLogFileSystem.backoffMillis)
               assert.isUndefined(writing.pollUnsafe())
               return writing
             })
           )
-          yield* TestClock.adjust(NodeLogFileSystem.pauseMillis)
+          yield* TestClock.adjust(NodeLogFileSystem.backoffMillis)
           yield* Fiber.join(writing)
         })
       )
@@ -71,7 +71,7 @@ describe("a node that needs a new segment while the process has too many open fi
             { startImmediately: true }
           )
           while (writing.pollUnsafe() === undefined) {
-            yield* TestClock.adjust(NodeLogFileSystem.maxRetries * NodeLogFileSystem.pauseMillis)
+            yield* TestClock.adjust(NodeLogFileSystem.maxRetries * NodeLogFileSystem.backoffMillis)
             // An fsync may be under way, which takes real time.
             yield* Effect.promise(() => setImmediate())
           }

@@ -120,7 +120,7 @@ describe("two snapshots at the same index, such as the node's own and the leader
 })
 
 describe("reading a snapshot", () => {
-  it.effect("needs one read for a piece, however many chunks the piece has", () =>
+  it.effect("needs one read for a range, however many chunks the range has", () =>
     Effect.gen(function* () {
       const files = yield* withSnapshot
       const file = yield* (yield* files.files.openReadOnly(directory)).openToRead(name)

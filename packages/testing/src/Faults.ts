@@ -1,5 +1,5 @@
 /**
- * The faults of a test: what links do to messages, what disks do in a crash, and the dice that decide.
+ * The faults of a test: what links do to messages, what disks do in a crash, and the random numbers that decide.
  *
  * @since 0.1.0
  */
@@ -7,5 +7,5 @@ export type { DiskEvent, Fate, FaultyDisk, Make as MakeDisk } from "./internal/d
 export { make as makeMemoryDisk } from "./internal/disk/MemoryDisk.ts"
 export type { StateEvent } from "./internal/disk/StateDisk.ts"
 export { make as makeWitness, type StorageWitness } from "./internal/disk/StorageWitness.ts"
-export { type Dice, makeDice } from "./internal/network/LinkFaults.ts"
+export { type Rng, makeRng } from "./internal/network/LinkFaults.ts"
 export { type LinkSettings, longReordering, reliable, unreliable } from "./internal/network/Presets.ts"

@@ -15,8 +15,8 @@ import {
   type ContractOptions,
   expectEqual,
   type Kit,
-  kitOf,
-  piecesOf,
+  makeKit,
+  chunksOf,
   positionOf,
   readAll
 } from "./internal/contracts/OnDiskContractKit.ts"
@@ -34,7 +34,7 @@ export { ContractViolation } from "./internal/contracts/StorageContractKit.ts"
 export const cases = <State, R = never>(
   options: ContractOptions<State, R>
 ): ReadonlyArray<ContractCase<R>> => {
-  const kit = kitOf(options)
+  const kit = makeKit(options)
   const { losePower, version = 0 } = options
   return [
     ...commitCases(kit),
@@ -145,10 +145,10 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
   })
   const invalid: Record<string, (valid: Uint8Array) => Stream.Stream<Uint8Array, StorageError>> = {
     "no bytes": () => Stream.empty,
-    "other bytes": (valid) => piecesOf(valid.map((_, at) => at % 7)),
-    "half of a copy": (valid) => piecesOf(valid.subarray(0, valid.byteLength >> 1)),
-    "a copy without its last byte": (valid) => piecesOf(valid.subarray(0, -1)),
-    "a stream that fails at its end": (valid) => Stream.concat(piecesOf(valid), Stream.fail(lost))
+    "other bytes": (valid) => chunksOf(valid.map((_, at) => at % 7)),
+    "half of a copy": (valid) => chunksOf(valid.subarray(0, valid.byteLength >> 1)),
+    "a copy without its last byte": (valid) => chunksOf(valid.subarray(0, -1)),
+    "a stream that fails at its end": (valid) => Stream.concat(chunksOf(valid), Stream.fail(lost))
   }
   return [
     ...Object.entries(sources).map(([source, bytesOf]) =>
@@ -160,10 +160,10 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
             const { state } = files
             yield* commit(files, 1, 2)
             add(files, 3, 3)
-            const pieces = Stream.tap(piecesOf(bytes), () =>
+            const chunks = Stream.tap(chunksOf(bytes), () =>
               Effect.orDie(expectItems(files, 3, "during an installation"))
             )
-            const replace = yield* files.install(pieces, positionOf(100))
+            const replace = yield* files.install(chunks, positionOf(100))
             yield* expectItems(files, 3, "before the switch")
             replace()
             if (files.state !== state)
@@ -177,9 +177,9 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
     ),
     test("an installation stores its own position, not that of the copy", (directory) =>
       Effect.gen(function* () {
-        const pieces = piecesOf(yield* copyOf(5))
+        const chunks = chunksOf(yield* copyOf(5))
         yield* Effect.gen(function* () {
-          const replace = yield* (yield* open(directory)).install(pieces, positionOf(1_000))
+          const replace = yield* (yield* open(directory)).install(chunks, positionOf(1_000))
           replace()
         }).pipe(Effect.scoped)
         const files = yield* open(directory)
@@ -193,7 +193,7 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
           yield* commit(files, 1, 2)
           const earlier = yield* files.export
           for (const last of [10, 20]) {
-            const replace = yield* files.install(piecesOf(yield* copyOf(last)), positionOf(last))
+            const replace = yield* files.install(chunksOf(yield* copyOf(last)), positionOf(last))
             replace()
             yield* commit(files, last + 1, last + 2)
             yield* files.flush
@@ -207,19 +207,19 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
         yield* Effect.gen(function* () {
           const files = yield* open(directory)
           yield* commit(files, 1, 2)
-          yield* files.install(piecesOf(yield* copyOf(10)), positionOf(10))
+          yield* files.install(chunksOf(yield* copyOf(10)), positionOf(10))
         }).pipe(Effect.scoped)
         yield* expectReopened(directory, 2, 10)
       })),
     ...Object.entries(invalid).map(([what, spoil]) =>
       test(`the installation of ${what} fails and changes nothing`, (directory) =>
         Effect.gen(function* () {
-          const pieces = spoil(yield* copyOf(100))
+          const chunks = spoil(yield* copyOf(100))
           yield* Effect.gen(function* () {
             const files = yield* open(directory)
             yield* commit(files, 1, 2)
             add(files, 3, 3)
-            const exit = yield* Effect.exit(files.install(pieces, positionOf(100)))
+            const exit = yield* Effect.exit(files.install(chunks, positionOf(100)))
             if (!Exit.hasFails(exit))
               return yield* violated(`expected a StorageError, but got ${String(exit)}`)
             yield* expectItems(files, 3, "after a failed installation")
@@ -277,7 +277,7 @@ const powerCases = <State, R>(
       yield* Effect.gen(function* () {
         const files = yield* open(directory)
         yield* commit(files, 1, 2)
-        const replace = yield* files.install(piecesOf(yield* copyOf(10)), positionOf(10))
+        const replace = yield* files.install(chunksOf(yield* copyOf(10)), positionOf(10))
         replace()
         yield* losePower(directory)
       }).pipe(Effect.scoped)

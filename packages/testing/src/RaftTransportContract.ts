@@ -220,7 +220,7 @@ const requirements: ReadonlyArray<Requirement> = [
     })
   },
   {
-    // Founders learn each other's identity from introductions, so without them no cluster is ever created.
+    // Bootstrap members learn each other's identity from introductions, so without them no cluster is ever created.
     name: "peers receive each other's introductions before any message, and again after reintroduce",
     test: Effect.fnUntraced(function* (site) {
       const { a: one, b: other } = yield* pair(site)

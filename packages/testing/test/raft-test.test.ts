@@ -21,9 +21,9 @@ class Evens extends StateMachine.Service<Evens>()("test/Evens", {
   }
 }) {}
 
-const add = ({ dice }: { readonly dice: Faults.Dice }) => ({
+const add = ({ rng }: { readonly rng: Faults.Rng }) => ({
   _tag: "Add" as const,
-  number: dice.within([0, 99])
+  number: rng.within([0, 99])
 })
 
 const defectOf = (exit: Exit.Exit<unknown, unknown>): unknown =>

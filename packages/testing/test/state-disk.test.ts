@@ -33,8 +33,8 @@ const casesOf = (change: (files: Files<List>) => Files<List> = identity) => {
     structure: {
       snapshot: (list) => [encode(list)],
       restore: () => {
-        const pieces: Array<Uint8Array> = []
-        return { add: (piece) => void pieces.push(piece), finish: () => decode(Bytes.concat(pieces)) }
+        const chunks: Array<Uint8Array> = []
+        return { add: (chunk) => void chunks.push(chunk), finish: () => decode(Bytes.concat(chunks)) }
       },
       onDisk: { open: (directory) => Effect.map(open(directory), change) }
     },

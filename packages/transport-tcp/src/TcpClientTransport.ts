@@ -106,9 +106,11 @@ export const make = (options: Options = {}): RaftClientTransport["Service"] =>
 const makeWith = (options: Options, security: Credentials.Security): RaftClientTransport["Service"] => {
   const settings = settingsOf(options, security)
   return RaftClientTransport.of({
-    problemWith: (endpoint) => {
+    validateAddress: (endpoint) => {
       const target = Address.parse(endpoint)
-      return Result.isFailure(target) ? target.failure : Credentials.refusalOf(security, target.success.host)
+      return Result.isFailure(target)
+        ? target.failure
+        : Credentials.checkPlainText(security, target.success.host)
     },
     connect: (options) => connect(options, settings)
   })

@@ -21,7 +21,7 @@ const good = Effect.map(Sites.temporaryDirectory, (directory) => ({
 }))
 
 describe("certificate files", () => {
-  const refusalOf = (tls: Files): Effect.Effect<string, never, Scope.Scope> =>
+  const rejection = (tls: Files): Effect.Effect<string, never, Scope.Scope> =>
     TcpTransport.make({ ...anyPort, tls }).pipe(
       Effect.flip,
       Effect.map((error) => error.message),
@@ -32,15 +32,15 @@ describe("certificate files", () => {
     Effect.gen(function* () {
       const { directory, tls } = yield* good
       const missing = { ...tls, certificateFile: `${directory}/nowhere.crt` }
-      assert.match(yield* refusalOf(missing), /nowhere\.crt cannot be read: ENOENT/)
+      assert.match(yield* rejection(missing), /nowhere\.crt cannot be read: ENOENT/)
       const noCertificate = { ...tls, authorityFile: tls.keyFile }
-      assert.match(yield* refusalOf(noCertificate), /a\.key contains no certificate in PEM/)
+      assert.match(yield* rejection(noCertificate), /a\.key contains no certificate in PEM/)
       const noKey = { ...tls, keyFile: tls.certificateFile }
-      assert.match(yield* refusalOf(noKey), /a\.crt contains no private key in PEM/)
+      assert.match(yield* rejection(noKey), /a\.crt contains no private key in PEM/)
       NodeFs.writeFileSync(tls.keyFile, strangeKey())
-      assert.match(yield* refusalOf(tls), /a\.key is not the key of the certificate in .*a\.crt/)
+      assert.match(yield* rejection(tls), /a\.key is not the key of the certificate in .*a\.crt/)
       const old = authority.issue(directory, { name: "old", fromMillis: -9999, toMillis: -999 })
-      assert.match(yield* refusalOf(old), /the certificate in .*old\.crt has expired: it was valid until/)
+      assert.match(yield* rejection(old), /the certificate in .*old\.crt has expired: it was valid until/)
     })
   )
 

@@ -43,16 +43,16 @@ const frameOf = (type: number, frames: ReadonlyArray<ClientFrame.FrameItem>): Ui
   return Uint8Array.from(writer.take())
 }
 
-/** What a reader decodes from bytes that arrive in chunks of `pieceBytes`. */
+/** What a reader decodes from bytes that arrive in chunks of `chunkBytes`. */
 const read = <A>(
   bytes: Uint8Array,
-  pieceBytes: number,
+  chunkBytes: number,
   of: (id: number, kind: number, bytes: Uint8Array) => A
 ): ReadonlyArray<A> => {
   const reader = new FrameReader(16 * 1024 * 1024, { slabBytes: 4096, useInPlaceFromBytes: 1 })
   const found: Array<A> = []
-  for (let at = 0; at < bytes.byteLength; at += pieceBytes) {
-    reader.feed(bytes.slice(at, at + pieceBytes))
+  for (let at = 0; at < bytes.byteLength; at += chunkBytes) {
+    reader.feed(bytes.slice(at, at + chunkBytes))
     while (reader.next()) {
       ClientFrame.decode(reader, (id, kind, bytes) => found.push(of(id, kind, bytes)))
     }
@@ -64,9 +64,9 @@ describe("the codec of the client protocol", () => {
   it.prop(
     "decodes encoded requests, in chunks of any size",
     [Schema.Array(Request), Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 40 }))],
-    ([requests, pieceBytes]) => {
+    ([requests, chunkBytes]) => {
       const frame = frameOf(Requests, requests.map(ClientFrame.requestToItem))
-      const found: ReadonlyArray<ClientRequest> = read(frame, pieceBytes, ClientFrame.requestOf)
+      const found: ReadonlyArray<ClientRequest> = read(frame, chunkBytes, ClientFrame.toRequest)
       assert.deepStrictEqual(found.map(plain), requests.map(plain))
     }
   )
@@ -82,13 +82,13 @@ describe("the codec of the client protocol", () => {
     for (let bit = 8 * 8; bit < frame.byteLength * 8; bit++) {
       const damaged = frame.slice()
       damaged[bit >> 3]! ^= 1 << (bit & 7)
-      assert.throws(() => read(damaged, frame.byteLength, ClientFrame.requestOf), MalformedFrame)
+      assert.throws(() => read(damaged, frame.byteLength, ClientFrame.toRequest), MalformedFrame)
     }
   })
 
   it("refuses unknown kinds", () => {
     for (const kind of [0, 10, 255]) {
-      assert.throws(() => ClientFrame.requestOf(1, kind, new Uint8Array()), MalformedFrame)
+      assert.throws(() => ClientFrame.toRequest(1, kind, new Uint8Array()), MalformedFrame)
       assert.throws(() => ClientFrame.answerOf(1, kind, new Uint8Array()), MalformedFrame)
     }
   })
@@ -96,7 +96,7 @@ describe("the codec of the client protocol", () => {
   it("refuses a stream's request that is too short for its credit", () => {
     const { Credit, Subscribe } = ClientFrame.requestKinds
     for (const kind of [Subscribe, Credit])
-      assert.throws(() => ClientFrame.requestOf(1, kind, new Uint8Array(3)), MalformedFrame)
+      assert.throws(() => ClientFrame.toRequest(1, kind, new Uint8Array(3)), MalformedFrame)
   })
 
   it("decodes the outcome of a call even if its reason is unknown", () => {

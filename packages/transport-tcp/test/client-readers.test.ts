@@ -1,6 +1,6 @@
 /** Clients that send requests but do not read: how much the node buffers for them, and for how long. */
 import * as Net from "node:net"
-import type { AcceptOptions, Room } from "@effect-raft/core/RaftClientTransport"
+import type { AcceptOptions, Capacity } from "@effect-raft/core/RaftClientTransport"
 import { defaultGroup } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
@@ -30,7 +30,7 @@ const answerBytes = 64 * 1024
 interface Flooded {
   readonly visitor: AcceptOptions
   answers: number
-  room: Room
+  room: Capacity
 }
 
 const flood = (flooded: Flooded): void => {

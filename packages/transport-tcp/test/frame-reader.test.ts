@@ -52,26 +52,26 @@ describe("FrameReader", () => {
 
   it("reads the same frames in chunks of any size", () => {
     let seed = 5
-    const dice = (sides: number) => {
+    const rng = (sides: number) => {
       seed = (seed * 48271) % 2147483647
       return seed % sides
     }
     for (let run = 0; run < 300; run++) {
-      const sent = Array.from({ length: 1 + dice(12) }, (_, at): RaftMessage =>
-        dice(3) === 0
+      const sent = Array.from({ length: 1 + rng(12) }, (_, at): RaftMessage =>
+        rng(3) === 0
           ? vote
           : {
               _tag: "ForwardProposal",
               term: Term.make(1),
               requestId: at,
               kind: "Command",
-              payload: new Uint8Array([40, 3000, 9000, 70_000][dice(4)]! + dice(50)).fill(at)
+              payload: new Uint8Array([40, 3000, 9000, 70_000][rng(4)]! + rng(50)).fill(at)
             }
       )
       const bytes = encode(sent)
       const cuts: Array<number> = []
       for (let at = 0; at < bytes.byteLength;) {
-        at += 1 + dice([20, 5000, 66_000][dice(3)]!)
+        at += 1 + rng([20, 5000, 66_000][rng(3)]!)
         if (at < bytes.byteLength) cuts.push(at)
       }
       assert.deepStrictEqual(show(decode(bytes, cuts)), show(sent), `run ${run}`)

@@ -49,7 +49,7 @@ const connect = Effect.fnUntraced(function* (end: "accepting" | "dialling", othe
     { concurrency: 2 }
   )
   const { proof, socket } = isAccepting ? accepted : dialled
-  assert.isUndefined(proof.distrust)
+  assert.isUndefined(proof.authorizationError)
   /** Requests reloads for a moment of real time, and returns whether the checking end has closed the connection. */
   const isClosedByReload = (times: number) =>
     TestClock.withLive(Effect.sleep(5)).pipe(

@@ -21,7 +21,7 @@ export interface Load<A, E, R> {
    * What is wrong with an answer, if anything: a defect of the measured subject. Checked here, because another effect around
    * each operation would cost as much as a third of a quick one.
    */
-  readonly problemWith?: (answer: A) => string | undefined
+  readonly validateAnswer?: (answer: A) => string | undefined
   /** Called when the warm-up is over. */
   readonly onBegin?: () => void
 }
@@ -36,7 +36,7 @@ export interface LoadResult {
   readonly longestGapMillis: number
 }
 
-const pauseAfterFailureMillis = 5
+const backoffMillis = 5
 
 /** Runs the load; ends when all clients have their last answer. */
 export const run = <A, E, R>(load: Load<A, E, R>): Effect.Effect<LoadResult, never, R> =>
@@ -69,7 +69,7 @@ export const run = <A, E, R>(load: Load<A, E, R>): Effect.Effect<LoadResult, nev
         }
         const answered = {
           onSuccess: (answer: A): Effect.Effect<void, never, R> => {
-            const problem = load.problemWith?.(answer)
+            const problem = load.validateAnswer?.(answer)
             if (problem !== undefined) return Effect.die(new Error(problem))
             const nowMillis = performance.now()
             if (nowMillis <= endMillis) {
@@ -84,7 +84,7 @@ export const run = <A, E, R>(load: Load<A, E, R>): Effect.Effect<LoadResult, nev
           },
           onFailure: (): Effect.Effect<void, never, R> => {
             if (sentMillis >= beginMillis) failed += 1
-            return again ? Effect.delay(next, pauseAfterFailureMillis) : Effect.void
+            return again ? Effect.delay(next, backoffMillis) : Effect.void
           }
         }
         return next

@@ -51,7 +51,7 @@ const listing = (folder: string): string =>
     )
     .join("\n")
 
-const markdownOf = (file: string): string => {
+const toMarkdown = (file: string): string => {
   if (file.endsWith(".md")) return read(file)
   const extension = path.extname(file).slice(1)
   const fence = "`".repeat(6)
@@ -77,8 +77,8 @@ export const writePages = (directory: string): void => {
     }
     if (isImage(file)) fs.copyFileSync(path.join(root, file), target)
     else if (file.endsWith(".md") || isFolder(file))
-      fs.writeFileSync(target, relink(markdownOf(file), follow))
-    else fs.writeFileSync(target, markdownOf(file))
+      fs.writeFileSync(target, relink(toMarkdown(file), follow))
+    else fs.writeFileSync(target, toMarkdown(file))
   }
 }
 

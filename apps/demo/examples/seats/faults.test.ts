@@ -8,9 +8,9 @@ it.effect("no seat is sold twice under random faults", () =>
   RaftTest.simulate(
     SeatsV0,
     {
-      next: ({ client, dice }) => ({
-        _tag: dice.oneOf(["Hold", "Buy"] as const),
-        id: dice.oneOf(["a1", "a2"]),
+      next: ({ client, rng }) => ({
+        _tag: rng.oneOf(["Hold", "Buy"] as const),
+        id: rng.oneOf(["a1", "a2"]),
         user: `user ${client}`
       }),
       invariant: ({ seats }) => HashMap.size(seats) <= 2,

@@ -5,7 +5,7 @@ import { Rpc } from "effect/rpc"
 import { Activity, DurableClock, Workflow } from "effect/workflow"
 
 /** Prints the time, the process and what happens there. */
-const say = (text: string) =>
+const print = (text: string) =>
   Effect.flatMap(DateTime.now, (now) =>
     Console.log(`${DateTime.formatIso(now).slice(11, 23)} ${process.argv[2]} ${text}`)
   )
@@ -18,9 +18,9 @@ const Shelf = Entity.make("Shelf", [
 const ShelfLive = Shelf.toLayer({
   Pack: ({ address, payload: { order } }) =>
     Effect.gen(function* () {
-      yield* say(`order ${order}: packing ${address.entityId}`)
+      yield* print(`order ${order}: packing ${address.entityId}`)
       yield* Effect.sleep("100 millis")
-      yield* say(`order ${order}: packed ${address.entityId}`)
+      yield* print(`order ${order}: packed ${address.entityId}`)
     })
 })
 
@@ -36,12 +36,12 @@ export const Order = Workflow.make("Order", {
 
 const OrderLive = Order.toLayer(
   Effect.fnUntraced(function* ({ order, product }) {
-    yield* Activity.make({ name: "pay", execute: say(`order ${order}: paid`) })
+    yield* Activity.make({ name: "pay", execute: print(`order ${order}: paid`) })
     const shelf = (yield* Shelf.client)(product)
     const pack = shelf.Pack({ order }).pipe(Effect.retry(Schedule.spaced("1 second")), Effect.orDie)
     yield* Activity.make({ name: "pack", execute: pack })
     yield* DurableClock.sleep({ name: "courier", duration: "3 seconds", inMemoryThreshold: 0 })
-    const send = Effect.andThen(say(`order ${order}: sent`), DateTime.now)
+    const send = Effect.andThen(print(`order ${order}: sent`), DateTime.now)
     return yield* Activity.make({ name: "send", success: Schema.DateTimeUtc, execute: send })
   })
 )
@@ -50,11 +50,11 @@ const OrderLive = Order.toLayer(
 const Customers = Singleton.make(
   "customers",
   Effect.gen(function* () {
-    yield* say("the shop opens")
+    yield* print("the shop opens")
     while (true) {
       const order = Math.floor((yield* Clock.currentTimeMillis) / 1000) % 1_000_000
       const product = ["apples", "bread", "cheese"][order % 3]!
-      yield* say(`order ${order}: a customer wants ${product}`)
+      yield* print(`order ${order}: a customer wants ${product}`)
       // It fails while the processes have no quorum. The next customer tries again.
       yield* Effect.ignoreCause(Order.execute({ order, product }, { discard: true }), { log: "Warn" })
       yield* Effect.sleep("1 second")
@@ -66,7 +66,7 @@ const Customers = Singleton.make(
 const Newsletter = ClusterCron.make({
   name: "newsletter",
   cron: Cron.parseUnsafe("*/10 * * * * *"),
-  execute: say("the newsletter is sent")
+  execute: print("the newsletter is sent")
 })
 
 export const Shop = Layer.mergeAll(ShelfLive, ShelfRetention, OrderLive, Customers, Newsletter)

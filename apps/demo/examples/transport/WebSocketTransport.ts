@@ -108,7 +108,7 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
         return true
       },
       setPeers,
-      problemWith: (address) => (/^[^:/]+:\d+$/.test(address) ? undefined : "expected HOST:PORT"),
+      validateAddress: (address) => (/^[^:/]+:\d+$/.test(address) ? undefined : "expected HOST:PORT"),
       attributesOf: (peer) => attributesOf.get(peer) ?? {},
       reintroduce: Effect.sync(() => {
         for (const [peer, sockets] of connections) for (const socket of sockets) greet(socket, peer)

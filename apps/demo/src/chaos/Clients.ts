@@ -26,7 +26,7 @@ const keys = ["a", "b", "c", "d"] as const
 const clientsPerNode = 3
 
 /** The longest pause of a client between two calls. */
-const pauseMillis = 30
+const intervalMillis = 30
 
 /** The node of a client. Clients are numbered from 1. */
 export const nodeOf = (nodes: ReadonlyArray<NodePlan>, client: number): NodePlan =>
@@ -89,7 +89,7 @@ export const make = Effect.fnUntraced(function* (
           )
         }
       }
-      yield* Effect.sleep(yield* Random.nextIntBetween(0, pauseMillis))
+      yield* Effect.sleep(yield* Random.nextIntBetween(0, intervalMillis))
     }
   })
 

@@ -108,7 +108,7 @@ export const describe = (report: Report): string => {
 }
 
 /** Why the verdict is not good. */
-export const complaint = ({ counterexample, run, verdict }: Report): string => {
+export const describeFailure = ({ counterexample, run, verdict }: Report): string => {
   if (verdict === "undecided") {
     return "the history is too complex for the check. Try again with a shorter --duration"
   }

@@ -81,7 +81,7 @@ export const write = <R>(file: string, bytes: Stream.Stream<Uint8Array, CommandF
         ),
       (_, exit) => (Exit.isSuccess(exit) ? Effect.void : removePart(part))
     )
-    yield* syncDirectoryOf(file)
+    yield* syncParentDirectory(file)
     return report
   }).pipe(
     Effect.scoped,
@@ -98,7 +98,7 @@ const removePart = (part: string) =>
   )
 
 /** Makes the name of the file durable. */
-const syncDirectoryOf = (file: string) =>
+const syncParentDirectory = (file: string) =>
   Effect.gen(function* () {
     const fs = yield* FileSystem.FileSystem
     const path = yield* Path.Path

@@ -15,7 +15,7 @@ export interface Options {
   readonly command: ReadonlyArray<string>
   readonly env: Readonly<Record<string, string>>
   /** How long it may take to stop after SIGTERM. Then it gets SIGKILL. */
-  readonly patienceMillis: number
+  readonly graceMillis: number
 }
 
 /** The number that a shell reports for a process that a signal has ended. */
@@ -31,7 +31,7 @@ const codeOf = (status: ExitStatus): number => {
  * Without a terminal, the command gets a process group of its own, so that signals also reach the processes that it has started. In a terminal it
  * stays in the group of this process, because no other one may read from the terminal, and signals reach only the command itself.
  */
-export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }: Options) {
+export const run = Effect.fnUntraced(function* ({ command, env, graceMillis }: Options) {
   const [program = "", ...args] = command
   const hasTerminal = [process.stdin, process.stdout, process.stderr].some(({ isTTY }) => isTTY)
   const receiver = Deferred.makeUnsafe<number>()
@@ -44,7 +44,7 @@ export const run = Effect.fnUntraced(function* ({ command, env, patienceMillis }
     env,
     extendEnv: true,
     detached: !hasTerminal,
-    forceKillAfter: patienceMillis
+    forceKillAfter: graceMillis
   }).pipe(
     Effect.mapError(
       ({ message, reason }) =>

@@ -41,7 +41,7 @@ export const makeTransport = (
   })
 
   return {
-    problemWith: () => undefined,
+    validateAddress: () => undefined,
     connect: Effect.fnUntraced(function* (options) {
       const { endpoint } = options
       const node = nodes.find(({ url }) => url === endpoint)

@@ -240,7 +240,7 @@ export const timing = {
 }
 
 /** Why the timing flags do not fit together; `undefined` if they do. */
-export const timingMistake = (flags: {
+export const validateTiming = (flags: {
   readonly electionTimeoutMillis: number
   readonly heartbeatIntervalMillis: number
 }): string | undefined =>
@@ -249,7 +249,7 @@ export const timingMistake = (flags: {
     : `--heartbeat (${flags.heartbeatIntervalMillis}) must be at most half of --election-timeout (${flags.electionTimeoutMillis})`
 
 /** Why --node-id and --member do not fit together; `undefined` if they do. */
-export const membersMistake = (flags: {
+export const validateMembers = (flags: {
   readonly nodeId: string
   readonly members: Readonly<Record<string, string>>
 }): string | undefined =>

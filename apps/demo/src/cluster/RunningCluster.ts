@@ -83,14 +83,14 @@ const soonMillis = 30_000
 
 /** Restarts the node whenever it ends, after 1 s, 2 s, 4 s … up to 30 s. */
 const keepAlive = Effect.fnUntraced(function* (member: Cluster.Member) {
-  let pauseMillis = 1_000
+  let backoffMillis = 1_000
   while (true) {
     const startedMillis = yield* Monotonic.currentMillis
     yield* member.ended
     const aliveMillis = (yield* Monotonic.currentMillis) - startedMillis
-    if (aliveMillis > soonMillis) pauseMillis = 1_000
-    yield* Effect.sleep(pauseMillis)
-    pauseMillis = Math.min(pauseMillis * 2, 30_000)
+    if (aliveMillis > soonMillis) backoffMillis = 1_000
+    yield* Effect.sleep(backoffMillis)
+    backoffMillis = Math.min(backoffMillis * 2, 30_000)
     yield* member.start
   }
 })

@@ -30,7 +30,7 @@ export const refreshMillis = 250
  */
 export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) {
   const views = new Map<Member, NodeView>()
-  const look = Effect.fnUntraced(function* (member: Member) {
+  const poll = Effect.fnUntraced(function* (member: Member) {
     const life = yield* SubscriptionRef.get(member.life)
     const status = life._tag === "Running" ? yield* Operator.statusAt(member.plan.url) : undefined
     views.set(member, { plan: member.plan, life, status })
@@ -39,7 +39,7 @@ export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Membe
   const lookAtAll = Effect.suspend(() =>
     Effect.forEach(
       members,
-      (member) => FiberMap.run(looking, member, look(member), { onlyIfMissing: true }),
+      (member) => FiberMap.run(looking, member, poll(member), { onlyIfMissing: true }),
       {
         discard: true
       }

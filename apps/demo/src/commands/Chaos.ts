@@ -76,7 +76,7 @@ export const chaos = Command.make(
     if (report.verdict === "linearizable") return
     yield* saveHistory(`${directory}/history.ndjson`, run)
     return yield* fail(
-      `${Report.complaint(report)}\nThe calls of all clients are in ${directory}/history.ndjson, the logs of the nodes beside it`
+      `${Report.describeFailure(report)}\nThe calls of all clients are in ${directory}/history.ndjson, the logs of the nodes beside it`
     )
   }, Effect.scoped)
 ).pipe(

@@ -134,7 +134,7 @@ const idsOf = ({ cluster, storeId }: NonNullable<InspectionReport["ids"]>): Read
   ...(cluster === null
     ? ["cluster id: none; the node belongs to no cluster yet"]
     : [
-        `cluster id: ${cluster.id}${cluster.isCreated ? "" : "; not all founding members have confirmed it"}`,
+        `cluster id: ${cluster.id}${cluster.isCreated ? "" : "; not all bootstrap members have confirmed it"}`,
         `first members: ${MembersText.of(cluster.membership)}`
       ])
 ]

@@ -164,7 +164,7 @@ export const get = Command.make(
     if (typeof range !== "string") return yield* list(input, range, json)
     const found = yield* Store.use(input, (kv) => kv.get(range, { consistency }))
     if (Option.isNone(found)) return yield* fail(`${EntryText.ofText(range)} has no value`)
-    if (json) return yield* Console.log(jsonOf(found.value))
+    if (json) return yield* Console.log(toJson(found.value))
     return yield* revisionOnly ? Console.log(String(found.value.revision)) : printBytes(found.value.value)
   })
 ).pipe(
@@ -188,12 +188,12 @@ export const get = Command.make(
   ])
 )
 
-const jsonOf = (entry: Entry): string => JSON.stringify(KvHttp.entryToJson(entry, "text"))
+const toJson = (entry: Entry): string => JSON.stringify(KvHttp.entryToJson(entry, "text"))
 
 const list = (nodes: Nodes, range: KeyRange, json: boolean) =>
   Store.use(nodes, (kv) =>
     Stream.runForEach(kv.entries(range), (entry) =>
-      StandardOutput.printLine(json ? jsonOf(entry) : EntryText.ofEntry(entry))
+      StandardOutput.printLine(json ? toJson(entry) : EntryText.ofEntry(entry))
     )
   )
 

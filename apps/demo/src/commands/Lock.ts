@@ -54,7 +54,7 @@ const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: 
       return Child.run({
         command,
         env: { EFFECT_RAFT_FENCING_TOKEN: String(fencingToken) },
-        patienceMillis: ttlSeconds * 100
+        graceMillis: ttlSeconds * 100
       })
     }).pipe(
       Effect.tap((code) => Effect.sync(() => (exitCode = code))),

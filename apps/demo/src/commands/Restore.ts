@@ -103,7 +103,7 @@ export const restore = Command.make(
   })
 ).pipe(
   Command.validate((input) => {
-    const mistake = Flags.membersMistake(input)
+    const mistake = Flags.validateMembers(input)
     return mistake === undefined
       ? Effect.void
       : Effect.fail(new CliError.ValidationError({ message: mistake }))

@@ -94,7 +94,7 @@ const flags = {
   ),
   members: Flags.membersIfAny.pipe(
     Flag.withDescription(
-      "A founding member of the cluster and its address for the other nodes; once for each, including this node. " +
+      "A bootstrap member of the cluster and its address for the other nodes; once for each, including this node. " +
         "After the cluster is created, its log decides which nodes are members, and this flag only sets addresses"
     )
   ),
@@ -169,13 +169,13 @@ export const serve = Command.make(
 ).pipe(
   Command.validate((input) => {
     const mistake =
-      Flags.timingMistake(input) ??
-      joinMistake(input) ??
-      (input.join ? undefined : Flags.membersMistake(input)) ??
-      portsMistake(input) ??
-      everyAddressMistake(input) ??
+      Flags.validateTiming(input) ??
+      validateJoin(input) ??
+      (input.join ? undefined : Flags.validateMembers(input)) ??
+      validatePorts(input) ??
+      validateWildcardAddress(input) ??
       TlsFlags.mistake(input.tls) ??
-      plainTextMistake(input)
+      validatePlainText(input)
     return mistake === undefined
       ? Effect.void
       : Effect.fail(new CliError.ValidationError({ message: mistake }))
@@ -211,7 +211,7 @@ const handleSignals = Effect.gen(function* () {
 })
 
 /** Other nodes do not even load the module. */
-const loadGate = ({ http, listen }: Parameters<typeof portsMistake>[0]) =>
+const loadGate = ({ http, listen }: Parameters<typeof validatePorts>[0]) =>
   Effect.flatMap(
     Effect.promise(() => import("../faults/LinkGate.ts")),
     (gate) => gate.make([http, listen])
@@ -219,7 +219,7 @@ const loadGate = ({ http, listen }: Parameters<typeof portsMistake>[0]) =>
 
 const stdinEnded = Stdio.Stdio.use(({ stdin }) => Effect.ignore(Stream.runDrain(stdin)))
 
-const joinMistake = (input: {
+const validateJoin = (input: {
   readonly join: boolean
   readonly members: Readonly<Record<string, string>>
 }): string | undefined => {
@@ -228,10 +228,10 @@ const joinMistake = (input: {
     return "--join and --member cannot be used together: a node that joins gets the members from the leader"
   return input.join || count > 0
     ? undefined
-    : "Give --member for each founding member of a new cluster, including this node, or --join to add this node to an existing cluster"
+    : "Give --member for each bootstrap member of a new cluster, including this node, or --join to add this node to an existing cluster"
 }
 
-const portsMistake = (input: {
+const validatePorts = (input: {
   readonly http: Host.HostPort
   readonly listen: Host.HostPort
   readonly clients: Option.Option<Host.HostPort>
@@ -252,7 +252,7 @@ const portsMistake = (input: {
 }
 
 /** A node tells others its address, so that must be one that they can connect to. */
-const everyAddressMistake = (input: {
+const validateWildcardAddress = (input: {
   readonly http: Host.HostPort
   readonly httpUrl: Option.Option<string>
   readonly clients: Option.Option<Host.HostPort>
@@ -278,7 +278,7 @@ const everyAddressMistake = (input: {
 }
 
 /** Checks the rule for plain text before anything is started. */
-const plainTextMistake = (input: {
+const validatePlainText = (input: {
   readonly tls: TlsFlags.Flags
   readonly insecure: boolean
   readonly http: Host.HostPort

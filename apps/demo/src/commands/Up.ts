@@ -66,7 +66,7 @@ export interface LocalCluster {
 
 /** Checks flags that depend on each other. */
 export const validateTiming = (input: LocalCluster) => {
-  const mistake = Flags.timingMistake(input)
+  const mistake = Flags.validateTiming(input)
   return mistake === undefined ? Effect.void : Effect.fail(new CliError.ValidationError({ message: mistake }))
 }
 

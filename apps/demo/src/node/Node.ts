@@ -71,7 +71,7 @@ export const run = (options: NodeOptions) =>
   StopWatchdog.guard((onStopping) => {
     // Built last, and so released first.
     const ready = Layer.effectDiscard(Effect.acquireRelease(announce(options), () => onStopping))
-    return NodeRaft.launch(KvMachine, Layer.provideMerge(ready, layerOf(options)))
+    return NodeRaft.launch(KvMachine, Layer.provideMerge(ready, makeLayer(options)))
   }).pipe(Effect.mapError(failureOf))
 
 const announce = (options: NodeOptions) =>
@@ -100,7 +100,7 @@ const warnOfBlockedPort = ({ httpUrl }: NodeOptions): Effect.Effect<void> => {
 
 const mebibyte = 1024 * 1024
 
-const layerOf = (options: NodeOptions) => {
+const makeLayer = (options: NodeOptions) => {
   const quotaBytes = Option.getOrUndefined(Option.map(options.quotaMebibytes, (size) => size * mebibyte))
   const reset = Option.match(options.rootPassword, { onNone: () => Layer.empty, onSome: RootPassword.layer })
   return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), reset).pipe(

@@ -6,7 +6,7 @@
  * compare-and-set on the value.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
-import type { Dice } from "@effect-raft/testing/Faults"
+import type { Rng } from "@effect-raft/testing/Faults"
 import * as PairRequests from "./PairRequests.ts"
 import type { Found } from "./PairRequests.ts"
 import * as Text from "./Text.ts"
@@ -29,12 +29,12 @@ const find =
 const readOf = (label: string, read: (state: KvState) => Found | null): Request =>
   Object.assign((state: KvState) => read(state), { label })
 
-const next = ({ dice, client, count, last }: RaftTest.Turn<KvState, KvCommand>): Request => {
-  const key = keys[dice.within([0, keys.length - 1])]!
+const next = ({ rng, client, count, last }: RaftTest.Turn<KvState, KvCommand>): Request => {
+  const key = keys[rng.within([0, keys.length - 1])]!
   const value = Text.toBytes(`${client}.${count}`)
   const seen = lastRead(last)
   // After a read, half of the clients continue with a compare-and-set of what they have read.
-  if (seen !== undefined && dice.happens(0.5)) {
+  if (seen !== undefined && rng.happens(0.5)) {
     const { found } = seen
     if (seen.key === PairRequests.key) return PairRequests.put(value, found)
     const condition =
@@ -43,16 +43,16 @@ const next = ({ dice, client, count, last }: RaftTest.Turn<KvState, KvCommand>):
         : ({ _tag: "IfMatch", revision: found.revision } as const)
     return { _tag: "Put", key: seen.key, value, condition }
   }
-  if (key === PairRequests.key) return nextOfPair(dice, value)
-  if (dice.happens(0.4)) return readOf(key, find(key))
-  if (dice.happens(0.15)) return { _tag: "Delete", key }
+  if (key === PairRequests.key) return nextOfPair(rng, value)
+  if (rng.happens(0.4)) return readOf(key, find(key))
+  if (rng.happens(0.15)) return { _tag: "Delete", key }
   return { _tag: "Put", key, value }
 }
 
-const nextOfPair = (dice: Dice, value: Uint8Array): Request => {
-  if (dice.happens(0.4)) return readOf(PairRequests.key, PairRequests.find)
-  if (dice.happens(0.15)) return PairRequests.remove
-  return dice.happens(0.3) ? PairRequests.read : PairRequests.put(value)
+const nextOfPair = (rng: Rng, value: Uint8Array): Request => {
+  if (rng.happens(0.4)) return readOf(PairRequests.key, PairRequests.find)
+  if (rng.happens(0.15)) return PairRequests.remove
+  return rng.happens(0.3) ? PairRequests.read : PairRequests.put(value)
 }
 
 const lastRead = (last: RaftTest.Turn<KvState, KvCommand>["last"]) =>

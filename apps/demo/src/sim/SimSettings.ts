@@ -13,7 +13,7 @@ export type Kind = (typeof kinds)[number]
 const disksOf =
   (kind: Kind): Faults.MakeDisk =>
   (options) =>
-    kind === "wal" || (kind === "mixed" && Faults.makeDice(`${options.seed}/storage`).happens(0.5))
+    kind === "wal" || (kind === "mixed" && Faults.makeRng(`${options.seed}/storage`).happens(0.5))
       ? SimulatedFiles.make(options)
       : Faults.makeMemoryDisk()
 

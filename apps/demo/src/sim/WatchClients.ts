@@ -36,7 +36,7 @@ const ranges: ReadonlyArray<Range> = [
 
 /** How long a watcher stays at a node. */
 const stayMillis = [1, 4000] as const
-const pauseMillis = 200
+const intervalMillis = 200
 
 /** How long the watchers may take to receive the last changes, after the recovery. */
 const catchUpMillis = 20_000
@@ -53,22 +53,22 @@ const kvOn = Effect.fnUntraced(function* ({ Watch }: Streams, revision: number) 
 })
 
 export const start: NonNullable<RaftTest.Workload<never, never, KvMachine["Service"]>["subscribers"]> =
-  Effect.fnUntraced(function* ({ at, dice, nodeIds }) {
+  Effect.fnUntraced(function* ({ at, rng, nodeIds }) {
     const roaming: Streams = {
       Watch: (request) =>
         Stream.suspend(() =>
-          at(dice.oneOf(nodeIds))
+          at(rng.oneOf(nodeIds))
             .Watch(request)
             .pipe(
-              Stream.interruptWhen(Effect.sleep(dice.within(stayMillis))),
-              Stream.catch(() => Stream.fromEffectDrain(Effect.sleep(pauseMillis)))
+              Stream.interruptWhen(Effect.sleep(rng.within(stayMillis))),
+              Stream.catch(() => Stream.fromEffectDrain(Effect.sleep(intervalMillis)))
             )
         ).pipe(Stream.forever)
     }
     // The watch only resumes after revisions that it has received, so none is in the future.
     const watchers = [
-      watch(yield* kvOn(roaming, Infinity), dice.oneOf(ranges)),
-      follow(yield* kvOn(roaming, 0), dice.oneOf(ranges))
+      watch(yield* kvOn(roaming, Infinity), rng.oneOf(ranges)),
+      follow(yield* kvOn(roaming, 0), rng.oneOf(ranges))
     ]
     for (const { run } of watchers) yield* Effect.forkScoped(run)
     return (expected) => check(watchers, expected)
@@ -142,19 +142,19 @@ const check = (watchers: ReadonlyArray<Watcher>, expected: Streams): Effect.Effe
     const isBehind = ({ events, range }: Watcher) =>
       model.changes(range, events.at(-1)?.revision ?? 0, Infinity).length > 0
     let model = yield* modelOf(expected)
-    for (let waited = 0; watchers.some(isBehind) && waited < catchUpMillis; waited += pauseMillis) {
-      yield* Effect.sleep(pauseMillis)
+    for (let waited = 0; watchers.some(isBehind) && waited < catchUpMillis; waited += intervalMillis) {
+      yield* Effect.sleep(intervalMillis)
       // A command whose caller waits no longer may still be applied.
       model = yield* modelOf(expected)
     }
     for (const watcher of watchers) {
-      const problem = isBehind(watcher) ? "it lacks the last changes" : problemIn(watcher, model)
+      const problem = isBehind(watcher) ? "it lacks the last changes" : checkWatcher(watcher, model)
       if (problem !== undefined) return `the watch of ${JSON.stringify(watcher.range.keys)}: ${problem}`
     }
     return undefined
   })
 
-const problemIn = ({ events, range }: Watcher, model: Expected): string | undefined => {
+const checkWatcher = ({ events, range }: Watcher, model: Expected): string | undefined => {
   let last = 0
   for (const event of events) {
     const { _tag, revision } = event

@@ -61,7 +61,7 @@ const twoOf = ([first, second]: ReadonlyArray<Cluster.Member>) =>
     : Effect.succeed([first, second] as const)
 
 const start = Effect.fnUntraced(function* ({ narrator, cluster }: Stage) {
-  yield* narrator.say(
+  yield* narrator.narrate(
     "start",
     `${cluster.members.length} nodes, each a process; their data is in ${cluster.plan.directory}`
   )
@@ -69,7 +69,7 @@ const start = Effect.fnUntraced(function* ({ narrator, cluster }: Stage) {
   yield* Effect.forEach(
     cluster.members,
     (member) =>
-      Effect.andThen(member.ready, narrator.say("", `${member.plan.id} is ready: ${member.plan.url}`)),
+      Effect.andThen(member.ready, narrator.narrate("", `${member.plan.id} is ready: ${member.plan.url}`)),
     { concurrency: "unbounded", discard: true }
   )
 })
@@ -79,19 +79,19 @@ const elect = Effect.fnUntraced(function* ({ narrator }: Stage, members: Readonl
   const leader = members.find(({ plan }) => plan.id === status.nodeId)
   if (leader === undefined)
     return yield* fail(`${status.nodeId} is the leader, but not a node of this cluster`)
-  yield* narrator.say("elect", `${leader.plan.id} is the leader in term ${status.term}`)
+  yield* narrator.narrate("elect", `${leader.plan.id} is the leader in term ${status.term}`)
   return leader
 })
 
 const write = Effect.fnUntraced(function* ({ narrator, keys }: Stage, through: Cluster.Member) {
   const count = keys.pairs.length
-  yield* narrator.say(
+  yield* narrator.narrate(
     "write",
     `${count} ${count === 1 ? "key" : "keys"} ${keys.origin}, through ${through.plan.id}, a follower`
   )
   for (const { key, value } of keys.pairs) {
     const revision = yield* Store.use({ endpoints: [through.plan.url] }, (kv) => kv.put(key, value))
-    yield* narrator.say("", `${key} = ${StoryKeys.show(value)}, revision ${revision}`)
+    yield* narrator.narrate("", `${key} = ${StoryKeys.show(value)}, revision ${revision}`)
   }
 })
 
@@ -125,7 +125,7 @@ const failOver = Effect.fnUntraced(function* (
   const { narrator } = stage
   const life = yield* SubscriptionRef.get(leader.life)
   const pid = life._tag === "Running" ? ` (pid ${life.process.pid})` : ""
-  yield* narrator.say("kill", `${leader.plan.id}, the leader${pid}, with SIGKILL`)
+  yield* narrator.narrate("kill", `${leader.plan.id}, the leader${pid}, with SIGKILL`)
   const killedMillis = yield* Monotonic.currentMillis
   yield* leader.kill("SIGKILL")
   const ending = yield* leader.ended
@@ -133,7 +133,7 @@ const failOver = Effect.fnUntraced(function* (
   const successor = yield* elect(stage, survivors)
   yield* writeOn(stage, successor)
   const outageMillis = (yield* Monotonic.currentMillis) - killedMillis
-  yield* narrator.say("", `${seconds(outageMillis)} from the kill to the first write after it`)
+  yield* narrator.narrate("", `${seconds(outageMillis)} from the kill to the first write after it`)
 })
 
 /** Writes the last key once more: its value stays, its revision grows. */
@@ -141,11 +141,11 @@ const writeOn = Effect.fnUntraced(function* ({ narrator, keys }: Stage, through:
   const last = keys.pairs.at(-1)
   if (last === undefined) return
   const revision = yield* Store.use({ endpoints: [through.plan.url] }, (kv) => kv.put(last.key, last.value))
-  yield* narrator.say("write", `${last.key} again, revision ${revision}`)
+  yield* narrator.narrate("write", `${last.key} again, revision ${revision}`)
 })
 
 const comeBack = Effect.fnUntraced(function* (stage: Stage, member: Cluster.Member) {
-  yield* stage.narrator.say("restart", `${member.plan.id}, on its old directory`)
+  yield* stage.narrator.narrate("restart", `${member.plan.id}, on its old directory`)
   yield* member.start
   yield* member.ready
   yield* StatusBoard.awaitLeader(stage.cluster.members)
@@ -153,7 +153,7 @@ const comeBack = Effect.fnUntraced(function* (stage: Stage, member: Cluster.Memb
 })
 
 const stop = Effect.fnUntraced(function* ({ narrator, cluster }: Stage) {
-  yield* narrator.say("stop", "all nodes")
+  yield* narrator.narrate("stop", "all nodes")
   const endings = yield* Effect.forEach(
     cluster.members,
     (member) => Effect.andThen(member.kill("SIGTERM"), member.ended),
@@ -168,7 +168,7 @@ const stop = Effect.fnUntraced(function* ({ narrator, cluster }: Stage) {
 /** Prints each step with the time since the start, and collects the checks that failed. */
 export interface Narrator {
   /** Prints a step. An empty headline continues the previous step. */
-  readonly say: (headline: string, text: string) => Effect.Effect<void>
+  readonly narrate: (headline: string, text: string) => Effect.Effect<void>
   /** Prints the result of a check. */
   readonly check: (headline: string, claim: string, held: boolean) => Effect.Effect<void>
   /** The checks that failed. */
@@ -178,15 +178,15 @@ export interface Narrator {
 const make: Effect.Effect<Narrator> = Effect.gen(function* () {
   const beganMillis = yield* Monotonic.currentMillis
   const broken: Array<string> = []
-  const say = Effect.fnUntraced(function* (headline: string, text: string) {
+  const narrate = Effect.fnUntraced(function* (headline: string, text: string) {
     const elapsedMillis = (yield* Monotonic.currentMillis) - beganMillis
     yield* Console.log(`[${seconds(elapsedMillis).padStart(6)}] ${headline.padEnd(8)} ${text}`)
   })
   return {
-    say,
+    narrate,
     check: (headline, claim, held) => {
       if (!held) broken.push(claim)
-      return say(headline, held ? claim : `FAILED: ${claim}`)
+      return narrate(headline, held ? claim : `FAILED: ${claim}`)
     },
     broken: () => broken
   }

@@ -95,7 +95,7 @@ const parseLine = (line: Uint8Array): KeyValue | string => {
   const equals = line.indexOf(equalsSign)
   const key = equals < 1 ? undefined : decodeKey(line.subarray(0, equals))
   if (key === undefined) return `is not key=value: ${show(line)}`
-  const problem = Key.problemWith(key)
+  const problem = Key.validate(key)
   if (problem !== undefined) return `cannot be stored: ${problem}`
   const value = line.slice(equals + 1)
   return value.byteLength > defaultMaxValueBytes

@@ -1,5 +1,5 @@
 /** Draws valid transactions of the key-value store at and around its limits. The data stays below `maxDataBytes`. */
-import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 
 const largeKeys = 24
 export const largeValueBytes = 1_040_000
@@ -26,14 +26,14 @@ export const allLargeKeys = times(largeKeys, largeKey)
 export const smallKey = (at: number) => `small/${String(at).padStart(5, "0")}`
 
 export class Extremes {
-  private readonly dice = new Dice()
+  private readonly rng = new Rng()
 
   constructor(seed: number) {
-    this.dice.reset(seed, 0)
+    this.rng.reset(seed, 0)
   }
 
   pick<A>(choices: ReadonlyArray<A>): A {
-    return choices[this.dice.within([0, choices.length - 1])]!
+    return choices[this.rng.within([0, choices.length - 1])]!
   }
 
   /** A text of about this size in UTF-8, of characters that are costly or special somewhere. */

@@ -118,7 +118,7 @@ export const fuzz = Effect.fnUntraced(function* (port: number, values: Values, c
     ...bodies.flatMap((bytes) => kinds.map((kind) => ({ kind, bytes }))),
     ...Array.from({ length: 256 }, (_, kind) => ({ kind, bytes: values.pick(bodies) }))
   ].map((item, at) => ({ ...item, id: at + 1 }))
-  const decoded = items.map(({ bytes, id, kind }) => Result.try(() => ClientFrame.requestOf(id, kind, bytes)))
+  const decoded = items.map(({ bytes, id, kind }) => Result.try(() => ClientFrame.toRequest(id, kind, bytes)))
   const requests = decoded.filter(Result.isSuccess).map(({ success }) => success)
   for (let first = 0; first < requests.length; first += 256)
     yield* exchange(requests.slice(first, first + 256))

@@ -1,5 +1,6 @@
 /** The commands, queries and streams of a state machine, derived from its definition. */
-import { type AnySchemas, payloadOf } from "@effect-raft/core/internal/machine/Implementation"
+import { payloadOf } from "@effect-raft/core/internal/machine/Codecs"
+import type { AnySchemas } from "@effect-raft/core/internal/machine/Implementation"
 import type { Implementation } from "@effect-raft/core/internal/machine/Implementation"
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"

@@ -2,7 +2,7 @@
  * Derives inputs from a Schema: valid values, values on both sides of each check, and values of the wrong type. Each input
  * differs from a valid one in a single place, so that it passes the other checks and gets as far as it can.
  */
-import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -23,23 +23,23 @@ export const show = (value: unknown): string =>
   inspect(value, { depth: 6, maxStringLength: 80, maxArrayLength: 24, breakLength: Infinity, compact: true })
 
 export class Values {
-  private readonly dice = new Dice()
+  private readonly rng = new Rng()
   private readonly hints: ReadonlyArray<unknown>
 
   /** `hints` mean something to the receiver, such as an existing key. Each is used wherever a Schema accepts it. */
   constructor(seed: number, hints: ReadonlyArray<unknown> = []) {
-    this.dice.reset(seed, 0)
+    this.rng.reset(seed, 0)
     this.hints = hints
   }
 
   pick<A>(choices: ReadonlyArray<A>): A {
-    return choices[this.dice.within([0, choices.length - 1])]!
+    return choices[this.rng.within([0, choices.length - 1])]!
   }
 
   /** At most `count` of the values, in their order. */
   sample<A>(all: ReadonlyArray<A>, count: number): ReadonlyArray<A> {
     let missing = count
-    return all.filter((_, at) => this.dice.happens(missing / (all.length - at)) && missing-- > 0)
+    return all.filter((_, at) => this.rng.happens(missing / (all.length - at)) && missing-- > 0)
   }
 
   /** Inputs for the decoded side of a Schema. The first is valid, unless a check relates several fields. */
@@ -50,7 +50,7 @@ export class Values {
 
   /** Copies of an encoded value that are cut off, too long, or changed in one place. */
   damage(bytes: Uint8Array): ReadonlyArray<Uint8Array> {
-    const at = () => this.dice.within([0, Math.max(0, bytes.length - 1)])
+    const at = () => this.rng.within([0, Math.max(0, bytes.length - 1)])
     const changed = Uint8Array.from(bytes)
     changed[at()] = this.pick([0, 1, 0x7f, 0x80, 0xff])
     return [bytes.slice(0, at()), Uint8Array.from([...bytes, 0]), changed]
@@ -137,7 +137,7 @@ export class Values {
   private arbitrary(ast: SchemaAST.AST, count: number): ReadonlyArray<unknown> {
     return Effect.try(() => Arbitrary.schema(Schema.make<Schema.Codec<unknown>>(ast))).pipe(
       Effect.flatMap((all) =>
-        Arbitrary.sampleEffect(all, { count, size: 4, seed: this.dice.within([0, 1e9]) })
+        Arbitrary.sampleEffect(all, { count, size: 4, seed: this.rng.within([0, 1e9]) })
       ),
       Effect.orElseSucceed(() => []),
       Effect.runSync

@@ -44,7 +44,7 @@ const item = <A>(
   })
 
 const request = (example: ClientRequest): Format =>
-  item(example, ClientFrame.frameTypes.Requests, ClientFrame.requestToItem, ClientFrame.requestOf)
+  item(example, ClientFrame.frameTypes.Requests, ClientFrame.requestToItem, ClientFrame.toRequest)
 
 const answer = (example: ClientAnswer): Format =>
   item(example, ClientFrame.frameTypes.Answers, ClientFrame.answerToItem, ClientFrame.answerOf)

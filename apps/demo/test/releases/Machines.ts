@@ -79,8 +79,8 @@ const repeated = (machine: Machine, calls: Calls): Repeated => {
 
   const ask: Repeated["ask"] = ({ queries, snapshot }) => {
     const instance = machine.make()
-    const pieces = [fromHex(snapshot)]
-    restoreFrom(instance, pieces, { index: calls.commands.length, version: 0 })
+    const chunks = [fromHex(snapshot)]
+    restoreFrom(instance, chunks, { index: calls.commands.length, version: 0 })
     return {
       queries: queries.map(({ bytes }) => {
         const encoded = machine.ask(instance.view(), fromHex(bytes))

@@ -153,7 +153,7 @@ const introduction: ClusterIdentity.Introduction = {
   location: "process 7 on n1",
   machineName: "effect-raft/kv/KvMachine",
   cluster: { id: ClusterIdentity.ClusterId.make("00112233445566778899aabbccddeeff"), isCreated: true },
-  founders: [n1, n2, n3],
+  bootstrapMembers: [n1, n2, n3],
   restoredFrom: null,
   peerIs: "Voter",
   isLeader: true,

@@ -112,7 +112,7 @@ export const makeHttp = (port: number, files: Files) => {
           const { statusCode: status = 0 } = response
           let text = ""
           const done = () => resume(Effect.succeed({ status, text }))
-          response.setEncoding("utf8").on("data", (piece: string) => (text += piece))
+          response.setEncoding("utf8").on("data", (chunk: string) => (text += chunk))
           // Some answers have no end.
           if (/event-stream|ndjson|octet-stream/.test(response.headers["content-type"] ?? "")) {
             done()
@@ -138,16 +138,16 @@ export const nativeRequests = (record: Uint8Array): ReadonlyArray<ClientRequest>
   const traced = Buffer.concat([Buffer.from(traceParent), put])
   const bodies = [put, record, traced, Buffer.concat([Buffer.from(traceParent), record]), Buffer.from("n1")]
   const requests = Object.entries(ClientFrame.requestKinds).flatMap(([name, kind]) => {
-    const accepted = [kind, kind + 128].flatMap((kind) => bodies.flatMap((bytes) => requestOf(kind, bytes)))
+    const accepted = [kind, kind + 128].flatMap((kind) => bodies.flatMap((bytes) => toRequest(kind, bytes)))
     if (accepted.length === 0) throw new Error(`Add a body that a request of the kind ${name} accepts`)
     return accepted
   })
   return requests.map((request, id) => ({ ...request, id }))
 }
 
-const requestOf = (kind: number, bytes: Uint8Array): ReadonlyArray<ClientRequest> => {
+const toRequest = (kind: number, bytes: Uint8Array): ReadonlyArray<ClientRequest> => {
   try {
-    return [ClientFrame.requestOf(0, kind, bytes)]
+    return [ClientFrame.toRequest(0, kind, bytes)]
   } catch {
     return []
   }

@@ -165,7 +165,7 @@ const simulate = (
         inOrder: true
       },
       config: { electionTimeoutMillis, heartbeatIntervalMillis },
-      observe: () => tracerOf(recorder, nowMillis),
+      observe: () => makeTracer(recorder, nowMillis),
       observeNetwork: (event) => {
         const key = `${event.from}>${event.to} ${event.number}`
         if (event._tag === "Sent") recorder.sent(event.atMillis, key, event)
@@ -205,7 +205,7 @@ const simulate = (
     return yield* Effect.raceAllFirst([acting, cluster.violated, Deferred.await(failed)])
   }).pipe(Effect.scoped, Effect.provideService(References.MinimumLogLevel, "None"))
 
-const tracerOf = (recorder: Recorder<string>, nowMillis: () => number): RaftTracer => {
+const makeTracer = (recorder: Recorder<string>, nowMillis: () => number): RaftTracer => {
   let state: NodeState | undefined
   return {
     onStart: (started) => {

@@ -1,5 +1,5 @@
 /** The state behind Effect's persisted queues, without a cluster. */
-import { Dice } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import { assert, describe, it } from "@effect/vitest"
 import { PriorityQueue } from "../../src/internal/queues/PriorityQueue.ts"
@@ -45,24 +45,24 @@ const statusOf = (queues: Queues) =>
   )
 
 /** A random command, which returns its reply. */
-const drawCommand = (dice: Dice): ((part: Queues, meta: ApplyMeta) => unknown) => {
-  const id = `id${dice.within([0, 40])}`
-  const consumer = `consumer${dice.within([0, 3])}`
-  const claim = dice.within([0, 400])
+const drawCommand = (rng: Rng): ((part: Queues, meta: ApplyMeta) => unknown) => {
+  const id = `id${rng.within([0, 40])}`
+  const consumer = `consumer${rng.within([0, 3])}`
+  const claim = rng.within([0, 400])
   const outcomes: ReadonlyArray<Outcome> = [
     { _tag: "Completed" },
     { _tag: "Released" },
     { _tag: "Failed", detail: "no" },
-    { _tag: "Retry", delayMillis: dice.within([0, 300]) }
+    { _tag: "Retry", delayMillis: rng.within([0, 300]) }
   ]
-  const outcome = outcomes[dice.within([0, 3])]!
+  const outcome = outcomes[rng.within([0, 3])]!
   const offered = offer(id, {
-    isCustomId: dice.happens(0.5),
-    untilExecuted: dice.happens(0.5),
-    delayMillis: dice.happens(0.5) ? 0 : dice.within([0, 300])
+    isCustomId: rng.happens(0.5),
+    untilExecuted: rng.happens(0.5),
+    delayMillis: rng.happens(0.5) ? 0 : rng.within([0, 300])
   })
-  const request = claimOf(claim, { consumer, count: dice.within([1, 4]), ttlMillis: 200 })
-  switch (dice.within([0, 5])) {
+  const request = claimOf(claim, { consumer, count: rng.within([1, 4]), ttlMillis: 200 })
+  switch (rng.within([0, 5])) {
     case 0:
     case 1:
       return (part: Queues, meta: ApplyMeta) => part.offer(offered, meta)
@@ -86,18 +86,18 @@ const drawCommand = (dice: Dice): ((part: Queues, meta: ApplyMeta) => unknown) =
 // Nodes compare their states, so one that was restored from a snapshot must continue exactly like the others.
 it.each([1, 2, 3, 4, 5])("restored queues continue like the original ones (seed %s)", (seed) => {
   const make = () => new Queues(40_000)
-  const dice = new Dice()
-  dice.reset(seed, 0)
+  const rng = new Rng()
+  rng.reset(seed, 0)
   const first = make()
   let restored = make()
   let nowMillis = 1000
   for (let index = 1; index <= 2000; index++) {
-    nowMillis += dice.within([0, 20])
-    if (dice.happens(0.02)) {
+    nowMillis += rng.within([0, 20])
+    if (rng.happens(0.02)) {
       restored = make()
       for (const record of Array.from(first.records())) restored.restore(record)
     }
-    const command = drawCommand(dice)
+    const command = drawCommand(rng)
     const meta = at(nowMillis, index)
     assert.deepStrictEqual(command(restored, meta), command(first, meta))
     if (index % 50 === 0) assert.deepStrictEqual(Array.from(restored.records()), Array.from(first.records()))
@@ -106,12 +106,12 @@ it.each([1, 2, 3, 4, 5])("restored queues continue like the original ones (seed 
 
 describe("a priority queue", () => {
   it("gives its values in their order", () => {
-    const dice = new Dice()
+    const rng = new Rng()
     const queue = new PriorityQueue<number>((a, b) => (a < b ? -1 : a > b ? 1 : 0))
     const expected: Array<number> = []
     for (let i = 0; i < 5000; i++) {
-      if (dice.happens(0.6)) {
-        const value = dice.within([0, 1000])
+      if (rng.happens(0.6)) {
+        const value = rng.within([0, 1000])
         queue.add(value)
         expected.push(value)
       } else {

@@ -12,7 +12,7 @@
  * - Every workflow that was accepted ends, when there are no more faults.
  */
 import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
-import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
@@ -124,7 +124,7 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
     const record = new Record()
     let lives = 0
 
-    const live = Effect.fnUntraced(function* (at: number, life: Life, dice: Dice, clock: NodeClock) {
+    const live = Effect.fnUntraced(function* (at: number, life: Life, rng: Rng, clock: NodeClock) {
       const node = cluster.nodeIds[at % cluster.nodeIds.length]!
       let answers = 0
       let isCrashed = false
@@ -153,7 +153,7 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
         Ask: () =>
           Effect.delay(
             Effect.sync(() => `${life.name}/${answers++}`),
-            dice.within([0, 1500])
+            rng.within([0, 1500])
           )
       })
       // The processes that run at the end crash.
@@ -178,7 +178,7 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
       const oracles = yield* Effect.provideContext(Oracle.client, context)
       const ask = Effect.suspend(() => {
         const question = String(
-          Math.floor(Number(world.monotonicTimeNanosUnsafe()) / 1e9) + dice.within([0, 2])
+          Math.floor(Number(world.monotonicTimeNanosUnsafe()) / 1e9) + rng.within([0, 2])
         )
         return Effect.map(oracles(`oracle ${Number(question) % 5}`).Ask({ question }), (answer) => {
           if (isCrashed) return
@@ -187,7 +187,7 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
         })
       })
       yield* Effect.exit(ask).pipe(
-        Effect.andThen(Effect.suspend(() => Effect.sleep(dice.within([1, 400])))),
+        Effect.andThen(Effect.suspend(() => Effect.sleep(rng.within([1, 400])))),
         Effect.forever,
         Effect.forkIn(processScope)
       )
@@ -205,22 +205,22 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
             if (Cause.pretty(cause).includes("new requests are refused")) seen.refused += 1
           }
         }),
-        Effect.andThen(Effect.suspend(() => Effect.sleep(dice.within([500, 4000])))),
+        Effect.andThen(Effect.suspend(() => Effect.sleep(rng.within([500, 4000])))),
         Effect.forever,
         Effect.provideContext(context),
         Effect.forkIn(processScope)
       )
 
-      yield* Effect.sleep(dice.within([500, 8000]))
-      if (dice.happens(0.3)) {
+      yield* Effect.sleep(rng.within([500, 8000]))
+      if (rng.happens(0.3)) {
         seen.suspended += 1
         life.counts = false
         clock.pause()
-        yield* Effect.provideService(Effect.sleep(dice.within([500, 6000])), Clock.Clock, world)
+        yield* Effect.provideService(Effect.sleep(rng.within([500, 6000])), Clock.Clock, world)
         clock.resume()
-        yield* Effect.sleep(dice.within([1, 5000]))
+        yield* Effect.sleep(rng.within([1, 5000]))
       }
-      if (dice.happens(0.5)) {
+      if (rng.happens(0.5)) {
         seen.crashed += 1
         isCrashed = true
         life.counts = false
@@ -231,13 +231,13 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
     })
 
     const runProcess = Effect.fnUntraced(function* (at: number) {
-      const dice = new Dice()
-      dice.reset(hashText(`${seed}/runner ${at}`), 0)
+      const rng = new Rng()
+      rng.reset(hashText(`${seed}/runner ${at}`), 0)
       while (true) {
         const life = { name: `runner${at}/${lives++}`, counts: true }
-        const clock = new NodeClock(world, dice.within([-10, 10]))
-        yield* Effect.provideService(live(at, life, dice, clock), Clock.Clock, clock)
-        yield* Effect.sleep(dice.within([1, 2000]))
+        const clock = new NodeClock(world, rng.within([-10, 10]))
+        yield* Effect.provideService(live(at, life, rng, clock), Clock.Clock, clock)
+        yield* Effect.sleep(rng.within([1, 2000]))
       }
     })
 

@@ -3,7 +3,7 @@ import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import type { ClientAnswer, ClientRequest, Room } from "../../src/RaftClientTransport.ts"
+import type { ClientAnswer, ClientRequest, Capacity } from "../../src/RaftClientTransport.ts"
 import { Overloaded } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { clientAttribute } from "../../src/internal/server/ClientService.ts"
@@ -16,7 +16,7 @@ import { encodeText } from "../cluster/Journal.ts"
 import { addressOf, clientTest, clientTestOf } from "./ClientTest.ts"
 import { Tally } from "./Tally.ts"
 
-const connect = (cluster: Nodes, nodeId: NodeId, room: () => Room = () => "Now") => {
+const connect = (cluster: Nodes, nodeId: NodeId, room: () => Capacity = () => "Now") => {
   const answers: Array<ClientAnswer> = []
   const connection = cluster
     .local(nodeId)
@@ -77,7 +77,7 @@ clientTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      let room: Room = "Later"
+      let room: Capacity = "Later"
       const { answers, resume, take } = connect(cluster, leader, () => room)
       const stale = { _tag: "Query", id: 3, consistency: "stale", query: count } as const
       take([query(1), propose(2), stale])

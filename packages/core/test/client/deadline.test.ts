@@ -23,7 +23,7 @@ class Total extends StateMachine.Service<Total>()("test/Total", {
 }) {}
 
 const transport = (connect: RaftClientTransport["Service"]["connect"]) =>
-  Layer.succeed(RaftClientTransport, { problemWith: () => undefined, connect })
+  Layer.succeed(RaftClientTransport, { validateAddress: () => undefined, connect })
 
 const wrongPort = transport(({ endpoint }) =>
   Effect.fail(new ConnectFailed({ endpoint, detail: "this is an HTTP port", isRefusal: false }))

@@ -38,7 +38,7 @@ it.effect("a defect of the transport ends waiting calls, later calls and subscri
     }
   }).pipe(
     Effect.provideService(RaftClientTransport, {
-      problemWith: () => undefined,
+      validateAddress: () => undefined,
       connect: () => Effect.die(defect)
     }),
     timesLogged,

@@ -14,7 +14,7 @@ it.effect("a client stops connecting when all its calls have timed out, until th
     let dials = 0
     const client = yield* makeClient(Tally, { endpoints: ["a", "b"], timeoutMillis: 1000 }).pipe(
       Effect.provideService(RaftClientTransport, {
-        problemWith: () => undefined,
+        validateAddress: () => undefined,
         connect: ({ endpoint }) =>
           Effect.suspend(() => {
             dials += 1

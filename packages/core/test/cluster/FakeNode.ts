@@ -33,7 +33,7 @@ export const start = (
       runId: 1,
       location: "",
       machineName: "test/Journal",
-      founders: [],
+      bootstrapMembers: [],
       restoredFrom: null,
       peerIs: "Voter",
       isLeader: false,

@@ -99,7 +99,7 @@ optionsTest(
       yield* cluster.start(n2)
       yield* cluster.advance("10 seconds")
       assert.deepStrictEqual(cluster.leaders(), [])
-      assert.deepStrictEqual((yield* statusOf(cluster, n1)).missingFounders, [n3])
+      assert.deepStrictEqual((yield* statusOf(cluster, n1)).missingBootstrapMembers, [n3])
       yield* cluster.start(n3)
       yield* cluster.at().Append({ text: "all" })
       yield* cluster.kill(n3)
@@ -189,13 +189,13 @@ for (const { name, nodeOptions } of [
 const restore = (
   cluster: JournalCluster,
   nodeId: NodeId,
-  { meta, pieces }: { readonly meta: SnapshotMeta; readonly pieces: ReadonlyArray<Uint8Array> }
+  { meta, chunks }: { readonly meta: SnapshotMeta; readonly chunks: ReadonlyArray<Uint8Array> }
 ) =>
   Effect.gen(function* () {
     yield* cluster.wipe(nodeId)
     const store = yield* cluster.disk.storage.open(cluster.ownerOf(nodeId))
     const writer = yield* store.snapshots.writer({ meta, purpose: "Receive" })
-    for (const piece of pieces) yield* writer.write(piece)
+    for (const chunk of chunks) yield* writer.write(chunk)
     yield* writer.commit
     yield* store.write({
       hardState: { currentTerm: meta.lastTerm, votedFor: null },
@@ -212,8 +212,8 @@ optionsTest(
     Effect.gen(function* () {
       yield* cluster.at().Append({ text: "in the backup" })
       const backup = yield* cluster.local(n1).running.backup.pipe(
-        Effect.flatMap(({ meta, pieces }) =>
-          Effect.map(Stream.runCollect(pieces), (all) => ({ meta, pieces: all }))
+        Effect.flatMap(({ meta, chunks }) =>
+          Effect.map(Stream.runCollect(chunks), (all) => ({ meta, chunks: all }))
         ),
         Effect.scoped,
         cluster.drive
@@ -304,7 +304,7 @@ optionsTest(
 )
 
 optionsTest(
-  "a founder that lost its data and was added again does not lead with only the beginning of the log",
+  "a bootstrap member that lost its data and was added again does not lead with only the beginning of the log",
   { size: 1, spares: 2, config: { maxAppendBytes: 1, maxInflightEntries: 1 } },
   (cluster, setOptions) =>
     Effect.gen(function* () {

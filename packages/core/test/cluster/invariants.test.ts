@@ -79,12 +79,12 @@ class History {
   readonly all = Invariants.make()
 
   starts(name: string, given: Given): this {
-    this.all.tracerOf(Build.id(name)).onStart?.(state(given), 0)
+    this.all.makeTracer(Build.id(name)).onStart?.(state(given), 0)
     return this
   }
 
   turns(name: string, before: Given, after: Given, actions: ReadonlyArray<Action> = []): this {
-    const tracer = this.all.tracerOf(Build.id(name))
+    const tracer = this.all.makeTracer(Build.id(name))
     const step = { before: state(before), after: state(after), actions }
     tracer.onStep?.(step)
     tracer.onTurn?.({ nowMillis: 0, events: [], ...step })
@@ -106,7 +106,7 @@ class History {
 
   appliesBlock(name: string, block: LogEntry.EntryBlock): this {
     for (const entry of LogEntry.entries(block))
-      this.all.tracerOf(Build.id(name)).onApplied?.(entry, undefined)
+      this.all.makeTracer(Build.id(name)).onApplied?.(entry, undefined)
     return this
   }
 }

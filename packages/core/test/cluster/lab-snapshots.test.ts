@@ -13,7 +13,7 @@ import { lab, type Lab, next } from "./LabHarness.ts"
 const interval = 10
 const maxLogBytes = 2000
 
-const config = { snapshotEveryEntries: interval, snapshotTrailingEntries: 0, snapshotPieceBytes: 100 }
+const config = { snapshotEveryEntries: interval, snapshotTrailingEntries: 0, snapshotChunkBytes: 100 }
 
 const everywhere = { expectedServers: 3, retry: true }
 const withoutOne = { expectedServers: 2, retry: true }
@@ -174,7 +174,7 @@ lab(
   {
     size: 3,
     network: LinkFaults.unreliable,
-    config: { snapshotEveryBytes: limitBytes, snapshotTrailingBytes: limitBytes / 2, snapshotPieceBytes: 200 }
+    config: { snapshotEveryBytes: limitBytes, snapshotTrailingBytes: limitBytes / 2, snapshotChunkBytes: 200 }
   },
   (lab) =>
     Effect.gen(function* () {

@@ -9,7 +9,7 @@ import { Journal } from "./Journal.ts"
 /** The same state machine with another name. */
 const Renamed = { internals: { machine: { ...Journal.internals.machine, name: "test/Renamed" } } }
 
-it.effect("a founding member with another state machine is refused, and no cluster is created", () =>
+it.effect("a bootstrap member with another state machine is refused, and no cluster is created", () =>
   virtually(
     "refused",
     Effect.gen(function* () {
@@ -19,8 +19,8 @@ it.effect("a founding member with another state machine is refused, and no clust
       )
       yield* cluster.advance("10 seconds")
       assert.deepStrictEqual(cluster.leaders(), [])
-      const { missingFounders, refusals } = yield* cluster.node(cluster.nodeIds[0]!).status
-      assert.deepStrictEqual(missingFounders, ["n3" as NodeId])
+      const { missingBootstrapMembers, refusals } = yield* cluster.node(cluster.nodeIds[0]!).status
+      assert.deepStrictEqual(missingBootstrapMembers, ["n3" as NodeId])
       assert.include(refusals[0]?.reason, "test/Journal")
       assert.include(refusals[0]?.reason, "test/Renamed")
     })

@@ -209,7 +209,7 @@ clusterTest(
 
 clusterTest(
   "a node that installs a snapshot has the sessions of the snapshot",
-  { size: 3, config: { snapshotEveryEntries: 4, snapshotTrailingEntries: 0, snapshotPieceBytes: 7 } },
+  { size: 3, config: { snapshotEveryEntries: 4, snapshotTrailingEntries: 0, snapshotChunkBytes: 7 } },
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower, other } = yield* elect(cluster)

@@ -73,7 +73,7 @@ clusterTest(
       )
       yield* Fiber.join(writing)
 
-      // One snapshot, though a newer one was taken before the first piece had arrived; the rest are entries.
+      // One snapshot, though a newer one was taken before the first chunk had arrived; the rest are entries.
       const { bytes } = cluster.network.traffic({ tag: "InstallSnapshot" })
       assert.isAbove(bytes, 4 * megabyte)
       assert.isBelow(bytes, 6 * megabyte)

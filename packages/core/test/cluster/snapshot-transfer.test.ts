@@ -1,5 +1,5 @@
 /**
- * Sending snapshots to a follower: in limited pieces, without delaying other nodes, also if a node crashes; an older
+ * Sending snapshots to a follower: in limited chunks, without delaying other nodes, also if a node crashes; an older
  * snapshot removes no newer data.
  */
 import { assert } from "@effect/vitest"
@@ -68,9 +68,9 @@ clusterTest(
     })
 )
 
-/** A large state that is sent in many pieces over a network with delays. */
+/** A large state that is sent in many chunks over a network with delays. */
 const big = {
-  config: { snapshotEveryEntries: 20, snapshotTrailingEntries: 0, snapshotPieceBytes: 1000 },
+  config: { snapshotEveryEntries: 20, snapshotTrailingEntries: 0, snapshotChunkBytes: 1000 },
   network: {
     ...LinkFaults.reliable,
     requestDelayMillis: [5, 5],
@@ -154,17 +154,17 @@ for (const { fate, most } of [
 }
 
 for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
-  let pieces = 0
+  let chunks = 0
 
   clusterTest(
-    `a leader sends one piece to a follower that is down, and the rest when it answers after ${awayMillis} ms`,
+    `a leader sends one chunk to a follower that is down, and the rest when it answers after ${awayMillis} ms`,
     {
       size: 3,
       ...big,
       startDown: true,
       observe: () => ({
         onSend: (_to, { _tag }) => {
-          if (_tag === "InstallSnapshot") pieces += 1
+          if (_tag === "InstallSnapshot") chunks += 1
         }
       })
     },
@@ -174,9 +174,9 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         for (const nodeId of [one, other]) yield* cluster.start(nodeId)
         const leader = yield* cluster.awaitLeader()
         for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: "x".repeat(500) })
-        yield* cluster.until("the leader sends a snapshot", () => pieces > 0)
+        yield* cluster.until("the leader sends a snapshot", () => chunks > 0)
         yield* cluster.advance(`${awayMillis} millis`)
-        assert.strictEqual(pieces, 1)
+        assert.strictEqual(chunks, 1)
         yield* cluster.start(behind)
         const { heartbeatIntervalMillis } = cluster.state(leader).config
         yield* cluster.advance(`${heartbeatIntervalMillis + 80} millis`)
@@ -191,14 +191,14 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
     sentTo: 0,
     wanted: 0,
     mostUnderWay: 0,
-    pieces: 0,
-    largestPiece: 0,
+    chunks: 0,
+    largestChunk: 0,
     /** The number that each node has received. */
     heartbeats: new Map<NodeId, number>()
   }
 
   clusterTest(
-    "a large snapshot is sent in a few bounded pieces at a time, without an election",
+    "a large snapshot is sent in a few bounded chunks at a time, without an election",
     {
       size: 3,
       network: big.network,
@@ -206,14 +206,14 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         snapshotEveryEntries: 40,
         snapshotAtLeastBytes: 64 * 1024 * 1024,
         snapshotTrailingEntries: 0,
-        snapshotPieceBytes: 64 * 1024
+        snapshotChunkBytes: 64 * 1024
       },
       trace: false,
       observe: (nodeId) => ({
         onSend: (_to, message) => {
           if (message._tag !== "InstallSnapshot") return
-          flow.pieces += 1
-          flow.largestPiece = Math.max(flow.largestPiece, message.data.byteLength)
+          flow.chunks += 1
+          flow.largestChunk = Math.max(flow.largestChunk, message.data.byteLength)
           flow.sentTo = Math.max(flow.sentTo, message.offset + message.data.byteLength)
           flow.mostUnderWay = Math.max(flow.mostUnderWay, flow.sentTo - flow.wanted)
         },
@@ -245,9 +245,9 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         }
         // The first of the forty entries is the leader's no-op.
         const sizeBytes = 39 * 800_000
-        assert.isAtLeast(flow.pieces, sizeBytes / (64 * 1024))
-        assert.isAtMost(flow.pieces, (1.1 * sizeBytes) / (64 * 1024))
-        assert.strictEqual(flow.largestPiece, 64 * 1024)
+        assert.isAtLeast(flow.chunks, sizeBytes / (64 * 1024))
+        assert.isAtMost(flow.chunks, (1.1 * sizeBytes) / (64 * 1024))
+        assert.strictEqual(flow.largestChunk, 64 * 1024)
         assert.isAtMost(flow.mostUnderWay, 16 * 64 * 1024)
         assert.strictEqual(cluster.state(behind).currentTerm, currentTerm)
         assert.deepStrictEqual(cluster.leaders(), [leader])

@@ -25,15 +25,15 @@ const deliveryMillis = 100
 
 const resources = ["a", "b"] as const
 
-const next = ({ client, count, dice, last }: Turn<State, Command>): Command => {
+const next = ({ client, count, rng, last }: Turn<State, Command>): Command => {
   const before = last === undefined || isRead(last.input) ? undefined : last.input
-  if (before !== undefined && before._tag !== "Release" && mayHold(last, before) && dice.happens(0.85)) {
+  if (before !== undefined && before._tag !== "Release" && mayHold(last, before) && rng.happens(0.85)) {
     const { holder, resource } = before
-    return { _tag: dice.happens(0.1) ? "Release" : "Renew", holder, resource }
+    return { _tag: rng.happens(0.1) ? "Release" : "Renew", holder, resource }
   }
   return {
     _tag: "Acquire",
-    resource: dice.oneOf(resources),
+    resource: rng.oneOf(resources),
     holder: `${client}.${count}`,
     ttlMillis
   }

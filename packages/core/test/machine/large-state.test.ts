@@ -145,7 +145,7 @@ it("commands that are applied while a state is sent follow it, also when the his
   assert.isDefined(next())
   for (let key = 0; key < 2500; key++) apply({ _tag: "Set", key })
   const items = drain(next)
-  assert.isFalse(items.some(({ piece }) => piece?.isFirst))
+  assert.isFalse(items.some(({ chunk }) => chunk?.isFirst))
   assert.deepStrictEqual(
     items.flatMap(({ commands }) => commands.map(({ meta }): number => meta.index)),
     Array.from({ length: 2500 }, (_, n) => n + 2)
@@ -160,7 +160,7 @@ it("a node that is behind sends the state when it has reached the entry, also on
   assert.isUndefined(next())
   instance.onEntry(2 as never)
   assert.isTrue(isReady)
-  assert.isTrue(drain(next).at(-1)?.piece?.isLast)
+  assert.isTrue(drain(next).at(-1)?.chunk?.isLast)
 })
 
 it.live("a handler that blocks for a fifth of the election timeout is logged by name, once a minute", () => {

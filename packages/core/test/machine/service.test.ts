@@ -101,10 +101,10 @@ describe("the service of a state machine", () => {
     RaftTest.simulate(
       Bank,
       {
-        next: ({ dice }) =>
-          dice.happens(0.3)
+        next: ({ rng }) =>
+          rng.happens(0.3)
             ? (accounts) => accounts["ann"]
-            : { _tag: "Deposit", to: "ann", amount: dice.within([1, 10]) }
+            : { _tag: "Deposit", to: "ann", amount: rng.within([1, 10]) }
       },
       { runs: 2 }
     )

@@ -11,8 +11,8 @@ const mapOf = <A>(size: number, make: (n: number) => A) =>
 
 const encode = <A, E>(schema: Schema.Codec<A, E>, state: A) => [...StateCodec.make(schema).encode(state)]
 
-const decode = <A, E>(schema: Schema.Codec<A, E>, pieces: ReadonlyArray<Uint8Array>, cutBytes = 1000): A => {
-  const [decoder, bytes] = [StateCodec.make(schema).decoder(), Bytes.concat(pieces)]
+const decode = <A, E>(schema: Schema.Codec<A, E>, chunks: ReadonlyArray<Uint8Array>, cutBytes = 1000): A => {
+  const [decoder, bytes] = [StateCodec.make(schema).decoder(), Bytes.concat(chunks)]
   for (let at = 0; at < bytes.byteLength; at += cutBytes) {
     decoder.add(bytes.subarray(at, at + cutBytes))
     decoder.step()
@@ -95,7 +95,7 @@ describe("a large state is worked on in small steps", () => {
   const check = <A, E>(name: string, schema: Schema.Codec<A, E>, state: A) =>
     it(`in this container: ${name}`, () => {
       const codec = StateCodec.make(schema)
-      const [pieces, decoder] = [codec.encode(state)[Symbol.iterator](), codec.decoder()]
+      const [chunks, decoder] = [codec.encode(state)[Symbol.iterator](), codec.decoder()]
       const expectSmall = (step: () => boolean) => {
         for (let isLeft = true; isLeft;) {
           work = 0
@@ -105,7 +105,7 @@ describe("a large state is worked on in small steps", () => {
         }
       }
       expectSmall(() => {
-        const next = pieces.next()
+        const next = chunks.next()
         if (next.done !== true) decoder.add(next.value)
         return next.done !== true
       })
@@ -143,9 +143,9 @@ describe("a large state is worked on in small steps", () => {
   it("long strings and byte arrays", () => {
     const State = Schema.Struct({ text: Schema.String, bytes: Schema.Uint8Array })
     const state = { text: `a${"😀\uFEFF".repeat(150_000)}`, bytes: new Uint8Array(500_000).fill(7) }
-    const pieces = encode(State, state)
-    const restored = decode(State, pieces)
-    assert.isAtLeast(pieces.length, 8)
+    const chunks = encode(State, state)
+    const restored = decode(State, chunks)
+    assert.isAtLeast(chunks.length, 8)
     assert.isTrue(restored.text === state.text && Bytes.Equivalence(restored.bytes, state.bytes))
     assert.notStrictEqual(digest(State, state), digest(State, { ...state, text: `${state.text}.` }))
   })

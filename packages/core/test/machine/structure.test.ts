@@ -19,11 +19,11 @@ const all = BinaryCodec.fromSchema(Schema.Array(Schema.String))
 const structure: StateMachine.Structure<Lines> = {
   snapshot: (state) => [all.encode(state.all)],
   restore: () => {
-    const pieces: Array<number> = []
+    const chunks: Array<number> = []
     return {
-      add: (piece) => void pieces.push(...piece),
+      add: (chunk) => void chunks.push(...chunk),
       finish: (current) => {
-        current.all = [...all.decode(Uint8Array.from(pieces))]
+        current.all = [...all.decode(Uint8Array.from(chunks))]
         for (const onReady of current.readers) onReady()
         return current
       }

@@ -309,7 +309,7 @@ it.effect("a Structure is migrated, and restored from a snapshot of either versi
       restore: () => {
         let text = ""
         return {
-          add: (piece) => void (text += new TextDecoder().decode(piece)),
+          add: (chunk) => void (text += new TextDecoder().decode(chunk)),
           finish: () => JSON.parse(text) as State
         }
       }

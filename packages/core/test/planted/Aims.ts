@@ -4,7 +4,7 @@
  */
 import type { MembershipChange } from "../../src/internal/model/Membership.ts"
 import { NodeId } from "../../src/internal/model/NodeId.ts"
-import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
 import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"
 
 export type Aim = (drawn: Plan) => Plan
@@ -15,28 +15,28 @@ export const all =
   (drawn) =>
     aims.reduce((plan, aim) => aim(plan), drawn)
 
-const diceOf = (plan: Plan, aim: string): Dice => {
-  const dice = new Dice()
-  dice.reset(hashText(`${plan.seed}/${aim}`), 0)
-  return dice
+const diceOf = (plan: Plan, aim: string): Rng => {
+  const rng = new Rng()
+  rng.reset(hashText(`${plan.seed}/${aim}`), 0)
+  return rng
 }
 
 const faultsOf = (
   plan: Plan,
-  dice: Dice,
+  rng: Rng,
   options: { readonly everyMillis: number; readonly longestMillis: number },
   draw: () => Fault
 ): ReadonlyArray<ScheduledFault> => {
   const faults: Array<ScheduledFault> = []
-  for (let at = 500; at < plan.durationMillis; at += dice.within([1, 2 * options.everyMillis])) {
-    faults.push({ atMillis: at, forMillis: dice.within([1, options.longestMillis]), fault: draw() })
+  for (let at = 500; at < plan.durationMillis; at += rng.within([1, 2 * options.everyMillis])) {
+    faults.push({ atMillis: at, forMillis: rng.within([1, options.longestMillis]), fault: draw() })
   }
   return faults
 }
 
 /** Three nodes or five, and one leader after the other is cut off, killed or stopped, and comes back. */
 export const usurped: Aim = (plan) => {
-  const dice = diceOf(plan, "usurped")
+  const rng = diceOf(plan, "usurped")
   const node: Victim = "leader"
   const kinds: ReadonlyArray<Fault> = [
     { _tag: "Isolate", node },
@@ -47,22 +47,22 @@ export const usurped: Aim = (plan) => {
   ]
   return {
     ...plan,
-    size: dice.oneOf([3, 3, 5]),
-    faults: faultsOf(plan, dice, { everyMillis: 300, longestMillis: 1_500 }, () => dice.oneOf(kinds))
+    size: rng.oneOf([3, 3, 5]),
+    faults: faultsOf(plan, rng, { everyMillis: 300, longestMillis: 1_500 }, () => rng.oneOf(kinds))
   }
 }
 
 /** Isolated leaders do not notice it themselves, while others replace them. */
 export const unnoticed: Aim = (plan) => {
-  const dice = diceOf(plan, "unnoticed")
+  const rng = diceOf(plan, "unnoticed")
   const node: Victim = "leader"
   return {
     ...plan,
-    size: dice.oneOf([3, 5]),
+    size: rng.oneOf([3, 5]),
     // A lease requires CheckQuorum.
     config: { ...plan.config, checkQuorum: false, leaseReads: false },
     network: { ...plan.network, delayMillis: [0, 10], loss: 0 },
-    faults: faultsOf(plan, dice, { everyMillis: 700, longestMillis: 3_000 }, () => ({
+    faults: faultsOf(plan, rng, { everyMillis: 700, longestMillis: 3_000 }, () => ({
       _tag: "Isolate",
       node
     }))
@@ -71,14 +71,14 @@ export const unnoticed: Aim = (plan) => {
 
 /** Leaders are paused for longer than an election takes, and then process the messages that have arrived. */
 export const frozen: Aim = (plan) => {
-  const dice = diceOf(plan, "frozen")
+  const rng = diceOf(plan, "frozen")
   const node: Victim = "leader"
   return {
     ...plan,
     size: 3,
     config: { ...plan.config, leaseReads: false },
     network: { ...plan.network, delayMillis: [0, 10], loss: 0 },
-    faults: faultsOf(plan, dice, { everyMillis: 500, longestMillis: 2_000 }, () => ({ _tag: "Pause", node }))
+    faults: faultsOf(plan, rng, { everyMillis: 500, longestMillis: 2_000 }, () => ({ _tag: "Pause", node }))
   }
 }
 
@@ -97,16 +97,16 @@ export const visited: Aim = (plan) => {
  * cut off or killed in the middle of it.
  */
 export const reconfigured: Aim = (plan) => {
-  const dice = diceOf(plan, "reconfigured")
-  const size = dice.oneOf([2, 3, 3, 4])
+  const rng = diceOf(plan, "reconfigured")
+  const size = rng.oneOf([2, 3, 3, 4])
   const spares = 3
   const nodes = Array.from({ length: size + spares }, (_, position) => NodeId.make(`n${position + 1}`))
-  const orders = faultsOf(plan, dice, { everyMillis: 20, longestMillis: 1 }, () => drawOrder(dice, nodes))
-  const breaks = faultsOf(plan, dice, { everyMillis: 250, longestMillis: 500 }, () =>
-    dice.oneOf<Fault>([
+  const orders = faultsOf(plan, rng, { everyMillis: 20, longestMillis: 1 }, () => drawOrder(rng, nodes))
+  const breaks = faultsOf(plan, rng, { everyMillis: 250, longestMillis: 500 }, () =>
+    rng.oneOf<Fault>([
       { _tag: "Isolate", node: "leader" },
       { _tag: "Crash", node: "leader", keepsUnsynced: true },
-      { _tag: "Isolate", node: dice.oneOf(nodes) }
+      { _tag: "Isolate", node: rng.oneOf(nodes) }
     ])
   )
   return {
@@ -130,19 +130,19 @@ export const reconfigured: Aim = (plan) => {
 /** The same, and members lose their data. */
 export const emptied: Aim = (drawn) => {
   const plan = reconfigured(drawn)
-  const dice = diceOf(plan, "emptied")
-  const wipes = faultsOf(plan, dice, { everyMillis: 300, longestMillis: 50 }, () => ({
+  const rng = diceOf(plan, "emptied")
+  const wipes = faultsOf(plan, rng, { everyMillis: 300, longestMillis: 50 }, () => ({
     _tag: "Wipe",
-    nodes: [NodeId.make(`n${dice.within([1, plan.size])}`)]
+    nodes: [NodeId.make(`n${rng.within([1, plan.size])}`)]
   }))
   return { ...plan, faults: [...wipes, ...plan.faults] }
 }
 
 /** One node after the other starts with other members in its options than in its log. */
 export const mistold: Aim = (plan) => {
-  const dice = diceOf(plan, "mistold")
-  const node = () => NodeId.make(`n${dice.within([1, plan.size])}`)
-  const faults = faultsOf(plan, dice, { everyMillis: 500, longestMillis: 100 }, () => ({
+  const rng = diceOf(plan, "mistold")
+  const node = () => NodeId.make(`n${rng.within([1, plan.size])}`)
+  const faults = faultsOf(plan, rng, { everyMillis: 500, longestMillis: 100 }, () => ({
     _tag: "OtherMembers",
     node: node(),
     members: [node()]
@@ -150,9 +150,9 @@ export const mistold: Aim = (plan) => {
   return { ...plan, faults: [...plan.faults, ...faults] }
 }
 
-const drawOrder = (dice: Dice, nodes: ReadonlyArray<NodeId>): Fault => {
-  const nodeId = dice.oneOf(nodes)
-  return dice.oneOf<Fault>([
+const drawOrder = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault => {
+  const nodeId = rng.oneOf(nodes)
+  return rng.oneOf<Fault>([
     { _tag: "Transfer", to: nodeId },
     changing({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }),
     changing({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }),
@@ -160,7 +160,7 @@ const drawOrder = (dice: Dice, nodes: ReadonlyArray<NodeId>): Fault => {
     changing({ _tag: "Promote", nodeId }),
     changing({ _tag: "Demote", nodeId }),
     changing({ _tag: "Remove", nodeId }),
-    changing({ _tag: "ReplaceVoters", voters: nodes.filter(() => dice.happens(0.5)) })
+    changing({ _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.5)) })
   ])
 }
 
@@ -231,13 +231,13 @@ export const backlog: Aim = (plan) => ({
 
 /** Wall clocks jump back and forth. */
 export const jumpyClocks: Aim = (plan) => {
-  const dice = diceOf(plan, "jumpyClocks")
+  const rng = diceOf(plan, "jumpyClocks")
   const draw = (): Fault => ({
     _tag: "ClockJump",
-    node: NodeId.make(`n${dice.within([1, plan.size])}`),
-    byMillis: dice.within([-100_000, 100_000])
+    node: NodeId.make(`n${rng.within([1, plan.size])}`),
+    byMillis: rng.within([-100_000, 100_000])
   })
-  const jumps = faultsOf(plan, dice, { everyMillis: 200, longestMillis: 1 }, draw)
+  const jumps = faultsOf(plan, rng, { everyMillis: 200, longestMillis: 1 }, draw)
   return { ...plan, faults: [...plan.faults, ...jumps] }
 }
 
@@ -260,13 +260,13 @@ export const compacting: Aim = (plan) => ({
 
 /**
  * Followers fall behind, or seem to because they are isolated, one after the other, and receive snapshots in many small
- * pieces.
+ * chunks.
  */
 export const laggards: Aim = (plan) => {
-  const dice = diceOf(plan, "laggards")
-  const node = () => NodeId.make(`n${dice.within([1, 3])}`)
+  const rng = diceOf(plan, "laggards")
+  const node = () => NodeId.make(`n${rng.within([1, 3])}`)
   const draw = (): Fault =>
-    dice.oneOf<Fault>([
+    rng.oneOf<Fault>([
       { _tag: "Isolate", node: node() },
       { _tag: "OneWay", from: node(), to: node() },
       { _tag: "OneWay", from: node(), to: node() },
@@ -275,17 +275,17 @@ export const laggards: Aim = (plan) => {
   return {
     ...compacting(plan),
     size: 3,
-    config: { ...compacting(plan).config, snapshotPieceBytes: 25 },
-    faults: faultsOf(plan, dice, { everyMillis: 200, longestMillis: 1_000 }, draw)
+    config: { ...compacting(plan).config, snapshotChunkBytes: 25 },
+    faults: faultsOf(plan, rng, { everyMillis: 200, longestMillis: 1_000 }, draw)
   }
 }
 
 /** Segments come and go by the dozen, are written over, and the power fails now and then. */
 export const reusing: Aim = (plan) => {
-  const dice = diceOf(plan, "reusing")
+  const rng = diceOf(plan, "reusing")
   const draw = (): Fault => {
-    const node = NodeId.make(`n${dice.within([1, 3])}`)
-    return dice.oneOf<Fault>([
+    const node = NodeId.make(`n${rng.within([1, 3])}`)
+    return rng.oneOf<Fault>([
       { _tag: "FailingWrite", node, keepsUnsynced: false },
       { _tag: "Crash", node, keepsUnsynced: false }
     ])
@@ -297,21 +297,21 @@ export const reusing: Aim = (plan) => {
     operationsPerSecond: 300,
     network: { delayMillis: [0, 1], loss: 0, duplication: 0, heldRequests: 0, heldReplies: 0, inOrder: true },
     diskMillis: [],
-    faults: faultsOf(plan, dice, { everyMillis: 300, longestMillis: 50 }, draw)
+    faults: faultsOf(plan, rng, { everyMillis: 300, longestMillis: 50 }, draw)
   }
 }
 
 /** The power fails, at once or in the middle of a write, of one node or of all. */
 export const powerCuts: Aim = (plan) => {
-  const dice = diceOf(plan, "powerCuts")
+  const rng = diceOf(plan, "powerCuts")
   const draw = (): Fault => {
-    const node = NodeId.make(`n${dice.within([1, plan.size])}`)
-    return dice.oneOf<Fault>([
+    const node = NodeId.make(`n${rng.within([1, plan.size])}`)
+    return rng.oneOf<Fault>([
       { _tag: "FailingWrite", node, keepsUnsynced: false },
       { _tag: "Crash", node, keepsUnsynced: false },
       { _tag: "Crash", node: "leader", keepsUnsynced: false },
       { _tag: "Blackout" }
     ])
   }
-  return { ...plan, faults: faultsOf(plan, dice, { everyMillis: 150, longestMillis: 200 }, draw) }
+  return { ...plan, faults: faultsOf(plan, rng, { everyMillis: 150, longestMillis: 200 }, draw) }
 }

@@ -15,13 +15,13 @@ import type { Command, Texts } from "./Shelf.ts"
 
 const keys = ["a", "b", "c"] as const
 
-const next = ({ dice, client, count, last }: Turn<Texts, Command>): Command | Read<Texts> => {
-  const key = keys[dice.within([0, keys.length - 1])]!
+const next = ({ rng, client, count, last }: Turn<Texts, Command>): Command | Read<Texts> => {
+  const key = keys[rng.within([0, keys.length - 1])]!
   const value = `${client}.${count};`
-  if (dice.happens(0.4)) return Object.assign((texts: Texts) => texts[key] ?? null, { label: key })
-  if (dice.happens(0.2)) return { _tag: "Append", key, value }
+  if (rng.happens(0.4)) return Object.assign((texts: Texts) => texts[key] ?? null, { label: key })
+  if (rng.happens(0.2)) return { _tag: "Append", key, value }
   // A client that has just read proceeds to compare-and-set what it saw, now and then.
-  if (last !== undefined && isRead(last.input) && last.outcome._tag === "Ok" && dice.happens(0.5)) {
+  if (last !== undefined && isRead(last.input) && last.outcome._tag === "Ok" && rng.happens(0.5)) {
     const expected = last.outcome.output.value as string | null
     return { _tag: "Cas", key: last.input.label!, expected, value }
   }

@@ -164,7 +164,7 @@ export const readIndexReply = (options: {
   readIndex: options.readIndex as LogIndex
 })
 
-/** A piece of a snapshot that ends at `last`, by default its first byte. */
+/** A chunk of a snapshot that ends at `last`, by default its first byte. */
 export const installSnapshot = (options: {
   readonly term: number
   readonly last: Place

@@ -241,7 +241,7 @@ export class Subject {
     return this.happens({ _tag: "SnapshotTaken", snapshot })
   }
 
-  /** The last piece of the leader's snapshot is durable now. */
+  /** The last chunk of the leader's snapshot is durable now. */
   hasReceived(from: string, place: Build.Place, said: Parameters<typeof Build.snapshot>[1] = {}): this {
     const snapshot = Build.snapshot(place, { membership: this.state.membership, by: from, ...said })
     this.node.snapshots.put({ meta: snapshot, terms: termsUpTo(snapshot) })

@@ -20,7 +20,7 @@ const [n1, n2, n3, n4] = ["n1", "n2", "n3", "n4"].map((id) => NodeId.make(id)) a
   NodeId,
   NodeId
 ]
-const founders = [n1, n2, n3]
+const bootstrapMembers = [n1, n2, n3]
 const membership = Membership.ofVoters({ n1: "a:1", n2: "a:2", n3: "a:3" })
 const storeOf = (digit: string) => StoreId.make(digit.repeat(32))
 const stores = { n1: storeOf("1"), n2: storeOf("2"), n3: storeOf("4") }
@@ -33,7 +33,7 @@ const introductionWith = (changed: Partial<Introduction>): Introduction => ({
   location: "",
   machineName: "test/Journal",
   cluster: null,
-  founders,
+  bootstrapMembers,
   restoredFrom: null,
   peerIs: "Unknown",
   isLeader: false,
@@ -50,8 +50,8 @@ const refusal = (one: Partial<Introduction>, other: Partial<Introduction>) => {
     { nodeId: n1, introduction: introductionWith(one) },
     { nodeId: n4, introduction: introductionWith(other) }
   ] as const
-  const there = ClusterCreation.refusalOf(parties[0], parties[1])
-  const back = ClusterCreation.refusalOf(parties[1], parties[0])
+  const there = ClusterCreation.checkPeer(parties[0], parties[1])
+  const back = ClusterCreation.checkPeer(parties[1], parties[0])
   assert.strictEqual(there?.isTemporary, back?.isTemporary)
   return there
 }
@@ -85,7 +85,7 @@ describe("two nodes", () => {
   })
 
   it("with different members in their options refuse each other", () => {
-    assert.include(refusal({}, { founders: [n1, n4] })?.detail, "the same list of members")
+    assert.include(refusal({}, { bootstrapMembers: [n1, n4] })?.detail, "the same list of members")
   })
 
   it("refuse each other if only one was restored from a backup, or both from different backups", () => {
@@ -97,7 +97,7 @@ describe("two nodes", () => {
 
 describe("a member of a created cluster", () => {
   it("refuses a voter that has lost its data, with or without members in its options", () => {
-    for (const blank of [{}, { founders: [] }])
+    for (const blank of [{}, { bootstrapMembers: [] }])
       assert.include(
         refusal({ ...created, peerIs: "Voter" }, blank)?.detail,
         "remove the member n4, start it with join on the empty directory, and add it again"
@@ -116,8 +116,8 @@ describe("a member of a created cluster", () => {
   })
 
   it("refuses a new learner temporarily, until the leader accepts the learner", () => {
-    assert.isTrue(refusal({ ...created, peerIs: "Learner" }, { founders: [] })?.isTemporary)
-    assert.isUndefined(refusal({ ...created, peerIs: "Learner", isLeader: true }, { founders: [] }))
+    assert.isTrue(refusal({ ...created, peerIs: "Learner" }, { bootstrapMembers: [] })?.isTemporary)
+    assert.isUndefined(refusal({ ...created, peerIs: "Learner", isLeader: true }, { bootstrapMembers: [] }))
   })
 
   it("refuses a learner that was restored from a backup", () => {
@@ -142,12 +142,12 @@ describe("a cluster", () => {
       introductions: new Map([[n2, introductionWith({ storeId: stores.n2 })]])
     }
     assert.isUndefined(ClusterCreation.next(creation))
-    assert.deepStrictEqual(ClusterCreation.missingFounders(creation), [n3])
+    assert.deepStrictEqual(ClusterCreation.missingBootstrapMembers(creation), [n3])
   })
 
   it("gets the same id at every first member", () => {
-    const ids = founders.map((self) => {
-      const others = founders.filter((other) => other !== self)
+    const ids = bootstrapMembers.map((self) => {
+      const others = bootstrapMembers.filter((other) => other !== self)
       const known = new Map(
         others.map((other) => [other, introductionWith({ storeId: stores[other as keyof typeof stores] })])
       )
@@ -156,7 +156,7 @@ describe("a cluster", () => {
     })
     assert.deepStrictEqual(
       ids,
-      founders.map(() => ({ id, isCreated: false, membership }))
+      bootstrapMembers.map(() => ({ id, isCreated: false, membership }))
     )
   })
 

@@ -7,7 +7,7 @@ import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
 import * as Outsider from "@effect-raft/testing/internal/simulation/Outsider"
 import * as Build from "./Build.ts"
 import { add, acknowledgedBy, promote, remove, settled } from "./Changes.ts"
-import { Dice } from "./Dice.ts"
+import { Rng } from "./Rng.ts"
 import { candidate, follower, followerOf, index, leader, preCandidate, type Subject } from "./Harness.ts"
 
 const none = { _tag: "Simple", voters: [], learners: [] } as const
@@ -142,8 +142,8 @@ describe("a term that no cluster reaches", () => {
 describe("a message that no correct member sends is dropped", () => {
   const last = { index: 1, term: 3 }
   const snapshotOf = (change: Partial<SnapshotMeta>): RaftMessage => {
-    const piece = Build.installSnapshot({ term: 3, last: { index: 5, term: 2 } })
-    return { ...piece, snapshot: { ...piece.snapshot, ...change } }
+    const chunk = Build.installSnapshot({ term: 3, last: { index: 5, term: 2 } })
+    return { ...chunk, snapshot: { ...chunk.snapshot, ...change } }
   }
   const garbage = (kind: "Configuration") =>
     Build.appendEntries({
@@ -163,7 +163,7 @@ describe("a message that no correct member sends is dropped", () => {
     ],
     ["a configuration without a voter", garbage("Configuration")],
     [
-      "a piece after the end of its snapshot",
+      "a chunk after the end of its snapshot",
       Build.installSnapshot({ term: 3, last, sizeBytes: 5, offset: 5 })
     ],
     ["a snapshot of a later term", snapshotOf({ lastTerm: Build.staleTerm(4).term })],
@@ -176,7 +176,7 @@ describe("a message that no correct member sends is dropped", () => {
     ["an append of the leader's term", Build.appendEntries({ term: 3, prev: Build.start })],
     ["a CommitNotice of the leader's term", Build.commitNotice({ term: 3, commit: 1 })],
     [
-      "a snapshot piece of the leader's term",
+      "a snapshot chunk of the leader's term",
       Build.installSnapshot({ term: 3, last: { index: 5, term: 2 } })
     ],
     ["an answer to a round that has not begun", Build.accepted({ term: 3, match: 1, round: 1 })],
@@ -221,20 +221,20 @@ describe("random messages", () => {
   ]
 
   /** Events that are not messages: heartbeats, election timeouts and replication. */
-  const runTimers = (node: Subject, dice: Dice): void => {
-    if (dice.oneIn(10)) node.waits(20).heartbeatDue()
-    if (dice.oneIn(50)) node.timesOut()
+  const runTimers = (node: Subject, rng: Rng): void => {
+    if (rng.oneIn(10)) node.waits(20).heartbeatDue()
+    if (rng.oneIn(50)) node.timesOut()
     for (const peer of ["n2", "n3"]) node.replicatesTo(peer)
   }
 
   it.each(roles)("from a non-member change nothing at a %s", (_, make) => {
     for (let seed = 1; seed <= 100; seed++) {
-      const [node, dice] = [make(), new Dice(seed)]
+      const [node, rng] = [make(), new Rng(seed)]
       const before = node.state
       for (let count = 0; count < 5; count++) {
         node.receives(
           Outsider.outsider,
-          Outsider.message((bound) => dice.below(bound), node.state)
+          Outsider.message((bound) => rng.below(bound), node.state)
         )
         expect(node.state).toBe(before)
         expect(node.sent).toEqual([])
@@ -246,17 +246,17 @@ describe("random messages", () => {
     "from members break no assertion of a %s, remove no committed entry and raise its term only within the limit",
     (_, make) => {
       for (let seed = 1; seed <= 150; seed++) {
-        const [node, dice] = [make(), new Dice(seed)]
+        const [node, rng] = [make(), new Rng(seed)]
         for (let count = 0; count < 30; count++) {
           const before = node.state
           const committed = node.log.slice(0, before.commitIndex - node.base.index)
-          const from = dice.pick(["n1", "n2", "n2", "n3", "n4"])
-          const message = Outsider.message((bound) => dice.below(bound), before)
+          const from = rng.pick(["n1", "n2", "n2", "n3", "n4"])
+          const message = Outsider.message((bound) => rng.below(bound), before)
           // The contents of a snapshot come from the leader; a follower cannot check them.
           if (message._tag !== "InstallSnapshot") node.receives(from, message)
           expect(node.log.slice(0, committed.length)).toEqual(committed)
           expect(node.state.currentTerm).toBeLessThanOrEqual(before.currentTerm + 1_000_000_000)
-          runTimers(node, dice)
+          runTimers(node, rng)
         }
       }
     }

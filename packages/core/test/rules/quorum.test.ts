@@ -4,7 +4,7 @@ import * as Quorum from "../../src/internal/consensus/Quorum.ts"
 import * as Membership from "../../src/internal/model/Membership.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as Build from "./Build.ts"
-import { Dice } from "./Dice.ts"
+import { Rng } from "./Rng.ts"
 
 const names = (count: number, offset = 0): Array<NodeId> =>
   Array.from({ length: count }, (_, position) => Build.id(`n${position + 1 + offset}`))
@@ -22,17 +22,17 @@ const naiveReachedBy = (sets: Quorum.VotingSets, valueOf: (voter: NodeId) => num
 }
 
 /** One set, or two that overlap as joint memberships do; sometimes an empty one. */
-const drawSets = (dice: Dice): Quorum.VotingSets => {
-  const first = names(dice.below(9))
-  return dice.oneIn(2) ? [first] : [first, names(dice.below(9), dice.below(9))]
+const drawSets = (rng: Rng): Quorum.VotingSets => {
+  const first = names(rng.below(9))
+  return rng.oneIn(2) ? [first] : [first, names(rng.below(9), rng.below(9))]
 }
 
 describe("the value that a quorum has reached", () => {
   it("equals the result of a naive search for 20,000 random sets and values", () => {
-    const dice = new Dice(10)
+    const rng = new Rng(10)
     for (let round = 0; round < 20_000; round++) {
-      const sets = drawSets(dice)
-      const values = new Map(sets.flat().map((voter) => [voter, dice.below(6)]))
+      const sets = drawSets(rng)
+      const values = new Map(sets.flat().map((voter) => [voter, rng.below(6)]))
       const valueOf = (voter: NodeId) => values.get(voter) ?? 0
       const found = Quorum.reachedByMajority(sets, valueOf)
       expect(found, JSON.stringify([sets, [...values]])).toBe(naiveReachedBy(sets, valueOf))
@@ -64,11 +64,11 @@ describe("the value that a quorum has reached", () => {
 
 describe("the result of an election", () => {
   it("equals the result of a naive count for 20,000 random elections", () => {
-    const dice = new Dice(11)
+    const rng = new Rng(11)
     for (let round = 0; round < 20_000; round++) {
-      const sets = drawSets(dice)
+      const sets = drawSets(rng)
       const votes = new Map<NodeId, boolean>()
-      for (const voter of sets.flat()) if (!dice.oneIn(3)) votes.set(voter, dice.oneIn(2))
+      for (const voter of sets.flat()) if (!rng.oneIn(3)) votes.set(voter, rng.oneIn(2))
       const expected = sets.every((set) => {
         const granted = set.filter((voter) => votes.get(voter))
         return set.length === 0 || granted.length * 2 > set.length
@@ -85,14 +85,14 @@ describe("the result of an election", () => {
 })
 
 describe("the votes that a membership counts", () => {
-  const drawMembers = (dice: Dice): Array<Membership.Member> =>
-    names(1 + dice.below(7), dice.below(4)).map((id) => ({ id, address: id }))
+  const drawMembers = (rng: Rng): Array<Membership.Member> =>
+    names(1 + rng.below(7), rng.below(4)).map((id) => ({ id, address: id }))
 
-  const drawMembership = (dice: Dice): Membership.Membership => {
-    const shared = { voters: drawMembers(dice), learners: drawMembers(dice) }
-    return dice.oneIn(2)
+  const drawMembership = (rng: Rng): Membership.Membership => {
+    const shared = { voters: drawMembers(rng), learners: drawMembers(rng) }
+    return rng.oneIn(2)
       ? { _tag: "Simple", ...shared }
-      : { _tag: "Joint", ...shared, outgoing: drawMembers(dice) }
+      : { _tag: "Joint", ...shared, outgoing: drawMembers(rng) }
   }
 
   /** More than half of the new voters, and while joint more than half of the old ones; learners never. */
@@ -106,10 +106,10 @@ describe("the votes that a membership counts", () => {
   }
 
   it("are those of its voters, in both sets while joint, for 20,000 random memberships", () => {
-    const dice = new Dice(12)
+    const rng = new Rng(12)
     for (let round = 0; round < 20_000; round++) {
-      const membership = drawMembership(dice)
-      const votes = new Map(Membership.allMembers(membership).map(({ id }) => [id, dice.oneIn(2)]))
+      const membership = drawMembership(rng)
+      const votes = new Map(Membership.allMembers(membership).map(({ id }) => [id, rng.oneIn(2)]))
       const expected = naiveAgrees(membership, (id) => votes.get(id) === true)
       const sets = Membership.votingSets(membership)
       const why = JSON.stringify([membership, [...votes]])
@@ -121,9 +121,9 @@ describe("the votes that a membership counts", () => {
   })
 
   it("are never those of a learner that is not a voter", () => {
-    const dice = new Dice(13)
+    const rng = new Rng(13)
     for (let round = 0; round < 5_000; round++) {
-      const membership = drawMembership(dice)
+      const membership = drawMembership(rng)
       const all = Membership.allMembers(membership).map(({ id }) => id)
       const votes = new Map(all.map((id) => [id, !Membership.isVoter(membership, id)]))
       expect(Quorum.isWon(Membership.votingSets(membership), votes)).toBe(false)

@@ -3,7 +3,7 @@ import { describe, expect, it } from "vitest"
 import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
 import * as LogEntry from "../../src/internal/model/LogEntry.ts"
 import * as Build from "./Build.ts"
-import { Dice } from "./Dice.ts"
+import { Rng } from "./Rng.ts"
 import { index, term } from "./Harness.ts"
 
 /** A log, and what it should hold: the term of each entry. */
@@ -18,10 +18,10 @@ const termsOf = ({ log }: Pair): Array<number> =>
   Array.from({ length: log.lastIndex }, (_, position) => Number(RaftLog.termAt(log, index(position + 1))))
 
 /** Appends a block of one to five entries; sometimes one with several terms, as a follower reads it from its disk. */
-const grow = (dice: Dice, { log, terms }: Pair): Pair => {
+const grow = (rng: Rng, { log, terms }: Pair): Pair => {
   const last = terms[terms.length - 1] ?? 1
-  const added = Array.from({ length: 1 + dice.below(5) }, () => last + dice.below(2)).sort((a, b) => a - b)
-  const blocks = dice.oneIn(2) ? [mixedBlock(added, terms.length + 1)] : Build.blocks(added, terms.length + 1)
+  const added = Array.from({ length: 1 + rng.below(5) }, () => last + rng.below(2)).sort((a, b) => a - b)
+  const blocks = rng.oneIn(2) ? [mixedBlock(added, terms.length + 1)] : Build.blocks(added, terms.length + 1)
   return { log: blocks.reduce(RaftLog.append, log), terms: [...terms, ...added] }
 }
 
@@ -33,20 +33,20 @@ const mixedBlock = (terms: ReadonlyArray<number>, firstIndex: number): LogEntry.
   return block
 }
 
-const cut = (dice: Dice, { log, terms }: Pair): Pair => {
-  const from = 1 + dice.below(terms.length + 1)
+const cut = (rng: Rng, { log, terms }: Pair): Pair => {
+  const from = 1 + rng.below(terms.length + 1)
   return { log: RaftLog.truncateFrom(log, index(from)), terms: terms.slice(0, from - 1) }
 }
 
 describe("versions of one log (section 5.3)", () => {
   it("an old version does not change when entries are appended to newer ones or removed from them", () => {
-    const dice = new Dice(1)
+    const rng = new Rng(1)
     for (let round = 0; round < 300; round++) {
       const pairs: Array<Pair> = [make([])]
       for (let step = 0; step < 30; step++) {
         // Mostly the newest version is changed, sometimes an old one.
-        const from = dice.oneIn(4) ? dice.pick(pairs) : pairs[pairs.length - 1]!
-        pairs.push(dice.oneIn(3) ? cut(dice, from) : grow(dice, from))
+        const from = rng.oneIn(4) ? rng.pick(pairs) : pairs[pairs.length - 1]!
+        pairs.push(rng.oneIn(3) ? cut(rng, from) : grow(rng, from))
       }
       for (const pair of pairs) {
         expect(termsOf(pair)).toEqual(pair.terms)
@@ -84,12 +84,12 @@ const howManyFit = (
 }
 
 describe("the functions of a log agree with a plain array", () => {
-  const randomPairs = (count: number): ReadonlyArray<readonly [Pair, Dice]> => {
-    const dice = new Dice(2)
+  const randomPairs = (count: number): ReadonlyArray<readonly [Pair, Rng]> => {
+    const rng = new Rng(2)
     return Array.from({ length: count }, () => {
       let pair = make([])
-      for (let step = 1 + dice.below(8); step > 0; step--) pair = grow(dice, pair)
-      return [dice.oneIn(2) ? cut(dice, pair) : pair, dice] as const
+      for (let step = 1 + rng.below(8); step > 0; step--) pair = grow(rng, pair)
+      return [rng.oneIn(2) ? cut(rng, pair) : pair, rng] as const
     })
   }
 
@@ -102,19 +102,19 @@ describe("the functions of a log agree with a plain array", () => {
   })
 
   it("the last index up to a term", () => {
-    for (const [{ log, terms }, dice] of randomPairs(500)) {
-      const from = dice.below(terms.length + 3)
-      const upTo = dice.below(8)
+    for (const [{ log, terms }, rng] of randomPairs(500)) {
+      const from = rng.below(terms.length + 3)
+      const upTo = rng.below(8)
       const expected = terms.slice(0, from).findLastIndex((entryTerm) => entryTerm <= upTo) + 1
       expect(RaftLog.lastIndexUpToTerm(log, index(from), term(upTo))).toBe(expected)
     }
   })
 
   it("the entries from an index, within bounds, at least one", () => {
-    for (const [{ log, terms }, dice] of randomPairs(1000)) {
-      const from = 1 + dice.below(terms.length + 2)
-      const maxEntries = 1 + dice.below(6)
-      const maxBytes = dice.pick([1, 30, 60, 100, 1000])
+    for (const [{ log, terms }, rng] of randomPairs(1000)) {
+      const from = 1 + rng.below(terms.length + 2)
+      const maxEntries = 1 + rng.below(6)
+      const maxBytes = rng.pick([1, 30, 60, 100, 1000])
       const blocks = RaftLog.blocksFrom(log, index(from), { maxBytes, maxEntries })
       const entries = blocks.flatMap(LogEntry.entries)
       expect(entries.map((entry) => entry.index)).toEqual(entries.map((_, position) => from + position))
@@ -124,9 +124,9 @@ describe("the functions of a log agree with a plain array", () => {
   })
 
   it("the bytes of a range", () => {
-    for (const [{ log, terms }, dice] of randomPairs(500)) {
-      const from = 1 + dice.below(terms.length + 1)
-      const to = from - 1 + dice.below(terms.length - from + 2)
+    for (const [{ log, terms }, rng] of randomPairs(500)) {
+      const from = 1 + rng.below(terms.length + 1)
+      const to = from - 1 + rng.below(terms.length - from + 2)
       const entries = RaftLog.blocksBetween(log, index(from), index(to)).flatMap(LogEntry.entries)
       const bytes = entries.reduce((sum, entry) => sum + LogEntry.encodedBytes(entry.payload.byteLength), 0)
       expect(entries).toHaveLength(to - from + 1)
@@ -135,11 +135,11 @@ describe("the functions of a log agree with a plain array", () => {
   })
 
   it("a compacted log has all later entries, also after appends and compactions, and the original log has all entries", () => {
-    for (const [pair, dice] of randomPairs(500)) {
-      const at = index(dice.below(pair.terms.length + 1))
+    for (const [pair, rng] of randomPairs(500)) {
+      const at = index(rng.below(pair.terms.length + 1))
       const compacted = { log: RaftLog.compactTo(pair.log, at), terms: pair.terms }
-      const later = grow(dice, compacted)
-      const again = RaftLog.compactTo(later.log, index(at + dice.below(later.terms.length - at + 1)))
+      const later = grow(rng, compacted)
+      const again = RaftLog.compactTo(later.log, index(at + rng.below(later.terms.length - at + 1)))
       for (const { log, terms } of [pair, compacted, later, { log: again, terms: later.terms }]) {
         const { base, lastIndex } = log
         const first = index(base.index + 1)

@@ -8,11 +8,11 @@ import { at, committed } from "./Snapshots.ts"
 
 const sentTags = (node: Subject) => node.sent.map(([, message]) => message._tag)
 
-describe("a piece of the leader's snapshot (figure 13)", () => {
+describe("a chunk of the leader's snapshot (figure 13)", () => {
   it("of an earlier term is refused with the current term (step 1)", () => {
     const node = follower({ term: 5, log: [1] })
     node.receives("n2", Build.installSnapshot({ term: 4, last: at(3, 4) }))
-    expect(node.actionsOf("KeepSnapshotPiece")).toEqual([])
+    expect(node.actionsOf("KeepSnapshotChunk")).toEqual([])
     expect(node.sent).toEqual([["n2", Build.staleTerm(5)]])
   })
 
@@ -20,15 +20,15 @@ describe("a piece of the leader's snapshot (figure 13)", () => {
     const node = follower({ term: 5, log: [1] })
     node.receives("n2", Build.installSnapshot({ term: 6, last: at(3, 4) }))
     expect(node.state).toMatchObject({ currentTerm: 6, role: { _tag: "Follower", leader: "n2" } })
-    expect(node.actionsOf("KeepSnapshotPiece")).toHaveLength(1)
+    expect(node.actionsOf("KeepSnapshotChunk")).toHaveLength(1)
   })
 
   it("is stored, and changes neither log nor commit index (steps 2 to 4)", () => {
     const node = followerOf("n2", { term: 5, log: [1] })
     const { log, commitIndex } = node.state
-    const piece = Build.installSnapshot({ term: 5, last: at(3, 4), sizeBytes: 30, offset: 10, bytes: 10 })
-    node.receives("n2", piece)
-    expect(node.actionsOf("KeepSnapshotPiece")).toEqual([{ _tag: "KeepSnapshotPiece", from: "n2", piece }])
+    const chunk = Build.installSnapshot({ term: 5, last: at(3, 4), sizeBytes: 30, offset: 10, bytes: 10 })
+    node.receives("n2", chunk)
+    expect(node.actionsOf("KeepSnapshotChunk")).toEqual([{ _tag: "KeepSnapshotChunk", from: "n2", chunk }])
     expect(node.state).toMatchObject({ log, commitIndex })
     expect(node.actionsOf("Persist")).toEqual([])
   })
@@ -69,7 +69,7 @@ describe("a piece of the leader's snapshot (figure 13)", () => {
   it("is not stored if its entries are already committed here, and is answered as installed", () => {
     const node = committed({ term: 2, log: [1, 1, 2, 2] })
     node.receives("n2", Build.installSnapshot({ term: 2, last: at(3, 2), sizeBytes: 500, bytes: 10 }))
-    expect(node.actionsOf("KeepSnapshotPiece")).toEqual([])
+    expect(node.actionsOf("KeepSnapshotChunk")).toEqual([])
     const news = { term: 2, snapshotId: "n2-3", offset: 500, match: 3 }
     expect(node.sent).toEqual([["n2", Build.installReply(news)]])
   })
@@ -77,10 +77,10 @@ describe("a piece of the leader's snapshot (figure 13)", () => {
   it("is answered as installed only if those committed entries are on the disk", () => {
     const node = committed({ term: 2, log: [1] }).withSlowDisk()
     node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1), entries: [2, 2], commit: 3 }))
-    const piece = Build.installSnapshot({ term: 2, last: at(3, 2) })
-    expect(node.receives("n2", piece).sent).toEqual([])
+    const chunk = Build.installSnapshot({ term: 2, last: at(3, 2) })
+    expect(node.receives("n2", chunk).sent).toEqual([])
     node.persists()
-    expect(sentTags(node.receives("n2", piece))).toEqual(["InstallSnapshotReply"])
+    expect(sentTags(node.receives("n2", chunk))).toEqual(["InstallSnapshotReply"])
   })
 
   it("of a new term is answered only when that term is on disk", () => {

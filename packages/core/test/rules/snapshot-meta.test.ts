@@ -15,12 +15,12 @@ const configurations = Configurations.append(
 const placeAt = (place: number) => ({ index: index(place), term: term(1), timestampMillis: 0 })
 
 const metaAt = (place: number, sessionBytes = 0, machineVersion = 0) =>
-  Snapshotter.metaOf(Build.id("n1"), 7, configurations, placeAt(place), {
+  Snapshotter.makeMeta(Build.id("n1"), 7, configurations, placeAt(place), {
     termStartMillis: 0,
     uptimeMillis: 0,
     sessionBytes,
     machineVersion,
-    pieces: []
+    chunks: []
   })
 
 describe("the metadata of a snapshot", () => {

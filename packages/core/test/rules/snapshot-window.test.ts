@@ -5,9 +5,9 @@ import { describe, expect, it } from "vitest"
 import type { TransferProgress } from "../../src/internal/consensus/Snapshotting.ts"
 import * as SnapshotSender from "../../src/internal/snapshots/SnapshotSender.ts"
 
-const terms: SnapshotSender.WindowOptions = { sizeBytes: 10_000, pieceBytes: 100, stallTimeoutMillis: 500 }
+const terms: SnapshotSender.WindowOptions = { sizeBytes: 10_000, chunkBytes: 100, stallTimeoutMillis: 500 }
 
-/** Sends all pieces that may be sent now, as the fiber does. Returns the offset of each piece. */
+/** Sends all chunks that may be sent now, as the fiber does. Returns the offset of each chunk. */
 const sendAll = (
   window: SnapshotSender.SnapshotWindow,
   nowMillis: number,
@@ -15,16 +15,16 @@ const sendAll = (
 ) => {
   const begins: Array<number> = []
   let next = window
-  while (SnapshotSender.hasRoom(next, { ...terms, sizeBytes })) {
+  while (SnapshotSender.hasCapacity(next, { ...terms, sizeBytes })) {
     begins.push(next.sentBytes)
-    const bytes = Math.min(terms.pieceBytes, sizeBytes - next.sentBytes)
-    next = SnapshotSender.onPieceSent(next, bytes, nowMillis)
+    const bytes = Math.min(terms.chunkBytes, sizeBytes - next.sentBytes)
+    next = SnapshotSender.onChunkSent(next, bytes, nowMillis)
   }
   return { window: next, begins }
 }
 
 /**
- * A sender. `onProgress` reports the peer's progress to it, and returns the offsets of the pieces that it then sends.
+ * A sender. `onProgress` reports the peer's progress to it, and returns the offsets of the chunks that it then sends.
  */
 const sender = ({ sizeBytes } = terms) => {
   let window = SnapshotSender.initial
@@ -40,20 +40,20 @@ const sender = ({ sizeBytes } = terms) => {
 }
 
 describe("the window of a snapshot", () => {
-  it("begins with one piece, which is not repeated while the peer sends nothing", () => {
+  it("begins with one chunk, which is not repeated while the peer sends nothing", () => {
     const { onProgress } = sender()
     expect(onProgress(1000, {})).toEqual([0])
     for (const nowMillis of [1001, 1500, 9000]) expect(onProgress(nowMillis, {})).toEqual([])
   })
 
-  it("repeats the first piece when the peer answers without having it", () => {
+  it("repeats the first chunk when the peer answers without having it", () => {
     const { onProgress } = sender()
     onProgress(1000, {})
     expect(onProgress(4000, { contactMillis: 4000 })).toEqual([0])
     expect(onProgress(4001, { contactMillis: 4000 })).toEqual([])
   })
 
-  it("opens when the peer acknowledges a piece", () => {
+  it("opens when the peer acknowledges a chunk", () => {
     const { onProgress } = sender()
     onProgress(1000, {})
     const begins = onProgress(1010, { offset: 100, contactMillis: 1010 })
@@ -96,7 +96,7 @@ describe("the window of a snapshot", () => {
     expect(onProgress(1040, { offset: 100, contactMillis: 1040 })).toHaveLength(16)
   })
 
-  it("sends an empty snapshot as one empty piece, and repeats it when the peer answers", () => {
+  it("sends an empty snapshot as one empty chunk, and repeats it when the peer answers", () => {
     const { onProgress } = sender({ ...terms, sizeBytes: 0 })
     expect(onProgress(1000, {})).toEqual([0])
     expect(onProgress(2000, {})).toEqual([])

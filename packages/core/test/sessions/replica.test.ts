@@ -43,7 +43,7 @@ const ofSession = (index: number, sequence: number, text: string) =>
 
 const opening = entry(1, "Session", SessionRecord.encode({ _tag: "Open", limits, maxSessions: 1 }))
 
-const metaOf = (sessionBytes: number): SnapshotMeta => ({
+const makeMeta = (sessionBytes: number): SnapshotMeta => ({
   id: "s",
   lastIndex: LogIndex.plus(LogIndex.zero, 9),
   lastTerm: Term.make(1),
@@ -53,28 +53,28 @@ const metaOf = (sessionBytes: number): SnapshotMeta => ({
   ...(sessionBytes === 0 ? undefined : { sessionBytes })
 })
 
-const bytesOf = (pieces: Iterable<Uint8Array>): Uint8Array =>
-  Uint8Array.from([...pieces].flatMap((piece) => [...piece]))
+const bytesOf = (chunks: Iterable<Uint8Array>): Uint8Array =>
+  Uint8Array.from([...chunks].flatMap((chunk) => [...chunk]))
 
-const restore = (replica: Replica.Replica, meta: SnapshotMeta, pieces: Iterable<Uint8Array>): void =>
-  Machine.restoreFrom({ restore: () => replica.restore(meta) }, pieces)
+const restore = (replica: Replica.Replica, meta: SnapshotMeta, chunks: Iterable<Uint8Array>): void =>
+  Machine.restoreFrom({ restore: () => replica.restore(meta) }, chunks)
 
-/** Splits into pieces of one size, as they are read from a disk. */
+/** Splits into chunks of one size, as they are read from a disk. */
 const cut = (bytes: Uint8Array, size: number): ReadonlyArray<Uint8Array> =>
   Array.from({ length: Math.ceil(bytes.byteLength / size) }, (_, i) =>
     bytes.subarray(i * size, (i + 1) * size)
   )
 
 describe("Replica", () => {
-  it("restores the machine and the sessions from pieces of any size", () => {
+  it("restores the machine and the sessions from chunks of any size", () => {
     const one = Replica.make(machine)
     for (const each of [opening, plain(2, "a"), ofSession(3, 1, "b")]) one.apply(each)
-    const { pieces, sessionBytes } = one.snapshot()
-    const bytes = bytesOf(pieces)
+    const { chunks, sessionBytes } = one.snapshot()
+    const bytes = bytesOf(chunks)
     assert.isAbove(sessionBytes, 0)
     for (const size of [1, 7, sessionBytes - 1, sessionBytes, sessionBytes + 1, bytes.byteLength]) {
       const other = Replica.make(machine)
-      restore(other, metaOf(sessionBytes), cut(bytes, size))
+      restore(other, makeMeta(sessionBytes), cut(bytes, size))
       assert.deepStrictEqual(other.view().state, ["a", "b"])
       const again = other.apply(ofSession(4, 1, "b")) as object
       assert.deepInclude(again, { _tag: "Applied", index: 3, isRepeated: true })
@@ -102,12 +102,12 @@ describe("Replica", () => {
     // A recovered node's term begins with a configuration.
     const begin = inTerm(2, entry(3, "Configuration", new Uint8Array(0)))
     for (const each of [plain(1, "a"), plain(2, "b"), begin, inTerm(2, plain(4, "c"))]) one.apply(each)
-    const { pieces, termStartMillis, uptimeMillis } = one.snapshot()
+    const { chunks, termStartMillis, uptimeMillis } = one.snapshot()
     const other = Replica.make(timed)
     restore(
       other,
-      { ...metaOf(0), lastTerm: Term.make(2), lastTimestampMillis: 4, termStartMillis, uptimeMillis },
-      pieces
+      { ...makeMeta(0), lastTerm: Term.make(2), lastTimestampMillis: 4, termStartMillis, uptimeMillis },
+      chunks
     )
     other.apply(inTerm(2, plain(10, "d")))
     other.apply(inTerm(3, plain(11, "e")))
@@ -118,10 +118,10 @@ describe("Replica", () => {
   it("later commands do not change a snapshot", () => {
     const one = Replica.make(machine)
     for (const each of [opening, ofSession(2, 1, "a")]) one.apply(each)
-    const { pieces, sessionBytes } = one.snapshot()
+    const { chunks, sessionBytes } = one.snapshot()
     one.apply(ofSession(3, 2, "b"))
     const other = Replica.make(machine)
-    restore(other, metaOf(sessionBytes), pieces)
+    restore(other, makeMeta(sessionBytes), chunks)
     assert.deepInclude(other.apply(ofSession(3, 2, "b")) as object, { isRepeated: false })
     assert.deepStrictEqual(other.view().state, ["a", "b"])
   })
@@ -129,10 +129,10 @@ describe("Replica", () => {
   it("a snapshot without sessions has only the machine's state, as in the older format", () => {
     const one = Replica.make(machine)
     one.apply(plain(1, "a"))
-    const { pieces, sessionBytes } = one.snapshot()
+    const { chunks, sessionBytes } = one.snapshot()
     assert.strictEqual(sessionBytes, 0)
     const instance = machine.make()
-    Machine.restoreFrom(instance, pieces)
+    Machine.restoreFrom(instance, chunks)
     assert.deepStrictEqual(instance.view().state, ["a"])
   })
 
@@ -148,12 +148,12 @@ describe("Replica", () => {
     })
     const one = Replica.make(machine)
     one.apply(opening)
-    restore(one, metaOf(0), instance.snapshot())
+    restore(one, makeMeta(0), instance.snapshot())
     assert.deepStrictEqual(one.view().state, ["old"])
     assert.strictEqual((one.apply(ofSession(3, 1, "x")) as SessionAnswer)._tag, "Expired")
   })
 
   it("refuses a snapshot that is shorter than its sessions", () => {
-    assert.throws(() => restore(Replica.make(machine), metaOf(100), [new Uint8Array(99)]), /99 bytes/)
+    assert.throws(() => restore(Replica.make(machine), makeMeta(100), [new Uint8Array(99)]), /99 bytes/)
   })
 })

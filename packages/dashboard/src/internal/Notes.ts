@@ -1,5 +1,5 @@
 /**
- * The last things worth telling, for pages that are opened later.
+ * Recent cluster events, replayed to newly connected pages.
  *
  * Without a page, a node only notes elections and changes of the members.
  */

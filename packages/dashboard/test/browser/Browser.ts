@@ -37,10 +37,10 @@ export const it = test
   })
   .extend("open", async ({ browser }, { onCleanup }) => {
     const pages: Array<Page> = []
-    const complaints: Array<string> = []
+    const errors: Array<string> = []
     onCleanup(async () => {
       for (const page of pages) await page.context().close()
-      expect(complaints).toEqual([])
+      expect(errors).toEqual([])
     })
     return async (address: string, options: BrowserContextOptions = {}): Promise<Page> => {
       const { href, origin } = new URL(address, inject("pageUrl"))
@@ -51,16 +51,16 @@ export const it = test
       pages.push(page)
       page.on("console", (message) => {
         // Browsers log every error status, also that of a write whose condition has failed.
-        if (!message.text().includes("status of 412")) complaints.push(`console: ${message.text()}`)
+        if (!message.text().includes("status of 412")) errors.push(`console: ${message.text()}`)
       })
-      page.on("pageerror", (error) => complaints.push(`error: ${error.message}`))
+      page.on("pageerror", (error) => errors.push(`error: ${error.message}`))
       page.on("request", (request) => {
         if (!request.url().startsWith(`${origin}/`) && !request.url().startsWith("data:"))
-          complaints.push(`request: ${request.url()}`)
+          errors.push(`request: ${request.url()}`)
       })
       page.on("requestfailed", (request) => {
         // A page may end a request itself.
-        if (request.failure()?.errorText !== "net::ERR_ABORTED") complaints.push(`failed: ${request.url()}`)
+        if (request.failure()?.errorText !== "net::ERR_ABORTED") errors.push(`failed: ${request.url()}`)
       })
       await page.goto(href)
       return page

@@ -10,7 +10,7 @@ import type { CompareAndSetResult, PutOptions, Store } from "./Store.ts"
 import * as TxnResults from "./TxnResults.ts"
 import * as WatchStreams from "./WatchStreams.ts"
 import type { Condition } from "./machine/KeyCommand.ts"
-import { problemWith as rangeProblem, type RangeAnswer } from "./machine/RangeRequest.ts"
+import { validate as validateRange, type RangeAnswer } from "./machine/RangeRequest.ts"
 import * as TxnCommand from "./machine/TxnCommand.ts"
 import { isRevision, isStateRevision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
@@ -21,7 +21,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
   const leases = LeaseHolder.operations(machine)
 
   const put: Store["put"] = (key, value, options) => {
-    const problem = KvKey.problemWith(key)
+    const problem = KvKey.validate(key)
     if (problem !== undefined) return Errors.invalidKey(problem)
     const bytes = value.byteLength
     if (bytes > maxValueBytes)
@@ -35,12 +35,12 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
   }
 
   const range: Store["range"] = (range, options = {}) => {
-    const problem = KeyRange.mistakeIn(range)
+    const problem = KeyRange.validate(range)
     if (problem !== undefined) return Errors.invalidKey(problem)
     const { revision } = options
     if (revision !== undefined && !isStateRevision(revision)) return Errors.invalidRevision(revision)
-    const request = TxnResults.requestOf(range, options)
-    const invalid = rangeProblem(request)
+    const request = TxnResults.toRequest(range, options)
+    const invalid = validateRange(request)
     if (invalid !== undefined) return Errors.invalidRequest(invalid)
     return machine.Range(revision === undefined ? request : { ...request, revision }, options).pipe(
       Errors.read,
@@ -57,13 +57,13 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
   ) =>
     Effect.suspend(() => {
       const { _tag, ...payload }: TxnCommand.TxnOperation = Txn.txn(parts)
-      const problem = TxnCommand.problemWith(payload)
+      const problem = TxnCommand.validate(payload)
       if (problem !== undefined) return Errors.invalidRequest(problem)
       const call = TxnCommand.isReadOnly(payload)
         ? Errors.read(machine.ReadTxn(payload, options))
         : Errors.write(machine.Txn(payload))
       return Effect.map(call, (done) => ({
-        ...TxnResults.txnResultOf<Then, Else>(done),
+        ...TxnResults.toTxnResult<Then, Else>(done),
         revision: done.revision
       }))
     })
@@ -74,7 +74,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
     range,
     txn,
     get: (key, options) => {
-      const problem = KvKey.problemWith(key)
+      const problem = KvKey.validate(key)
       if (problem !== undefined) return Errors.invalidKey(problem)
       return Effect.mapBoth(machine.Get({ key }, options), {
         onSuccess: Option.fromNullOr,
@@ -82,7 +82,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
       })
     },
     delete: (key, { ifMatch: revision } = {}) => {
-      const problem = KvKey.problemWith(key)
+      const problem = KvKey.validate(key)
       if (problem !== undefined) return Errors.invalidKey(problem)
       if (isInvalidRevision(revision)) return Errors.invalidRevision(revision)
       return Errors.write(
@@ -138,7 +138,7 @@ const entriesOrFailure = (
   answer: RangeAnswer,
   revision = 0
 ): Effect.Effect<Txn.RangeResult, KvError.KvError> => {
-  if (answer._tag === "Entries") return Effect.succeed(TxnResults.rangeResultOf(answer))
+  if (answer._tag === "Entries") return Effect.succeed(TxnResults.toRangeResult(answer))
   const { oldest, revision: current } = answer
   return Errors.fail(
     revision > current

@@ -5,7 +5,7 @@ import type * as TxnCommand from "./machine/TxnCommand.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 
 /** The request for a range. */
-export const requestOf = (
+export const toRequest = (
   range: KeyRange.KeyRange,
   options: RangeOptions = {}
 ): RangeRequest.RangeRequest => {
@@ -18,7 +18,7 @@ export const requestOf = (
 const optionNames = ["limit", "sortBy", "keysOnly", "complete", ...RangeRequest.filterNames] as const
 
 /** The result of a range. */
-export const rangeResultOf = ({
+export const toRangeResult = ({
   count,
   more,
   next,
@@ -33,7 +33,7 @@ export const rangeResultOf = ({
 })
 
 /** The result of the transaction to which the machine gave this answer. */
-export const txnResultOf = <
+export const toTxnResult = <
   Then extends ReadonlyArray<Operation>,
   Else extends ReadonlyArray<Operation>
 >(answer: {
@@ -53,8 +53,8 @@ const resultOf = (result: TxnCommand.Result): unknown => {
         previous: RangeRequest.entriesOf(result.previous)
       }
     case "Range":
-      return rangeResultOf(result)
+      return toRangeResult(result)
     case "Txn":
-      return txnResultOf(result)
+      return toTxnResult(result)
   }
 }

@@ -126,7 +126,7 @@ const beginning = <A>(
   revision: Effect.Effect<number, KvError.KvError>,
   stream: (revision: number) => Stream.Stream<A, KvError.KvError>
 ): Stream.Stream<A, KvError.KvError> => {
-  const detail = KeyRange.mistakeIn(range)
+  const detail = KeyRange.validate(range)
   return detail === undefined
     ? Stream.unwrap(Effect.map(revision, stream))
     : Stream.fail(Errors.because(new KvError.KeyInvalid({ detail })))

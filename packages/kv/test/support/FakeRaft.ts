@@ -65,7 +65,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     return {
       clusterName: ClusterName.make("test"),
       clusterId: ClusterId.make(fake.clusterId),
-      missingFounders: [],
+      missingBootstrapMembers: [],
       refusals: [],
       groupId: defaultGroup,
       nodeId,
@@ -170,12 +170,12 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       }),
     backup: attempt(() => {
       const { clusterName, groupId } = status()
-      const { meta, pieces } = BackupSource.fromMemory({
+      const { meta, chunks } = BackupSource.fromMemory({
         meta: snapshotMeta(status()),
-        pieces: instance.snapshot()
+        chunks: instance.snapshot()
       })
       const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis: 1, snapshot: meta }
-      return { header, bytes: Stream.provide(Backup.encode(header, pieces), Digest.layerWebCrypto) }
+      return { header, bytes: Stream.provide(Backup.encode(header, chunks), Digest.layerWebCrypto) }
     }),
     status: Effect.sync(status),
     log: Effect.sync(() => {

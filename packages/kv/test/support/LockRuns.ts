@@ -10,7 +10,7 @@
  * - After a holder has written with `held.condition`, no holder before it does, also if it was suspended.
  * - When the faults are over, all leases of processes that have crashed end, and the lock can be had.
  */
-import { Dice, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/Nemesis"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
@@ -83,7 +83,7 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
     let isOver = false
 
     /** Holds the lock for a while. A suspended process loses the lock at the latest when it continues. */
-    const task = Effect.fnUntraced(function* (held: Lock.Held, name: string, clock: NodeClock, dice: Dice) {
+    const task = Effect.fnUntraced(function* (held: Lock.Held, name: string, clock: NodeClock, rng: Rng) {
       const kv = yield* Kv
       const write = kv.txn({ if: [held.condition], then: [Txn.put("data", new Uint8Array())] }).pipe(
         Effect.map(({ revision, succeeded }) => {
@@ -94,13 +94,13 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
       )
       seen.held += 1
       holders.begin(name)
-      if (dice.happens(0.4) && !isOver) {
+      if (rng.happens(0.4) && !isOver) {
         seen.suspended += 1
         holders.end(name)
         clock.pause()
         const resumed = Effect.sync(() => clock.resume())
         yield* Effect.forkIn(
-          Effect.provideService(Effect.delay(resumed, dice.within([500, 5000])), Clock.Clock, world),
+          Effect.provideService(Effect.delay(resumed, rng.within([500, 5000])), Clock.Clock, world),
           scope
         )
         // The write was already under way when the process was suspended.
@@ -109,15 +109,15 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
         holders.begin(name)
       }
       yield* write
-      yield* Effect.sleep(dice.within([1, 3000]))
+      yield* Effect.sleep(rng.within([1, 3000]))
       yield* write
     })
 
     const runProgram = Effect.fnUntraced(function* (at: number) {
       const name = `program ${at}`
-      const dice = new Dice()
-      dice.reset(hashText(`${seed}/${name}`), 0)
-      const clock = new NodeClock(world, dice.within([-10, 10]))
+      const rng = new Rng()
+      rng.reset(hashText(`${seed}/${name}`), 0)
+      const clock = new NodeClock(world, rng.within([-10, 10]))
       // If the run ends without a quorum, a suspended process would wait for ever for the end of its lease.
       yield* Scope.addFinalizer(
         scope,
@@ -127,20 +127,20 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
         })
       )
       const use = (): Effect.Effect<unknown, unknown, Kv> =>
-        dice.happens(0.35)
+        rng.happens(0.35)
           ? crash(seen)
           : Lock.withLock("lock", { ttl: ttlMillis })((held) =>
               Effect.ensuring(
-                task(held, name, clock, dice),
+                task(held, name, clock, rng),
                 Effect.sync(() => holders.end(name))
               )
             )
       while (true) {
-        const node = dice.within([0, cluster.nodeIds.length - 1])
+        const node = rng.within([0, cluster.nodeIds.length - 1])
         // A node that is restarted has another `Kv`.
         const kv = Layer.provide(Kv.layer, Fixture.layerOn(cluster, cluster.nodeIds[node]!))
         yield* Effect.exit(Effect.provide(Effect.provideService(use(), Clock.Clock, clock), Layer.fresh(kv)))
-        yield* Effect.sleep(dice.within([1, 300]))
+        yield* Effect.sleep(rng.within([1, 300]))
       }
     })
 

@@ -27,7 +27,7 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
   })
   const close = (nodeId: NodeId) => Scope.close(listeners.get(nodeId)!, Exit.void)
 
-  const kvOf = (
+  const kvFor = (
     options: { readonly clusterId?: string; readonly endpoints?: ReadonlyArray<string> },
     mapTransport = (transport: RaftClientTransport["Service"]) => transport
   ) =>
@@ -55,8 +55,8 @@ export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: nu
     kill: (nodeId: NodeId) => Effect.andThen(close(nodeId), cluster.kill(nodeId)),
     start: (nodeId: NodeId) => Effect.andThen(cluster.start(nodeId), listen(nodeId)),
     /** A remote client. */
-    kv: kvOf({}),
-    kvOf,
+    kv: kvFor({}),
+    kvFor,
     /** The service of the process that runs a node. */
     kvAt: (nodeId: NodeId) =>
       Layer.build(Kv.layer.pipe(Layer.provide(Fixture.layerOn(cluster, nodeId)), Layer.fresh)).pipe(

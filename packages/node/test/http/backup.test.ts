@@ -83,7 +83,7 @@ describe("backups of a node", () => {
     Effect.gen(function* () {
       const backups = make()
       const abandoned = yield* backups.take
-      yield* TestClock.adjust(Backups.patienceMillis)
+      yield* TestClock.adjust(Backups.stallTimeoutMillis)
       yield* backups.take
       const failure = yield* Effect.flip(Stream.runDrain(bodyOf(abandoned)))
       assert.propertyVal(failure, "_tag", "ReaderTooSlow")
@@ -99,7 +99,7 @@ describe("backups of a node", () => {
       )
       yield* Backups.make({ backup: Effect.as(copy, { header, bytes }) }).take
       assert.strictEqual(copies, 1)
-      yield* TestClock.adjust(Backups.patienceMillis)
+      yield* TestClock.adjust(Backups.stallTimeoutMillis)
       assert.strictEqual(copies, 0)
     })
   )
@@ -114,13 +114,13 @@ describe("backups of a node", () => {
     })
   )
 
-  it.effect("are not abandoned while their reader still reads pieces", () =>
+  it.effect("are not abandoned while their reader still reads chunks", () =>
     Effect.gen(function* () {
       const backups = make()
       const pull = yield* Stream.toPull(bodyOf(yield* backups.take))
-      for (let pieces = 0; pieces < 3; pieces++) {
+      for (let chunks = 0; chunks < 3; chunks++) {
         yield* pull
-        yield* TestClock.adjust(Backups.patienceMillis - 1)
+        yield* TestClock.adjust(Backups.stallTimeoutMillis - 1)
       }
       yield* Effect.flip(backups.take)
     })

@@ -65,7 +65,7 @@ const cases: ReadonlyArray<
 describe("a request is accepted or refused", () => {
   it.each(cases)("%s: %s %o answers %i", (_, method, headers, status) => {
     const rules = { ...Rules.defaultsOf(method), contentTypes: method === "POST" ? ["application/json"] : [] }
-    const refusal = Guard.refusalOf(headers, rules, own)
+    const refusal = Guard.checkRequest(headers, rules, own)
     assert.strictEqual(refusal?.status ?? 200, status)
   })
 })

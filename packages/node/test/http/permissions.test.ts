@@ -24,7 +24,7 @@ const request = (headers: Readonly<Record<string, string>>) => {
 /** Checks requests to a route for readers. */
 const check = () => {
   const roleOf = Permissions.roles(({ subject }) => (subject === "reader" ? "reader" : "node"))
-  return (request: HttpServerRequest) => Permissions.refusalOf(request, roleOf(request), "reader")
+  return (request: HttpServerRequest) => Permissions.checkRole(request, roleOf(request), "reader")
 }
 
 it("a reader may read, but not open a WebSocket, over which it could send anything", () => {

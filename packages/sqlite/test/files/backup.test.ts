@@ -17,7 +17,7 @@ const image = db.serialize()
 const sessions = Uint8Array.of(1, 2, 3)
 const snapshot = Bytes.concat([sessions, ...CopyFormat.wrap(image)])
 
-/** The pieces end within the sessions, the header and the image. */
+/** The chunks end within the sessions, the header and the image. */
 const backupOf = <E = never>(
   bytes: Uint8Array,
   end: Stream.Stream<never, E> = Stream.empty

@@ -27,13 +27,13 @@ it.effect("a snapshot of a database on disk has the uncommitted changes, and doe
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
     const open = structure.onDisk!.open(directory)
-    const pieces = yield* Effect.gen(function* () {
+    const chunks = yield* Effect.gen(function* () {
       const files = yield* open
       yield* commitRow(files)
       addRow(files, 50_000)
       return [...structure.snapshot(files.state)]
     }).pipe(Effect.scoped)
-    assert.lengthOf(inMemory([], CopyFormat.unwrap(pieces)).all`SELECT id FROM rows`, 2)
+    assert.lengthOf(inMemory([], CopyFormat.unwrap(chunks)).all`SELECT id FROM rows`, 2)
     assert.strictEqual(countRows(yield* open), 1)
   })
 )

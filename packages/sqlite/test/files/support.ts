@@ -38,5 +38,5 @@ export const bytesOf = (copy: Copy) =>
   Stream.unfold(0, (offset) =>
     offset === copy.sizeBytes
       ? Effect.undefined
-      : Effect.map(copy.read(offset, 5000), (piece) => [piece, offset + piece.byteLength] as const)
+      : Effect.map(copy.read(offset, 5000), (chunk) => [chunk, offset + chunk.byteLength] as const)
   )

@@ -122,9 +122,9 @@ it.effect("replicas agree under random faults, with snapshots", () =>
   RaftTest.simulate(
     Indexed,
     {
-      next: ({ dice }) => ({
-        _tag: dice.oneOf(["Add", "Remove"] as const),
-        name: dice.oneOf(["ann", "bob", "mallory"])
+      next: ({ rng }) => ({
+        _tag: rng.oneOf(["Add", "Remove"] as const),
+        name: rng.oneOf(["ann", "bob", "mallory"])
       }),
       invariant: (sql) => sql.get`SELECT 1 FROM users WHERE name = 'mallory'` === undefined
     },

@@ -38,14 +38,14 @@ export const findLeader = (
   members: ReadonlyArray<Member>,
   isLeader: (member: Member) => Effect.Effect<boolean>
 ): Effect.Effect<Member, BenchFailed> => {
-  const look: Effect.Effect<Member> = Effect.suspend(() =>
+  const poll: Effect.Effect<Member> = Effect.suspend(() =>
     Effect.filter(members, isLeader, { concurrency: "unbounded" })
   ).pipe(
     Effect.flatMap(([leader]) =>
-      leader === undefined ? Effect.delay(look, pollMillis) : Effect.succeed(leader)
+      leader === undefined ? Effect.delay(poll, pollMillis) : Effect.succeed(leader)
     )
   )
-  return Effect.timeoutOrElse(look, {
+  return Effect.timeoutOrElse(poll, {
     duration: electionMillis,
     orElse: () => Effect.fail(new BenchFailed({ message: `No leader within ${electionMillis} ms` }))
   })

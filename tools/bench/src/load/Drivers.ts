@@ -1,5 +1,5 @@
 /**
- * One face for the clients of all systems that are measured: a put, and a read of a given kind.
+ * A common client interface for the benchmarked systems: a put, and a read of a given kind.
  */
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -40,7 +40,7 @@ export const make = (spec: LoadSpec): Effect.Effect<Driver, BenchFailed, Scope.S
 }
 
 /** What is wrong with this answer to `get` for a key that was written, if anything. */
-export const problemWith = (driver: Driver, answer: unknown): string | undefined =>
+export const validateAnswer = (driver: Driver, answer: unknown): string | undefined =>
   driver.isNothing(answer) ? "A key that was written was not found" : undefined
 
 const maxConnections = 8

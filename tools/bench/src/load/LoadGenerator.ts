@@ -12,7 +12,7 @@ import type { LoadProgress, LoadSpec } from "./LoadSpec.ts"
 
 const encodeProgress = Schema.encodeSync(ProgressLine)
 
-const say = (progress: LoadProgress): void => {
+const report = (progress: LoadProgress): void => {
   process.stdout.write(`${encodeProgress(progress)}\n`)
 }
 
@@ -35,10 +35,10 @@ const load = Effect.fnUntraced(function* (spec: LoadSpec) {
   const result = yield* ClosedLoop.run({
     ...spec,
     operation: operationOf(drivers, spec, value),
-    problemWith: (answer) => Drivers.problemWith(driver, answer),
+    validateAnswer: (answer) => Drivers.validateAnswer(driver, answer),
     onBegin: () => {
       startedAt = usage()
-      say({ _tag: "Begun" })
+      report({ _tag: "Begun" })
     }
   })
   const endedAt = usage()
@@ -77,16 +77,16 @@ const operationOf = (
   // Spread over the keys, the same way for every system; made before, for it is the clients that are measured.
   const sequence = Array.from({ length: keys }, (_, at) => keyOf((at * 7919) % keys))
   const nextKey = () => sequence[count++ % keys]!
-  const driverOf = (client: number) => drivers[client % drivers.length]!
-  const put = (client: number) => driverOf(client).put(nextKey(), value)
+  const makeDriver = (client: number) => drivers[client % drivers.length]!
+  const put = (client: number) => makeDriver(client).put(nextKey(), value)
   const get = (client: number, consistency: "linearizable" | "stale") =>
-    driverOf(client).get(nextKey(), consistency)
+    makeDriver(client).get(nextKey(), consistency)
   switch (operation) {
     case "put":
     case "fill":
       return put
     case "kubernetes txn":
-      return (client: number) => driverOf(client).txn!(nextKey(), value)
+      return (client: number) => makeDriver(client).txn!(nextKey(), value)
     case "linearizable get":
       return (client: number) => get(client, "linearizable")
     case "mix 90:10":
@@ -99,10 +99,10 @@ const program = Schema.decodeEffect(SpecLine)(process.argv[2] ?? "").pipe(
   Effect.flatMap(load),
   Effect.scoped,
   Effect.match({
-    onSuccess: ({ operations, ...figures }) => say({ _tag: "Done", figures, operations }),
-    onFailure: (error) => say({ _tag: "Failed", message: error.message })
+    onSuccess: ({ operations, ...figures }) => report({ _tag: "Done", figures, operations }),
+    onFailure: (error) => report({ _tag: "Failed", message: error.message })
   }),
-  Effect.catchDefect((defect) => Effect.sync(() => say({ _tag: "Failed", message: String(defect) })))
+  Effect.catchDefect((defect) => Effect.sync(() => report({ _tag: "Failed", message: String(defect) })))
 )
 
 // The answer is out when its line is: connections that close slowly are not worth waiting for.

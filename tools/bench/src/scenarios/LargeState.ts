@@ -41,7 +41,7 @@ export const largeState: Scenario = {
 
 const program = NodePath.join(import.meta.dirname, "../large/SeatsProcess.ts")
 const seatsPerCommand = 200
-const patience = "5 minutes"
+const timeout = "5 minutes"
 
 const makeMembers = Effect.fnUntraced(function* ({ directory, isQuick }: Bench) {
   const addresses = (yield* Cluster.freePorts(6)).map((port) => `127.0.0.1:${port}`)
@@ -81,9 +81,9 @@ const repeatUntil = <A, E>(effect: Effect.Effect<A, E>, until: (result: A) => bo
 const run = Effect.fnUntraced(function* (bench: Bench) {
   const size = bench.isQuick ? 50_000 : 1_000_000
   const members = yield* makeMembers(bench)
-  const [founders, newcomer] = [members.slice(0, 2), members[2]!]
-  yield* Effect.forEach(founders, ({ start }) => start, { concurrency: "unbounded" })
-  const seats = yield* connect(founders)
+  const [bootstrapMembers, newcomer] = [members.slice(0, 2), members[2]!]
+  yield* Effect.forEach(bootstrapMembers, ({ start }) => start, { concurrency: "unbounded" })
+  const seats = yield* connect(bootstrapMembers)
   yield* seats.Size()
   const clientBlocks = Blocks.watch()
 
@@ -118,7 +118,7 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
   const phase = Effect.fnUntraced(function* <E>(what: string, effect: Effect.Effect<unknown, E>) {
     const beganMillis = performance.now()
     yield* Effect.raceFirst(effect, Fiber.join(writers)).pipe(
-      Effect.timeoutOrElse({ duration: patience, orElse: () => fail(`${what} took more than ${patience}`) })
+      Effect.timeoutOrElse({ duration: timeout, orElse: () => fail(`${what} took more than ${timeout}`) })
     )
     yield* probeAll
     note({
@@ -156,8 +156,8 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
     "fill",
     Effect.forEach(starts, (from) => write(from, seatsPerCommand), { concurrency: 2, discard: true })
   )
-  const isFirstLeader = (yield* probe(founders[0]!))["isLeader"] === 1
-  const [leader, follower] = isFirstLeader ? founders : founders.toReversed()
+  const isFirstLeader = (yield* probe(bootstrapMembers[0]!))["isLeader"] === 1
+  const [leader, follower] = isFirstLeader ? bootstrapMembers : bootstrapMembers.toReversed()
   const admit = Effect.sync(() => process.kill(leader!.pid(), "SIGUSR2"))
   yield* phase("an empty node joins", Effect.all([newcomer.start, admit, caughtUp(newcomer)]))
   if ((yield* probe(newcomer))["installed"] === 0) return yield* fail("The empty node got no snapshot")

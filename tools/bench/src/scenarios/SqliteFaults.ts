@@ -50,7 +50,12 @@ export const run = Effect.fnUntraced(function* (options: {
   /** Needs `prlimit`. */
   readonly hasWriteError: boolean
 }) {
-  const nodes = yield* LedgerCluster.make({ ...options, founders: 3, config, env: { RECORD_FLUSHES: "1" } })
+  const nodes = yield* LedgerCluster.make({
+    ...options,
+    bootstrapMembers: 3,
+    config,
+    env: { RECORD_FLUSHES: "1" }
+  })
   const startAll = (some: typeof nodes) =>
     Effect.forEach(some, ({ start }) => start, { concurrency: "unbounded" })
   yield* startAll(nodes)

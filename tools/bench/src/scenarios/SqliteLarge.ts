@@ -35,10 +35,10 @@ const rowsPerCommand = 50
 
 const large = Effect.fnUntraced(function* (bench: Bench) {
   const rows = bench.isQuick ? 30_000 : 1_000_000
-  const nodes = yield* LedgerCluster.make({ directory: bench.directory, founders: 2 })
-  const [founders, newcomer] = [nodes.slice(0, 2), nodes[2]!]
-  yield* startAll(founders)
-  const ledger = yield* LedgerCluster.connect(Ledger, founders)
+  const nodes = yield* LedgerCluster.make({ directory: bench.directory, bootstrapMembers: 2 })
+  const [bootstrapMembers, newcomer] = [nodes.slice(0, 2), nodes[2]!]
+  yield* startAll(bootstrapMembers)
+  const ledger = yield* LedgerCluster.connect(Ledger, bootstrapMembers)
   yield* ledger.Put({ key: "begin", value: "" })
 
   /** The highest figures in this phase. */

@@ -21,14 +21,16 @@ export interface Node extends Member.Member {
 export const make = Effect.fnUntraced(function* (options: {
   readonly directory: string
   /** The others join when the leader gets SIGUSR2. */
-  readonly founders: 2 | 3
+  readonly bootstrapMembers: 2 | 3
   readonly config?: RaftConfig
   readonly env?: Readonly<Record<string, string>>
 }) {
   NodeFs.mkdirSync(options.directory, { recursive: true })
   const addresses = (yield* Cluster.freePorts(6)).map((port) => `127.0.0.1:${port}`)
   const ids = ["n1", "n2", "n3"]
-  const members = Object.fromEntries(ids.slice(0, options.founders).map((id, at) => [id, addresses[at]]))
+  const members = Object.fromEntries(
+    ids.slice(0, options.bootstrapMembers).map((id, at) => [id, addresses[at]])
+  )
   return yield* Effect.forEach(
     ids,
     Effect.fnUntraced(function* (nodeId, at) {

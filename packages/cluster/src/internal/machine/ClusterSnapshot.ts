@@ -9,7 +9,7 @@ import { ClusterRecord, ClusterState } from "./ClusterState.ts"
 
 const codec = BinaryCodec.fromSchema(ClusterRecord)
 const headerBytes = 4
-const pieceBytes = 64 * 1024
+const chunkBytes = 64 * 1024
 
 export const structure: Structure<ClusterState> = {
   snapshot: (state) => {
@@ -27,7 +27,7 @@ function* encode(records: ReadonlyArray<ClusterRecord>): Generator<Uint8Array> {
     const frame = frameOf(codec.encode(record))
     frames.push(frame)
     bytes += frame.byteLength
-    if (bytes < pieceBytes) continue
+    if (bytes < chunkBytes) continue
     yield Bytes.concat(frames)
     frames = []
     bytes = 0
@@ -42,7 +42,7 @@ const frameOf = (contents: Uint8Array): Uint8Array => {
   return frame
 }
 
-/** Storage and network may have divided the bytes into other pieces. */
+/** Storage and network may have divided the bytes into other chunks. */
 class Reading implements StructureRestoration<ClusterState> {
   private readonly state = new ClusterState()
   /** The beginning of a frame, until `missing` more bytes are there. */
@@ -50,9 +50,9 @@ class Reading implements StructureRestoration<ClusterState> {
   private missing = headerBytes
   private isComplete = false
 
-  add(piece: Uint8Array): void {
-    this.begun.push(piece)
-    this.missing -= piece.byteLength
+  add(chunk: Uint8Array): void {
+    this.begun.push(chunk)
+    this.missing -= chunk.byteLength
     if (this.missing > 0) return
     const bytes = Bytes.concat(this.begun)
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)

@@ -197,7 +197,7 @@ export class Messages {
   /** Saves all replies or, if one is refused, none. */
   reply(replies: ReadonlyArray<NewReply>, runner: string | null, meta: ApplyMeta): ReplyRefused | undefined {
     for (const reply of replies) {
-      const refusal = this.refusalOf(reply, runner)
+      const refusal = this.checkReply(reply, runner)
       if (refusal !== undefined) return refusal
     }
     for (const { requestId, ...reply } of replies) {
@@ -211,7 +211,7 @@ export class Messages {
     return undefined
   }
 
-  private refusalOf({ id, requestId, sequence }: NewReply, runner: string | null): ReplyRefused | undefined {
+  private checkReply({ id, requestId, sequence }: NewReply, runner: string | null): ReplyRefused | undefined {
     const request = this.requests.get(requestId)
     // It was deleted, or the reply is saved again.
     if (request === undefined || hasReply(request, id)) return undefined

@@ -108,7 +108,7 @@ export class RunnerState {
   }
 
   /** How many delayed requests may be read. */
-  roomForTimers(nowMillis: number): number {
+  timerCapacity(nowMillis: number): number {
     for (const [id, untilMillis] of this.timers)
       // The wall clock may have been set back.
       if (untilMillis <= nowMillis || untilMillis > nowMillis + maxCountsMillis) this.timers.delete(id)

@@ -145,7 +145,7 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
         )
       }
       const known = yield* Effect.catch(save(envelope.payload), (error) => {
-        const tooLarge = sizeErrorOf("reply", error)
+        const tooLarge = checkSize("reply", error)
         // A workflow waits for this result, so it gets the defect instead.
         return tooLarge !== undefined && isDeferredResult(envelope)
           ? save({ ...(envelope.payload as object), exit: exitOf(tooLarge) })
@@ -172,7 +172,7 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
           if (replies.length === 0) return Effect.void
           return saveReplies(replies).pipe(
             Effect.catch((error) => {
-              const tooLarge = sizeErrorOf("reply", error)
+              const tooLarge = checkSize("reply", error)
               return tooLarge === undefined
                 ? Effect.fail(error)
                 : saveReplies(replies.map(asDefect(tooLarge)))
@@ -203,7 +203,7 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
       const addresses = options?.addresses?.map((one) => addressKey(ShardId.toString(one.shardId), one))
       const known = runner.positionsRead(nowMillis)
       const found: Array<Message> = []
-      let maxDelayed = runner.roomForTimers(nowMillis)
+      let maxDelayed = runner.timerCapacity(nowMillis)
       const read = { runner: runner.process, shards, nowMillis }
       for (const entities of addresses ? partsOf(addresses, ({ length }) => length) : [null])
         for (let hasMore = true; hasMore && found.length < limit;) {
@@ -260,7 +260,7 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
 })
 
 /** The error that the caller gets if a message did not fit into a command. */
-const sizeErrorOf = (
+const checkSize = (
   kind: MessageTooLarge["kind"],
   { cause }: PersistenceError | MalformedMessage
 ): MessageTooLarge | undefined => {
@@ -293,12 +293,12 @@ const withSizeErrors = (
   ...storage,
   saveRequest: (message) =>
     Effect.mapError(storage.saveRequest(message), (error) => {
-      const cause = sizeErrorOf("request", error)
+      const cause = checkSize("request", error)
       return cause === undefined ? error : new MalformedMessage({ cause })
     }),
   saveReply: (reply) =>
     Effect.catch(storage.saveReply(reply), (error) => {
-      const defect = sizeErrorOf("reply", error)
+      const defect = checkSize("reply", error)
       if (defect === undefined) return Effect.fail(error)
       const { _tag, id, requestId } = reply.reply
       const saved = storage.saveReply(Reply.ReplyWithContext.fromDefect({ id, requestId, defect }))

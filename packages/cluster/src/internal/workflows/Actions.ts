@@ -45,14 +45,14 @@ const failuresOf = (messages: Messages, run: Request) => {
   return { toRetry: failed.filter((step) => !isPassed(step)), passed: failed.filter(isPassed), last }
 }
 
-const refusalOfState = (messages: Messages, run: Request): Refusal | undefined => {
+const checkState = (messages: Messages, run: Request): Refusal | undefined => {
   if (stateOf(run) !== "failed") return `it is ${stateOf(run)}, and only a failed workflow can be retried`
   // With `SuspendOnFailure` the parent still waits for a result.
   const parent = isSettled(run) ? parentsOf(messages, run).find(isActive) : undefined
   return parent && `its parent ${describe(parent)}, and may have acted on the failure`
 }
 
-const refusalOfCache = (run: Request, discarded: ReadonlyArray<Request>, nowMillis: number) => {
+const checkCache = (run: Request, discarded: ReadonlyArray<Request>, nowMillis: number) => {
   const waitMillis = run.endedMillis! + cachedMillis - nowMillis
   return waitMillis > 0 && discarded.some(({ tag }) => tag === "deferred")
     ? `its runner may still cache the results of its deferreds and jobs. Try again in ${Math.ceil(waitMillis / 1000)} s`
@@ -61,7 +61,7 @@ const refusalOfCache = (run: Request, discarded: ReadonlyArray<Request>, nowMill
 
 /** The steps that get another attempt. */
 const planOf = (messages: Messages, run: Request, nowMillis: number): ReadonlyArray<StoredStep> | Refusal => {
-  const refusal = refusalOfState(messages, run)
+  const refusal = checkState(messages, run)
   if (refusal !== undefined) return refusal
   const { last, passed, toRetry } = failuresOf(messages, run)
   const errorIn = (request: Request) => errorOf(outcomeOf(request), 2_000)
@@ -74,7 +74,7 @@ const planOf = (messages: Messages, run: Request, nowMillis: number): ReadonlyAr
       "Retry it from the start"
     )
   const requests = toRetry.map(({ request }) => request)
-  return refusalOfCache(run, requests, nowMillis) ?? toRetry
+  return checkCache(run, requests, nowMillis) ?? toRetry
 }
 
 /** The failed descendants that must be retried before this run, each before its parent. */
@@ -108,9 +108,7 @@ export const restart = (state: ClusterState, run: Request, meta: ApplyMeta): Ref
   const family = familyOf(messages, run)
   const requests = family.flatMap(({ entityId, entityType }) => messages.ofEntity(entityType, entityId))
   const refusal =
-    refusalOfState(messages, run) ??
-    refusalOfChildren(family) ??
-    refusalOfCache(run, requests, meta.timestampMillis)
+    checkState(messages, run) ?? checkChildren(family) ?? checkCache(run, requests, meta.timestampMillis)
   if (refusal !== undefined) return refusal
   // Its parents are still to be told when it ends.
   const kept = messages
@@ -149,18 +147,18 @@ export const interrupt = ({ messages }: ClusterState, run: Request, meta: ApplyM
 
 export const remove = (state: ClusterState, run: Request, force: boolean): Refusal | undefined => {
   const family = familyOf(state.messages, run)
-  const refusal = force ? undefined : (refusalOfUse(state.messages, run) ?? refusalOfChildren(family))
+  const refusal = force ? undefined : (checkUnused(state.messages, run) ?? checkChildren(family))
   if (refusal === undefined) deleteRuns(state, family)
   return refusal
 }
 
-const refusalOfUse = (messages: Messages, run: Request): Refusal | undefined => {
+const checkUnused = (messages: Messages, run: Request): Refusal | undefined => {
   if (isActive(run)) return `it is ${stateOf(run)}. Interrupt it first`
   const parent = parentsOf(messages, run).find((one) => !isSettled(one))
   return parent && `its parent ${describe(parent)}, and would run it again`
 }
 
-const refusalOfChildren = (family: ReadonlyArray<Request>): Refusal | undefined => {
+const checkChildren = (family: ReadonlyArray<Request>): Refusal | undefined => {
   const child = family.slice(1).find(isActive)
   return child && `its child ${describe(child)}. Interrupt that first`
 }

@@ -15,7 +15,7 @@
  * | … | the header, in JSON |
  * | 32 | digest of all that |
  *
- * Then follow the pieces of the snapshot, and the end, which is a piece of length 0:
+ * Then follow the chunks of the snapshot, and the end, which is a chunk of length 0:
  *
  * | bytes | contents |
  * | --- | --- |
@@ -40,14 +40,14 @@ const chain = (before: Uint8Array, ...parts: ReadonlyArray<Uint8Array>) =>
 const noBytes: Uint8Array = new Uint8Array(0)
 
 /**
- * Encodes a backup. The pieces are consumed only as the bytes are requested.
+ * Encodes a backup. The chunks are consumed only as the bytes are requested.
  *
  * @category encoding
  * @since 0.1.0
  */
 export const encode = <E, R>(
   header: BackupHeader,
-  pieces: Stream.Stream<Uint8Array, E, R>
+  chunks: Stream.Stream<Uint8Array, E, R>
 ): Stream.Stream<Uint8Array, E, R | Digest.Digest> =>
   Stream.suspend(() => {
     let digest = noBytes
@@ -57,22 +57,22 @@ export const encode = <E, R>(
         digest = next
         return Bytes.concat([...parts, next])
       })
-    const encodePiece = (piece: Uint8Array) => {
-      contentsBytes += piece.byteLength
-      return link([encodeLength(piece.byteLength), piece])
+    const encodeChunk = (chunk: Uint8Array) => {
+      contentsBytes += chunk.byteLength
+      return link([encodeLength(chunk.byteLength), chunk])
     }
     const encodeEnd = () => link([encodeLength(0), encodeTotal(contentsBytes)])
     return Stream.fromEffect(link([encodeHeader(header)])).pipe(
-      Stream.concat(Stream.mapEffect(Stream.flatMap(pieces, bounded), encodePiece)),
+      Stream.concat(Stream.mapEffect(Stream.flatMap(chunks, bounded), encodeChunk)),
       Stream.concat(Stream.fromEffect(Effect.suspend(encodeEnd)))
     )
   })
 
-/** Splits a piece so that no piece is empty or larger than `maxPieceBytes`. */
-const bounded = (piece: Uint8Array): Stream.Stream<Uint8Array> => {
-  const count = Math.ceil(piece.byteLength / maxPieceBytes)
+/** Splits a chunk so that no chunk is empty or larger than `maxChunkBytes`. */
+const bounded = (chunk: Uint8Array): Stream.Stream<Uint8Array> => {
+  const count = Math.ceil(chunk.byteLength / maxChunkBytes)
   return Stream.fromArray(
-    Array.from({ length: count }, (_, at) => piece.subarray(at * maxPieceBytes, (at + 1) * maxPieceBytes))
+    Array.from({ length: count }, (_, at) => chunk.subarray(at * maxChunkBytes, (at + 1) * maxChunkBytes))
   )
 }
 
@@ -108,12 +108,12 @@ export const open = <E, R>(
     const next = Effect.gen(function* () {
       const atByte = source.atByte()
       const length = yield* source.take(lengthBytes)
-      const pieceBytes = readLength(length)
-      if (pieceBytes > maxPieceBytes) return yield* damaged(atByte, "its length is invalid")
-      const contents = yield* source.take(pieceBytes === 0 ? totalBytes : pieceBytes)
+      const chunkBytes = readLength(length)
+      if (chunkBytes > maxChunkBytes) return yield* damaged(atByte, "its length is invalid")
+      const contents = yield* source.take(chunkBytes === 0 ? totalBytes : chunkBytes)
       digest = yield* expectDigest(source, atByte, chain(digest, length, contents))
-      if (pieceBytes > 0) {
-        contentsBytes += pieceBytes
+      if (chunkBytes > 0) {
+        contentsBytes += chunkBytes
         return contents
       }
       if (readTotal(contents) !== contentsBytes)
@@ -126,7 +126,7 @@ export const open = <E, R>(
     return {
       header,
       contents: Stream.unfold(undefined, () =>
-        Effect.map(next, (piece) => (piece === undefined ? undefined : ([piece, undefined] as const)))
+        Effect.map(next, (chunk) => (chunk === undefined ? undefined : ([chunk, undefined] as const)))
       ),
       digest: () => digest
     }
@@ -206,9 +206,9 @@ const toSource = <E>(pull: Pull.Pull<ReadonlyArray<Uint8Array>, E>): Source<E> =
 
   /** Waits for more bytes. `false` at the end of the stream. */
   const readMore: Effect.Effect<boolean, E> = pull.pipe(
-    Effect.map((chunks) => {
-      buffered = buffered.concat(chunks)
-      for (const chunk of chunks) bufferedBytes += chunk.byteLength
+    Effect.map((buffers) => {
+      buffered = buffered.concat(buffers)
+      for (const buffer of buffers) bufferedBytes += buffer.byteLength
       return true
     }),
     Pull.catchDone(() => Effect.succeed(false))
@@ -326,8 +326,8 @@ export const digestBytes = 32
 export const lengthBytes = 4
 /** The length of the contents of the end. */
 export const totalBytes = 8
-/** The largest piece. A reader holds about one piece in memory. */
-export const maxPieceBytes = 1024 * 1024
+/** The largest chunk. A reader holds about one chunk in memory. */
+export const maxChunkBytes = 1024 * 1024
 /** The largest header, which contains the membership. */
 const maxHeaderBytes = 1024 * 1024
 
@@ -358,7 +358,7 @@ const readPrefix = (
   return { version: viewOf(prefix).getUint32(8, true), headerBytes: viewOf(prefix).getUint32(12, true) }
 }
 
-/** Encodes the length before the contents of a piece. */
+/** Encodes the length before the contents of a chunk. */
 const encodeLength = (bytes: number): Uint8Array => {
   const length = new Uint8Array(lengthBytes)
   viewOf(length).setUint32(0, bytes, true)

@@ -8,19 +8,19 @@ import type { MachineSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import type { StorageError } from "../ports/RaftStorage.ts"
 
-/** A snapshot that later commands do not change. The pieces can be read once, while the Scope that made it is open. */
+/** A snapshot that later commands do not change. The chunks can be read once, while the Scope that made it is open. */
 export interface BackupSource {
   readonly meta: SnapshotMeta
-  readonly pieces: Stream.Stream<Uint8Array, StorageError>
+  readonly chunks: Stream.Stream<Uint8Array, StorageError>
 }
 
-/** One piece at a time, because all of them together are as large as the state, and take long to encode. */
-export const fromMemory = ({ meta, pieces }: MachineSnapshot): BackupSource => ({
+/** One chunk at a time, because all of them together are as large as the state, and take long to encode. */
+export const fromMemory = ({ meta, chunks }: MachineSnapshot): BackupSource => ({
   meta,
-  pieces: Stream.transformPull(Stream.fromIterable(pieces, { chunkSize: 1 }), (pull) =>
+  chunks: Stream.transformPull(Stream.fromIterable(chunks, { chunkSize: 1 }), (pull) =>
     Effect.succeed(
-      Effect.flatMap(Effect.timed(pull), ([took, piece]) =>
-        Effect.as(TimeSlice.restAfter(Duration.toMillis(took)), piece)
+      Effect.flatMap(Effect.timed(pull), ([took, chunk]) =>
+        Effect.as(TimeSlice.restAfter(Duration.toMillis(took)), chunk)
       )
     )
   )

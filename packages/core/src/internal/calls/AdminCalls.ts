@@ -158,7 +158,7 @@ export const make = (options: Options): AdminCalls => {
 const badAddress = (change: MembershipChange, endpoint: Endpoint): MembershipRejected | undefined => {
   if (!("address" in change)) return undefined
   const { address } = change
-  const detail = endpoint.problemWith(address)
+  const detail = endpoint.validateAddress(address)
   return detail === undefined
     ? undefined
     : new MembershipRejected({ rejection: { _tag: "InvalidAddress", address, detail } })

@@ -18,16 +18,16 @@ export interface ReadingNode extends ObservedNode {
   /** Waits until the applied state is recent enough for a linearizable read. */
   readonly confirmRead: (options: Options) => Effect.Effect<void, RaftErrorReason>
   /**
-   * Calls `look` with the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
+   * Calls `f` with the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
    * the node has stopped.
    */
-  readonly look: <A>(look: (view: History) => A) => Effect.Effect<A, RaftErrorReason>
+  readonly readApplied: <A>(f: (view: History) => A) => Effect.Effect<A, RaftErrorReason>
 }
 
-/** Calls `look` with the state when the read is confirmed. */
+/** Calls `f` with the state when the read is confirmed. */
 export const read = <A>(
   node: ReadingNode,
-  look: (view: History) => A,
+  f: (view: History) => A,
   options: Options
 ): Effect.Effect<A, RaftErrorReason> =>
   Effect.suspend(() => {
@@ -42,7 +42,7 @@ export const read = <A>(
     )
     return node.confirmRead(options).pipe(
       Effect.catchTag("NotLeader", () => atLeader(node, () => again, beganMillis)),
-      Effect.flatMap(() => node.look(look))
+      Effect.flatMap(() => node.readApplied(f))
     )
   })
 

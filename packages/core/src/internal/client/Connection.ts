@@ -64,7 +64,7 @@ export const nodeFaultOf = (reason: RaftErrorReason): "NoEffect" | "UnknownEffec
 }
 
 /** Why a request is too large for the node, or `undefined`. */
-export const excessOf = (
+export const checkRequestSize = (
   request: ClientRequest,
   { maxCommandBytes: maxBytes }: ServerHandshake
 ): CommandTooLarge | InvalidQuery | undefined => {
@@ -97,7 +97,7 @@ export class Connection implements ConnectionHandler {
   /** Completes when the connection takes no more calls. It stays open until the pending ones are answered. */
   readonly retired = Deferred.makeUnsafe<Retirement>()
   /** Closed from a call that could not be sent until the next answers. */
-  readonly hasRoom = Latch.makeUnsafe(true)
+  readonly hasCapacity = Latch.makeUnsafe(true)
   /** Open while calls are unanswered. */
   readonly isBusy = Latch.makeUnsafe(false)
   /** Opened by every answer. */
@@ -130,13 +130,13 @@ export class Connection implements ConnectionHandler {
   send(call: Call): boolean {
     const wire = Deferred.isDoneUnsafe(this.retired) ? undefined : this.wire
     if (wire === undefined || this.pending.size >= wire.handshake.maxClientRequests) {
-      this.hasRoom.closeUnsafe()
+      this.hasCapacity.closeUnsafe()
       return false
     }
     const id = (this.lastId = this.pending.add(call))
     // Ids in messages have 32 bits.
     const request = call.request(id >>> 0)
-    const excess = excessOf(request, wire.handshake)
+    const excess = checkRequestSize(request, wire.handshake)
     if (excess === undefined && wire.send(request)) {
       call.isSent = true
       this.isBusy.openUnsafe()
@@ -177,7 +177,7 @@ export class Connection implements ConnectionHandler {
       Deferred.doneUnsafe(call.answer, outcome)
     }
     this.hasAnswered.openUnsafe()
-    this.hasRoom.openUnsafe()
+    this.hasCapacity.openUnsafe()
     this.checkIdle()
   }
 

@@ -11,7 +11,7 @@ import {
   ConnectFailed,
   type ConnectionHandler,
   type RaftClientTransport,
-  refusalOf
+  checkHello
 } from "../ports/RaftClientTransport.ts"
 import type { ClusterId } from "../model/ClusterIdentity.ts"
 import type { ClusterName, GroupId } from "../model/NodeId.ts"
@@ -29,8 +29,8 @@ export interface Settings {
   readonly timeoutMillis: number
   readonly connectTimeoutMillis: number
   readonly stallTimeoutMillis: number
-  readonly firstPauseMillis: number
-  readonly maxPauseMillis: number
+  readonly initialBackoffMillis: number
+  readonly maxBackoffMillis: number
   readonly maxCalls: number
 }
 
@@ -42,7 +42,7 @@ export const make = (settings: Settings) => {
 
   /** Pauses if all nodes have failed, and returns the endpoint to try next. */
   const nextEndpoint = Effect.gen(function* () {
-    const millis = endpoints.pauseMillis(settings.firstPauseMillis, settings.maxPauseMillis)
+    const millis = endpoints.pauseMillis(settings.initialBackoffMillis, settings.maxBackoffMillis)
     // Random, so that clients that failed together do not retry together.
     if (millis > 0) yield* Effect.sleep(yield* Random.nextBetween(millis / 2, millis))
     return endpoints.next()
@@ -52,11 +52,11 @@ export const make = (settings: Settings) => {
   const checkCluster = (endpoint: string, { handshake }: ClientConnection) => {
     // It may create another cluster while the connection is open.
     if (handshake.clusterId === null) {
-      const detail = `node ${handshake.nodeId} belongs to no cluster yet. Start all founding members, or add it to a cluster`
+      const detail = `node ${handshake.nodeId} belongs to no cluster yet. Start all bootstrap members, or add it to a cluster`
       return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
     }
     const clusterId = MutableRef.updateAndGet(settings.clusterId, (id) => id ?? handshake.clusterId)
-    const detail = refusalOf({ ...handshake, clusterId }, handshake)
+    const detail = checkHello({ ...handshake, clusterId }, handshake)
     return detail === undefined
       ? Effect.void
       : Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: true }))

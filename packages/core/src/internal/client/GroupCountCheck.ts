@@ -49,7 +49,7 @@ export const around = (
     })
 
   return {
-    problemWith: transport.problemWith,
+    validateAddress: transport.validateAddress,
     connect: (options) =>
       isConfirmed || options.groupId === groupId
         ? transport.connect(options)

@@ -26,7 +26,7 @@ export interface RemoteChannel extends NodeChannel {
   readonly pendingCalls: () => number
 }
 
-type Durations = "timeout" | "connectTimeout" | "stallTimeout" | "firstPause" | "maxPause"
+type Durations = "timeout" | "connectTimeout" | "stallTimeout" | "initialBackoff" | "maxBackoff"
 
 /** `ClientOptions` with numbers for its durations. */
 export interface Options
@@ -42,8 +42,8 @@ export const optionNames: ReadonlyArray<keyof Options> = [
   "timeoutMillis",
   "connectTimeoutMillis",
   "stallTimeoutMillis",
-  "firstPauseMillis",
-  "maxPauseMillis",
+  "initialBackoffMillis",
+  "maxBackoffMillis",
   "maxCalls",
   "queryAt"
 ]
@@ -81,15 +81,15 @@ const check = Effect.fnUntraced(function* (options: Options, transport: RaftClie
   yield* decodeOption("queryAt", Schema.optional(Schema.Literals(["leader", "any"])), options.queryAt)
   if (endpoints.length === 0) return yield* invalid("endpoints", "expected the address of at least one node")
   for (const endpoint of endpoints) {
-    const problem = transport.problemWith(endpoint)
+    const problem = transport.validateAddress(endpoint)
     if (problem !== undefined) return yield* invalid("endpoints", `invalid address "${endpoint}": ${problem}`)
   }
   const settings = {
     timeoutMillis: options.timeoutMillis ?? defaultTimeoutMillis,
     connectTimeoutMillis: options.connectTimeoutMillis ?? 1000,
     stallTimeoutMillis: options.stallTimeoutMillis ?? 50,
-    firstPauseMillis: options.firstPauseMillis ?? 4,
-    maxPauseMillis: options.maxPauseMillis ?? 250,
+    initialBackoffMillis: options.initialBackoffMillis ?? 4,
+    maxBackoffMillis: options.maxBackoffMillis ?? 250,
     maxCalls: options.maxCalls ?? 16_384
   }
   for (const [option, value] of Object.entries(settings)) {

@@ -23,14 +23,14 @@ const maxStallTimeouts = 20
 /** Retires `leader` when it is silent and another node knows of a new leader. Runs until it is interrupted. */
 export const watch = Effect.fnUntraced(function* (leader: Connection, dialer: Dialer, stallMillis: number) {
   /** Each probe costs a connection, so a leader that is always slow must not be probed all the time. */
-  let patienceMillis = stallMillis
+  let stallTimeoutMillis = stallMillis
   while (true) {
     yield* leader.isBusy.await
     yield* leader.hasAnswered.close
-    yield* Effect.sleep(patienceMillis)
+    yield* Effect.sleep(stallTimeoutMillis)
     if (Latch.isOpen(leader.hasAnswered) || !Latch.isOpen(leader.isBusy)) {
       // Slowly, because it is probed again as soon as this is too short.
-      patienceMillis = Math.max(stallMillis, 0.9 * patienceMillis)
+      stallTimeoutMillis = Math.max(stallMillis, 0.9 * stallTimeoutMillis)
       continue
     }
     const other = dialer.endpoints.otherThan(leader.endpoint)
@@ -42,7 +42,7 @@ export const watch = Effect.fnUntraced(function* (leader: Connection, dialer: Di
       Effect.timeoutOption(stallMillis * stallTimeoutsPerQuery)
     )
     if (Latch.isOpen(leader.hasAnswered))
-      patienceMillis = Math.min(2 * patienceMillis, maxStallTimeouts * stallMillis)
+      stallTimeoutMillis = Math.min(2 * stallTimeoutMillis, maxStallTimeouts * stallMillis)
   }
 })
 

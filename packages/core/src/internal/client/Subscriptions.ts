@@ -30,7 +30,7 @@ import {
   ShuttingDown,
   Unreachable
 } from "../../RaftError.ts"
-import { excessOf } from "./Connection.ts"
+import { checkRequestSize } from "./Connection.ts"
 import * as Dialer from "./Dialer.ts"
 import type { Departure } from "./Endpoints.ts"
 
@@ -167,7 +167,7 @@ const connect = Effect.fnUntraced(function* (
     // Ids in messages have 32 bits.
     const id = (lastId = (lastId + 1) >>> 0)
     const request = { _tag: "Subscribe", id, creditBytes: windowBytes, request: bytes } as const
-    const excess = excessOf(request, handshake)
+    const excess = checkRequestSize(request, handshake)
     if (excess !== undefined) return yield* fromReason(excess)
     const items: Items = yield* Queue.unbounded<Uint8Array, RaftError | Unserved>()
     yield* Effect.addFinalizer(() =>

@@ -112,11 +112,11 @@ export interface ReadsRefused {
   readonly readIds: ReadonlyArray<number>
 }
 
-/** A piece of the leader's snapshot: store it, and acknowledge it to the leader. */
-export interface KeepSnapshotPiece {
-  readonly _tag: "KeepSnapshotPiece"
+/** A chunk of the leader's snapshot: store it, and acknowledge it to the leader. */
+export interface KeepSnapshotChunk {
+  readonly _tag: "KeepSnapshotChunk"
   readonly from: NodeId
-  readonly piece: InstallSnapshot
+  readonly chunk: InstallSnapshot
 }
 
 /** Replace the state machine's state with the newest snapshot on disk. */
@@ -178,7 +178,7 @@ export type Action =
   | TransferAbandoned
   | ReadsConfirmed
   | ReadsRefused
-  | KeepSnapshotPiece
+  | KeepSnapshotChunk
   | RestoreMachine
   | PeerLostEntries
   | MessageDropped

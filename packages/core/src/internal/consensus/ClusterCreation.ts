@@ -1,9 +1,9 @@
 /**
  * How a new cluster gets its id, and which nodes may connect to each other.
  *
- * There is no coordinator. Each founding member collects the store ids of all others, computes the cluster's id from
+ * There is no coordinator. Each bootstrap member collects the store ids of all others, computes the cluster's id from
  * them, stores it and sends it to the others. When it has received the same id from all of them, the cluster is created
- * and the node may vote and start elections. So no vote is granted while another founding member could still compute a
+ * and the node may vote and start elections. So no vote is granted while another bootstrap member could still compute a
  * different id. Once a cluster is created, a node without an id is either new or has lost its data.
  *
  * A node that joins later takes the id from the leader that has added it as a learner, when a quorum has confirmed that
@@ -39,7 +39,7 @@ const refuse = (detail: string): Refusal => ({ detail, isTemporary: false })
 const refuseForNow = (detail: string): Refusal => ({ detail, isTemporary: true })
 
 /** Why two nodes must not connect, or `undefined` if they may. Both nodes get the same result. */
-export const refusalOf = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
+export const checkPeer = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
   if (one.introduction.machineName !== other.introduction.machineName)
     return refuse(
       `node ${one.nodeId} runs the state machine ${one.introduction.machineName}, but node ${other.nodeId} runs ${other.introduction.machineName}. Start all members of a group with the same state machine, or check their groupId and addresses`
@@ -53,7 +53,7 @@ export const refusalOf = (one: PeerIdentity, other: PeerIdentity): Refusal | und
       `node ${one.nodeId} and node ${other.nodeId} have different Schemas for version ${version} of the state machine. Start the changed node with the previous binary, and make the change in a new version`
     )
   if (one.introduction.cluster === null && other.introduction.cluster === null)
-    return betweenFounders(one, other)
+    return checkBootstrap(one, other)
   if (one.introduction.cluster === null) return toMember(one, other)
   if (other.introduction.cluster === null) return toMember(other, one)
   if (one.introduction.cluster.id === other.introduction.cluster.id) return undefined
@@ -87,13 +87,13 @@ export const isSecondProcess = (run: Pick<Introduction, "runId">, detail: string
 
 const runOf = ({ runId }: Pick<Introduction, "runId">): string => `run ${runId}`
 
-const betweenFounders = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
-  const founders = [one.introduction.founders, other.introduction.founders] as const
-  if (founders.some((names) => names.length === 0))
+const checkBootstrap = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
+  const bootstrapMembers = [one.introduction.bootstrapMembers, other.introduction.bootstrapMembers] as const
+  if (bootstrapMembers.some((names) => names.length === 0))
     return refuseForNow(`neither node ${one.nodeId} nor node ${other.nodeId} belongs to a cluster yet`)
-  if (founders[0].join() !== founders[1].join())
+  if (bootstrapMembers[0].join() !== bootstrapMembers[1].join())
     return refuse(
-      `node ${one.nodeId} expects a new cluster of ${founders[0].join(", ")}, but node ${other.nodeId} one of ${founders[1].join(", ")}. Start all nodes with the same list of members`
+      `node ${one.nodeId} expects a new cluster of ${bootstrapMembers[0].join(", ")}, but node ${other.nodeId} one of ${bootstrapMembers[1].join(", ")}. Start all nodes with the same list of members`
     )
   if (one.introduction.restoredFrom === other.introduction.restoredFrom) return undefined
   const origin = ({ nodeId, introduction }: PeerIdentity) =>
@@ -108,7 +108,7 @@ const betweenFounders = (one: PeerIdentity, other: PeerIdentity): Refusal | unde
 /** Why a node without a cluster must not connect to a member of a cluster, or `undefined` if it may. */
 const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undefined => {
   const { cluster, isLeader, peerAddress, peerIs } = member.introduction
-  if (cluster?.isCreated === false) return betweenFounders(newcomer, member)
+  if (cluster?.isCreated === false) return checkBootstrap(newcomer, member)
   const id = cluster === null ? "" : short(cluster.id)
   const { nodeId, introduction } = newcomer
   if (introduction.restoredFrom !== null)
@@ -120,7 +120,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
   // The same name at another address: most likely a node of a new cluster, whose list has an address of this one.
   const isElsewhere =
     peerAddress !== undefined && introduction.address !== null && introduction.address !== peerAddress
-  if (peerIs === "Voter" && isElsewhere && introduction.founders.length > 0)
+  if (peerIs === "Voter" && isElsewhere && introduction.bootstrapMembers.length > 0)
     return refuse(
       `node ${member.nodeId} belongs to another cluster, ${id}, whose ${nodeId} is at ${peerAddress}, not at ${introduction.address}. ` +
         `Correct the address of ${member.nodeId} in the members of the new cluster. ` +
@@ -135,7 +135,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): Refusal | undef
     return isLeader
       ? undefined
       : refuseForNow(`node ${nodeId} can only join through the leader of cluster ${id}`)
-  return introduction.founders.length === 0
+  return introduction.bootstrapMembers.length === 0
     ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)
     : refuse(
         `node ${member.nodeId} belongs to cluster ${id}, and node ${nodeId} is not a member of it. ` +
@@ -155,19 +155,19 @@ export interface Creation {
 }
 
 /** The voters that must exchange introductions before the cluster is created, sorted by id. */
-export const foundersOf = (membership: Membership.Membership): ReadonlyArray<NodeId> =>
+export const bootstrapIds = (membership: Membership.Membership): ReadonlyArray<NodeId> =>
   Membership.sortedVoterIds(membership)
 
-/** The founding members from which this node still needs an introduction. */
-export const missingFounders = ({
+/** The bootstrap members from which this node still needs an introduction. */
+export const missingBootstrapMembers = ({
   introductions,
   identity,
   membership,
   self
 }: Creation): ReadonlyArray<NodeId> =>
-  foundersOf(membership).filter((founder) => {
-    if (founder === self) return false
-    const introduction = introductions.get(founder)
+  bootstrapIds(membership).filter((bootstrapMember) => {
+    if (bootstrapMember === self) return false
+    const introduction = introductions.get(bootstrapMember)
     return identity.cluster === null
       ? introduction === undefined
       : introduction?.cluster?.id !== identity.cluster.id
@@ -181,7 +181,9 @@ export const next = (creation: Creation): StoredCluster | undefined => {
   const peers = Array.from(introductions.values())
   if (cluster !== null) {
     const isCreated = peers.some((peer) => peer.cluster?.id === cluster.id && peer.cluster.isCreated)
-    return isCreated || missingFounders(creation).length === 0 ? { ...cluster, isCreated: true } : undefined
+    return isCreated || missingBootstrapMembers(creation).length === 0
+      ? { ...cluster, isCreated: true }
+      : undefined
   }
   const leader = peers.find((peer) => peer.cluster?.isCreated === true && peer.admits === storeId)
   if (leader?.cluster)
@@ -191,10 +193,12 @@ export const next = (creation: Creation): StoredCluster | undefined => {
       membership: Membership.none,
       joined: { term: leader.term, index: leader.committedConfigurationIndex }
     }
-  const founders = foundersOf(membership)
-  if (founders.length === 0 || missingFounders(creation).length > 0) return undefined
-  const stores = founders.map((founder) => (founder === self ? storeId : introductions.get(founder)!.storeId))
-  return { id: clusterIdOf(stores), isCreated: founders.length === 1, membership }
+  const bootstrapMembers = bootstrapIds(membership)
+  if (bootstrapMembers.length === 0 || missingBootstrapMembers(creation).length > 0) return undefined
+  const stores = bootstrapMembers.map((bootstrapMember) =>
+    bootstrapMember === self ? storeId : introductions.get(bootstrapMember)!.storeId
+  )
+  return { id: clusterIdOf(stores), isCreated: bootstrapMembers.length === 1, membership }
 }
 
 /** When a leader first met a store without a cluster. */

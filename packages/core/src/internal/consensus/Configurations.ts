@@ -60,7 +60,7 @@ export const lastCommittedAndLater = (
 
 /**
  * The newest configuration in the log that contains both nodes. `self` sends it to `other`, which may not have it yet.
- * `undefined` if only the initial membership contains both, which all founding members know, or none does.
+ * `undefined` if only the initial membership contains both, which all bootstrap members know, or none does.
  */
 export const attachedFor = (known: Configurations, self: NodeId, other: NodeId): Configuration | undefined =>
   [known.first, ...known.later].findLast(

@@ -46,7 +46,7 @@ export const onAppendEntries = (
   context: StepContext
 ): NodeState => {
   const following = Election.onLeaderContact(state, from, context)
-  const rejection = rejectionOf(following, message)
+  const rejection = toRejection(following, message)
   if (rejection !== undefined) {
     StableStorage.sendWhenTermAndVoteAreDurable(following, from, rejection, context.emit)
     return following
@@ -98,7 +98,7 @@ const withVerified = (state: NodeState, verifiedIndex: LogIndex.LogIndex): NodeS
     : state
 
 /** The refusal if this log has no entry with index `prevLogIndex` and term `prevLogTerm`. */
-const rejectionOf = (state: NodeState, message: AppendEntries): AppendEntriesRejected | undefined => {
+const toRejection = (state: NodeState, message: AppendEntries): AppendEntriesRejected | undefined => {
   const { prevLogIndex, round } = message
   if (prevLogIndex < state.log.base.index) return undefined
   const term = RaftLog.termAt(state.log, prevLogIndex)

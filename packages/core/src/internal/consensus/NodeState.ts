@@ -181,7 +181,7 @@ export interface NodeState {
    */
   readonly hasCluster: boolean
   /**
-   * The index of the leader's last committed configuration when this node joined; 0 for a founding member. The node may
+   * The index of the leader's last committed configuration when this node joined; 0 for a bootstrap member. The node may
    * have been a voter before it lost its data. So it neither votes nor starts elections before its log reaches this index:
    * see `hasReachedJoinedIndex` in Election.
    */

@@ -5,7 +5,7 @@
  * longer has the entries that a peer needs sends its snapshot instead. A follower replaces its log with the snapshot,
  * but never replaces committed entries.
  *
- * The pieces of a snapshot are not actions of the rules: for each peer, a fiber reads and sends them (see
+ * The chunks of a snapshot are not actions of the rules: for each peer, a fiber reads and sends them (see
  * `SnapshotSender`), and uses {@link transferProgressOf} for the peer's progress.
  */
 import type { EntryId } from "../model/LogEntry.ts"
@@ -61,14 +61,14 @@ const compact = (state: NodeState, index: LogIndex.LogIndex, emit: Emit): NodeSt
   return { ...based, configurations: Configurations.compactTo(based.configurations, index) }
 }
 
-/** Whether a correct leader can have sent this piece. */
+/** Whether a correct leader can have sent this chunk. */
 export const isPossible = ({ data, offset, sizeBytes, snapshot, term }: InstallSnapshot): boolean =>
   offset + data.byteLength <= sizeBytes &&
   (snapshot.sessionBytes ?? 0) <= sizeBytes &&
   snapshot.lastTerm <= term &&
   snapshot.membership.voters.length > 0
 
-/** A piece of the leader's snapshot (figure 13). Like a heartbeat, it postpones elections. */
+/** A chunk of the leader's snapshot (figure 13). Like a heartbeat, it postpones elections. */
 export const onInstallSnapshot = (
   state: NodeState,
   from: NodeId,
@@ -78,7 +78,7 @@ export const onInstallSnapshot = (
   const following = Election.onLeaderContact(state, from, context)
   const { lastIndex, id } = message.snapshot
   if (lastIndex > following.commitIndex) {
-    context.emit({ _tag: "KeepSnapshotPiece", from, piece: message })
+    context.emit({ _tag: "KeepSnapshotChunk", from, chunk: message })
     return following
   }
   // This node already has these entries. It acknowledges only what is durable.
@@ -97,7 +97,7 @@ export const onInstallSnapshot = (
 
 /**
  * The reply to the leader that sends a snapshot: the next byte that this follower needs. `undefined` if the term is not
- * durable or the leader has changed; then the leader sends the piece again.
+ * durable or the leader has changed; then the leader sends the chunk again.
  */
 export const progressReply = (
   state: NodeState,

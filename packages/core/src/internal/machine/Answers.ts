@@ -34,8 +34,8 @@ const followLocal = (
         let last: Uint8Array | undefined
         const evaluate = (history: History) =>
           tryEager(() => ({ next: history.next, current: answer(history.current, query) }), invalidQuery)
-        const look = Effect.flatten(read(evaluate, { consistency: "stale" }, query))
-        const pull: Effect.Effect<Uint8Array, RaftError> = Effect.flatMap(look, ({ current, next }) => {
+        const poll = Effect.flatten(read(evaluate, { consistency: "stale" }, query))
+        const pull: Effect.Effect<Uint8Array, RaftError> = Effect.flatMap(poll, ({ current, next }) => {
           if (last !== undefined && Bytes.Equivalence(last, current)) return Effect.andThen(next, pull)
           last = current
           return Effect.succeed(current)

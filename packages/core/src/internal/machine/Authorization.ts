@@ -18,7 +18,7 @@ import type { LocalChannel } from "../server/LocalChannel.ts"
 import type { AnyDefinition, Implementation } from "./Implementation.ts"
 
 /** Why a caller may not use a method, or without one, the whole node. The hook is that of the state's version. */
-export const denialOf = (
+export const checkAccess = (
   { at, variants }: Implementation,
   { state, version }: Omit<StateAt<unknown>, "index">,
   caller: Caller.Caller,
@@ -38,7 +38,7 @@ export const denialOf = (
 }
 
 /** `undefined` for a machine that lets every client do everything. */
-export const guardOf = (
+export const makeGuard = (
   { authorize, commands }: AnyDefinition,
   implementation: () => Implementation
 ): Guard | undefined => {
@@ -51,7 +51,7 @@ export const guardOf = (
       const needed = commands[name]?.role ?? "writer"
       if (!CertificateRole.includes(role, needed)) return new Forbidden({ role, needed })
     }
-    return denialOf(implementation(), history.current, caller, command)
+    return checkAccess(implementation(), history.current, caller, command)
   }
 }
 
@@ -130,7 +130,7 @@ export const readAs =
   (f, options, query) =>
     Effect.flatten(
       read((history) => {
-        const denial = denialOf(implementation, history.current, caller, () => query)
+        const denial = checkAccess(implementation, history.current, caller, () => query)
         return denial === undefined ? Effect.succeed(f(history)) : Effect.fail(fromReason(denial))
       }, options)
     )

@@ -32,7 +32,7 @@ const followLocal = (
 ): Stream.Stream<Change<unknown, Tagged>, RaftError> =>
   Stream.suspend(() => {
     const replay = new StateReplay(implementation, after)
-    const look = Effect.clockWith((clock) =>
+    const poll = Effect.clockWith((clock) =>
       read(
         (history) => {
           const update = history.since(replay.position)
@@ -47,7 +47,7 @@ const followLocal = (
       )
     )
     const pull: Effect.Effect<ReadonlyArray<Change<unknown, Tagged>>, RaftError> = Effect.flatMap(
-      look,
+      poll,
       ({ changes, next }) => (changes.length > 0 ? Effect.succeed(changes) : Effect.andThen(next, pull))
     )
     return Stream.interruptWhen(Stream.flattenIterable(Stream.fromEffectRepeat(pull)), outdated)
@@ -104,7 +104,7 @@ export const receiveState = Effect.fnUntraced(function* (
   // The state of a newer version is readable if this client's Schema accepts it.
   const known = (version: number) => Math.min(version, implementation.version)
   const receive = RemoteState.receiver((version) => implementation.stateCodec(known(version)))
-  const { index, isLast } = RemoteState.item.decode(answer).piece!
+  const { index, isLast } = RemoteState.item.decode(answer).chunk!
   const items = isLast
     ? Stream.succeed(answer)
     : channel.subscribe({ request: () => RemoteStreams.request.encode({ _tag: "State", index }) })

@@ -104,7 +104,8 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
     const method = current("command", command)
     const { _tag: handler, "~caller": _, ...payload } = method
     const caller = command["~caller"]
-    const denial = caller && Authorization.denialOf(implementation, { state, version }, caller, () => method)
+    const denial =
+      caller && Authorization.checkAccess(implementation, { state, version }, caller, () => method)
     if (denial !== undefined)
       return { state, result: { tag, version, isError: true, value: fromReason(denial) } }
     lastHandler.name = handler
@@ -186,7 +187,7 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
     machine: {
       name,
       version,
-      signatures: () => (signatures ??= [...(previous?.machine.signatures() ?? []), signatureOf(definition)]),
+      signatures: () => (signatures ??= [...(previous?.machine.signatures() ?? []), toSignature(definition)]),
       command: codecs.command,
       ...(version > 0 && { checkAt, decodeAt }),
       sinceVersion: (command) =>
@@ -194,11 +195,12 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
       query: codecs.query,
       encodeReply,
       lastHandler,
-      guard: Authorization.guardOf(definition, () => implementation),
+      guard: Authorization.makeGuard(definition, () => implementation),
       hasAuthorize: definition.authorize !== undefined,
       ask: (history, bytes, caller) => {
         const asked = codecs.query.decode(bytes)
-        const denial = caller && Authorization.denialOf(implementation, history.current, caller, () => asked)
+        const denial =
+          caller && Authorization.checkAccess(implementation, history.current, caller, () => asked)
         if (denial !== undefined) throw denial
         return asked._tag === stateQuery
           ? RemoteState.firstItem(history, implementation.stateCodec)
@@ -214,9 +216,9 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
 const onDiskOf = ({ state }: AnyDefinition) => (Instance.isSchema(state) ? undefined : state.onDisk)
 
 /** Queries and streams are not replicated, so they may change within a version. */
-const signatureOf = ({ commands, state }: AnyDefinition): Signature.Signature =>
+const toSignature = ({ commands, state }: AnyDefinition): Signature.Signature =>
   Object.entries(commands).reduce(
-    (signature, [tag, schemas]) => Object.assign(signature, Variants.signatureOf(`commands.${tag}`, schemas)),
+    (signature, [tag, schemas]) => Object.assign(signature, Variants.toSignature(`commands.${tag}`, schemas)),
     Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
   )
 

@@ -27,7 +27,7 @@ export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
  */
 export interface Structure<State> {
   /**
-   * Returns the state in pieces. Must be cheap to call, and later commands must not change the pieces, even if they are
+   * Returns the state in chunks. Must be cheap to call, and later commands must not change the chunks, even if they are
    * consumed later. They are consumed at most once.
    */
   readonly snapshot: (state: State) => Iterable<Uint8Array>

@@ -12,7 +12,7 @@ export interface Options {
   readonly machineName: string
   /** Whether the state is an immutable value with a Schema. */
   readonly isImmutable: boolean
-  readonly onMistake: (message: string) => void
+  readonly onViolation: (message: string) => void
   /** Called after each command whose state was checked in full, and matches its Schema. */
   readonly onChecked?: (command: Tagged, meta: ApplyMeta) => void
 }
@@ -31,7 +31,7 @@ const fullCheckBytes = 16 * 1024
 /** The instance, with the checks around its handlers. */
 export const around = (
   instance: Instance,
-  { isImmutable, machineName, onChecked, onMistake }: Options
+  { isImmutable, machineName, onChecked, onViolation }: Options
 ): Instance => {
   const deterministic = <A>(handler: string, handle: () => A): A => {
     const sources: Array<Nondeterminism.Source> = []
@@ -40,17 +40,17 @@ export const around = (
     } finally {
       const [source] = sources
       if (source !== undefined)
-        onMistake(
+        onViolation(
           `${machineName}: ${handler} called ${source.name}(), which differs between nodes. ${alternatives[source.kind]}`
         )
     }
   }
 
-  const bytesOf = (pieces: Iterable<Uint8Array>, problem: string): Uint8Array | undefined => {
+  const bytesOf = (chunks: Iterable<Uint8Array>, problem: string): Uint8Array | undefined => {
     try {
-      return Bytes.concat(Array.from(pieces))
+      return Bytes.concat(Array.from(chunks))
     } catch (cause) {
-      onMistake(`${machineName}: ${problem}: ${messageOf(cause).replaceAll(/\s+/g, " ")}`)
+      onViolation(`${machineName}: ${problem}: ${messageOf(cause).replaceAll(/\s+/g, " ")}`)
       return undefined
     }
   }
@@ -63,7 +63,7 @@ export const around = (
     return () => {
       const mutated = `${handler} changed its state in place. Return a new one, and leave the argument as it is`
       const again = before && bytesOf(previous, mutated)
-      if (again !== undefined && !Bytes.Equivalence(before!, again)) onMistake(`${machineName}: ${mutated}`)
+      if (again !== undefined && !Bytes.Equivalence(before!, again)) onViolation(`${machineName}: ${mutated}`)
     }
   }
 

@@ -105,7 +105,7 @@ export const toRaftNode = (
     ...announced,
     ...owner,
     clusterId: node.clusterId(),
-    missingFounders: node.missingFounders(),
+    missingBootstrapMembers: node.missingBootstrapMembers(),
     refusals: node.refusals(),
     commitIndex: node.state().commitIndex,
     appliedIndex: node.appliedIndex(),
@@ -173,10 +173,10 @@ export const toRaftNode = (
       ),
     backup: Effect.gen(function* () {
       yield* local.read(constVoid)
-      const { meta, pieces } = yield* node.backup
+      const { meta, chunks } = yield* node.backup
       const takenAtMillis = yield* Clock.currentTimeMillis
       const header = { ...owner, machine: machine.name, takenAtMillis, snapshot: meta }
-      return { header, bytes: Stream.provide(Backup.encode(header, pieces), Digest.layerWebCrypto) }
+      return { header, bytes: Stream.provide(Backup.encode(header, chunks), Digest.layerWebCrypto) }
     }),
     outdated: node.untilOutdated,
     failure: node.failure,

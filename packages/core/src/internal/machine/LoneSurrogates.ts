@@ -12,7 +12,7 @@ import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import { mapEncoded, schemaOf, withEncoding } from "./StateShape.ts"
 
-export const codecOf = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
+export const makeCodec = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
   const plain = BinaryCodec.fromSchema(schemaOf(ast))
   const exact = BinaryCodec.fromSchema(schemaOf(escaped(ast)))
   return {

@@ -22,11 +22,11 @@ import type { Implementation } from "./Implementation.ts"
 /** Creates the replica, with the default limits of a node. Tokens have no effect. A mistake of a handler is a defect. */
 export const make = Effect.fnUntraced(function* (implementation: Implementation): Effect.fn.Return<Channel> {
   const { machine } = implementation
-  const mistakes: Array<string> = []
+  const violations: Array<string> = []
   const checks = {
     machineName: machine.name,
     isImmutable: implementation.isImmutable,
-    onMistake: (message: string) => void mistakes.push(message)
+    onViolation: (message: string) => void violations.push(message)
   }
   const replica = Replica.make({ ...machine, make: () => HandlerChecks.around(machine.make(), checks) })
   const config = ResolvedConfig.make({})
@@ -39,7 +39,7 @@ export const make = Effect.fnUntraced(function* (implementation: Implementation)
       { ...entry, timestampMillis, index: last, term: Term.next(Term.zero) },
       decoded?.command
     )
-    if (mistakes.length > 0) throw new Error(mistakes.splice(0)[0])
+    if (violations.length > 0) throw new Error(violations.splice(0)[0])
     return result
   }
   const { version } = implementation
@@ -62,14 +62,14 @@ export const make = Effect.fnUntraced(function* (implementation: Implementation)
       return reply instanceof CommandFailed ? yield* fromReason(reply) : reply
     }),
     query: makeQuery(machine, local, config),
-    subscribe: ({ request }) => Stream.unwrap(itemsOf(replica.subscribe, request)),
+    subscribe: ({ request }) => Stream.unwrap(subscribeTo(replica.subscribe, request)),
     local: () => local
   }
 })
 
 const tryQuery = <A>(code: () => A) => Effect.try({ try: code, catch: invalidQuery })
 
-const itemsOf = Effect.fnUntraced(function* (subscribe: Subscribe, request: () => Uint8Array) {
+const subscribeTo = Effect.fnUntraced(function* (subscribe: Subscribe, request: () => Uint8Array) {
   const ready = Latch.makeUnsafe()
   const subscription = yield* Effect.acquireRelease(
     tryQuery(() => subscribe(request(), () => void ready.openUnsafe())),

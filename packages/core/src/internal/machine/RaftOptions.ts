@@ -78,7 +78,7 @@ export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked
       clusterName: options.clusterName ?? "effect-raft",
       groupId: options.groupId ?? "default",
       preferredLeader: options.preferredLeader,
-      membership: yield* foundersOf(options, nodeId),
+      membership: yield* toBootstrapMembership(options, nodeId),
       addresses,
       address: options.address ?? addresses.get(nodeId) ?? null,
       config,
@@ -89,7 +89,7 @@ export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked
 const publicNames = (message: string): string => message.replaceAll("Millis", "")
 
 /** The initial membership of a new cluster; empty for a node that joins an existing one. */
-const foundersOf = (options: Options, nodeId: NodeId): Effect.Effect<Membership, InvalidOptions> =>
+const toBootstrapMembership = (options: Options, nodeId: NodeId): Effect.Effect<Membership, InvalidOptions> =>
   Effect.gen(function* () {
     const members = options.members ?? {}
     const names = Object.keys(members)

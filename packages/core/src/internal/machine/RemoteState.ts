@@ -1,8 +1,8 @@
 /**
  * The state and its changes for remote clients.
  *
- * A state is sent in pieces, each encoded when the client has credit for it. So a slow client costs a reference to an
- * immutable state, and not a copy. After a lost connection the client drops the pieces and begins again, because the next
+ * A state is sent in chunks, each encoded when the client has credit for it. So a slow client costs a reference to an
+ * immutable state, and not a copy. After a lost connection the client drops the chunks and begins again, because the next
  * node has another state.
  */
 import * as Effect from "effect/Effect"
@@ -17,9 +17,9 @@ import type { Decoder, StateCodec } from "./StateCodec.ts"
 /** The codec of the state in a version of the machine. */
 export type CodecOf = (version: number) => StateCodec<unknown>
 
-/** A piece of a state, or commands that follow the previous item. */
+/** A chunk of a state, or commands that follow the previous item. */
 const Item = Schema.Struct({
-  piece: Schema.optionalKey(
+  chunk: Schema.optionalKey(
     Schema.Struct({
       index: Schema.Natural,
       version: Schema.Natural,
@@ -61,19 +61,19 @@ const sizeOf = ({ bytes }: AppliedCommand): number => 256 + bytes.byteLength
 
 function* itemsOf(
   { index, state, version }: StateAt<unknown>,
-  codecOf: CodecOf
+  makeCodec: CodecOf
 ): Generator<Uint8Array, void> {
   let isFirst = true
   let held: Uint8Array | undefined
   const encode = (bytes: Uint8Array, isLast: boolean) =>
-    item.encode({ piece: { index, version, isFirst, isLast, bytes }, commands: [] })
-  for (const piece of codecOf(version).encode(state))
-    for (let at = 0; at < piece.byteLength; at += maxItemBytes) {
+    item.encode({ chunk: { index, version, isFirst, isLast, bytes }, commands: [] })
+  for (const chunk of makeCodec(version).encode(state))
+    for (let at = 0; at < chunk.byteLength; at += maxItemBytes) {
       if (held !== undefined) {
         yield encode(held, false)
         isFirst = false
       }
-      held = piece.subarray(at, at + maxItemBytes)
+      held = chunk.subarray(at, at + maxItemBytes)
     }
   yield encode(held!, true)
 }
@@ -86,20 +86,20 @@ const appliedState = ({ appliedIndex, state, version }: History) => ({
 })
 
 /** The answer to the query for the state: the first item. If more follow, the client gets them from {@link openState}. */
-export const firstItem = (history: History, codecOf: CodecOf): Uint8Array =>
-  itemsOf(appliedState(history), codecOf).next().value!
+export const firstItem = (history: History, makeCodec: CodecOf): Uint8Array =>
+  itemsOf(appliedState(history), makeCodec).next().value!
 
 /** Serves one state, as soon as this node has applied the entry at `index`. */
 export const openState = (
   history: History,
-  codecOf: CodecOf,
+  makeCodec: CodecOf,
   index: number,
   onReady: () => void
 ): Subscription => {
   let items: Iterator<Uint8Array, void> | undefined
   return {
     next: () => {
-      if (history.appliedIndex >= index) items ??= itemsOf(appliedState(history), codecOf)
+      if (history.appliedIndex >= index) items ??= itemsOf(appliedState(history), makeCodec)
       return items?.next().value ?? undefined
     },
     close: history.onReached(index, onReady)
@@ -109,7 +109,7 @@ export const openState = (
 /** Serves `changes`. `version` is the highest one that the client supports. */
 export const openChanges = (
   history: History,
-  codecOf: CodecOf,
+  makeCodec: CodecOf,
   { version, ...start }: Position & { readonly version: number },
   onReady: () => void
 ): Subscription => {
@@ -138,8 +138,8 @@ export const openChanges = (
       throw new Error(
         `the group runs version ${history.version} of the state machine, but this client supports only versions up to ${version}; upgrade it`
       )
-    const piece = items?.next().value
-    if (piece !== undefined) return piece
+    const chunk = items?.next().value
+    if (chunk !== undefined) return chunk
     items = undefined
     if (backlog.length > 0) return takeBacklog()
     const update = history.since(position)
@@ -149,7 +149,7 @@ export const openChanges = (
       position = { after: history.index, hasState: true }
       return shared
     }
-    if (update.from !== undefined) items = itemsOf(update.from, codecOf)
+    if (update.from !== undefined) items = itemsOf(update.from, makeCodec)
     keep(update)
     return next()
   }
@@ -181,13 +181,13 @@ const encodeShared = (update: Update<unknown>): Uint8Array | undefined => {
 
 /**
  * Returns a function that decodes the items of one stream, also across lost connections. A state is in the result for its
- * last piece. Other fibers run between the steps.
+ * last chunk. Other fibers run between the steps.
  */
-export const receiver = (codecOf: CodecOf) => {
+export const receiver = (makeCodec: CodecOf) => {
   let decoder: Decoder<unknown> | undefined
-  const decode = Effect.fnUntraced(function* (piece: NonNullable<typeof Item.Type.piece>) {
-    const { bytes, index, isFirst, isLast, version } = piece
-    if (isFirst) decoder = codecOf(version).decoder()
+  const decode = Effect.fnUntraced(function* (chunk: NonNullable<typeof Item.Type.chunk>) {
+    const { bytes, index, isFirst, isLast, version } = chunk
+    if (isFirst) decoder = makeCodec(version).decoder()
     const current = decoder!
     current.add(bytes)
     while (current.step()) yield* Effect.yieldNow
@@ -195,6 +195,6 @@ export const receiver = (codecOf: CodecOf) => {
     decoder = undefined
     return { from: { index, version, state: current.finish() }, commands: [] }
   })
-  return ({ commands, piece }: typeof Item.Type): Effect.Effect<Update<unknown>> =>
-    piece === undefined ? Effect.succeed({ commands }) : decode(piece)
+  return ({ commands, chunk }: typeof Item.Type): Effect.Effect<Update<unknown>> =>
+    chunk === undefined ? Effect.succeed({ commands }) : decode(chunk)
 }

@@ -75,7 +75,7 @@ const isLazy = (value: unknown): boolean =>
   value !== null &&
   (value instanceof Promise || (Effect.TypeId in value && !(value instanceof Error)))
 
-const mistake = (what: string, value: unknown, fix: string): string =>
+const explain = (what: string, value: unknown, fix: string): string =>
   `${what} ${describe(value)}. ${fix}${isLazy(value) ? `. ${inCaller}` : ""}`
 
 /** An `async` function is never called, because what follows its first `await` would change a Structure at any time. */
@@ -107,7 +107,7 @@ const checkedApply = (where: string, command: Command, schema: PlainSchema | und
 
   /** The handler of a Structure may have changed it already, which cannot be undone. */
   const failure = (what: string, value: unknown, fix: string, mayContinue = value instanceof Promise) => {
-    const message = mistake(`${where} returned${what}`, value, fix)
+    const message = explain(`${where} returned${what}`, value, fix)
     if (schema !== undefined) return new CommandDefect(message)
     return mayContinue
       ? new Error(`${message}. The node stops, because the Promise may change the Structure at any time`)
@@ -121,7 +121,7 @@ const checkedApply = (where: string, command: Command, schema: PlainSchema | und
     if (error !== undefined) {
       if (isError(error)) return outcome
       const fix = "Add its Schema to the command's error, or return an error that matches"
-      throw new CommandDefect(mistake(`${where} returned { error } with`, error, fix))
+      throw new CommandDefect(explain(`${where} returned { error } with`, error, fix))
     }
     if (next !== state && !isNextState(state, next))
       throw failure(" { state } with", next, "Put the whole next state there")
@@ -178,7 +178,7 @@ const checkedRead = (where: string, query: Query): Query["read"] => {
   return (state, payload) => {
     const answer = read(state, payload)
     if ((answer instanceof Error || isLazy(answer)) && !isAnswer(answer))
-      throw new Error(mistake(`${where} returned`, answer, "Return the answer, or { error }"))
+      throw new Error(explain(`${where} returned`, answer, "Return the answer, or { error }"))
     return answer
   }
 }
@@ -193,7 +193,7 @@ const checkedOpen = (where: string, stream: Stream): Stream["open"] => {
       next: () => {
         const item = cursor.next()
         if (isLazy(item) && !isItem(item))
-          throw new Error(mistake(`the next of ${where} returned`, item, "Return an item, or undefined"))
+          throw new Error(explain(`the next of ${where} returned`, item, "Return an item, or undefined"))
         return item
       },
       close: () => cursor.close()
@@ -205,7 +205,7 @@ const checkFunctions = (where: string, value: unknown, names: ReadonlyArray<stri
   for (const name of names) {
     const found = Predicate.hasProperty(value, name) ? value[name] : undefined
     if (typeof found !== "function")
-      throw new Error(mistake(`${where} returned`, value, `Return the functions { ${names.join(", ")} }`))
+      throw new Error(explain(`${where} returned`, value, `Return the functions { ${names.join(", ")} }`))
     if (synchronous(name, found as () => unknown) !== found)
       throw new Error(`${where} returned an async function as ${name}. Remove "async"`)
   }
@@ -225,7 +225,7 @@ const failingClosed = (where: string, authorize: Authorize, isOnDisk: boolean): 
       const denial: unknown = decide(state, caller, call)
       return denial === undefined || denial instanceof AccessDenied
         ? denial
-        : deny(mistake(`${where} returned`, denial, "Return undefined to allow, or an AccessDenied"))
+        : deny(explain(`${where} returned`, denial, "Return undefined to allow, or an AccessDenied"))
     } catch (cause) {
       if (cause instanceof AccessDenied) return cause
       if (isShortage(cause) || (isOnDisk && !(cause instanceof CommandDefect))) throw cause
@@ -246,7 +246,7 @@ const returningState = <Args extends Array<unknown>>(
   return (...args: Args): unknown => {
     const state = run(...args)
     if ((state === undefined || isLazy(state)) && !isState(state))
-      throw new Error(mistake(`${where} returned`, state, "Return the state"))
+      throw new Error(explain(`${where} returned`, state, "Return the state"))
     return state
   }
 }
@@ -262,7 +262,7 @@ const checkedStructure = (name: string, structure: Structure<unknown>): Structur
       const chunks: unknown = structure.snapshot(state)
       if (!Predicate.isIterable(chunks) || chunks instanceof Uint8Array || isLazy(chunks))
         throw new Error(
-          mistake(`${where} returned`, chunks, "Return an iterable of Uint8Array, such as [bytes]")
+          explain(`${where} returned`, chunks, "Return an iterable of Uint8Array, such as [bytes]")
         )
       return { [Symbol.iterator]: () => checkedChunks(where, chunks) }
     },
@@ -280,11 +280,11 @@ const checkedStructure = (name: string, structure: Structure<unknown>): Structur
         const where = `the digest of ${name} returned`
         const fix = "Return a function that returns undefined while it works, and then a natural number"
         const step = structure.digest!(state, index)
-        if (typeof step !== "function") throw new Error(mistake(where, step, fix))
+        if (typeof step !== "function") throw new Error(explain(where, step, fix))
         return () => {
           const digest = step()
           if (digest === undefined || (Number.isSafeInteger(digest) && digest >= 0)) return digest
-          throw new Error(mistake(`${where} a function that ended with`, digest, fix))
+          throw new Error(explain(`${where} a function that ended with`, digest, fix))
         }
       }
     })
@@ -294,7 +294,7 @@ const checkedStructure = (name: string, structure: Structure<unknown>): Structur
 function* checkedChunks(where: string, chunks: Iterable<unknown>): Generator<Uint8Array> {
   for (const chunk of chunks) {
     if (!(chunk instanceof Uint8Array))
-      throw new Error(mistake(`${where} contains`, chunk, "Encode each chunk as a Uint8Array"))
+      throw new Error(explain(`${where} contains`, chunk, "Encode each chunk as a Uint8Array"))
     yield chunk
   }
 }

@@ -51,7 +51,7 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
     }
     return digest
   }
-  const bytes = codecOf(ast).encode(value)
+  const bytes = makeCodec(ast).encode(value)
   step.units += opaqueUnits + Shape.unitsOf(value)
   return ofBytes(bytes)
 }
@@ -59,7 +59,7 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
 /** What a call of an encoder costs. */
 const opaqueUnits = 4
 
-const codecOf = memoize(LoneSurrogates.codecOf)
+const makeCodec = memoize(LoneSurrogates.makeCodec)
 
 /** The sum of two digests below it is exact. */
 const modulus = 2 ** 52

@@ -13,12 +13,12 @@ import type * as StateDigest from "../model/StateDigest.ts"
 import * as LoneSurrogates from "./LoneSurrogates.ts"
 import * as RecordOrder from "./RecordOrder.ts"
 import * as ShapeDigest from "./ShapeDigest.ts"
-import { type Frame, FrameReader, toPieces } from "./StateFrames.ts"
+import { type Frame, FrameReader, toChunks } from "./StateFrames.ts"
 import * as Shape from "./StateShape.ts"
 
 export interface StateCodec<State> {
   /**
-   * Returns at once; each piece is encoded when it is consumed. The iterator throws if the state does not match the
+   * Returns at once; each chunk is encoded when it is consumed. The iterator throws if the state does not match the
    * Schema, or could not be decoded again.
    */
   readonly encode: (state: State) => Iterable<Uint8Array>
@@ -30,7 +30,7 @@ export interface StateCodec<State> {
 /** `step` and `finish` throw if the bytes are invalid. */
 export interface Decoder<State> {
   /** Queues the next bytes, which may be cut anywhere. */
-  readonly add: (piece: Uint8Array) => void
+  readonly add: (chunk: Uint8Array) => void
   /** Decodes some of the queued bytes. Returns whether it should be called again before the next `add`. */
   readonly step: () => boolean
   /** Decodes what is still queued, and returns the state. */
@@ -38,7 +38,7 @@ export interface Decoder<State> {
 }
 
 export const make = <State, E>({ ast }: Schema.ConstraintCodec<State, E>): StateCodec<State> => ({
-  encode: (state) => ({ [Symbol.iterator]: () => toPieces(framesOfState(ast, state)) }),
+  encode: (state) => ({ [Symbol.iterator]: () => toChunks(framesOfState(ast, state)) }),
   decoder: () => decoder(ast) as Decoder<State>,
   digest: (state) => ShapeDigest.make(ast, state)
 })
@@ -56,9 +56,9 @@ const verified = <A>({ decode, encode }: BinaryCodec<A>): BinaryCodec<A> => ({
   decode
 })
 
-const codecOf = memoize((ast: AST.AST) => verified(LoneSurrogates.codecOf(RecordOrder.preserved(ast))))
+const makeCodec = memoize((ast: AST.AST) => verified(LoneSurrogates.makeCodec(RecordOrder.preserved(ast))))
 
-const batchOf = memoize(({ item }: Shape.Collection) => codecOf(Schema.Array(Shape.schemaOf(item)).ast))
+const batchOf = memoize(({ item }: Shape.Collection) => makeCodec(Schema.Array(Shape.schemaOf(item)).ast))
 
 /** A container within unions and transformations. `finish` runs their checks, and returns the outermost value. */
 interface Found {
@@ -118,7 +118,7 @@ const open = (ast: AST.AST, value: unknown, units: number, depth: number): Opene
 
 function* framesOfState(ast: AST.AST, state: unknown): Generator<Frame> {
   const opened = open(ast, state, Shape.unitsOf(state), 0)
-  if (opened === undefined) yield { kind: "Whole", payload: codecOf(ast).encode(state) }
+  if (opened === undefined) yield { kind: "Whole", payload: makeCodec(ast).encode(state) }
   else yield* framesOf(opened, 1)
 }
 
@@ -137,7 +137,7 @@ function* framesOfFields({ fields }: Shape.Fields, values: Values, depth: number
     const value = values[name]
     const opened = open(ast, value, Shape.unitsOf(value), depth)
     if (opened !== undefined) yield* framesOf(opened, depth + 1)
-    else yield { kind: "Items", payload: codecOf(alone).encode(name in values ? { [name]: value } : {}) }
+    else yield { kind: "Items", payload: makeCodec(alone).encode(name in values ? { [name]: value } : {}) }
   }
 }
 
@@ -219,7 +219,7 @@ const levelOfFields = ({ empty, fields }: Shape.Fields): Level => {
         const label = text.decode(payload)
         field = fields.find((known) => known.label === label)
         if (field !== undefined) missing.delete(field)
-      } else if (field !== undefined) Object.assign(values, codecOf(field.alone).decode(payload))
+      } else if (field !== undefined) Object.assign(values, makeCodec(field.alone).decode(payload))
     },
     finish: () => {
       // Adds the default of a new field, or throws if it is required.
@@ -240,7 +240,7 @@ const decoder = (ast: AST.AST): Decoder<unknown> => {
     if (frame.kind === "Open") levels.push(levelOf(level ? level.child() : ast, text.decode(frame.payload)))
     else if (level === undefined) {
       if (frame.kind !== "Whole") throw invalid(`it begins with a ${frame.kind} frame`)
-      result = { state: codecOf(ast).decode(frame.payload) }
+      result = { state: makeCodec(ast).decode(frame.payload) }
     } else if (frame.kind === "Close") {
       const value = levels.pop()!.finish()
       if (levels.length === 0) result = { state: value }
@@ -257,7 +257,7 @@ const decoder = (ast: AST.AST): Decoder<unknown> => {
   }
 
   return {
-    add: (piece) => reader.add(piece),
+    add: (chunk) => reader.add(chunk),
     step,
     finish: () => {
       while (step());

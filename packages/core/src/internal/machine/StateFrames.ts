@@ -20,11 +20,11 @@ export interface Frame {
 
 const headerBytes = 5
 
-/** A longer frame is cut, so that a piece fits into every message. */
-const maxPieceBytes = 256 * 1024
+/** A longer frame is cut, so that a chunk fits into every message. */
+const maxChunkBytes = 256 * 1024
 
-/** Each piece ends after at most one frame with data, so it takes one step to make it. */
-export function* toPieces(frames: Iterable<Frame>): Generator<Uint8Array> {
+/** Each chunk ends after at most one frame with data, so it takes one step to make it. */
+export function* toChunks(frames: Iterable<Frame>): Generator<Uint8Array> {
   let parts: Array<Uint8Array> = []
   for (const { kind, payload } of frames) {
     const header = new Uint8Array(headerBytes)
@@ -34,20 +34,20 @@ export function* toPieces(frames: Iterable<Frame>): Generator<Uint8Array> {
     if (kind !== "Whole" && kind !== "Items") continue
     const bytes = Bytes.concat(parts)
     parts = []
-    for (let at = 0; at < bytes.byteLength; at += maxPieceBytes) yield bytes.subarray(at, at + maxPieceBytes)
+    for (let at = 0; at < bytes.byteLength; at += maxChunkBytes) yield bytes.subarray(at, at + maxChunkBytes)
   }
   if (parts.length > 0) yield Bytes.concat(parts)
 }
 
-/** Finds the frames in pieces that may be cut anywhere. */
+/** Finds the frames in chunks that may be cut anywhere. */
 export class FrameReader {
-  private readonly pieces: Array<Uint8Array> = []
+  private readonly chunks: Array<Uint8Array> = []
   private bytes = 0
   private header: { readonly kind: Frame["kind"]; readonly length: number } | undefined
 
-  add(piece: Uint8Array): void {
-    this.pieces.push(piece)
-    this.bytes += piece.byteLength
+  add(chunk: Uint8Array): void {
+    this.chunks.push(chunk)
+    this.bytes += chunk.byteLength
   }
 
   get isEmpty(): boolean {
@@ -68,19 +68,19 @@ export class FrameReader {
     return { kind, payload: this.take(length) }
   }
 
-  /** A copy, so that a decoded byte array does not keep a whole piece in memory. */
+  /** A copy, so that a decoded byte array does not keep a whole chunk in memory. */
   private take(length: number): Uint8Array {
     const taken = new Uint8Array(length)
     let used = 0
     for (let at = 0; at < length;) {
-      const piece = this.pieces[used]!
-      const part = piece.subarray(0, length - at)
+      const chunk = this.chunks[used]!
+      const part = chunk.subarray(0, length - at)
       taken.set(part, at)
       at += part.byteLength
-      if (part.byteLength === piece.byteLength) used++
-      else this.pieces[used] = piece.subarray(part.byteLength)
+      if (part.byteLength === chunk.byteLength) used++
+      else this.chunks[used] = chunk.subarray(part.byteLength)
     }
-    this.pieces.splice(0, used)
+    this.chunks.splice(0, used)
     this.bytes -= length
     return taken
   }

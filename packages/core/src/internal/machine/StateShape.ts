@@ -85,15 +85,15 @@ export const of: (ast: AST.AST) => Shape = memoize((ast: AST.AST): Shape => {
 /** The member of a union that a value belongs to. If that is ambiguous, the whole value is checked. */
 export const memberOf = ({ members }: Choice, value: unknown): AST.AST | undefined => {
   const candidates = members.length === 1 ? members : members.filter((member) => mayBe(member, value))
-  return candidates.length === 1 ? candidates[0] : candidates.find((member) => guardOf(member)(value))
+  return candidates.length === 1 ? candidates[0] : candidates.find((member) => makeGuard(member)(value))
 }
 
-const guardOf = memoize((ast: AST.AST): ((value: unknown) => boolean) => Schema.is(schemaOf(ast)))
+const makeGuard = memoize((ast: AST.AST): ((value: unknown) => boolean) => Schema.is(schemaOf(ast)))
 
 const mayBe = (ast: AST.AST, value: unknown): boolean => {
   const shape = of(ast)
   if (shape._tag === "Choice") return shape.members.some((member) => mayBe(member, value))
-  return "is" in shape ? shape.is(value) : guardOf(ast)(value)
+  return "is" in shape ? shape.is(value) : makeGuard(ast)(value)
 }
 
 // --- transformations ----------------------------------------------------------------------------------
@@ -234,7 +234,7 @@ const unordered = <C>(
 
 const ofRecord = ({ parameter, type }: AST.IndexSignature): Shape => {
   if (AST.toEncoded(parameter) !== parameter || AST.isUnion(parameter)) return opaque
-  const matches = guardOf(parameter)
+  const matches = makeGuard(parameter)
   // As in Schema, other keys are ignored.
   const isKey = AST.isNumber(parameter) ? (key: string) => `${+key}` === key && matches(+key) : matches
   // An assignment to `__proto__` would not add a key.

@@ -20,7 +20,7 @@ export const next = (
     const before = previous?.get(name)
     const isSame =
       before !== undefined &&
-      Signature.difference(signatureOf(name, before.schemas), signatureOf(name, schemas)) === undefined
+      Signature.difference(toSignature(name, before.schemas), toSignature(name, schemas)) === undefined
     variants.set(name, { name, schemas, since: isSame ? before.since : version, until: version })
   }
   for (const variant of previous?.values() ?? [])
@@ -29,7 +29,7 @@ export const next = (
   return variants
 }
 
-export const signatureOf = (path: string, schemas: AnySchemas): Signature.Signature => ({
+export const toSignature = (path: string, schemas: AnySchemas): Signature.Signature => ({
   [path]: [
     "a method",
     ...Object.keys(schemas.codecs ?? {})

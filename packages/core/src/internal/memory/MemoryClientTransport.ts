@@ -18,7 +18,7 @@ import {
   ConnectFailed,
   type ConnectOptions,
   RaftClientTransport,
-  refusalOf
+  checkHello
 } from "../ports/RaftClientTransport.ts"
 
 /** A network of clients and nodes in one process. */
@@ -70,7 +70,7 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
       const clientService = services.get(endpoint)
       if (clientService === undefined) return yield* refuse("no node listens there", false)
       const handshake = clientService.handshake()
-      const refusal = refusalOf(options, handshake)
+      const refusal = checkHello(options, handshake)
       if (refusal !== undefined) return yield* refuse(refusal, true)
       const requests = yield* Queue.unbounded<ClientRequest>() // bounded by `maxClientRequests` of the handshake
       const answers = yield* Queue.unbounded<ClientAnswer>()
@@ -100,7 +100,7 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
     })
 
   return {
-    transport: RaftClientTransport.of({ problemWith: () => undefined, connect }),
+    transport: RaftClientTransport.of({ validateAddress: () => undefined, connect }),
     listen,
     cut,
     connections: () => connections.size

@@ -101,8 +101,8 @@ const toLogStore = (store: Store): RaftStorage.LogStore => {
 
 const applyBatch = ({ snapshots, state }: Store, batch: RaftStorage.WriteBatch): void => {
   const problem =
-    RaftStorage.problemWithBatch(RaftStorage.extentOf(state), batch) ??
-    RaftStorage.problemWithBase(batch, snapshots.newest?.meta)
+    RaftStorage.validateBatch(RaftStorage.extentOf(state), batch) ??
+    RaftStorage.validateBase(batch, snapshots.newest?.meta)
   if (problem !== undefined) throw new Error(`Batch refused: ${problem}`)
   RaftStorage.applyBatch(state, batch)
 }
@@ -124,7 +124,7 @@ export const layer: Layer.Layer<RaftStorage.RaftStorage> = Layer.sync(RaftStorag
 /** An unfinished snapshot. */
 interface Part {
   readonly meta: SnapshotMeta
-  pieces: Array<Uint8Array>
+  chunks: Array<Uint8Array>
   sizeBytes: number
 }
 
@@ -184,7 +184,7 @@ const takePart = (
 ): Part => {
   const left = snapshots.parts.get(purpose)
   if (resume && left !== undefined && left.meta.id === meta.id) return left
-  const part: Part = { meta, pieces: [], sizeBytes: 0 }
+  const part: Part = { meta, chunks: [], sizeBytes: 0 }
   snapshots.parts.set(purpose, part)
   return part
 }
@@ -205,11 +205,11 @@ const toWriter = (
 
   return {
     offset: () => part.sizeBytes,
-    write: (piece) =>
+    write: (chunk) =>
       unlessCommitted(
         Effect.sync(() => {
-          part.pieces.push(piece.slice())
-          part.sizeBytes += piece.byteLength
+          part.chunks.push(chunk.slice())
+          part.sizeBytes += chunk.byteLength
         })
       ),
     commit: unlessCommitted(
@@ -224,7 +224,7 @@ const toWriter = (
 const replaceNewest = (snapshots: StoredBytes, purpose: SnapshotPurpose, part: Part): void => {
   if (snapshots.parts.get(purpose) === part) snapshots.parts.delete(purpose)
   if (snapshots.newest !== undefined && part.meta.lastIndex < snapshots.newest.meta.lastIndex) return
-  snapshots.newest = { meta: part.meta, bytes: Bytes.concat(part.pieces) }
+  snapshots.newest = { meta: part.meta, bytes: Bytes.concat(part.chunks) }
 }
 
 const toReader = ({ bytes, meta }: WholeSnapshot): SnapshotReader => ({

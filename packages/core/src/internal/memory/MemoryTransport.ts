@@ -149,7 +149,7 @@ const endpoint = (peer: MemoryPeer, delivery: Delivery): Endpoint => ({
     Effect.sync(() => {
       peer.peers = peers
     }),
-  problemWith: (address) => (address === "" ? "it is empty" : undefined),
+  validateAddress: (address) => (address === "" ? "it is empty" : undefined),
   attributesOf: (id) => peer.group.attributes.get(id) ?? {},
   reintroduce: Effect.sync(() => {
     for (const other of Array.from(peer.connected)) {

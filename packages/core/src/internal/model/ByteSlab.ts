@@ -7,7 +7,7 @@
  */
 
 /** Larger arrays than an eighth of the buffer get their own one, because they would waste too much space. */
-const piecesOfSlab = 8
+const chunksOfSlab = 8
 
 /**
  * Allocates small byte arrays as parts of a larger buffer (64 KiB by default), which a hot codec does several times faster
@@ -27,7 +27,7 @@ export class ByteSlab {
 
   /** An array of `bytes` bytes with arbitrary contents. */
   take(bytes: number): Uint8Array {
-    if (bytes * piecesOfSlab > this.slabBytes) return new Uint8Array(bytes)
+    if (bytes * chunksOfSlab > this.slabBytes) return new Uint8Array(bytes)
     if (this.slab.byteLength - this.taken < bytes) {
       this.slab = new Uint8Array(this.slabBytes)
       this.taken = 0

@@ -1,7 +1,7 @@
 /**
  * The id of a cluster, which distinguishes clusters even if they have the same name.
  *
- * Every new store gets a random id. The id of a new cluster is computed from the store ids of its founding members when
+ * Every new store gets a random id. The id of a new cluster is computed from the store ids of its bootstrap members when
  * they have all exchanged them (see consensus/ClusterCreation). Each member stores both ids, and sends them at the
  * beginning of each connection.
  */
@@ -32,7 +32,7 @@ export type ClusterId = typeof ClusterId.Type
 /** What a store contains about its cluster. */
 export const StoredCluster = Schema.Struct({
   id: ClusterId,
-  /** Whether all founding members have stored the id. Until then the node neither votes nor starts elections. */
+  /** Whether all bootstrap members have stored the id. Until then the node neither votes nor starts elections. */
   isCreated: Schema.Boolean,
   /** The initial membership, which applies until the log or a snapshot contains another one. */
   membership: Membership,
@@ -72,8 +72,8 @@ export const Introduction = Schema.Struct({
   /** A hash of the Schemas of each of its versions. */
   signatureHashes: Schema.optionalKey(Schema.Array(Schema.Natural)),
   cluster: Schema.NullOr(Schema.Struct({ id: ClusterId, isCreated: Schema.Boolean })),
-  /** The founding members that this node expects, sorted by id; empty if it joins an existing cluster. */
-  founders: Schema.Array(NodeId),
+  /** The bootstrap members that this node expects, sorted by id; empty if it joins an existing cluster. */
+  bootstrapMembers: Schema.Array(NodeId),
   /** Id and index of the snapshot from which the node was restored; `null` for an empty one. */
   restoredFrom: Schema.NullOr(Schema.String),
   /** What the receiver is in the membership that this node knows. */

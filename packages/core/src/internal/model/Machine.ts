@@ -61,12 +61,12 @@ export interface Instance {
   readonly view: () => History
 
   /**
-   * Returns the current state in pieces. Must be cheap to call, and later commands must not change the pieces, even
+   * Returns the current state in chunks. Must be cheap to call, and later commands must not change the chunks, even
    * if they are consumed later. They are consumed at most once.
    */
   readonly snapshot: () => Iterable<Uint8Array>
   /**
-   * Begins to replace the state with the pieces of a `snapshot`. The current state remains in use until the new one is
+   * Begins to replace the state with the chunks of a `snapshot`. The current state remains in use until the new one is
    * complete, which may never happen.
    */
   readonly restore: (origin: SnapshotOrigin) => Restoration
@@ -117,12 +117,12 @@ export interface SnapshotOrigin {
 /** A state that is being restored from a snapshot. Only the last one that was begun is used. */
 export interface Restoration {
   /**
-   * Adds the next piece, which may have any size. Its bytes are never modified, so they may be kept. Should take at
+   * Adds the next chunk, which may have any size. Its bytes are never modified, so they may be kept. Should take at
    * most a few milliseconds.
    */
-  readonly add: (piece: Uint8Array) => void
+  readonly add: (chunk: Uint8Array) => void
 
-  /** For an `add` that only queues its piece: decodes for a few milliseconds, and returns whether more is queued. */
+  /** For an `add` that only queues its chunk: decodes for a few milliseconds, and returns whether more is queued. */
   readonly step?: (() => boolean) | undefined
 
   /** Replaces the state. Throws, and leaves the state unchanged, if the snapshot is invalid. */
@@ -132,11 +132,11 @@ export interface Restoration {
 /** Restores an instance from a complete snapshot. */
 export const restoreFrom = (
   instance: Pick<Instance, "restore">,
-  pieces: Iterable<Uint8Array>,
+  chunks: Iterable<Uint8Array>,
   origin: SnapshotOrigin = { index: 0, version: 0 }
 ): void => {
   const restoring = instance.restore(origin)
-  for (const piece of pieces) restoring.add(piece)
+  for (const chunk of chunks) restoring.add(chunk)
   restoring.finish()
 }
 

@@ -168,14 +168,14 @@ export const ReadIndexReply = Schema.TaggedStruct("ReadIndexReply", {
 export type ReadIndexReply = typeof ReadIndexReply.Type
 
 /**
- * A piece of the leader's snapshot, for a peer that needs entries that are no longer in the leader's log (section 7).
+ * A chunk of the leader's snapshot, for a peer that needs entries that are no longer in the leader's log (section 7).
  */
 export const InstallSnapshot = Schema.TaggedStruct("InstallSnapshot", {
   term: Term,
   snapshot: SnapshotMeta,
   /** The size of the whole snapshot, in bytes. */
   sizeBytes: Schema.Natural,
-  /** The offset of `data` in the snapshot. The piece that ends at `sizeBytes` is the last one. */
+  /** The offset of `data` in the snapshot. The chunk that ends at `sizeBytes` is the last one. */
   offset: Schema.Natural,
   data: Schema.Uint8Array
 })

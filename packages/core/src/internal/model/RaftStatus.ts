@@ -58,8 +58,8 @@ export const RaftStatus = Schema.Struct({
   clusterName: ClusterName,
   /** The id of the cluster; `null` while the node belongs to none. */
   clusterId: Schema.NullOr(ClusterId),
-  /** The founding members that have not answered yet, while the cluster is being created. */
-  missingFounders: Schema.Array(NodeId),
+  /** The bootstrap members that have not answered yet, while the cluster is being created. */
+  missingBootstrapMembers: Schema.Array(NodeId),
   /** Peers that are not connected because one of the two nodes refuses the other. */
   refusals: Schema.Array(Schema.Struct({ nodeId: NodeId, reason: Schema.String })),
   groupId: GroupId,

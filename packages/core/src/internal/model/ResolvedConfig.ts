@@ -74,7 +74,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
      */
     snapshotTrailingBytes: natural(16 * 1024 * 1024),
     /** The size of one chunk of a snapshot that is sent to a follower. */
-    snapshotPieceBytes: sentBytes(256 * 1024),
+    snapshotChunkBytes: sentBytes(256 * 1024),
     requestTimeoutMillis: positive(3000),
     sessionTimeoutMillis: positive(60_000),
     consistencyCheckIntervalMillis: positive(600_000),

@@ -53,13 +53,13 @@ export type SnapshotMeta = typeof SnapshotMeta.Type
 export interface MachineSnapshot {
   readonly meta: SnapshotMeta
   /** The bytes of the state, which are encoded while they are consumed. */
-  readonly pieces: Iterable<Uint8Array>
+  readonly chunks: Iterable<Uint8Array>
 }
 
 const codec = Schema.fromJsonString(Schema.toCodecJson(SnapshotMeta))
 const encodeJson = Schema.encodeSync(codec)
 
-/** The encoded metadata, because every piece that is sent to a follower contains it. */
+/** The encoded metadata, because every chunk that is sent to a follower contains it. */
 const payloads = new WeakMap<SnapshotMeta, Uint8Array>()
 
 /** Encodes metadata as JSON in UTF-8, for messages and files. */

@@ -24,9 +24,9 @@ export const ofBytes = (bytes: Uint8Array, begun = 0): number => {
   return ((high >>> 0) % highBits) * 2 ** 32 + (low >>> 0)
 }
 
-/** The digest of a snapshot, one piece per step. */
-export const ofPieces = (pieces: Iterable<Uint8Array>): Steps => {
-  const left = pieces[Symbol.iterator]()
+/** The digest of a snapshot, one chunk per step. */
+export const ofChunks = (chunks: Iterable<Uint8Array>): Steps => {
+  const left = chunks[Symbol.iterator]()
   let digest = 0
   return () => {
     const next = left.next()

@@ -40,7 +40,7 @@ export const complete = Effect.fnUntraced(function* (
     Effect.try({ try: use, catch: (cause) => SnapshotRestorer.failure(index, cause) })
   const replica = Replica.make(machine, disk?.files)
   if (snapshot !== undefined)
-    yield* Replica.restorerOf(replica, snapshots, disk).restore(snapshot.lastIndex, () => {})
+    yield* Replica.makeRestorer(replica, snapshots, disk).restore(snapshot.lastIndex, () => {})
   for (const each of blocks)
     for (const entry of LogEntry.entries(each))
       if (entry.index > snapshotIndex) yield* attempt(entry.index, () => replica.apply(entry))
@@ -50,7 +50,7 @@ export const complete = Effect.fnUntraced(function* (
     index: last.index,
     membership: Membership.fromPayload(last.payload)
   })
-  const meta = Snapshotter.metaOf(
+  const meta = Snapshotter.makeMeta(
     recovery.by,
     0,
     configurations,
@@ -59,15 +59,15 @@ export const complete = Effect.fnUntraced(function* (
   )
   if (disk === undefined) {
     const writer = yield* snapshots.writer({ meta, purpose: "Take" })
-    const pieces = taken.pieces[Symbol.iterator]()
+    const chunks = taken.chunks[Symbol.iterator]()
     while (true) {
-      const piece = yield* attempt(last.index, () => pieces.next())
-      if (piece.done === true) break
-      yield* writer.write(piece.value)
+      const chunk = yield* attempt(last.index, () => chunks.next())
+      if (chunk.done === true) break
+      yield* writer.write(chunk.value)
     }
     yield* writer.commit
   } else {
-    yield* disk.commit(() => Position.ofSnapshot({ meta, pieces: taken.pieces }))
+    yield* disk.commit(() => Position.ofSnapshot({ meta, chunks: taken.chunks }))
     yield* disk.mark(meta)
   }
   yield* Effect.logWarning(

@@ -41,8 +41,8 @@ export interface Handshakes {
   /** Peers that are not connected because one of the two nodes refuses the other. */
   readonly refusals: () => RaftStatus["refusals"]
   readonly clusterId: () => ClusterId | null
-  /** The founding members without which the cluster cannot be created; empty when it is created. */
-  readonly missingFounders: () => ReadonlyArray<NodeId>
+  /** The bootstrap members without which the cluster cannot be created; empty when it is created. */
+  readonly missingBootstrapMembers: () => ReadonlyArray<NodeId>
   /**
    * Stores the cluster's identity when it is known, sends it to the peers, and lets new members join. Fails if a peer
    * is connected with another process that has this node's id.
@@ -82,7 +82,7 @@ interface Refused {
 /** The refused peers that are remembered. Any process can connect, each time with another id. */
 const maxRefused = 100
 
-/** How often a node logs which founding members are missing. */
+/** How often a node logs which bootstrap members are missing. */
 const reportMillis = 10_000
 
 /** Why peers were refused. A refusal expires when the peer is added or removed. */
@@ -151,7 +151,7 @@ export const make = (options: Options): Handshakes => {
     acceptsMessagesFrom: (peer) => acceptsMessagesFrom(known, peer),
     refusals: known.refusals.all,
     clusterId: () => known.identity.cluster?.id ?? null,
-    missingFounders: () => missingFounders(options, known),
+    missingBootstrapMembers: () => missingBootstrapMembers(options, known),
     run: (endpoint) =>
       Effect.raceFirst(create(options, known, endpoint), reportMissing(options, known)).pipe(
         Effect.when(Effect.sync(() => known.identity.cluster?.isCreated !== true)),
@@ -171,7 +171,7 @@ const introductionTo = (options: Options, { identity, newcomers }: Known, peer: 
     machineName: options.machineName,
     ...(options.signatureHashes && { signatureHashes: options.signatureHashes }),
     cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
-    founders: ClusterCreation.foundersOf(options.membership),
+    bootstrapMembers: ClusterCreation.bootstrapIds(options.membership),
     restoredFrom: identity.cluster?.isCreated === true ? null : originOf(state.snapshot),
     peerIs: relationOf(state, peer),
     ...(peerAddress !== undefined && { peerAddress }),
@@ -198,7 +198,7 @@ const onIntroduced = (
       isTemporary: false
     }
   const introduction = newerOf(introductions.get(peer), received)
-  const refusal = ClusterCreation.refusalOf(
+  const refusal = ClusterCreation.checkPeer(
     { nodeId: options.self, introduction: introductionTo(options, known, peer) },
     { nodeId: peer, introduction }
   )
@@ -251,10 +251,10 @@ const creationOf = ({ membership, self }: Options, { disconnected, identity, int
       : introductions
 })
 
-const missingFounders = (options: Options, known: Known): ReadonlyArray<NodeId> =>
+const missingBootstrapMembers = (options: Options, known: Known): ReadonlyArray<NodeId> =>
   known.identity.cluster?.isCreated === true
     ? []
-    : ClusterCreation.missingFounders(creationOf(options, known))
+    : ClusterCreation.missingBootstrapMembers(creationOf(options, known))
 
 const create = Effect.fnUntraced(function* (options: Options, known: Known, endpoint: Endpoint) {
   while (known.identity.cluster?.isCreated !== true) {
@@ -278,7 +278,7 @@ const reportMissing = Effect.fnUntraced(function* (options: Options, known: Know
   let reported = ""
   while (true) {
     yield* Effect.sleep(reportMillis)
-    const missing = missingFounders(options, known)
+    const missing = missingBootstrapMembers(options, known)
     const text = missing.length === 0 ? "" : describe(missing, known.refusals.of)
     if (text !== reported && text !== "") yield* Effect.logWarning(text)
     reported = text
@@ -302,9 +302,9 @@ const relationOf = (state: NodeState, peer: NodeId): Introduction["peerIs"] => {
   return Membership.isMember(state.membership, peer) ? "Learner" : "Unknown"
 }
 
-const describe = (missing: ReadonlyArray<NodeId>, refusalOf: (peer: NodeId) => string | undefined): string =>
-  "The cluster is created when all founding members have answered; missing: " +
-  missing.map((nodeId) => `${nodeId} (${refusalOf(nodeId) ?? "not connected"})`).join(", ")
+const describe = (missing: ReadonlyArray<NodeId>, checkHello: (peer: NodeId) => string | undefined): string =>
+  "The cluster is created when all bootstrap members have answered; missing: " +
+  missing.map((nodeId) => `${nodeId} (${checkHello(nodeId) ?? "not connected"})`).join(", ")
 
 /** With the index, because members can be restored from one backup to different indexes. */
 const originOf = (snapshot: SnapshotMeta | undefined): string | null =>

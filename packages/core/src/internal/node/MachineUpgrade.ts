@@ -63,10 +63,10 @@ export const run = Effect.fnUntraced(function* (
  */
 const rehearse = Effect.fnUntraced(function* (
   machine: Machine,
-  { meta, pieces }: MachineSnapshot,
+  { meta, chunks }: MachineSnapshot,
   to: number
 ) {
-  const inSteps = (bytes: Iterable<Uint8Array>, use: (piece: Uint8Array) => void) => {
+  const inSteps = (bytes: Iterable<Uint8Array>, use: (chunk: Uint8Array) => void) => {
     const iterator = bytes[Symbol.iterator]()
     const step = Effect.try(() => {
       const next = iterator.next()
@@ -77,9 +77,9 @@ const rehearse = Effect.fnUntraced(function* (
   }
   const copy = yield* Effect.try(() => Replica.make(machine))
   const restoration = yield* Effect.try(() => copy.restore(meta))
-  yield* inSteps(pieces, (piece) => {
-    restoration.add(piece)
-    // A piece that was encoded in one step is also decoded in one.
+  yield* inSteps(chunks, (chunk) => {
+    restoration.add(chunk)
+    // A chunk that was encoded in one step is also decoded in one.
     while (restoration.step?.() === true);
   })
   const upgraded = yield* Effect.try(() => {
@@ -87,7 +87,7 @@ const rehearse = Effect.fnUntraced(function* (
     copy.upgrade(meta.lastIndex, to)
     return copy.snapshot()
   })
-  yield* inSteps(upgraded.pieces, constVoid)
+  yield* inSteps(upgraded.chunks, constVoid)
 })
 
 const describeFailure = (from: number, to: number, problem: string): string =>

@@ -80,7 +80,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const randomNumber = () => Math.floor(random.nextDoubleUnsafe() * 2 ** 45)
 
   const owner = { clusterName, groupId, nodeId }
-  const { actions, disk, founders, identity, state, store } = yield* Recovery.recover({
+  const { actions, disk, bootstrapMembers, identity, state, store } = yield* Recovery.recover({
     machine: options.machine,
     owner,
     config,
@@ -107,7 +107,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     /** Absent if the state is in memory. */
     disk,
     /** What the node found in its store when it started. */
-    recovered: { identity, founders, snapshotIndex, term: state.currentTerm },
+    recovered: { identity, bootstrapMembers, snapshotIndex, term: state.currentTerm },
     supervisor,
     tracer,
     rules: yield* RaftRules,

@@ -84,4 +84,4 @@ const readable = (
   addresses: ReadonlyMap<NodeId, PeerAddress>,
   endpoint: Endpoint
 ): ReadonlyMap<NodeId, PeerAddress> =>
-  new Map(Array.from(addresses).filter(([, address]) => endpoint.problemWith(address) === undefined))
+  new Map(Array.from(addresses).filter(([, address]) => endpoint.validateAddress(address) === undefined))

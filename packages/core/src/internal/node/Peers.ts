@@ -67,7 +67,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     location: [address ?? "an unknown address", ...Object.values(attributes)].join(", ").slice(0, 100),
     machineName: machine.name,
     signatureHashes: machine.signatures().map(Signature.hashOf),
-    membership: node.recovered.founders,
+    membership: node.recovered.bootstrapMembers,
     address,
     state: node.state,
     store: node.store,
@@ -111,7 +111,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     peers: directory.peers(),
     handler
   })
-  const detail = address === null ? undefined : endpoint.problemWith(address)
+  const detail = address === null ? undefined : endpoint.validateAddress(address)
   if (address !== null && detail !== undefined)
     return yield* new TransportError({ reason: new InvalidAddress({ nodeId, address, detail }) })
 

@@ -41,14 +41,14 @@ export interface Options {
  * The identity of the store. It is durable before the node sends any message. A node that is the only member creates
  * its cluster immediately.
  */
-const identityOf = Effect.fnUntraced(function* (
+const loadIdentity = Effect.fnUntraced(function* (
   store: LogStore,
-  founders: Membership,
+  bootstrapMembers: Membership,
   self: NodeId,
   signatures: ReadonlyArray<Signature>
 ) {
   const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
-  const creation = { self, identity: stored, membership: founders, introductions: new Map() }
+  const creation = { self, identity: stored, membership: bootstrapMembers, introductions: new Map() }
   const cluster = stored.cluster ?? ClusterCreation.next(creation) ?? null
   const changed = SchemaCheck.toStore(stored.signatures, signatures)
   const identity = { ...stored, cluster, ...(changed && { signatures: changed }) }
@@ -107,7 +107,7 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
     return yield* withoutIdentity(owner.nodeId)
   const disk = yield* DiskState.open(store, options.machine.onDisk)
   const versionOnDisk = disk && (disk.position?.meta.machineVersion ?? 0)
-  const incompatible = SchemaCheck.problemWith(store.recovered, signatures, versionOnDisk)
+  const incompatible = SchemaCheck.check(store.recovered, signatures, versionOnDisk)
   if (incompatible !== undefined) return yield* incompatible
   const snapshot = yield* ForcedRecovery.complete(store, options.machine, disk)
   const firstRequestId = newRequestId()
@@ -126,8 +126,8 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
     readings,
     hasCluster: false
   })
-  const founders = initial.membership
-  const identity = yield* identityOf(store, founders, owner.nodeId, signatures)
+  const bootstrapMembers = initial.membership
+  const identity = yield* loadIdentity(store, bootstrapMembers, owner.nodeId, signatures)
   if (disk !== undefined) disk.storeId = identity.storeId
   const actions: Array<Action> = []
   const emit = (action: Action) => void actions.push(action)
@@ -135,5 +135,5 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   const reconciled = Snapshotting.reconcile(found, emit)
   const state = FirstElection.atStart(reconciled, readings)
   if (state.hasCluster) yield* warnIfMembersDiffer(membership, state)
-  return { store, state, actions, identity, founders, disk }
+  return { store, state, actions, identity, bootstrapMembers, disk }
 })

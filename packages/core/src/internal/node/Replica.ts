@@ -51,7 +51,7 @@ export interface Replica {
   readonly snapshot: () => ReplicaSnapshot
   /** Captures the current state, including the sessions, and returns steps that compute its digest. */
   readonly digest: () => StateDigest.Steps
-  /** Begins to replace the whole state with a snapshot. Its pieces may have any size. */
+  /** Begins to replace the whole state with a snapshot. Its chunks may have any size. */
   readonly restore: (meta: SnapshotMeta) => Restoration
 }
 
@@ -71,7 +71,7 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     machineVersion: 0
   }
 
-  const metaOf = ({ index, term, timestampMillis }: LogEntry): ApplyMeta => ({
+  const toApplyMeta = ({ index, term, timestampMillis }: LogEntry): ApplyMeta => ({
     index,
     term,
     timestampMillis,
@@ -116,7 +116,7 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
 
   return {
     apply: (entry, decoded) => {
-      const meta = metaOf(entry)
+      const meta = toApplyMeta(entry)
       sessions.passTime(last, meta)
       last = meta
       instance.onEntry(entry.index)
@@ -138,14 +138,14 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     upgrade,
     snapshot: () => {
       const section = sessions.toSection()
-      const pieces = instance.snapshot()
+      const chunks = instance.snapshot()
       return {
         termStartMillis: last.termStartMillis,
         uptimeMillis: last.uptimeMillis,
         sessionBytes: section?.byteLength ?? 0,
         machineVersion: version,
         signatureHash: machine.signatures().map(Signature.hashOf)[version],
-        pieces: section === undefined ? pieces : prepend(section, pieces)
+        chunks: section === undefined ? chunks : prepend(section, chunks)
       }
     },
     digest: () => {
@@ -163,11 +163,11 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
       let sectionFill = 0
       const restoration = instance.restore({ index: lastIndex, version: to })
       return {
-        add: (piece) => {
-          const taken = Math.min(sessionBytes - sectionFill, piece.byteLength)
-          section.set(piece.subarray(0, taken), sectionFill)
+        add: (chunk) => {
+          const taken = Math.min(sessionBytes - sectionFill, chunk.byteLength)
+          section.set(chunk.subarray(0, taken), sectionFill)
           sectionFill += taken
-          if (taken < piece.byteLength) restoration.add(piece.subarray(taken))
+          if (taken < chunk.byteLength) restoration.add(chunk.subarray(taken))
         },
         step: restoration.step,
         finish: () => {
@@ -193,7 +193,7 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
 }
 
 /** What restores the replica from the store's snapshots. */
-export const restorerOf = ({ restore }: Replica, snapshots: SnapshotStore, disk: DiskState | undefined) =>
+export const makeRestorer = ({ restore }: Replica, snapshots: SnapshotStore, disk: DiskState | undefined) =>
   disk === undefined
     ? SnapshotRestorer.make(restore, snapshots)
     : SnapshotRestorer.forDisk(restore, snapshots, disk)

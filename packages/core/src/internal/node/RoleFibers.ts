@@ -109,14 +109,14 @@ const requestVote = (node: RoleContext, voter: NodeId): Effect.Effect<void> =>
   Effect.gen(function* () {
     const { config, role } = node.state()
     const { heartbeatIntervalMillis } = config
-    let pauseMillis =
+    let backoffMillis =
       heartbeatIntervalMillis * firstRetryParts[role._tag === "PreCandidate" ? "PreCandidate" : "Candidate"]
     while (true) {
       const request = Election.voteRequestFor(node.state(), voter)
       if (request === undefined) return
       node.send(voter, request)
-      yield* Effect.sleep(pauseMillis)
-      pauseMillis = Math.min(pauseMillis * 2, heartbeatIntervalMillis)
+      yield* Effect.sleep(backoffMillis)
+      backoffMillis = Math.min(backoffMillis * 2, heartbeatIntervalMillis)
     }
   })
 

@@ -13,7 +13,7 @@ import { isUsed, type RecoveredState } from "../ports/RaftStorage.ts"
  * disk is its migration, which may change until the files have that version: if it fails in the log, only a corrected one
  * gets the nodes past that entry.
  */
-export const problemWith = (
+export const check = (
   recovered: RecoveredState,
   signatures: ReadonlyArray<Signature.Signature>,
   versionOnDisk = Infinity

@@ -17,7 +17,7 @@ import type { Peers } from "./Peers.ts"
 import type { Turn } from "./Turn.ts"
 
 export interface Snapshots {
-  /** Passes the pieces of a leader's snapshot to the receiver. */
+  /** Passes the chunks of a leader's snapshot to the receiver. */
   readonly onTurn: (turn: Turn) => void
   /** Takes a snapshot of the applied state if one is due. */
   readonly onApplied: () => void
@@ -36,7 +36,7 @@ export interface Snapshots {
 export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier) {
   const { disk, mailbox, store, supervisor } = node
   const describe = (lastEntry: Snapshotter.AppliedEntry, snapshot: Snapshotter.ReplicaSnapshot) =>
-    Snapshotter.metaOf(
+    Snapshotter.makeMeta(
       node.owner.nodeId,
       node.randomNumber(),
       node.state().configurations,
@@ -46,7 +46,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
   const capture = (): MachineSnapshot => {
     const state = applier.currentState()
     const snapshot = state.snapshot()
-    return { meta: describe(state.lastEntry, snapshot), pieces: snapshot.pieces }
+    return { meta: describe(state.lastEntry, snapshot), chunks: snapshot.chunks }
   }
   const onDisk = disk && DiskSnapshots.make(node, disk, applier, capture)
   const snapshotter = yield* Snapshotter.make({
@@ -66,7 +66,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
   const receiver = yield* SnapshotReceiver.make({
     store: store.snapshots,
     onReceived: mailbox.post,
-    onArrival: applier.addPiece,
+    onArrival: applier.addChunk,
     onProgress: (leader, snapshotId, offset) => {
       const reply = Snapshotting.progressReply(node.state(), leader, snapshotId, offset)
       if (reply !== undefined) peers.send(leader, reply)
@@ -82,7 +82,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
   const snapshots: Snapshots = {
     onTurn: ({ actions }) => {
       for (const action of actions) {
-        if (action._tag === "KeepSnapshotPiece") receiver.keep(action)
+        if (action._tag === "KeepSnapshotChunk") receiver.keep(action)
         else if (action._tag === "RestoreMachine") snapshotter.startAfter(action.snapshot.lastIndex)
       }
     },
@@ -93,7 +93,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
     backup:
       onDisk === undefined
         ? Effect.sync(() => BackupSource.fromMemory(capture()))
-        : Effect.map(onDisk.copy, (copy) => ({ meta: copy.meta, pieces: bytesOf(copy, 0, copy.sizeBytes) })),
+        : Effect.map(onDisk.copy, (copy) => ({ meta: copy.meta, chunks: bytesOf(copy, 0, copy.sizeBytes) })),
     sizeBytes: snapshotter.sizeBytes
   }
   return snapshots

@@ -93,7 +93,7 @@ export class RaftClientTransport extends Context.Service<
   RaftClientTransport,
   {
     /** Why an address has an invalid format, or `undefined`. */
-    readonly problemWith: (endpoint: string) => string | undefined
+    readonly validateAddress: (endpoint: string) => string | undefined
     /** Connects. The connection is closed with the Scope; the handler is not called any more after that. */
     readonly connect: (options: ConnectOptions) => Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope>
   }
@@ -126,7 +126,7 @@ export interface AcceptedConnection {
  * @category models
  * @since 0.1.0
  */
-export type Room = "Now" | "Later" | Overloaded
+export type Capacity = "Now" | "Later" | Overloaded
 
 /**
  * How a listener takes the answers for one connection.
@@ -139,7 +139,7 @@ export interface AcceptOptions {
    * Called before each query is answered. After "Later", the listener must call {@link AcceptedConnection.resume}.
    * Default: always "Now".
    */
-  readonly room?: () => Room
+  readonly room?: () => Capacity
   /**
    * Called before items of streams are sent. They wait while earlier answers are on their way, so that a client that does
    * not read uses little memory. After `false`, the listener must call {@link AcceptedConnection.resume}. Default: always
@@ -160,7 +160,7 @@ export interface AcceptOptions {
 }
 
 /** Why `bytes` cannot be sent, or `undefined`. `isApplied`: they are the reply to a command. */
-export const excessOf = (
+export const checkSize = (
   bytes: Uint8Array,
   { maxAnswerBytes }: Pick<AcceptOptions, "maxAnswerBytes">,
   isApplied: boolean
@@ -422,7 +422,7 @@ export interface ServerHandshake {
  * @category functions
  * @since 0.1.0
  */
-export const refusalOf = (
+export const checkHello = (
   wanted: Pick<ServerHandshake, "clusterId" | "clusterName" | "groupId" | "machineName">,
   { clusterId, clusterName, groupId, machineName, nodeId }: ServerHandshake
 ): string | undefined => {

@@ -105,7 +105,7 @@ export interface LogStore {
   readonly directory?: string | undefined
   /**
    * Succeeds when the whole batch is durable. Dies if the batch does not match the log (see {@link
-   * problemWithBatch}). After a write that fails or is interrupted, all later writes fail with `IoFailed`, and the
+   * validateBatch}). After a write that fails or is interrupted, all later writes fail with `IoFailed`, and the
    * next `open` may or may not find the batch.
    */
   readonly write: (batch: WriteBatch) => Effect.Effect<void, StorageError>
@@ -158,8 +158,8 @@ export interface SnapshotStore {
 export interface SnapshotWriter {
   /** The number of bytes that are already written; 0 unless an unfinished snapshot is continued. */
   readonly offset: () => number
-  /** Appends a piece of any size, which may be reused after this has succeeded. Not durable yet. */
-  readonly write: (piece: Uint8Array) => Effect.Effect<void, StorageError>
+  /** Appends a chunk of any size, which may be reused after this has succeeded. Not durable yet. */
+  readonly write: (chunk: Uint8Array) => Effect.Effect<void, StorageError>
   /**
    * Makes the snapshot durable and the newest one, and removes older ones. A snapshot that ends before the newest one
    * is dropped instead. The writer must not be used afterwards.
@@ -436,7 +436,7 @@ const lastIndexBeforeBlocks = (log: LogExtent, batch: WriteBatch): LogIndex.LogI
  * @category functions
  * @since 0.1.0
  */
-export const problemWithBatch = (log: LogExtent, batch: WriteBatch): string | undefined => {
+export const validateBatch = (log: LogExtent, batch: WriteBatch): string | undefined => {
   if (batch.truncateFrom !== undefined && batch.truncateFrom <= log.base.index)
     return `it removes entries from index ${batch.truncateFrom} on, but the log begins after ${log.base.index}`
   if (batch.truncateFrom !== undefined && batch.truncateFrom <= log.committed && !isCovered(log, batch))
@@ -465,7 +465,7 @@ const isCovered = (log: LogExtent, batch: WriteBatch): boolean => baseAfter(log,
  * @category functions
  * @since 0.1.0
  */
-export const problemWithBase = (
+export const validateBase = (
   { base }: WriteBatch,
   snapshot: SnapshotMeta | undefined
 ): string | undefined => {

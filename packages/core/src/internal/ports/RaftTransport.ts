@@ -138,7 +138,7 @@ export interface Endpoint {
   /** Replaces the set of peers: connects to new ones, and disconnects from removed ones. */
   readonly setPeers: (peers: ReadonlyMap<NodeId, PeerAddress>) => Effect.Effect<void, TransportError>
   /** Why an address has an invalid format, or `undefined`. Does not resolve host names. */
-  readonly problemWith: (address: PeerAddress) => string | undefined
+  readonly validateAddress: (address: PeerAddress) => string | undefined
   /** The attributes that a peer sent when it last connected; empty before that. */
   readonly attributesOf: (peer: NodeId) => Readonly<Record<string, string>>
   /** Sends this node's current introduction to all connected peers. */

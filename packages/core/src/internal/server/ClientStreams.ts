@@ -14,7 +14,7 @@ import type * as Scope from "effect/Scope"
 import {
   type AcceptOptions,
   creditOf,
-  excessOf,
+  checkSize,
   type StreamRequest,
   type SubscribeRequest
 } from "../ports/RaftClientTransport.ts"
@@ -154,14 +154,14 @@ export class ConnectionStreams {
   private subscribe(request: SubscribeRequest): void {
     const { id } = request
     const stream = new ServedStream(id, request.creditBytes, (ready) => this.enqueue(ready))
-    const refusal = this.refusalOf(id) ?? this.open(stream, request.request)
+    const refusal = this.checkCapacity(id) ?? this.open(stream, request.request)
     if (refusal !== undefined) return this.client.answer({ _tag: "End", id, reason: refusal })
     this.streams.set(id, stream)
     this.owner.onOpened(this)
     stream.onReady()
   }
 
-  private refusalOf(id: number): RaftErrorReason | undefined {
+  private checkCapacity(id: number): RaftErrorReason | undefined {
     const { maxClientStreams } = this.owner
     if (this.streams.has(id)) return new InvalidQuery({ detail: `stream ${id} is open already` })
     return this.streams.size < maxClientStreams
@@ -242,7 +242,7 @@ export class ConnectionStreams {
     } catch (cause) {
       this.end(stream, reasonOf(cause))
     }
-    const excess = item === undefined ? undefined : excessOf(item, this.client, false)
+    const excess = item === undefined ? undefined : checkSize(item, this.client, false)
     if (excess !== undefined) this.end(stream, excess)
     else if (item !== undefined) this.client.answer({ _tag: "Item", id: stream.id, bytes: item })
     // A stream without an item counts as well, because there may be many.

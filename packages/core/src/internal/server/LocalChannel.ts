@@ -38,7 +38,7 @@ export const make = (node: RunningNode, streams: ClientStreams): LocalChannel =>
     read: (f, { consistency } = {}) =>
       Effect.mapError(
         consistency === "stale"
-          ? node.look(f)
+          ? node.readApplied(f)
           : Reads.read(node, f, { mayUseLease: consistency === "lease" }),
         fromReason
       ),

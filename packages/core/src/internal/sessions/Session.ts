@@ -122,7 +122,7 @@ const openSession = (
       return Effect.void
     }
 
-    const waitForRoom = (sequence: number, deadline: Deadline): Effect.Effect<void, RaftError> =>
+    const awaitCapacity = (sequence: number, deadline: Deadline): Effect.Effect<void, RaftError> =>
       deadline.limit(
         sequences.room(sequence),
         fromReason(new Overloaded({ bound: "maxSessionReplies", limit: limits.maxReplies }))
@@ -134,7 +134,8 @@ const openSession = (
         const sequence = sequences.begin()
         const attempt: Effect.Effect<Applied, RaftError> = Effect.suspend(() => {
           if (Deferred.isDoneUnsafe(expiry)) return Effect.fail(expired(id, "none"))
-          if (!sequences.hasRoom(sequence)) return Effect.andThen(waitForRoom(sequence, deadline), attempt)
+          if (!sequences.hasCapacity(sequence))
+            return Effect.andThen(awaitCapacity(sequence, deadline), attempt)
           const { acknowledgedBelow } = sequences
           const record = {
             _tag: "Command",
@@ -403,7 +404,7 @@ class Sequences {
     this.moveWindow()
   }
 
-  hasRoom(sequence: number): boolean {
+  hasCapacity(sequence: number): boolean {
     return sequence < this.sendBelow
   }
 
@@ -426,8 +427,10 @@ class Sequences {
 }
 
 /** The delays between attempts: short at first, at most about half a second. */
-const firstPauseMillis = 10
-const pauses = Schedule.jittered(Schedule.min([Schedule.exponential(firstPauseMillis), Schedule.spaced(500)]))
+const initialBackoffMillis = 10
+const pauses = Schedule.jittered(
+  Schedule.min([Schedule.exponential(initialBackoffMillis), Schedule.spaced(500)])
+)
 
 /**
  * Retries transient errors. The outcome of the last error applies to all attempts: if an earlier one may have taken
@@ -462,8 +465,8 @@ const retryAfter = <A>(
   call: Effect.Effect<A, RaftError>,
   deadline: Deadline
 ): Effect.Effect<A, RaftError> =>
-  isTransient(error) && firstPauseMillis < deadline.remainingMillis
-    ? Effect.delay(retry(call, deadline, error), firstPauseMillis)
+  isTransient(error) && initialBackoffMillis < deadline.remainingMillis
+    ? Effect.delay(retry(call, deadline, error), initialBackoffMillis)
     : Effect.fail(deadline.withTotalWait(error))
 
 const isTransient = ({ reason }: RaftError): boolean =>

@@ -170,7 +170,7 @@ export const bytesOf = (reader: SnapshotReader, start: number, end: number) =>
       ? Effect.succeed([[], Option.none<number>()] as const)
       : Effect.map(
           reader.read(offset, Math.min(readBytes, end - offset)),
-          (piece) => [[piece], Option.some(offset + piece.byteLength)] as const
+          (chunk) => [[chunk], Option.some(offset + chunk.byteLength)] as const
         )
   )
 

@@ -9,9 +9,9 @@ import * as RaftMetrics from "../../RaftMetrics.ts"
 import type { SnapshotPurpose } from "../ports/RaftStorage.ts"
 
 /** The pause after the first failure. Each further one doubles it. */
-const firstPauseMillis = 10_000
+const initialBackoffMillis = 10_000
 
-const maxPauseMillis = 300_000
+const maxBackoffMillis = 300_000
 
 export interface FailedSnapshots {
   /** Counts and logs a failure. Ends when the next attempt may begin. */
@@ -25,12 +25,12 @@ type Purpose = SnapshotPurpose | "Send"
 
 export const make = (purpose: Purpose): FailedSnapshots => {
   const failed = Metric.withAttributes(RaftMetrics.snapshotsFailed, { purpose })
-  let pauseMillis = firstPauseMillis
+  let backoffMillis = initialBackoffMillis
   return {
     onFailure: (error) =>
       Effect.suspend(() => {
-        const thisMillis = pauseMillis
-        pauseMillis = Math.min(2 * pauseMillis, maxPauseMillis)
+        const thisMillis = backoffMillis
+        backoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
         return Metric.update(failed, 1).pipe(
           Effect.andThen(
             Effect.logWarning(
@@ -41,7 +41,7 @@ export const make = (purpose: Purpose): FailedSnapshots => {
         )
       }),
     onSuccess: () => {
-      pauseMillis = firstPauseMillis
+      backoffMillis = initialBackoffMillis
     }
   }
 }

@@ -28,8 +28,8 @@ export const codec: BinaryCodec.BinaryCodec<Stored> = BinaryCodec.fromSchema(
   })
 )
 
-/** The position in a snapshot of a replica whose state is on disk. Its pieces are only the sessions. */
-export const ofSnapshot = ({ meta, pieces }: MachineSnapshot): Position => ({
+/** The position in a snapshot of a replica whose state is on disk. Its chunks are only the sessions. */
+export const ofSnapshot = ({ meta, chunks }: MachineSnapshot): Position => ({
   meta,
-  sessions: Bytes.concat(Array.from(pieces))
+  sessions: Bytes.concat(Array.from(chunks))
 })

@@ -1,7 +1,7 @@
 /**
  * Receives a leader's snapshot and writes it to disk.
  *
- * Pieces may arrive out of order, twice, or not at all. The next one is written immediately, a few later ones are kept
+ * Chunks may arrive out of order, twice, or not at all. The next one is written immediately, a few later ones are kept
  * in memory, and the leader is told the next offset after each. If a transfer is interrupted, it continues from what is
  * on disk when the same snapshot is sent again. When the whole snapshot is durable, the actor is notified. Nothing
  * depends on a snapshot before that, so the node continues if it cannot be written (see FailedSnapshots).
@@ -11,20 +11,20 @@ import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import type { SnapshotStore, SnapshotWriter, StorageError } from "../ports/RaftStorage.ts"
-import type { KeepSnapshotPiece } from "../consensus/Action.ts"
+import type { KeepSnapshotChunk } from "../consensus/Action.ts"
 import type { SnapshotReceived } from "../consensus/Event.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import * as FailedSnapshots from "./FailedSnapshots.ts"
-import type { ReceivedPiece } from "./SnapshotRestorer.ts"
+import type { ReceivedChunk } from "./SnapshotRestorer.ts"
 
-/** Pieces that wait to be written. Further ones are dropped, and the leader sends them again. */
-const maxWaitingPieces = 32
+/** Chunks that wait to be written. Further ones are dropped, and the leader sends them again. */
+const maxWaitingChunks = 32
 
-/** Pieces that are kept until the ones before them arrive. A leader has at most this many in flight. */
-const maxHeldPieces = 16
+/** Chunks that are kept until the ones before them arrive. A leader has at most this many in flight. */
+const maxHeldChunks = 16
 
 export interface SnapshotReceiver {
-  readonly keep: (piece: KeepSnapshotPiece) => void
+  readonly keep: (chunk: KeepSnapshotChunk) => void
   readonly run: Effect.Effect<never, never, Scope.Scope>
 }
 
@@ -33,25 +33,25 @@ interface Transfer {
   readonly sizeBytes: number
   readonly writer: SnapshotWriter
   readonly scope: Scope.Closeable
-  /** Pieces that arrived too early. */
-  held: ReadonlyArray<Piece>
+  /** Chunks that arrived too early. */
+  held: ReadonlyArray<Chunk>
 }
 
-type Piece = KeepSnapshotPiece["piece"]
+type Chunk = KeepSnapshotChunk["chunk"]
 
 export const make = (options: {
   readonly store: SnapshotStore
   readonly onReceived: (event: SnapshotReceived) => void
   /** Called with all bytes of a snapshot, in order, before they are written. */
-  readonly onArrival: (piece: ReceivedPiece) => Effect.Effect<void>
+  readonly onArrival: (chunk: ReceivedChunk) => Effect.Effect<void>
   /** Sends the next offset to the leader. */
   readonly onProgress: (leader: NodeId, snapshotId: string, offset: number) => void
 }): Effect.Effect<SnapshotReceiver> =>
   Effect.gen(function* () {
-    const inbox = yield* Queue.dropping<KeepSnapshotPiece>(maxWaitingPieces)
+    const inbox = yield* Queue.dropping<KeepSnapshotChunk>(maxWaitingChunks)
     const failures = FailedSnapshots.make("Receive")
     let current: Transfer | undefined
-    /** After a failure all pieces are dropped for a while. The leader sends them again. */
+    /** After a failure all chunks are dropped for a while. The leader sends them again. */
     let isPausing = false
 
     const close = Effect.suspend(() => {
@@ -60,7 +60,7 @@ export const make = (options: {
       return ended === undefined ? Effect.void : Scope.close(ended.scope, Exit.void)
     })
 
-    const open = Effect.fnUntraced(function* ({ sizeBytes, snapshot }: Piece) {
+    const open = Effect.fnUntraced(function* ({ sizeBytes, snapshot }: Chunk) {
       if (current?.snapshotId === snapshot.id) return current
       yield* close
       const scope = yield* Scope.fork(yield* Effect.scope)
@@ -72,8 +72,8 @@ export const make = (options: {
       return current
     })
 
-    /** Writes the bytes of `piece` that follow what is already written, if there are any. */
-    const writeRest = (writer: SnapshotWriter, { data, offset, snapshot }: Piece) =>
+    /** Writes the bytes of `chunk` that follow what is already written, if there are any. */
+    const writeRest = (writer: SnapshotWriter, { data, offset, snapshot }: Chunk) =>
       Effect.suspend(() => {
         const written = writer.offset() - offset
         if (written < 0 || written >= data.byteLength) return Effect.void
@@ -82,22 +82,22 @@ export const make = (options: {
         return Effect.andThen(arrival, () => writer.write(rest))
       })
 
-    const keep = Effect.fnUntraced(function* ({ from, piece }: KeepSnapshotPiece) {
-      const transfer = yield* open(piece)
-      // A piece with another total size is invalid, and must not complete the snapshot too early.
-      if (piece.sizeBytes !== transfer.sizeBytes) return
+    const keep = Effect.fnUntraced(function* ({ from, chunk }: KeepSnapshotChunk) {
+      const transfer = yield* open(chunk)
+      // A chunk with another total size is invalid, and must not complete the snapshot too early.
+      if (chunk.sizeBytes !== transfer.sizeBytes) return
       const { writer } = transfer
-      const pieces = [...transfer.held, piece].sort((one, other) => one.offset - other.offset)
-      for (const next of pieces) yield* writeRest(writer, next)
-      transfer.held = pieces.filter(({ offset }) => offset > writer.offset()).slice(0, maxHeldPieces)
-      if (writer.offset() < piece.sizeBytes) {
-        options.onProgress(from, piece.snapshot.id, writer.offset())
+      const chunks = [...transfer.held, chunk].sort((one, other) => one.offset - other.offset)
+      for (const next of chunks) yield* writeRest(writer, next)
+      transfer.held = chunks.filter(({ offset }) => offset > writer.offset()).slice(0, maxHeldChunks)
+      if (writer.offset() < chunk.sizeBytes) {
+        options.onProgress(from, chunk.snapshot.id, writer.offset())
         return
       }
       yield* writer.commit
       yield* close
       failures.onSuccess()
-      options.onReceived({ _tag: "SnapshotReceived", from, snapshot: piece.snapshot })
+      options.onReceived({ _tag: "SnapshotReceived", from, snapshot: chunk.snapshot })
     })
 
     const pause = Effect.fnUntraced(function* (error: StorageError) {
@@ -109,11 +109,11 @@ export const make = (options: {
     })
 
     return {
-      keep: (piece) => {
-        if (!isPausing) Queue.offerUnsafe(inbox, piece)
+      keep: (chunk) => {
+        if (!isPausing) Queue.offerUnsafe(inbox, chunk)
       },
       run: Effect.forever(
-        Effect.flatMap(Queue.take(inbox), (piece) => Effect.catch(keep(piece), pause)),
+        Effect.flatMap(Queue.take(inbox), (chunk) => Effect.catch(keep(chunk), pause)),
         { disableYield: true }
       )
     }

@@ -1,10 +1,10 @@
 /**
- * Restores the state machine from a snapshot, piece by piece, so that a large snapshot neither blocks the event loop
+ * Restores the state machine from a snapshot, chunk by chunk, so that a large snapshot neither blocks the event loop
  * nor is in memory twice.
  *
- * The pieces of a leader's snapshot are decoded while they arrive. The result replaces the state only when the
+ * The chunks of a leader's snapshot are decoded while they arrive. The result replaces the state only when the
  * snapshot is complete, durable and installed. Otherwise the newest snapshot is read from disk: when the node starts,
- * or when the transfer continued an earlier one, because then the first pieces were not decoded.
+ * or when the transfer continued an earlier one, because then the first chunks were not decoded.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -16,17 +16,17 @@ import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { DiskState } from "./DiskState.ts"
 import type { Position } from "./Position.ts"
 
-/** A piece of a leader's snapshot. Each one begins where the previous one ended. */
-export interface ReceivedPiece {
+/** A chunk of a leader's snapshot. Each one begins where the previous one ended. */
+export interface ReceivedChunk {
   readonly snapshot: SnapshotMeta
   readonly offset: number
   readonly data: Uint8Array
 }
 
 export interface SnapshotRestorer {
-  /** Adds a piece of a leader's snapshot, which may never be completed. */
-  readonly addPiece: (arrival: ReceivedPiece) => void
-  /** Decodes what `addPiece` has only queued, and lets other fibers run in between. */
+  /** Adds a chunk of a leader's snapshot, which may never be completed. */
+  readonly addChunk: (arrival: ReceivedChunk) => void
+  /** Decodes what `addChunk` has only queued, and lets other fibers run in between. */
   readonly decodeAdded: Effect.Effect<void>
   /**
    * Replaces the state with the newest snapshot on disk, which must reach at least to `index`. `onReplaced` is called in
@@ -65,7 +65,7 @@ export const make = (
 
   const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: beginRestore(meta), bytes: 0 })
 
-  const take = ({ data, offset, snapshot }: ReceivedPiece): Prepared | undefined => {
+  const take = ({ data, offset, snapshot }: ReceivedChunk): Prepared | undefined => {
     const isNext = arriving?.meta.id === snapshot.id && arriving.bytes === offset
     const prepared = isNext ? arriving : offset === 0 ? prepare(snapshot) : undefined
     if (prepared !== undefined) add(prepared, data)
@@ -76,8 +76,8 @@ export const make = (
     const { meta, sizeBytes } = reader
     const prepared = yield* attempt(meta, () => prepare(meta))
     while (prepared.bytes < sizeBytes) {
-      const piece = yield* reader.read(prepared.bytes, readBytes)
-      yield* attempt(meta, () => add(prepared, piece))
+      const chunk = yield* reader.read(prepared.bytes, readBytes)
+      yield* attempt(meta, () => add(prepared, chunk))
       while (yield* attempt(meta, () => step(prepared))) yield* Effect.yieldNow
       if (prepared.bytes < sizeBytes) yield* Effect.yieldNow
     }
@@ -116,7 +116,7 @@ export const make = (
   )
 
   return {
-    addPiece: (arrival) => {
+    addChunk: (arrival) => {
       arriving = orForget(() => take(arrival))
     },
     decodeAdded,
@@ -133,7 +133,7 @@ export const forDisk = (
   snapshots: SnapshotStore,
   disk: DiskState
 ): SnapshotRestorer => ({
-  addPiece: constVoid,
+  addChunk: constVoid,
   decodeAdded: Effect.void,
   forget: constVoid,
   restore: Effect.fnUntraced(function* (index, onReplaced) {
@@ -159,9 +159,9 @@ const openCovering = (snapshots: SnapshotStore, index: LogIndex.LogIndex) =>
     () => new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
   )
 
-const add = (prepared: Prepared, piece: Uint8Array): void => {
-  prepared.restoration.add(piece)
-  prepared.bytes += piece.byteLength
+const add = (prepared: Prepared, chunk: Uint8Array): void => {
+  prepared.restoration.add(chunk)
+  prepared.bytes += chunk.byteLength
 }
 
 const step = ({ restoration }: Prepared): boolean => restoration.step?.() ?? false

@@ -1,8 +1,8 @@
 /**
  * Sends snapshots to one peer, when the peer needs entries that are no longer in the log.
  *
- * The fiber runs beside heartbeats and appends. While the peer acknowledges pieces, up to {@link windowPieces} are in
- * flight. A peer that does not respond gets one piece at a time, which is repeated when the peer responds again: pieces
+ * The fiber runs beside heartbeats and appends. While the peer acknowledges chunks, up to {@link windowChunks} are in
+ * flight. A peer that does not respond gets one chunk at a time, which is repeated when the peer responds again: chunks
  * for an unreachable peer would only queue up and delay other messages. The transfer then continues after what the peer
  * has, or starts over with a newer snapshot if the log no longer contains the entries after this one.
  */
@@ -35,10 +35,10 @@ export interface SendingNode {
 }
 
 /** A copy is given up when its peer has not responded for this many election timeouts. */
-const copyPatience = 60
+const copyTimeoutFactor = 60
 
-/** The number of pieces that are read from the disk at once. */
-const readPieces = 4
+/** The number of chunks that are read from the disk at once. */
+const readChunks = 4
 
 /** The fibers that send snapshots to a leader's peers during one term. */
 export interface SnapshotSenders {
@@ -132,10 +132,10 @@ const sendWhenNeeded = (
 /** Sends one snapshot. Returns whether anything was sent. */
 const transfer = (node: SendingNode, peer: NodeId, moved: Latch.Latch, reader: SnapshotReader) =>
   Effect.gen(function* () {
-    const { electionTimeoutMillis, snapshotPieceBytes } = node.state().config
+    const { electionTimeoutMillis, snapshotChunkBytes } = node.state().config
     const { meta, sizeBytes } = reader
-    const options = { sizeBytes, pieceBytes: snapshotPieceBytes, stallTimeoutMillis: electionTimeoutMillis }
-    const pieceAt = pieces(reader, snapshotPieceBytes)
+    const options = { sizeBytes, chunkBytes: snapshotChunkBytes, stallTimeoutMillis: electionTimeoutMillis }
+    const chunkAt = chunks(reader, snapshotChunkBytes)
     let window = initial
     let hasSent = false
     while (true) {
@@ -146,35 +146,36 @@ const transfer = (node: SendingNode, peer: NodeId, moved: Latch.Latch, reader: S
       window = onPeerProgress(window, { ...progress, offset }, node.nowMillis(), options)
       if (!window.isResponding && Snapshotting.isOutdated(node.state(), meta)) return hasSent
       const silentMillis = node.nowMillis() - progress.contactMillis
-      if (node.makeCopy !== undefined && silentMillis > copyPatience * electionTimeoutMillis) return hasSent
-      if (!hasRoom(window, options)) {
+      if (node.makeCopy !== undefined && silentMillis > copyTimeoutFactor * electionTimeoutMillis)
+        return hasSent
+      if (!hasCapacity(window, options)) {
         moved.closeUnsafe()
         yield* Effect.timeoutOption(Latch.await(moved), electionTimeoutMillis)
         continue
       }
       const { sentBytes } = window
-      const data = yield* pieceAt(sentBytes)
+      const data = yield* chunkAt(sentBytes)
       const { currentTerm: term } = node.state()
       node.send(peer, { _tag: "InstallSnapshot", term, snapshot: meta, sizeBytes, offset: sentBytes, data })
       hasSent = true
-      window = onPieceSent(window, data.byteLength, node.nowMillis())
-      // Yields after each piece, so that a large snapshot does not block the event loop.
+      window = onChunkSent(window, data.byteLength, node.nowMillis())
+      // Yields after each chunk, so that a large snapshot does not block the event loop.
       yield* Effect.yieldNow
     }
   })
 
-/** Returns a function that reads one piece, and reads a few pieces ahead. */
-const pieces = (
+/** Returns a function that reads one chunk, and reads a few chunks ahead. */
+const chunks = (
   reader: SnapshotReader,
-  pieceBytes: number
+  chunkBytes: number
 ): ((offset: number) => Effect.Effect<Uint8Array, StorageError>) => {
   let start = 0
   let buffer: Uint8Array = new Uint8Array(0)
-  const cut = (offset: number) => buffer.subarray(offset - start, offset - start + pieceBytes)
+  const cut = (offset: number) => buffer.subarray(offset - start, offset - start + chunkBytes)
   return (offset) =>
     offset >= start && offset < start + buffer.byteLength
       ? Effect.succeed(cut(offset))
-      : Effect.map(reader.read(offset, readPieces * pieceBytes), (read) => {
+      : Effect.map(reader.read(offset, readChunks * chunkBytes), (read) => {
           start = offset
           buffer = read
           return cut(offset)
@@ -184,29 +185,29 @@ const pieces = (
 /** The constants of one transfer. */
 export interface WindowOptions {
   readonly sizeBytes: number
-  readonly pieceBytes: number
+  readonly chunkBytes: number
   /** After this time without progress the peer counts as unresponsive. */
   readonly stallTimeoutMillis: number
 }
 
-/** Which pieces of a snapshot are in flight. */
+/** Which chunks of a snapshot are in flight. */
 export interface SnapshotWindow {
-  /** The offset of the next piece to send. */
+  /** The offset of the next chunk to send. */
   readonly sentBytes: number
   /** The offset up to which the peer has the snapshot. */
   readonly ackedBytes: number
-  /** Whether the peer acknowledges pieces. */
+  /** Whether the peer acknowledges chunks. */
   readonly isResponding: boolean
-  /** When the last piece was sent; `-Infinity` if there is none, or if it counts as lost. */
+  /** When the last chunk was sent; `-Infinity` if there is none, or if it counts as lost. */
   readonly sentMillis: number
   /** When the peer last made progress, or was found to be unresponsive. */
   readonly progressMillis: number
 }
 
-/** Pieces in flight: enough for the time in which a follower receives, writes and acknowledges a piece. */
-const windowPieces = 16
+/** Chunks in flight: enough for the time in which a follower receives, writes and acknowledges a chunk. */
+const windowChunks = 16
 
-/** Before the first piece. */
+/** Before the first chunk. */
 export const initial: SnapshotWindow = {
   sentBytes: 0,
   ackedBytes: 0,
@@ -228,9 +229,9 @@ export const onPeerProgress = (
     return { ...window, sentBytes, ackedBytes: offset, isResponding: !isLost, progressMillis: nowMillis }
   }
   // The peer has lost its part of the snapshot, or this is a delayed reply.
-  const hasLostPieces = offset < window.ackedBytes
+  const hasLostChunks = offset < window.ackedBytes
   const isStalled = isLost || nowMillis - window.progressMillis >= stallTimeoutMillis
-  if (hasLostPieces || (window.isResponding && isStalled))
+  if (hasLostChunks || (window.isResponding && isStalled))
     return {
       ...window,
       sentBytes: offset,
@@ -244,18 +245,18 @@ export const onPeerProgress = (
     : window
 }
 
-/** Whether another piece may be sent. An empty snapshot has one empty piece. */
-export const hasRoom = (
+/** Whether another chunk may be sent. An empty snapshot has one empty chunk. */
+export const hasCapacity = (
   { ackedBytes, isResponding, sentBytes, sentMillis }: SnapshotWindow,
-  { pieceBytes, sizeBytes }: WindowOptions
+  { chunkBytes, sizeBytes }: WindowOptions
 ): boolean => {
   const inFlight = sentBytes - ackedBytes
   const isMore = sentBytes < sizeBytes || (sizeBytes === 0 && sentMillis === Number.NEGATIVE_INFINITY)
-  return isMore && inFlight < (isResponding ? windowPieces : 1) * pieceBytes
+  return isMore && inFlight < (isResponding ? windowChunks : 1) * chunkBytes
 }
 
-/** A piece of this size was sent. */
-export const onPieceSent = (window: SnapshotWindow, bytes: number, nowMillis: number): SnapshotWindow => ({
+/** A chunk of this size was sent. */
+export const onChunkSent = (window: SnapshotWindow, bytes: number, nowMillis: number): SnapshotWindow => ({
   ...window,
   sentBytes: window.sentBytes + bytes,
   sentMillis: nowMillis

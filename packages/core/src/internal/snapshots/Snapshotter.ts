@@ -55,7 +55,7 @@ export interface AppliedState {
 
 interface Taken {
   readonly meta: SnapshotMeta
-  readonly pieces: Iterable<Uint8Array>
+  readonly chunks: Iterable<Uint8Array>
 }
 
 export interface Snapshotter {
@@ -106,7 +106,7 @@ export const make = (options: {
       // The entry is no longer in the log, because a leader's snapshot has been installed and will replace this state.
       if (lastEntry.index <= log.base.index) return
       const snapshot = state.snapshot()
-      const taken = { meta: options.describe(lastEntry, snapshot), pieces: snapshot.pieces }
+      const taken = { meta: options.describe(lastEntry, snapshot), chunks: snapshot.chunks }
       isBusy = Queue.offerUnsafe(inbox, taken)
     }
 
@@ -115,14 +115,14 @@ export const make = (options: {
      * until a major collection, which would be every snapshot since then.
      */
     const write = Effect.fnUntraced(
-      function* ({ meta, pieces }: Taken) {
+      function* ({ meta, chunks }: Taken) {
         const writer = yield* store.writer({ meta, purpose: "Take" })
         let written = 0
         let beganMillis = options.nowMillis()
-        for (const piece of encoded(pieces)) {
+        for (const chunk of encoded(chunks)) {
           const encodingMillis = options.nowMillis() - beganMillis
-          yield* writer.write(piece)
-          written += piece.byteLength
+          yield* writer.write(chunk)
+          written += chunk.byteLength
           yield* TimeSlice.restAfter(encodingMillis)
           beganMillis = options.nowMillis()
         }
@@ -171,9 +171,9 @@ class UnencodableState extends Error {
   }
 }
 
-function* encoded(pieces: Iterable<Uint8Array>): Generator<Uint8Array> {
+function* encoded(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   try {
-    yield* pieces
+    yield* chunks
   } catch (cause) {
     throw new UnencodableState(undefined, { cause })
   }
@@ -216,7 +216,7 @@ export const runIdle = ({ applier, onIdle, snapshotter }: Options): Effect.Effec
 
 /**
  * Whether this node knows the members at `lastEntry`. A node that joined later may have the log from its beginning,
- * where no configuration names the founding members.
+ * where no configuration names the bootstrap members.
  */
 export const hasMembershipAt = (
   configurations: Configurations.Configurations,
@@ -228,7 +228,7 @@ export const idOf = (nodeId: NodeId, index: number, number: number): string =>
   `${nodeId}-${index}-${number.toString(36)}`
 
 /** The metadata of a snapshot. */
-export const metaOf = (
+export const makeMeta = (
   nodeId: NodeId,
   number: number,
   configurations: Configurations.Configurations,
@@ -257,5 +257,5 @@ export interface ReplicaSnapshot {
   readonly sessionBytes: number
   readonly machineVersion: number
   readonly signatureHash?: number | undefined
-  readonly pieces: Iterable<Uint8Array>
+  readonly chunks: Iterable<Uint8Array>
 }

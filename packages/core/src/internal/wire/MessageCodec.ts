@@ -73,7 +73,7 @@ const rare = schemaCodec(
 
 /** The data comes before it in the message, so that the receiver need not copy it. */
 const snapshotHeader = schemaCodec(
-  "piece of a snapshot",
+  "chunk of a snapshot",
   Message.InstallSnapshot.mapFields(Struct.omit(["data"]))
 )
 

@@ -23,16 +23,17 @@ export const serve = (
   const accounts = Memory.make(listener.memory)
   return listener.serve(
     Effect.fnUntraced(function* ({ proof, share, slot, socket }) {
-      const { caller, distrust, role } = proof
+      const { caller, authorizationError, role } = proof
       const address = socket.remoteAddress
-      if (distrust !== undefined) yield* listener.warn(`Refused an etcd client at ${address}: ${distrust}`)
+      if (authorizationError !== undefined)
+        yield* listener.warn(`Refused an etcd client at ${address}: ${authorizationError}`)
       const protocol = yield* detectProtocol(socket)
       if (protocol === undefined) return
       // Only strangers are evicted: gRPC cannot tell a client that a call which crosses the closing had no effect.
-      slot.isIdle = () => distrust !== undefined
+      slot.isIdle = () => authorizationError !== undefined
       const identity =
-        distrust !== undefined
-          ? { refusal: EtcdError.own("Unauthenticated", `this client is refused: ${distrust}`) }
+        authorizationError !== undefined
+          ? { refusal: EtcdError.own("Unauthenticated", `this client is refused: ${authorizationError}`) }
           : listener.security._tag === "Tls" && { role, owner: caller }
       servers[protocol](socket, { ...identity, address, openAccount: accounts(share) })
       yield* Effect.callback<void>((resume) =>

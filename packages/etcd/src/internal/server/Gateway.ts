@@ -38,7 +38,7 @@ export interface Options {
 /** Base64 takes a third more. */
 const maxBodyBytes = Math.ceil((maxRequestBytes * 4) / 3)
 
-const httpStatusOf: Record<number, number> = {
+const toHttpStatus: Record<number, number> = {
   1: 408,
   3: 400,
   4: 504,
@@ -54,7 +54,7 @@ const httpStatusOf: Record<number, number> = {
 
 const bodyOf = ({ code, message }: EtcdError.EtcdError) => ({ error: message, code, message })
 
-const failure = (error: EtcdError.EtcdError, status = httpStatusOf[error.code] ?? 500) =>
+const failure = (error: EtcdError.EtcdError, status = toHttpStatus[error.code] ?? 500) =>
   HttpServerResponse.jsonUnsafe(bodyOf(error), { status })
 
 const byPath = new Map(
@@ -176,7 +176,7 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, routes, vers
       .pipe(
         Stream.catch(({ code, message }) =>
           Stream.succeed(
-            lineOf({ error: { grpc_code: code, http_code: httpStatusOf[code] ?? 500, message } })
+            lineOf({ error: { grpc_code: code, http_code: toHttpStatus[code] ?? 500, message } })
           )
         )
       )

@@ -13,9 +13,9 @@ export interface Account {
   /** Releases all of it. */
   readonly close: () => void
   /** False while memory is scarce. */
-  readonly hasRoom: () => boolean
+  readonly hasCapacity: () => boolean
   /** Others may have taken the room when it returns. */
-  readonly awaitRoom: Effect.Effect<void>
+  readonly awaitCapacity: Effect.Effect<void>
 }
 
 /** What a call takes besides its messages. */
@@ -27,20 +27,19 @@ const stallTimeoutMillis = 5000
 export const make = (budget: MemoryBudget) => {
   // Events count twice while they are encoded, and that must not reach the limit.
   const scarceBytes = budget.maxBytes / 3
-  const hasCapacity = Latch.makeUnsafe(true)
-  budget.onChange = () =>
-    budget.heldBytes > scarceBytes ? hasCapacity.closeUnsafe() : hasCapacity.openUnsafe()
-  const awaitRoom = Effect.suspend(() =>
-    hasCapacity.isOpen()
+  const capacity = Latch.makeUnsafe(true)
+  budget.onChange = () => (budget.heldBytes > scarceBytes ? capacity.closeUnsafe() : capacity.openUnsafe())
+  const awaitCapacity = Effect.suspend(() =>
+    capacity.isOpen()
       ? Effect.void
-      : hasCapacity.await.pipe(
+      : capacity.await.pipe(
           Effect.timeoutOrElse({
             duration: stallTimeoutMillis,
             orElse: () => Effect.sync(() => void budget.reclaim(scarceBytes))
           })
         )
   )
-  const hasRoom = () => hasCapacity.isOpen()
+  const hasCapacity = () => capacity.isOpen()
 
   return (share: Share) => (): Account => {
     let [held, isOpen] = [0, true]
@@ -55,6 +54,6 @@ export const make = (budget: MemoryBudget) => {
       isOpen = false
     }
     add(callBytes)
-    return { add, close, hasRoom, awaitRoom }
+    return { add, close, hasCapacity, awaitCapacity }
   }
 }

@@ -34,7 +34,7 @@ export interface Options {
 }
 
 /** Why a client's certificate does not allow something. */
-export const refusalOfRole = (
+export const checkRole = (
   { role }: Peer,
   needed: CertificateRole.CertificateRole
 ): EtcdError.EtcdError | undefined =>
@@ -81,12 +81,12 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
       )
     const seconds = Metric.withAttributes(callSeconds, attributes)
 
-    const refusalOf = (call: Call) => {
+    const checkCall = (call: Call) => {
       if (role === "anyone") return open.checks > maxCalls ? EtcdError.tooManyRequests : undefined
       if (call.requiresLeader && options.cutOff.isOpen()) return call.refusal ?? EtcdError.noLeader
       return (
         call.refusal ??
-        refusalOfRole(call, role) ??
+        checkRole(call, role) ??
         (open.calls > maxCalls ? EtcdError.tooManyRequests : undefined)
       )
     }
@@ -119,7 +119,7 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
             open[group] += 1
             idle.closeUnsafe()
             const startNanos = clock.monotonicTimeNanosUnsafe()
-            const refusal = refusalOf(call)
+            const refusal = checkCall(call)
             const handled =
               refusal === undefined ? Effect.suspend(() => handle(request, call)) : Effect.fail(refusal)
             return Effect.onExit(isBlocking ? Effect.raceFirst(handled, endOf(call)) : handled, (exit) => {
@@ -135,7 +135,7 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
         Stream.suspend(() => {
           open[group] += 1
           idle.closeUnsafe()
-          const refusal = refusalOf(call)
+          const refusal = checkCall(call)
           const responses =
             refusal !== undefined
               ? Stream.fail(refusal)

@@ -51,14 +51,14 @@ export const make = (auth: Auth["Service"]): Access => {
     )
 
   return {
-    withKv: (call, use) => withCaller(call, (caller) => use(auth.kvOf(caller))),
+    withKv: (call, use) => withCaller(call, (caller) => use(auth.kvFor(caller))),
     openStream: (call) =>
       withCaller(call, (opener) => {
         // Each request identifies the client again, because that extends its token.
         const caller = Effect.orElseSucceed(identify(call), () => opener)
         return Effect.succeed(<A>(use: (kv: Kv["Service"]) => Effect.Effect<A, KvError>) =>
           Effect.mapError(
-            Effect.flatMap(caller, (current) => use(auth.kvOf(current))),
+            Effect.flatMap(caller, (current) => use(auth.kvFor(current))),
             ofKv
           )
         )

@@ -28,7 +28,7 @@ export const make = (
   const { node } = backend
   const urlOf = (nodeId: string) => (nodeId === node.nodeId ? url() : node.attributesOf(nodeId)[attribute])
 
-  const responseOf = (membership: Membership.Membership) =>
+  const toResponse = (membership: Membership.Membership) =>
     Effect.map(backend.localHeader, (header) => ({
       header,
       members: Membership.allMembers(membership).map(({ address, id }) => ({
@@ -47,7 +47,7 @@ export const make = (
     })
 
   const change = (made: Membership.MembershipChange) =>
-    Effect.flatMap(Effect.mapError(node.changeMembership(made), refusalOf), responseOf)
+    Effect.flatMap(Effect.mapError(node.changeMembership(made), toEtcdError), toResponse)
 
   const atLeader =
     <Name extends Change>(
@@ -83,7 +83,7 @@ export const make = (
     MemberList: Effect.fnUntraced(function* ({ linearizable }, call) {
       yield* access.requireUser(call)
       if (linearizable) yield* backend.read(() => undefined, "linearizable")
-      return yield* responseOf((yield* node.status).membership)
+      return yield* toResponse((yield* node.status).membership)
     }),
     MemberAdd: atLeader(
       "MemberAdd",
@@ -112,7 +112,7 @@ export const make = (
         const isSame = Membership.allMembers(membership).some(
           (one) => one.id === nodeId && one.address === address
         )
-        return yield* isSame ? responseOf(membership) : change({ _tag: "Move", nodeId, address })
+        return yield* isSame ? toResponse(membership) : change({ _tag: "Move", nodeId, address })
       })
     )
   }
@@ -131,7 +131,7 @@ const parsePeer = (urls: ReadonlyArray<string>) => {
     : Effect.succeed({ nodeId, address })
 }
 
-const refusalOf = (error: RaftError): EtcdError.EtcdError => {
+const toEtcdError = (error: RaftError): EtcdError.EtcdError => {
   if (error.reason._tag === "InvalidArgument") return EtcdError.own("InvalidArgument", error.message)
   if (error.reason._tag !== "MembershipRejected") return ofRaft(error)
   switch (error.reason.rejection._tag) {

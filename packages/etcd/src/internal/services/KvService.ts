@@ -10,7 +10,7 @@ import type * as M from "../protocol/KvMessages.ts"
 import type { Init } from "../protocol/Table.ts"
 import type { Call, Handlers } from "../server/Handlers.ts"
 import { countBytes, entryBytes } from "../server/LargeRanges.ts"
-import { refusalOfRole } from "../server/Routes.ts"
+import { checkRole } from "../server/Routes.ts"
 import type { Access } from "./Access.ts"
 import type { Backend } from "./Backend.ts"
 import * as Ranges from "./Ranges.ts"
@@ -91,16 +91,16 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
     const operations = Requests.operationsIn(request)
     const ranges = operations.flatMap((one) => (one._tag === "request_range" ? [one.value] : []))
     const isRead = ranges.length === operations.length
-    const mistake = (isRead ? undefined : refusalOfRole(call, "writer")) ?? Requests.mistakeInTxn(request)
+    const mistake = (isRead ? undefined : checkRole(call, "writer")) ?? Requests.validateTxn(request)
     if (mistake !== undefined) return yield* mistake
     const pastRanges = ranges.filter(({ revision }) => revision > 0)
     const past = pastRanges.length === 0 ? undefined : yield* readPast(kv, pastRanges, call)
     const isStale = isRead && ranges.length > 0 && ranges.every(({ serializable }) => serializable)
     const run = kv.txn(Requests.txnOf(request), { consistency: isStale ? "stale" : "linearizable" })
     const isLarge = operations.reduce((sum, one) => sum + countMaxEntries(one), 0) > maxSmallEntries
-    const done = yield* isLarge ? largeTxns.withPermit(Effect.andThen(call.account.awaitRoom, run)) : run
+    const done = yield* isLarge ? largeTxns.withPermit(Effect.andThen(call.account.awaitCapacity, run)) : run
     return {
-      ...responseOf(request, done, past),
+      ...toResponse(request, done, past),
       header: yield* keeping(call, sizeOfResults(done), headerAfter(done.revision))
     }
   })
@@ -108,7 +108,7 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
   const txn = (request: M.TxnRequest, call: Call) => access.withKv(call, (kv) => runTxn(kv, request, call))
 
   const range = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.RangeRequest, call: Call) {
-    const mistake = Requests.mistakeInRange(request)
+    const mistake = Requests.validateRange(request)
     if (mistake !== undefined) return yield* mistake
     const { revision, ...found } = yield* read(kv, request, call.account)
     return {
@@ -177,7 +177,7 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
 type Done = Txn.TxnResult<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
 type Past = ReadonlyMap<M.RangeRequest, Ranges.Found> | undefined
 
-const responseOf = (request: M.TxnRequest, { results, succeeded }: Done, past: Past) => ({
+const toResponse = (request: M.TxnRequest, { results, succeeded }: Done, past: Past) => ({
   succeeded,
   responses: (succeeded ? request.success : request.failure).map((operation, at) =>
     resultOf(operation, results[at]!, past)
@@ -193,7 +193,7 @@ const resultOf = (
   const { _tag, value: request } = operation.request!
   if (_tag === "request_txn")
     return {
-      response: { _tag: "response_txn", value: { header: {}, ...responseOf(request, result as Done, past) } }
+      response: { _tag: "response_txn", value: { header: {}, ...toResponse(request, result as Done, past) } }
     }
   const header = { revision: Math.max(1, (result as Txn.RangeResult).revision) }
   switch (_tag) {

@@ -71,7 +71,7 @@ export const make = (maxHeldBytes: number) => {
       consistency: request.serializable ? "stale" : "linearizable",
       ...(request.revision > 0 && { revision: Requests.revisionOf(request.revision) })
     })
-    const readLater = account.awaitRoom.pipe(
+    const readLater = account.awaitCapacity.pipe(
       Effect.andThen(first),
       Effect.flatMap((head) => readRest(kv, head, options, account)),
       largeReads.withPermits(1)
@@ -80,7 +80,7 @@ export const make = (maxHeldBytes: number) => {
       Effect.flatMap((head) => {
         if (isComplete(head, head.entries.length, options))
           return Effect.succeedSome({ revision: head.revision, ...toFound(head) })
-        return account.hasRoom()
+        return account.hasCapacity()
           ? largeReads.withPermitsIfAvailable(1)(readRest(kv, head, options, account))
           : Effect.succeedNone
       }),

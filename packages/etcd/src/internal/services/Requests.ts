@@ -53,17 +53,17 @@ export const isPlainGet = (request: M.RangeRequest): boolean =>
   request.range_end.byteLength === 0 &&
   request.key.byteLength <= Key.maxBytes &&
   request.revision <= 0 &&
-  mistakeInRange(request) === undefined &&
+  validateRange(request) === undefined &&
   Object.keys(rangeOptionsOf(request)).length === 0
 
-export const mistakeInRange = (request: M.RangeRequest): EtcdError.EtcdError | undefined => {
+export const validateRange = (request: M.RangeRequest): EtcdError.EtcdError | undefined => {
   if (request.key.byteLength === 0) return EtcdError.emptyKey
   const isSortValid =
     request.sort_order >= 0 && request.sort_order <= descend && request.sort_target in sortFields
   return isSortValid ? undefined : EtcdError.invalidSort
 }
 
-const mistakeInPut = (request: M.PutRequest): EtcdError.EtcdError | undefined => {
+const validatePut = (request: M.PutRequest): EtcdError.EtcdError | undefined => {
   if (request.key.byteLength === 0) return EtcdError.emptyKey
   if (request.ignore_value && request.value.byteLength > 0) return EtcdError.valueProvided
   return request.ignore_lease && request.lease !== 0n ? EtcdError.leaseProvided : undefined
@@ -72,23 +72,23 @@ const mistakeInPut = (request: M.PutRequest): EtcdError.EtcdError | undefined =>
 const relations = ["=", ">", "<", "!="] as const
 const targets = ["version", "create_revision", "mod_revision", "value", "lease"] as const
 
-const mistakeInCompare = ({ key, result, target }: M.Compare): EtcdError.EtcdError | undefined => {
+const validateCompare = ({ key, result, target }: M.Compare): EtcdError.EtcdError | undefined => {
   if (key.byteLength === 0) return EtcdError.emptyKey
   return result in relations && target in targets
     ? undefined
     : EtcdError.own("InvalidArgument", "invalid result or target of a comparison")
 }
 
-const mistakeInOperation = ({ request }: M.RequestOp): EtcdError.EtcdError | undefined => {
+const validateOperation = ({ request }: M.RequestOp): EtcdError.EtcdError | undefined => {
   switch (request?._tag) {
     case "request_range":
-      return mistakeInRange(request.value)
+      return validateRange(request.value)
     case "request_put":
-      return mistakeInPut(request.value)
+      return validatePut(request.value)
     case "request_delete_range":
       return request.value.key.byteLength === 0 ? EtcdError.emptyKey : undefined
     case "request_txn":
-      return mistakeInTxn(request.value)
+      return validateTxn(request.value)
     case undefined:
       return EtcdError.keyNotFound
   }
@@ -103,10 +103,10 @@ const firstOf = <A>(items: ReadonlyArray<A>, mistakeIn: (item: A) => EtcdError.E
 }
 
 /** The store checks the rest: sizes, and keys that are written twice. */
-export const mistakeInTxn = ({ compare, failure, success }: M.TxnRequest): EtcdError.EtcdError | undefined =>
-  firstOf(compare, mistakeInCompare) ??
-  firstOf(success, mistakeInOperation) ??
-  firstOf(failure, mistakeInOperation)
+export const validateTxn = ({ compare, failure, success }: M.TxnRequest): EtcdError.EtcdError | undefined =>
+  firstOf(compare, validateCompare) ??
+  firstOf(success, validateOperation) ??
+  firstOf(failure, validateOperation)
 
 /** The operations of both branches and of nested transactions. */
 export const operationsIn = ({

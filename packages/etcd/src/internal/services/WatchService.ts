@@ -22,7 +22,7 @@ export const make = (
   Watch: (requests, call) =>
     Stream.fromPull(
       Effect.gen(function* () {
-        const refusalOf = yield* access.readCheck(call)
+        const checkRead = yield* access.readCheck(call)
         const { account } = call
         let held = 0
         const awake = yield* Latch.make(false)
@@ -30,7 +30,7 @@ export const make = (
         const clock = yield* Clock.Clock
         const nowMillis = () => Monotonic.millisOf(clock)
         const watchers = yield* Effect.acquireRelease(
-          Effect.sync(() => new Watchers({ header, nowMillis, refusalOf, wake: () => awake.openUnsafe() })),
+          Effect.sync(() => new Watchers({ header, nowMillis, checkRead, wake: () => awake.openUnsafe() })),
           (opened) => Effect.sync(() => opened.close())
         )
         // Watches continue when the client has sent its last request.
@@ -50,7 +50,7 @@ export const make = (
           account.add(-held)
           while (true) {
             yield* awake.await
-            yield* account.awaitRoom
+            yield* account.awaitCapacity
             // The latch opens in the middle of a command. After this turn, the changes of a whole batch go into one response.
             yield* Effect.yieldNow
             yield* awake.close
@@ -58,9 +58,9 @@ export const make = (
             const responses = yield* read((state) => {
               const answers = received.flatMap((request) => watchers.handle(state, request))
               // Reads wait for their turn, so only here is it known whether the events have room.
-              const hasRoom = account.hasRoom()
-              if (!hasRoom) awake.openUnsafe()
-              const delivered = hasRoom ? watchers.deliver(state) : []
+              const hasCapacity = account.hasCapacity()
+              if (!hasCapacity) awake.openUnsafe()
+              const delivered = hasCapacity ? watchers.deliver(state) : []
               held = bytesOf(delivered)
               account.add(held)
               return [...answers, ...delivered]

@@ -43,7 +43,7 @@ const noWatch = -1n
 
 export interface Options {
   readonly header: (revision: number) => M.ResponseHeader
-  readonly refusalOf: (state: KvState, range: Bounds) => EtcdError.EtcdError | undefined
+  readonly checkRead: (state: KvState, range: Bounds) => EtcdError.EtcdError | undefined
   /** Asks for a call of `deliver`. It runs in the middle of a command. */
   readonly wake: () => void
   /** A monotonic clock. */
@@ -103,7 +103,7 @@ export class Watchers {
     const header = this.options.header(state.revision)
     // etcd takes an empty key for the first one.
     const range = boundsOf(request.key.byteLength === 0 ? { ...request, key: new Uint8Array(1) } : request)
-    const refusal = this.refusalOf(state, request, range)
+    const refusal = this.checkCreate(state, request, range)
     if (refusal !== undefined)
       return { header, watch_id: noWatch, created: true, canceled: true, cancel_reason: refusal }
     while (request.watch_id === 0n && this.all.has(this.nextId)) this.nextId += 1n
@@ -128,11 +128,11 @@ export class Watchers {
     return { header, watch_id: id, created: true }
   }
 
-  private refusalOf(state: KvState, request: M.WatchCreateRequest, range: Bounds): string | undefined {
+  private checkCreate(state: KvState, request: M.WatchCreateRequest, range: Bounds): string | undefined {
     if (request.start_revision < 0) return EtcdError.compacted.message
     if (Math.max(request.key.byteLength, request.range_end.byteLength) > Key.maxBytes)
       return `effect-raft: a key takes at most ${Key.maxBytes} bytes`
-    const denied = this.options.refusalOf(state, range)
+    const denied = this.options.checkRead(state, range)
     if (denied !== undefined) return reasonOf(denied)
     if (range.to !== null && Key.compare(range.from, range.to) >= 0) return "mvcc: watcher range is empty"
     if (request.watch_id !== 0n && this.all.has(request.watch_id))
@@ -151,8 +151,8 @@ export class Watchers {
 
   /** Returns the size of the events. */
   private deliverOne(state: KvState, watcher: Watcher, responses: Array<Response>): number {
-    const { header, refusalOf } = this.options
-    const denied = refusalOf(state, watcher.range)
+    const { header, checkRead } = this.options
+    const denied = checkRead(state, watcher.range)
     if (denied !== undefined) {
       responses.push(
         this.cancel(watcher, { header: header(state.revision), cancel_reason: reasonOf(denied) })

@@ -92,7 +92,7 @@ export interface AuthApi {
   /** Who a client is. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
   readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError>
   /** The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect. */
-  readonly kvOf: (caller: Caller) => Store
+  readonly kvFor: (caller: Caller) => Store
   /** Fails unless the caller may do everything. Linearizable. */
   readonly requireRoot: (caller: Caller) => Effect.Effect<void, KvError>
   /** Fails unless the caller is a user, or authentication is disabled, as far as this node knows. */

@@ -28,7 +28,7 @@ export const make = Effect.fnUntraced(function* () {
   const Secrets = yield* Effect.promise(() => import("./Secrets.ts"))
 
   const stores = new Map<string, Kv["Service"]>()
-  const kvOf = (caller: Caller.Caller): Kv["Service"] => {
+  const kvFor = (caller: Caller.Caller): Kv["Service"] => {
     const key = `${caller.role ?? ""} ${caller.id ?? ""}`
     const known = stores.get(key)
     if (known !== undefined) return known
@@ -39,9 +39,9 @@ export const make = Effect.fnUntraced(function* () {
   }
 
   /** A refusal is confirmed, because this node may be behind. */
-  const require = (denialOf: (state: KvState) => AccessDenied | undefined): Effect.Effect<void, KvError> =>
-    node.read(denialOf, stale).pipe(
-      Effect.flatMap((denial) => (denial === undefined ? Effect.undefined : node.read(denialOf))),
+  const require = (checkAccess: (state: KvState) => AccessDenied | undefined): Effect.Effect<void, KvError> =>
+    node.read(checkAccess, stale).pipe(
+      Effect.flatMap((denial) => (denial === undefined ? Effect.undefined : node.read(checkAccess))),
       Effect.mapError(Errors.ofRead),
       Effect.flatMap((denial) => (denial === undefined ? Effect.void : Errors.fail(denial)))
     )
@@ -59,7 +59,7 @@ export const make = Effect.fnUntraced(function* () {
   }
 
   const withRange = (range: KeyRange.KeyRange, toChange: (range: KeyRange.Bounds) => Change) => {
-    const message = KeyRange.mistakeIn(range)
+    const message = KeyRange.validate(range)
     return message === undefined
       ? change(toChange(KeyRange.from(range)))
       : Effect.fail(new AuthError({ reason: "RangeInvalid", message }))
@@ -81,7 +81,7 @@ export const make = Effect.fnUntraced(function* () {
 
   return {
     ...Identities.make(node, Secrets),
-    kvOf,
+    kvFor,
     requireRoot,
     requireUser: (caller) => require((state) => Rules.anyUser(state, {}, caller)),
     checkRead: (state, caller, range) => {

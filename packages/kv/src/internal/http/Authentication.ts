@@ -49,17 +49,17 @@ export const layer = Layer.effectDiscard(
   })
 )
 
-/** Reads the node's state if `denialOf` allows it for the caller of the request. */
+/** Reads the node's state if `checkAccess` allows it for the caller of the request. */
 export const read = <A>(
   node: (typeof KvMachine.Node)["Service"],
-  denialOf: (state: KvState, caller: Caller.Caller) => AccessDenied | undefined,
+  checkAccess: (state: KvState, caller: Caller.Caller) => AccessDenied | undefined,
   f: (state: KvState) => A,
   options?: { readonly consistency?: Consistency }
 ): Effect.Effect<A, KvError> =>
   Caller.Current.use((caller = Caller.anonymous) =>
     Effect.matchEffect(
       node.read((state) => {
-        const denial = denialOf(state, caller)
+        const denial = checkAccess(state, caller)
         return denial === undefined ? Effect.succeed(f(state)) : Errors.fail(denial)
       }, options),
       { onSuccess: (result) => result, onFailure: (error) => Effect.fail(Errors.ofRead(error)) }

@@ -2,7 +2,7 @@
  * The error responses of the HTTP API.
  */
 import type { Forbidden } from "@effect-raft/core/RaftError"
-import { type Denial, denialOf } from "@effect-raft/node/NodeHttp"
+import { type Denial, toDenial } from "@effect-raft/node/NodeHttp"
 import type * as KvError from "../../KvError.ts"
 import type * as ApiError from "./ApiError.ts"
 
@@ -31,7 +31,7 @@ const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbid
 
 /** The response to a request that could not be checked, or that its caller may not make. */
 export const ofAccess = (error: KvError.KvError): Denial | typeof ApiError.Unavailable.Type =>
-  error.reason._tag === "AccessDenied" ? denialOf(error.reason) : unavailable(error)
+  error.reason._tag === "AccessDenied" ? toDenial(error.reason) : unavailable(error)
 
 /** The response to a failed read. */
 export const ofRead = (
@@ -85,7 +85,7 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
     case "SchemaMismatch":
       return badRequest("body", error.message)
     case "AccessDenied":
-      return denialOf(reason)
+      return toDenial(reason)
     case "Forbidden":
       return forbidden(reason)
     case "Compacted":

@@ -16,7 +16,7 @@ export const read = Effect.fnUntraced(function* (
   key: string,
   after: number
 ) {
-  const invalid = KvKey.problemWith(key)
+  const invalid = KvKey.validate(key)
   if (invalid !== undefined) return yield* Errors.invalidKey(invalid)
   let hasMore = true
   const open = (state: KvState) => {

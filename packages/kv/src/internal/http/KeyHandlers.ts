@@ -71,7 +71,7 @@ export const layer = HttpApiBuilder.group(
 )
 
 const keyOf = ({ key }: { readonly key: string }, form: Parameters.Form) => {
-  const mistake = Parameters.formMistake(key, form)
+  const mistake = Parameters.validateForm(key, form)
   return mistake === undefined
     ? Effect.succeed(Parameters.keyOf(key, form))
     : Effect.fail(Failures.badRequest("path", mistake))

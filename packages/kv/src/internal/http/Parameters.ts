@@ -35,12 +35,12 @@ export const keys = {
 const parseJsonString = Schema.decodeOption(Schema.fromJsonString(Schema.String))
 
 /** Why a text of the URL does not have the form that `keys` asks for; `undefined` if it has. */
-export const formMistake = (text: string | undefined, { keys }: Form): string | undefined =>
+export const validateForm = (text: string | undefined, { keys }: Form): string | undefined =>
   keys === "json" && text !== undefined && Option.isNone(parseJsonString(text))
     ? `invalid key ${text}: with keys=json, expected a JSON string in double quotes`
     : undefined
 
-/** The key or bound that a text without a `formMistake` stands for. */
+/** The key or bound that a text without a `validateForm` stands for. */
 export const keyOf = (text: string, { keys }: Form): string =>
   keys === "json" ? Option.getOrThrow(parseJsonString(text)) : text
 
@@ -64,10 +64,10 @@ export const range = {
 type Range = Form & { readonly prefix?: string; readonly from?: string; readonly to?: string }
 
 /** Why these cannot be used together; `undefined` if they can. */
-export const rangeMistake = ({ from, prefix, to, ...form }: Range): string | undefined =>
+export const validateRange = ({ from, prefix, to, ...form }: Range): string | undefined =>
   prefix !== undefined && (from !== undefined || to !== undefined)
     ? "prefix cannot be used together with from and to"
-    : (formMistake(prefix ?? from, form) ?? formMistake(to, form))
+    : (validateForm(prefix ?? from, form) ?? validateForm(to, form))
 
 export const rangeOf = (query: Range): { readonly prefix: string } | Bounds => {
   const [prefix, from, to] = [query.prefix, query.from, query.to].map((text) =>

@@ -51,7 +51,7 @@ const list = HttpApiEndpoint.get("list", "/kv", {
     keysOnly: flag("Leave the values empty"),
     countOnly: flag("Only count the keys"),
     ...Parameters.values
-  }).check(Schema.makeFilter(Parameters.rangeMistake)),
+  }).check(Schema.makeFilter(Parameters.validateRange)),
   success: RangeResult,
   error: [ApiError.Compacted, ApiError.Unavailable]
 }).annotate(
@@ -67,7 +67,7 @@ const history = HttpApiEndpoint.get("history", "/history", {
     ),
     ...Parameters.keys,
     ...Parameters.values
-  }).check(Schema.makeFilter(({ key, ...form }) => Parameters.formMistake(key, form))),
+  }).check(Schema.makeFilter(({ key, ...form }) => Parameters.validateForm(key, form))),
   success: HistoryResult,
   error: ApiError.Unavailable
 }).annotate(OpenApi.Summary, "The last changes of a key that this node still has, oldest first")

@@ -22,7 +22,7 @@ export const get = (
   key: string,
   options: { readonly consistency?: Consistency }
 ): Effect.Effect<Option.Option<Entry>, KvError.KvError> => {
-  const detail = KvKey.problemWith(key)
+  const detail = KvKey.validate(key)
   if (detail !== undefined) return Errors.fail(new KvError.KeyInvalid({ detail }))
   const small = (state: KvState) => {
     const stored = state.get(key)

@@ -87,7 +87,7 @@ const readRevision = (bytes: Uint8Array, at: number): number => {
 
 /** Returns the size of the key, for `KvKey.place`. */
 const encodeKey = (key: string): number => {
-  const problem = KvKey.problemWith(key)
+  const problem = KvKey.validate(key)
   return problem === undefined ? KvKey.encode(key) : reject(problem)
 }
 

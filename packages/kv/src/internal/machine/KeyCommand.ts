@@ -33,7 +33,7 @@ export const put = (store: KvStore, command: Put, index: number) => {
   if (failed !== undefined) return failed
   const problem = lease === null ? undefined : LeaseCommand.checkKeys(store, [{ key, lease }])
   if (problem !== undefined) return problem
-  if (!store.hasRoomFor([command])) return new KvError.StoreFull()
+  if (!store.hasCapacityFor([command])) return new KvError.StoreFull()
   store.put(key, value, index, lease)
   return index
 }

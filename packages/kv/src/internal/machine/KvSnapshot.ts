@@ -30,8 +30,8 @@ import { KvStore, maxQuotaBytes } from "../store/KvStore.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
 import type { Records } from "../store/Records.ts"
 
-/** The largest piece of a snapshot, in bytes. */
-export const maxPieceBytes = 256 * 1024
+/** The largest chunk of a snapshot, in bytes. */
+export const maxChunkBytes = 256 * 1024
 
 /** The number of this format. Another one is refused. */
 const format = 1
@@ -43,7 +43,7 @@ const headerBytes = 24
 const numbersBytes = 24
 
 /** The state besides the records, encoded. */
-export const preambleOf = ({
+export const makePreamble = ({
   auth,
   compactedRevision,
   deletions,
@@ -69,7 +69,7 @@ const maxKeysAtOnce = 2048
 const maxBytesAtOnce = 1024 * 1024
 
 /**
- * The pieces of a small state, encoded at once; `undefined` for a larger one. This needs no fork, after which writes would copy buckets
+ * The chunks of a small state, encoded at once; `undefined` for a larger one. This needs no fork, after which writes would copy buckets
  * and pages could not be reused.
  */
 export const encodeSmall = (records: Records, preamble: Uint8Array): ReadonlyArray<Uint8Array> | undefined =>
@@ -77,24 +77,24 @@ export const encodeSmall = (records: Records, preamble: Uint8Array): ReadonlyArr
     ? Array.from(encode(records, preamble))
     : undefined
 
-/** Encodes a state in pieces of at most `maxPieceBytes`, each when it is requested. */
+/** Encodes a state in chunks of at most `maxChunkBytes`, each when it is requested. */
 export function* encode(records: Records, preamble: Uint8Array): Generator<Uint8Array> {
-  let piece = new Uint8Array(maxPieceBytes)
+  let chunk = new Uint8Array(maxChunkBytes)
   let filled = 0
   for (const part of partsOf(records, preamble)) {
     let left = part
-    while (filled + left.byteLength >= maxPieceBytes) {
-      const room = maxPieceBytes - filled
-      piece.set(left.subarray(0, room), filled)
-      yield piece
-      piece = new Uint8Array(maxPieceBytes)
+    while (filled + left.byteLength >= maxChunkBytes) {
+      const room = maxChunkBytes - filled
+      chunk.set(left.subarray(0, room), filled)
+      yield chunk
+      chunk = new Uint8Array(maxChunkBytes)
       filled = 0
       left = left.subarray(room)
     }
-    piece.set(left, filled)
+    chunk.set(left, filled)
     filled += left.byteLength
   }
-  if (filled > 0) yield piece.slice(0, filled)
+  if (filled > 0) yield chunk.slice(0, filled)
 }
 
 function* partsOf({ index, keys, revision, size }: Records, preamble: Uint8Array): Generator<Uint8Array> {
@@ -140,7 +140,7 @@ export const digest = (
 }
 
 /**
- * Restores a state piece by piece. Records stay in the pieces, except those in two pieces. Throws a `SchemaError` if the pieces are not a
+ * Restores a state chunk by chunk. Records stay in the chunks, except those in two chunks. Throws a `SchemaError` if the chunks are not a
  * snapshot.
  */
 export class Decoder {
@@ -161,16 +161,16 @@ export class Decoder {
     return current.keys.size < this.size ? "keys" : "end"
   }
 
-  /** Adds the next piece, which must not be changed after that. */
-  add(piece: Uint8Array): void {
-    if (piece.byteLength === 0) return
+  /** Adds the next chunk, which must not be changed after that. */
+  add(chunk: Uint8Array): void {
+    if (chunk.byteLength === 0) return
     if (this.next === "end") return reject("the snapshot continues after its end")
-    const start = this.resume(piece)
-    const end = this.decode(piece, start)
-    if (end < piece.byteLength) this.buffer(piece.subarray(end))
+    const start = this.resume(chunk)
+    const end = this.decode(chunk, start)
+    if (end < chunk.byteLength) this.buffer(chunk.subarray(end))
   }
 
-  /** Returns the state after the last piece. */
+  /** Returns the state after the last chunk. */
   finish(): KvStore {
     const { pendingBytes, next, store } = this
     if (next !== "end") return reject("the snapshot is incomplete")
@@ -184,13 +184,13 @@ export class Decoder {
     this.pendingBytes += part.byteLength
   }
 
-  /** Adds the rest of the item that has begun from `piece`, and returns its length. */
-  private resume(piece: Uint8Array): number {
+  /** Adds the rest of the item that has begun from `chunk`, and returns its length. */
+  private resume(chunk: Uint8Array): number {
     let at = 0
-    while (this.pendingBytes > 0 && at < piece.byteLength) {
+    while (this.pendingBytes > 0 && at < chunk.byteLength) {
       // If the length is still unknown, take one more byte.
       const missing = (this.pendingLength() ?? this.pendingBytes + 1) - this.pendingBytes
-      const part = piece.subarray(at, at + missing)
+      const part = chunk.subarray(at, at + missing)
       this.buffer(part)
       at += part.byteLength
       if (this.pendingLength() === this.pendingBytes) this.decodePending()

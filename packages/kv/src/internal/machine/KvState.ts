@@ -80,17 +80,17 @@ export class KvState {
 export const structure: Structure<KvState> = {
   snapshot: ({ store, watches }) => {
     watches.snapshotTaken()
-    const preamble = KvSnapshot.preambleOf(store)
-    return KvSnapshot.encodeSmall(store.current, preamble) ?? piecesOf(store, preamble)
+    const preamble = KvSnapshot.makePreamble(store)
+    return KvSnapshot.encodeSmall(store.current, preamble) ?? chunksOf(store, preamble)
   },
   digest: ({ store }) => {
     const taken = store.fork()
-    return KvSnapshot.digest(taken.index, KvSnapshot.preambleOf(store), () => store.endFork(taken))
+    return KvSnapshot.digest(taken.index, KvSnapshot.makePreamble(store), () => store.endFork(taken))
   },
   restore: ({ index }) => {
     const decoder = new KvSnapshot.Decoder()
     return {
-      add: (piece) => decoder.add(piece),
+      add: (chunk) => decoder.add(chunk),
       finish: (state) => {
         state.watches.restored(decoder.finish(), index)
         state.authChanged()
@@ -100,8 +100,8 @@ export const structure: Structure<KvState> = {
   }
 }
 
-/** The pieces can be read only once, because their memory is reused after that. */
-const piecesOf = (store: KvStore, preamble: Uint8Array): Iterable<Uint8Array> => {
+/** The chunks can be read only once, because their memory is reused after that. */
+const chunksOf = (store: KvStore, preamble: Uint8Array): Iterable<Uint8Array> => {
   const taken = store.fork()
   let isRead = false
   return {

@@ -63,8 +63,8 @@ const statusOf = (lease: Lease, time: LeaseTime): typeof LeaseStatus.Type => ({
 })
 
 /** Why these keys cannot be attached to their leases. */
-export const checkKeys = (store: KvStore, keys: Parameters<Leases["problemWith"]>[0]) => {
-  const problem = store.leases.problemWith(keys)
+export const checkKeys = (store: KvStore, keys: Parameters<Leases["checkKeys"]>[0]) => {
+  const problem = store.leases.checkKeys(keys)
   if (problem === undefined) return undefined
   const { lease } = problem
   return problem._tag === "LeaseFull"

@@ -20,7 +20,7 @@ export const filterNames = ["minRevision", "maxRevision", "minCreateRevision", "
 
 /** `KeyRange.Bounds` */
 export const Range = Schema.Struct({ from: Bound, to: Schema.NullOr(Bound) }).check(
-  Schema.makeFilter(KeyRange.problemWith)
+  Schema.makeFilter(KeyRange.validateBounds)
 )
 
 /** See `Txn.RangeOptions`. */
@@ -53,9 +53,9 @@ export const integerProblem = (revision: number): Problem | undefined =>
     ? undefined
     : { _tag: "RevisionInvalid", revision, message: `invalid revision ${revision}` }
 
-export const problemWith = (request: RangeRequest): Problem | undefined => {
+export const validate = (request: RangeRequest): Problem | undefined => {
   const { limit = 0, range } = request
-  let problem = keyProblem(KeyRange.problemWith(range))
+  let problem = keyProblem(KeyRange.validateBounds(range))
   if (!(Number.isSafeInteger(limit) && limit >= 0))
     problem ??= { _tag: "LimitInvalid", limit, message: `invalid limit ${limit}` }
   for (const name of filterNames) problem ??= integerProblem(request[name] ?? 0)

@@ -43,7 +43,7 @@ export const apply = (
   const { compared } = decisions
   if (compared > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: compared })
   const writes = writesOf(path)
-  const problem = problemWith(store, writes)
+  const problem = checkWrites(store, writes)
   if (problem !== undefined) return problem
   const pending = new PendingRecords(store, revision)
   const results = new Evaluation(store.current, pending).results(path)
@@ -113,7 +113,7 @@ const writesOf = ({ steps }: Path): ReadonlyArray<Write> =>
   })
 
 /** Why these writes cannot be carried out. */
-const problemWith = (store: KvStore, writes: ReadonlyArray<Write>): typeof TxnError.Type | undefined => {
+const checkWrites = (store: KvStore, writes: ReadonlyArray<Write>): typeof TxnError.Type | undefined => {
   const { current } = store
   let removed = 0
   for (const write of writes) {
@@ -123,7 +123,7 @@ const problemWith = (store: KvStore, writes: ReadonlyArray<Write>): typeof TxnEr
   }
   if (removed > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: removed })
   const puts = writes.filter((write) => write._tag === "Put")
-  if (!store.hasRoomFor(puts)) return new KvError.StoreFull()
+  if (!store.hasCapacityFor(puts)) return new KvError.StoreFull()
   return LeaseCommand.checkKeys(
     store,
     puts.flatMap(({ key, lease }) => (lease === "keep" ? [] : [{ key, lease }]))

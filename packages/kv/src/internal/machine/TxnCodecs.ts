@@ -76,7 +76,7 @@ const readRangeResult = (input: Reader): RangeRequest.RangeResult => ({
 })
 
 const checkQuery = (query: RangeRequest.RangeQuery): RangeRequest.RangeQuery => {
-  const problem = RangeRequest.problemWith(query)
+  const problem = RangeRequest.validate(query)
   if (problem !== undefined) return reject(problem.message)
   return isStateRevision(query.revision ?? 0) ? query : reject(`invalid revision ${query.revision}`)
 }
@@ -183,7 +183,7 @@ const readTxn = (input: Reader, depth: number): TxnCommand.Txn => {
 
 const txnCodec = (isQuery: boolean) => {
   const check = (txn: TxnCommand.Txn): TxnCommand.Txn => {
-    const problem = TxnCommand.problemWith(txn)
+    const problem = TxnCommand.validate(txn)
     if (problem !== undefined) return reject(problem.message)
     return isQuery && !TxnCommand.isReadOnly(txn) ? reject("a query cannot write") : txn
   }

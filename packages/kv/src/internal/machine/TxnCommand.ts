@@ -12,7 +12,7 @@ import {
   integerProblem,
   keyProblem,
   type Problem,
-  problemWith as rangeProblem,
+  validate as validateRange,
   Range,
   RangeRequest,
   RangeResult
@@ -93,7 +93,7 @@ const Operation: Schema.Codec<Operation, unknown> = Schema.Union([
   })
 ])
 
-/** `TxnCodecs` refuses what `problemWith` finds. */
+/** `TxnCodecs` refuses what `validate` finds. */
 export const TxnCommand = Schema.Struct({
   if: Schema.Array(Comparison),
   then: Schema.Array(Operation),
@@ -141,8 +141,8 @@ export type TxnProblem =
   | { readonly _tag: "TooManyOperations"; readonly message: string }
   | { readonly _tag: "DuplicateKey"; readonly key: string; readonly message: string }
 
-export const problemWith = (txn: Txn): TxnProblem | undefined => {
-  const problem = problemIn(txn, maxOperations, 1)
+export const validate = (txn: Txn): TxnProblem | undefined => {
+  const problem = validateNested(txn, maxOperations, 1)
   if (problem !== undefined) return problem
   if (totalOf(txn) > maxTotal)
     return tooMany(`a transaction can have ${maxTotal} comparisons and operations, with those of nested ones`)
@@ -152,7 +152,7 @@ export const problemWith = (txn: Txn): TxnProblem | undefined => {
     : { _tag: "DuplicateKey", key, message: `a transaction can write ${JSON.stringify(key)} only once` }
 }
 
-const problemIn = (txn: Txn, allowed: number, depth: number): TxnProblem | undefined => {
+const validateNested = (txn: Txn, allowed: number, depth: number): TxnProblem | undefined => {
   if (depth > maxDepth) return tooMany(`transactions can be nested ${maxDepth} deep`)
   const left = allowed - Math.max(txn.if.length, txn.then.length, txn.else.length)
   if (left < 0)
@@ -164,22 +164,22 @@ const problemIn = (txn: Txn, allowed: number, depth: number): TxnProblem | undef
   for (const branch of [txn.then, txn.else])
     for (const operation of branch)
       problem ??=
-        operation._tag === "Txn" ? problemIn(operation, left, depth + 1) : operationProblem(operation)
+        operation._tag === "Txn" ? validateNested(operation, left, depth + 1) : operationProblem(operation)
   return problem
 }
 
 const comparisonProblem = ({ field, range, to }: Comparison): TxnProblem | undefined => {
-  const problem = keyProblem(KeyRange.problemWith(range))
+  const problem = keyProblem(KeyRange.validateBounds(range))
   if (problem !== undefined || field === "value") return problem
   if (field !== "lease") return integerProblem(to)
   return LeaseId.isInt64(to) ? undefined : invalidLease(to)
 }
 
 const operationProblem = (operation: Exclude<Operation, TxnOperation>): TxnProblem | undefined => {
-  if (operation._tag !== "Put") return rangeProblem(operation)
+  if (operation._tag !== "Put") return validateRange(operation)
   const { key, lease } = operation
   const isValid = lease === null || lease === "keep" || LeaseId.isValid(lease)
-  return keyProblem(KvKey.problemWith(key)) ?? (isValid ? undefined : invalidLease(lease))
+  return keyProblem(KvKey.validate(key)) ?? (isValid ? undefined : invalidLease(lease))
 }
 
 const invalidLease = (id: bigint): TxnProblem => ({

@@ -17,7 +17,7 @@ export const isStateRevision = (number: number): boolean => number === 0 || isRe
 
 const asBytes = SchemaTransformation.transform({ decode: KeyText.fromBytes, encode: KeyText.toBytes })
 
-const ValidKey = Schema.String.check(Schema.makeFilter((key: string) => KvKey.problemWith(key)))
+const ValidKey = Schema.String.check(Schema.makeFilter((key: string) => KvKey.validate(key)))
 
 /** A key in a command, a query or a reply. It is encoded as bytes, because the encoding of strings replaces escapes. */
 export const Key = Schema.Uint8Array.pipe(Schema.decodeTo(ValidKey, asBytes))

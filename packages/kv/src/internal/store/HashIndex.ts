@@ -264,13 +264,13 @@ export class HashIndex {
   private writableBucketOf(key: KeyProbe): Bucket {
     let bucket = this.bucketOf(key)
     while (bucket.isFull) {
-      this.makeRoom(bucket, key)
+      this.reserve(bucket, key)
       bucket = this.bucketOf(key)
     }
     return bucket.owner === this.owner ? bucket : this.replace(bucket, key, [bucket.copyFor(this.owner)])
   }
 
-  private makeRoom(bucket: Bucket, key: KeyProbe): void {
+  private reserve(bucket: Bucket, key: KeyProbe): void {
     if (bucket.localDepth < this.globalDepth) return void this.replace(bucket, key, bucket.split(this.owner))
     if (this.size < 2 * this.directory.length * minMeanBucketSize)
       return void this.replace(bucket, key, [bucket.grownFor(this.owner)])

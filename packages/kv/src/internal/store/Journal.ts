@@ -90,7 +90,7 @@ export class Journal {
   /** A page with room for a change; `undefined` if the change is larger than the limit. */
   private pageFor(bytes: number): JournalPage | undefined {
     const last = this.pages.at(-1)
-    if (last?.hasRoomFor(bytes) === true) return last
+    if (last?.hasCapacityFor(bytes) === true) return last
     const pageBytes = Math.max(bytes, Math.min(maxPageBytes, Math.floor(this.maxBytes / minPages)))
     this.writtenBytes += pageBytes
     let dropped: JournalPage | undefined

@@ -52,7 +52,7 @@ export class JournalPage {
     return this
   }
 
-  hasRoomFor(bytes: number): boolean {
+  hasCapacityFor(bytes: number): boolean {
     return this.size < maxChanges && this.starts[this.size]! + bytes <= this.bytes.byteLength
   }
 

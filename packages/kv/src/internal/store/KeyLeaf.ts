@@ -7,7 +7,7 @@ import type { KeyProbe } from "./KvKey.ts"
 
 /** The length of a key, before its bytes. */
 export const lengthBytes = 2
-/** Room for at least three keys. */
+/** Capacity for at least three keys. */
 const maxBytes = 16 * 1024
 const maxKeys = 1024
 
@@ -33,7 +33,7 @@ export class KeyLeaf {
     return new KeyLeaf(owner, KeyText.toLatin1(textAt(bytes, start)))
   }
 
-  hasRoomFor(keyBytes: number): boolean {
+  hasCapacityFor(keyBytes: number): boolean {
     return this.size < maxKeys && this.filledBytes + lengthBytes + keyBytes <= maxBytes
   }
 
@@ -83,7 +83,7 @@ export class KeyLeaf {
   fill(bytes: Uint8Array, start: number): number {
     const offset = this.filledBytes
     let end = start
-    while (isComplete(bytes, end) && this.hasRoomFor(lengthAt(bytes, end))) {
+    while (isComplete(bytes, end) && this.hasCapacityFor(lengthAt(bytes, end))) {
       const length = lengthAt(bytes, end)
       this.take(this.size, length)
       end += lengthBytes + length

@@ -37,8 +37,8 @@ export class KeyOrder {
     const key = this.probe.ofText(text)
     const searchKey = KeyText.toLatin1(text)
     let at = this.leafOf(searchKey)
-    while (!this.leaves[at]!.hasRoomFor(key.length)) {
-      this.makeRoom(at, searchKey, key)
+    while (!this.leaves[at]!.hasCapacityFor(key.length)) {
+      this.reserve(at, searchKey, key)
       at = this.leafOf(searchKey)
     }
     const leaf = this.writable(at)
@@ -84,7 +84,7 @@ export class KeyOrder {
     return count
   }
 
-  /** All keys in order, each after its length, in pieces of a few kilobytes. */
+  /** All keys in order, each after its length, in chunks of a few kilobytes. */
   *packed(): Generator<Uint8Array> {
     for (const leaf of this.leaves) yield leaf.copy(this.owner).pushed
   }
@@ -97,7 +97,7 @@ export class KeyOrder {
     let end = start
     while (isComplete(bytes, end)) {
       const length = lengthAt(bytes, end)
-      if (!this.leaves.at(-1)!.hasRoomFor(length))
+      if (!this.leaves.at(-1)!.hasCapacityFor(length))
         this.leaves.push(KeyLeaf.beginningWith(this.owner, bytes, end))
       const leaf = this.leaves.at(-1)!
       const { size } = leaf
@@ -140,7 +140,7 @@ export class KeyOrder {
     return leaf.owner === this.owner ? leaf : (this.leaves[at] = leaf.copy(this.owner))
   }
 
-  private makeRoom(at: number, searchKey: string, key: KeyProbe): void {
+  private reserve(at: number, searchKey: string, key: KeyProbe): void {
     const leaf = this.leaves[at]!
     const isAfterAll = at === this.leaves.length - 1 && leaf.find(key) === leaf.size
     const middle = leaf.size >> 1

@@ -24,8 +24,8 @@ export const from = (range: KeyRange): Bounds => {
 }
 
 /** Why a range that a caller has given is invalid; `undefined` if it is valid. */
-export const mistakeIn = (range: KeyRange): string | undefined =>
-  typeof range === "string" ? KvKey.problemWith(range) : problemWith(from(range))
+export const validate = (range: KeyRange): string | undefined =>
+  typeof range === "string" ? KvKey.validate(range) : validateBounds(from(range))
 
 /** A bound can be a key with more characters after it. The limit keeps comparisons with it cheap. */
 const maxBoundBytes = 2 * KvKey.maxKeyBytes
@@ -40,8 +40,8 @@ const tooLong = (bound: string): string | undefined => {
 }
 
 /** Why the bounds of a range are invalid; `undefined` if they are valid. */
-export const problemWith = ({ from, to }: Bounds): string | undefined =>
-  tooLong(from) ?? tooLong(to ?? "") ?? KeyText.problemWith(from) ?? KeyText.problemWith(to ?? "")
+export const validateBounds = ({ from, to }: Bounds): string | undefined =>
+  tooLong(from) ?? tooLong(to ?? "") ?? KeyText.validate(from) ?? KeyText.validate(to ?? "")
 
 /** Whether the range has room for one key only, which is `from`. */
 export const isOneKey = ({ from, to }: Bounds): boolean => to === `${from}\0`

@@ -99,7 +99,7 @@ const unescaped = (text: string): typeof last => {
 }
 
 /** Why `fromBytes` never returns this string; `undefined` if it does. Otherwise two strings could name one key. */
-export const problemWith = (text: string): string | undefined =>
+export const validate = (text: string): string | undefined =>
   text.isWellFormed() || unescaped(text).isCanonical
     ? undefined
     : "it has half of a surrogate pair: expected well-formed Unicode, or the result of Key.fromBytes"

@@ -9,10 +9,10 @@ export const maxKeyBytes = 4096
  * The size of the buffer for `encode`. It is larger than a key, because Node can omit a last character that fits exactly
  * (https://github.com/nodejs/node/issues/65994).
  */
-const roomBytes = maxKeyBytes + 4
+const capacityBytes = maxKeyBytes + 4
 
 const encoder = new TextEncoder()
-const scratch = new Uint8Array(roomBytes)
+const scratch = new Uint8Array(capacityBytes)
 
 /**
  * Encodes a valid key, and returns its size in bytes. Without `bytes`, the key is stored until `place` copies it, because the caller needs
@@ -52,19 +52,19 @@ const writePlain = (key: string, bytes: Uint8Array): boolean => {
 const maxBytesPerCharacter = 3
 
 /** Why `key` is invalid; `undefined` if it is valid. */
-export const problemWith = (key: string): string | undefined => {
+export const validate = (key: string): string | undefined => {
   if (key.length === 0) return "a key must not be empty"
   if (key.length * maxBytesPerCharacter > maxKeyBytes) {
     const { byteLength } = KeyText.viewBytes(key)
     if (byteLength > maxKeyBytes) return tooLong(byteLength)
   }
-  return KeyText.problemWith(key)
+  return KeyText.validate(key)
 }
 
 /** Reads the key from `start` to `end`. Throws a `SchemaError` if it is invalid. */
 export const fromBytes = (bytes: Uint8Array, start: number, end: number): string => {
   if (end - start > maxKeyBytes) return reject(tooLong(end - start))
-  return end === start ? reject(problemWith("")!) : KeyText.fromBytes(bytes.subarray(start, end))
+  return end === start ? reject(validate("")!) : KeyText.fromBytes(bytes.subarray(start, end))
 }
 
 /**
@@ -88,7 +88,7 @@ export class KeyProbe {
   private bytes: Uint8Array
   private start = 0
   /** The buffer for keys that are given as text. */
-  private readonly own = new Uint8Array(roomBytes)
+  private readonly own = new Uint8Array(capacityBytes)
 
   constructor() {
     this.bytes = this.own
@@ -96,7 +96,7 @@ export class KeyProbe {
 
   ofText(key: string): this {
     if (writePlain(key, this.own)) return this.in(this.own, 0, key.length)
-    if (problemWith(key) !== undefined) return this.in(this.own, 0, 0)
+    if (validate(key) !== undefined) return this.in(this.own, 0, 0)
     return this.in(this.own, 0, encode(key, this.own))
   }
 

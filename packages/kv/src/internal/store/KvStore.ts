@@ -49,7 +49,9 @@ export class KvStore {
   }
 
   /** Whether the records stay within the quota after these writes, or at least do not grow. A `null` value keeps the current one. */
-  hasRoomFor(writes: ReadonlyArray<{ readonly key: string; readonly value: Uint8Array | null }>): boolean {
+  hasCapacityFor(
+    writes: ReadonlyArray<{ readonly key: string; readonly value: Uint8Array | null }>
+  ): boolean {
     const freeBytes = Math.max(0, this.quotaBytes - this.current.index.byteLength)
     // An upper bound first, because it needs no lookups.
     let bytes = 0
@@ -128,6 +130,6 @@ export class KvStore {
    * must not change after that, and the leases must be there. Throws a `SchemaError` if a record is invalid.
    */
   addRecords(bytes: Uint8Array, start: number, maxRecords: number): number {
-    return this.heap.addPiece(bytes, start, maxRecords, (key, lease) => this.leases.restoreKey(key, lease))
+    return this.heap.addChunk(bytes, start, maxRecords, (key, lease) => this.leases.restoreKey(key, lease))
   }
 }

@@ -95,7 +95,7 @@ export class Leases {
    * Why these keys cannot belong to these leases; `undefined` if they can. Each key is there once. With a key that leaves a full lease at the
    * same time, there is still no room for another one.
    */
-  problemWith(
+  checkKeys(
     keys: Iterable<{ readonly key: string; readonly lease: LeaseId | null }>
   ): LeaseProblem | undefined {
     const added = new Map<LeaseId, number>()

@@ -47,7 +47,7 @@ export class Page {
     return this
   }
 
-  hasRoomFor(bytes: number): boolean {
+  hasCapacityFor(bytes: number): boolean {
     return this.bytes.byteLength - this.filledBytes >= bytes
   }
 

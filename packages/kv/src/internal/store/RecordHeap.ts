@@ -5,7 +5,7 @@
  * is checked only after a few later ones are full: if less than half of it is used, its records move to another page. The same happens
  * whenever a later page gets less than half used. So pages take at most about twice the size of their records.
  *
- * An empty page is reused, unless a fork for a snapshot, or a caller that has read a value, may still use its bytes. The pieces of a
+ * An empty page is reused, unless a fork for a snapshot, or a caller that has read a value, may still use its bytes. The chunks of a
  * restored snapshot become pages without a copy.
  */
 import { HashIndex, type Position } from "./HashIndex.ts"
@@ -118,7 +118,7 @@ export class RecordHeap {
    * Adds the complete records from `start`, at most `maxRecords`, without a copy. Returns their end. The bytes must not change after that.
    * Throws a `SchemaError` if a key is invalid or exists.
    */
-  addPiece(bytes: Uint8Array, start: number, maxRecords: number, onLeased: OnLeased): number {
+  addChunk(bytes: Uint8Array, start: number, maxRecords: number, onLeased: OnLeased): number {
     const page = Page.borrowed(bytes, start)
     this.index.addPage(page)
     const end = this.indexRecords(page, start, maxRecords, onLeased)
@@ -152,7 +152,7 @@ export class RecordHeap {
 
   private pageFor(bytes: number): Page {
     if (bytes > maxSharedBytes) return this.largeObjectPage(bytes)
-    if (this.allocationPage?.hasRoomFor(bytes) === true) return this.allocationPage
+    if (this.allocationPage?.hasCapacityFor(bytes) === true) return this.allocationPage
     const [oldest, ...others] = this.nursery
     const isFull = oldest !== undefined && this.nursery.length === nurseryPages
     if (isFull) this.seal(oldest)
@@ -210,7 +210,7 @@ export class RecordHeap {
 
   private toSpaceFor(bytes: number): Page {
     if (bytes > maxSharedBytes) return this.largeObjectPage(bytes)
-    if (!this.toSpace.hasRoomFor(bytes)) {
+    if (!this.toSpace.hasCapacityFor(bytes)) {
       const full = this.toSpace
       this.toSpace = this.emptyPage()
       this.seal(full)

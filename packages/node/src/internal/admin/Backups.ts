@@ -2,7 +2,7 @@
  * Backups of a running node, one at a time.
  *
  * During a backup, the state machine keeps the previous state, or a copy on disk. So a backup ends if its client reads nothing for
- * {@link patienceMillis}, and its stream then fails.
+ * {@link stallTimeoutMillis}, and its stream then fails.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
@@ -31,7 +31,7 @@ export interface Backups {
 }
 
 /** How long a client may read nothing. */
-export const patienceMillis = 60_000
+export const stallTimeoutMillis = 60_000
 
 /** The client has read nothing for too long. */
 class ReaderTooSlow extends Data.TaggedError("ReaderTooSlow")<{}> {}
@@ -39,10 +39,10 @@ class ReaderTooSlow extends Data.TaggedError("ReaderTooSlow")<{}> {}
 /** A backup that is being read. */
 interface Reading {
   /** `undefined` after the end. */
-  pieces: Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, StorageError> | undefined
-  /** Holds the backup and the stream of its pieces. */
+  chunks: Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, StorageError> | undefined
+  /** Holds the backup and the stream of its chunks. */
   readonly scope: Scope.Closeable
-  /** When the client last read a piece. */
+  /** When the client last read a chunk. */
   takenMillis: number
 }
 
@@ -51,13 +51,13 @@ export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
 
   const claim = Effect.suspend(() => {
     if (reading !== undefined) return busy
-    reading = { pieces: undefined, scope: Scope.makeUnsafe(), takenMillis: 0 }
+    reading = { chunks: undefined, scope: Scope.makeUnsafe(), takenMillis: 0 }
     return Effect.succeed(reading)
   })
 
   const end = (ended: Reading) =>
     Effect.suspend(() => {
-      ended.pieces = undefined
+      ended.chunks = undefined
       if (reading === ended) reading = undefined
       return Scope.close(ended.scope, Exit.void)
     })
@@ -65,8 +65,8 @@ export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
   const watch = (watched: Reading): Effect.Effect<void> =>
     Effect.gen(function* () {
       const stillMillis = (yield* Monotonic.currentMillis) - watched.takenMillis
-      if (stillMillis >= patienceMillis) return yield* end(watched)
-      yield* Effect.sleep(patienceMillis - stillMillis)
+      if (stillMillis >= stallTimeoutMillis) return yield* end(watched)
+      yield* Effect.sleep(stallTimeoutMillis - stillMillis)
       return yield* watch(watched)
     })
 
@@ -80,8 +80,8 @@ export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
       ),
       // Only `begun` refers to the bytes, so that its end releases the state.
       Effect.flatMap(({ bytes, header }) =>
-        Effect.map(Scope.provide(Stream.toPull(bytes), begun.scope), (pieces) => {
-          begun.pieces = pieces.pipe(
+        Effect.map(Scope.provide(Stream.toPull(bytes), begun.scope), (chunks) => {
+          begun.chunks = chunks.pipe(
             Effect.tapErrorTag("StorageError", logFailure),
             Effect.tapDefect(logFailure)
           )
@@ -117,7 +117,7 @@ const contentsOf = (reading: Reading): Stream.Stream<Uint8Array, ReaderTooSlow |
         Monotonic.currentMillis,
         (nowMillis): Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, ReaderTooSlow | StorageError> => {
           reading.takenMillis = nowMillis
-          return reading.pieces ?? Effect.fail(new ReaderTooSlow())
+          return reading.chunks ?? Effect.fail(new ReaderTooSlow())
         }
       )
     )

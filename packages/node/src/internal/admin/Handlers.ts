@@ -72,14 +72,14 @@ const serving = ({
   health,
   leader,
   membership,
-  missingFounders,
+  missingBootstrapMembers,
   nodeId,
   refusals
 }: RaftNode.RaftStatus): Effect.Effect<typeof Api.Healthy.Type, typeof Api.Unhealthy.Type> =>
-  missingFounders.length > 0
+  missingBootstrapMembers.length > 0
     ? unhealthy(
         leader,
-        `the cluster is created when all founding members have answered; missing: ${missingFounders.join(", ")}` +
+        `the cluster is created when all bootstrap members have answered; missing: ${missingBootstrapMembers.join(", ")}` +
           reasonsOf(refusals)
       )
     : leader === null && health.state !== "DiskStalled"

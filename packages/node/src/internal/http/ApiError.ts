@@ -80,7 +80,7 @@ export type Denial = typeof Unauthenticated.Type | typeof PermissionDenied.Type
  * @category errors
  * @since 0.1.0
  */
-export const denialOf = ({ detail, kind }: AccessDenied): Denial => ({
+export const toDenial = ({ detail, kind }: AccessDenied): Denial => ({
   error: kind,
   message: detail,
   outcome: "none"
@@ -170,7 +170,7 @@ export const failureOf = (
 ): typeof BadRequest.Type | Denial | typeof Unavailable.Type | typeof OutcomeUnknown.Type => {
   const { message, outcome, reason } = error
   if (outcome === "unknown") return outcomeUnknown(error)
-  if (reason._tag === "AccessDenied") return denialOf(reason)
+  if (reason._tag === "AccessDenied") return toDenial(reason)
   return reason._tag === "InvalidCommand" ||
     reason._tag === "InvalidQuery" ||
     reason._tag === "InvalidArgument"

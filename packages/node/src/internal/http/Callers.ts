@@ -60,7 +60,7 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
 
   const authorize = (caller: Caller.Caller, isRead: boolean) =>
     // A read shows only what this node knows, and must work without a leader.
-    Effect.mapError(node.authorize(caller, { consistency: isRead ? "stale" : "linearizable" }), refusalOf)
+    Effect.mapError(node.authorize(caller, { consistency: isRead ? "stale" : "linearizable" }), toRefusal)
 
   const isAuthorized = (caller: Caller.Caller) =>
     Effect.match(authorize(caller, true), { onSuccess: () => true, onFailure: () => false })
@@ -92,8 +92,8 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
   }
 }
 
-const refusalOf = (error: RaftError): Refusal =>
-  error.reason._tag === "AccessDenied" ? ApiError.denialOf(error.reason) : ApiError.unavailable(error)
+const toRefusal = (error: RaftError): Refusal =>
+  error.reason._tag === "AccessDenied" ? ApiError.toDenial(error.reason) : ApiError.unavailable(error)
 
 /** Makes a browser ask for a password. */
 const challenge = { "www-authenticate": 'Basic realm="effect-raft", charset="UTF-8"' }

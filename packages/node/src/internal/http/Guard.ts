@@ -33,7 +33,7 @@ const refusal = (status: 403 | 415, error: string, message: string) => ({
 })
 
 /** The refusal of a request; `undefined` if it is accepted. `ownNames` are the host names of the node, in lower case. */
-export const refusalOf = (
+export const checkRequest = (
   headers: Headers,
   { contentTypes, crossSite }: Rules.Rules,
   ownNames: ReadonlyArray<string>
@@ -105,12 +105,12 @@ export const make = ({ admit, isStarting, ownNames, roleOf, table }: Options) =>
     const path = table.canonical(raw)
     const found = path === undefined ? undefined : table.find(method, path)
     const rules = found ?? Rules.defaultsOf(method)
-    const refusal = refusalOf(headers, rules, ownNames)
+    const refusal = checkRequest(headers, rules, ownNames)
     if (refusal !== undefined)
       return Effect.succeed(HttpServerResponse.jsonUnsafe(refusal.body, { status: refusal.status }))
     if (found === undefined && isStarting()) return Effect.succeed(starting)
     // A request without a route changes nothing.
-    const forbidden = Permissions.refusalOf(request, roleOf(request), found?.role ?? "reader")
+    const forbidden = Permissions.checkRole(request, roleOf(request), found?.role ?? "reader")
     if (forbidden !== undefined) return Effect.succeed(forbidden)
     if (path === undefined) return Effect.succeed(notUtf8("path", raw))
     const query = url.slice(raw.length)

@@ -115,11 +115,11 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
       return true
     }
     /** Waits for room as long as others may use theirs, and then closes the connection. */
-    const reserveSoon = (piecesBytes: number): Effect.Effect<void> =>
+    const reserveSoon = (chunksBytes: number): Effect.Effect<void> =>
       Effect.suspend(() =>
-        reserve(piecesBytes)
+        reserve(chunksBytes)
           ? Effect.void
-          : Effect.sync(() => reserve(piecesBytes)).pipe(
+          : Effect.sync(() => reserve(chunksBytes)).pipe(
               Effect.delay(pollMillis),
               Effect.repeat({
                 until: (isReserved) => isReserved,
@@ -130,11 +130,11 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
               })
             )
       )
-    /** Pieces of a stream are in memory until the next ones are taken: by then the client has read them. */
-    const inPieces = ({ contentLength, contentType, stream }: HttpBody.Stream): HttpBody.Stream => {
+    /** Chunks of a stream are in memory until the next ones are taken: by then the client has read them. */
+    const inChunks = ({ contentLength, contentType, stream }: HttpBody.Stream): HttpBody.Stream => {
       const counted = Stream.transformPull(stream, (pull) => {
-        const take = Effect.tap(pull, (pieces) =>
-          reserveSoon(pieces.reduce((total, { byteLength }) => total + byteLength, 0))
+        const take = Effect.tap(pull, (chunks) =>
+          reserveSoon(chunks.reduce((total, { byteLength }) => total + byteLength, 0))
         )
         return Effect.succeed(
           Effect.suspend(() => {
@@ -157,7 +157,7 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
       Effect.map((answer) => {
         if (valueBytes === undefined) return refusal
         const { body } = answer
-        if (body._tag === "Stream") return HttpServerResponse.setBody(answer, inPieces(body))
+        if (body._tag === "Stream") return HttpServerResponse.setBody(answer, inChunks(body))
         const answerBytes = body._tag === "Empty" ? 0 : (body.contentLength ?? 0)
         return reserve(Math.max(0, answerBytes - valueBytes)) ? answer : refusal
       })

@@ -100,9 +100,12 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   const tooMany = tooManyConnections(maxConnections)
 
   /** The response to all requests of a rejected connection, except probes; `undefined` for other connections. */
-  const reject = ({ proof: { distrust }, slot, socket }: Connection) =>
-    distrust !== undefined
-      ? Effect.as(warn(`Refused a client at ${socket.remoteAddress}: ${distrust}`), clientRefused(distrust))
+  const reject = ({ proof: { authorizationError }, slot, socket }: Connection) =>
+    authorizationError !== undefined
+      ? Effect.as(
+          warn(`Refused a client at ${socket.remoteAddress}: ${authorizationError}`),
+          clientRefused(authorizationError)
+        )
       : slot.isExcess
         ? Effect.succeed(tooMany)
         : undefined
@@ -183,9 +186,9 @@ const tooManyConnections = (max: number) => {
   )
 }
 
-const clientRefused = (distrust: string) =>
+const clientRefused = (authorizationError: string) =>
   HttpServerResponse.jsonUnsafe(
-    { error: "ClientRefused", message: `This client is refused: ${distrust}`, outcome: "none" },
+    { error: "ClientRefused", message: `This client is refused: ${authorizationError}`, outcome: "none" },
     { status: 403 }
   )
 

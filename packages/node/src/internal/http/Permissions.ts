@@ -41,7 +41,7 @@ export const roles = (roleOf: CertificateRole.RoleOf) => {
 }
 
 /** The response to a request that a client with this role may not send; `undefined` for others. */
-export const refusalOf = (
+export const checkRole = (
   request: HttpServerRequest,
   role: CertificateRole.CertificateRole | null | undefined,
   routeNeeds: Rules["role"]

@@ -42,15 +42,15 @@ export const serve = Effect.fnUntraced(function* (path: string, position: Uint8A
   const read = (offset: number, buffer: Uint8Array) =>
     Effect.filterOrFail(
       file.read(offset, buffer),
-      (piece) => piece.byteLength > 0,
+      (chunk) => chunk.byteLength > 0,
       () => ioFailed("read", path, `the copy ends before byte ${offset}`)
     )
   const buffer = new Uint8Array(1024 * 1024)
   let checksum = 0
   for (let offset = 0; offset < imageBytes;) {
-    const piece = yield* read(offset, buffer)
-    checksum = CopyFormat.checksum(piece, checksum)
-    offset += piece.byteLength
+    const chunk = yield* read(offset, buffer)
+    checksum = CopyFormat.checksum(chunk, checksum)
+    offset += chunk.byteLength
   }
   const header = CopyFormat.header(imageBytes, checksum)
   const copy: Copy = {
@@ -99,9 +99,9 @@ export const writeImage = Effect.fnUntraced(function* <E, R, Invalid>(
     unsyncedBytes = 0
     return file.sync
   })
-  yield* Stream.runForEach(snapshot, (piece) => {
-    unsyncedBytes += piece.byteLength
-    return decode(() => add(piece)).pipe(Effect.flatMap(file.append), Effect.andThen(syncIfDue))
+  yield* Stream.runForEach(snapshot, (chunk) => {
+    unsyncedBytes += chunk.byteLength
+    return decode(() => add(chunk)).pipe(Effect.flatMap(file.append), Effect.andThen(syncIfDue))
   })
   yield* decode(finish)
   yield* file.sync

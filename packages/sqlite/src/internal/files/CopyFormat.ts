@@ -17,9 +17,9 @@ const headerBytes = 24
 
 const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
-/** Continues a checksum, which begins at 0. zlib would begin again after an empty piece. */
-export const checksum = (piece: Uint8Array, before: number): number =>
-  piece.byteLength === 0 ? before : process.getBuiltinModule("node:zlib").crc32(piece, before)
+/** Continues a checksum, which begins at 0. zlib would begin again after an empty chunk. */
+export const checksum = (chunk: Uint8Array, before: number): number =>
+  chunk.byteLength === 0 ? before : process.getBuiltinModule("node:zlib").crc32(chunk, before)
 
 export const header = (imageBytes: number, imageChecksum: number): Uint8Array => {
   const bytes = new Uint8Array(headerBytes)
@@ -36,10 +36,10 @@ export const wrap = (image: Uint8Array): Array<Uint8Array> => [
   image
 ]
 
-/** Takes the image out of a snapshot that comes in pieces. Both functions throw if the snapshot is invalid. */
+/** Takes the image out of a snapshot that comes in chunks. Both functions throw if the snapshot is invalid. */
 export interface Decoder {
-  /** Returns the part of `piece` that belongs to the image. */
-  readonly add: (piece: Uint8Array) => Uint8Array
+  /** Returns the part of `chunk` that belongs to the image. */
+  readonly add: (chunk: Uint8Array) => Uint8Array
   readonly finish: () => void
 }
 
@@ -61,12 +61,12 @@ export const decoder = (): Decoder => {
     }
   }
   return {
-    add: (piece) => {
+    add: (chunk) => {
       const missingBytes = Math.max(0, headerBytes - seenBytes)
-      if (missingBytes > 0) head.set(piece.subarray(0, missingBytes), seenBytes)
-      seenBytes += piece.byteLength
+      if (missingBytes > 0) head.set(chunk.subarray(0, missingBytes), seenBytes)
+      seenBytes += chunk.byteLength
       if (missingBytes > 0 && seenBytes >= headerBytes) checkHeader()
-      const part = piece.subarray(missingBytes)
+      const part = chunk.subarray(missingBytes)
       sum = checksum(part, sum)
       return part
     },
@@ -82,9 +82,9 @@ export const decoder = (): Decoder => {
 }
 
 /** The image of a snapshot in memory. Throws if the snapshot is invalid. */
-export const unwrap = (pieces: ReadonlyArray<Uint8Array>): Uint8Array => {
+export const unwrap = (chunks: ReadonlyArray<Uint8Array>): Uint8Array => {
   const { add, finish } = decoder()
-  const parts = pieces.map(add)
+  const parts = chunks.map(add)
   finish()
   return Bytes.concat(parts)
 }

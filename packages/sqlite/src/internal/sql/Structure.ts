@@ -11,10 +11,10 @@ export const make = (scripts: ReadonlyArray<string>): StateMachine.Structure<Dat
   signature: `${scripts.length === 1 ? "the schema" : "the migration"} with the hash ${StateMachine.digestOf(new TextEncoder().encode(scripts.at(-1)))}`,
   snapshot: (database) => CopyFormat.wrap(imageOf(database)),
   restore: () => {
-    const pieces: Array<Uint8Array> = []
+    const chunks: Array<Uint8Array> = []
     return {
-      add: (piece) => void pieces.push(piece.slice()),
-      finish: () => inMemory([], CopyFormat.unwrap(pieces))
+      add: (chunk) => void chunks.push(chunk.slice()),
+      finish: () => inMemory([], CopyFormat.unwrap(chunks))
     }
   },
   digest: (database, index) => {

@@ -85,10 +85,10 @@ const readLog = (
   directory: ReadableDirectory,
   owner: StoreOwner | null,
   numbers: ReadonlyArray<number>,
-  problemOfFirst: Problem | undefined
+  validateFirst: Problem | undefined
 ): Effect.Effect<LogScan, StorageError> =>
   owner === null || numbers.length === 0
-    ? Effect.succeed({ found: undefined, problem: problemOfFirst })
+    ? Effect.succeed({ found: undefined, problem: validateFirst })
     : orProblem(Recovery.recover(directory, owner, numbers))
 
 const summaryOf = (state: RaftStorage.StoredState): NonNullable<InspectionReport["log"]> => ({
@@ -122,10 +122,7 @@ const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findin
       0,
       "the file is missing, but there is a log"
     )
-  const detail = RaftStorage.problemWithBase(
-    { base: state.base, blocks: [] },
-    newest?.report.meta ?? undefined
-  )
+  const detail = RaftStorage.validateBase({ base: state.base, blocks: [] }, newest?.report.meta ?? undefined)
   if (detail !== undefined) return damaged(directory.path, 0, detail)
   if (newest?.report.meta?.onDiskBytes !== undefined && !names.some(StoreDirectory.isOfState))
     return damaged(directory.path, 0, "the state is on disk, but its files (state*) are missing")

@@ -293,12 +293,12 @@ export const layer: Layer.Layer<LogFileSystem> = Layer.succeed(
 )
 
 // Preallocation. A segment has its full size, but its blocks are not allocated. An fsync of newly allocated blocks takes 1.4 times as
-// long, so a small write that reaches unallocated space also writes zeros up to the next multiple of `pieceBytes`. Large writes do
+// long, so a small write that reaches unallocated space also writes zeros up to the next multiple of `chunkBytes`. Large writes do
 // not, because writing their bytes twice would take longer. See docs/decisions/log-on-disk.md.
 
-export const pieceBytes = 256 * 1024
+export const chunkBytes = 256 * 1024
 
-const zeros = new Uint8Array(pieceBytes)
+const zeros = new Uint8Array(chunkBytes)
 
 /** How far the blocks of a file are allocated. */
 export interface AllocatedRange {
@@ -314,8 +314,8 @@ export const zerosAfter = (
   end: number,
   bytes: number
 ): Uint8Array => {
-  const isCovered = end <= allocatedBytes || bytes >= pieceBytes
-  const until = isCovered ? end : Math.min(sizeBytes, Math.ceil(end / pieceBytes) * pieceBytes)
+  const isCovered = end <= allocatedBytes || bytes >= chunkBytes
+  const until = isCovered ? end : Math.min(sizeBytes, Math.ceil(end / chunkBytes) * chunkBytes)
   return zeros.subarray(0, Math.max(0, until - end))
 }
 
@@ -327,7 +327,7 @@ const codes: ReadonlyArray<string | undefined> = ["EMFILE", "ENFILE", "ENOMEM"]
 const isShortage = (cause: unknown): boolean => codes.includes(codeOf(cause))
 
 /** It retries for a minute. */
-export const pauseMillis = 100
+export const backoffMillis = 100
 export const maxRetries = 600
 
 /** A file could not be opened. */
@@ -342,7 +342,7 @@ const retry = <A>(path: string, open: () => A): Effect.Effect<A, OpenFailed> => 
       ({ cause }) =>
         Effect.andThen(
           retries === 0 ? warn(path, cause) : Effect.void,
-          Effect.andThen(Effect.interruptible(Effect.sleep(pauseMillis)), attempt(retries + 1))
+          Effect.andThen(Effect.interruptible(Effect.sleep(backoffMillis)), attempt(retries + 1))
         )
     )
   return attempt(0)

@@ -93,8 +93,8 @@ export const make = (
   }))
 
 /** Whether the segment has room for the record, and then for the seal. */
-export const hasRoom = ({ position, segment }: OpenLog, recordBytes: number): boolean =>
-  position + recordBytes + Record.emptyRecordBytes <= SectorFormat.roomBytes(segment.fileBytes)
+export const hasCapacity = ({ position, segment }: OpenLog, recordBytes: number): boolean =>
+  position + recordBytes + Record.emptyRecordBytes <= SectorFormat.capacityBytes(segment.fileBytes)
 
 /**
  * Writes and fsyncs the record of a batch. The first write to a segment starts with the opening, except in the first segment, which

@@ -260,7 +260,7 @@ const absorbRecords = (
 const absorb = (replay: Replay, batch: RaftStorage.WriteBatch): string | undefined => {
   const { state } = replay
   const log = { ...RaftStorage.extentOf(state), base: replay.base }
-  const problem = RaftStorage.problemWithBatch(log, batch)
+  const problem = RaftStorage.validateBatch(log, batch)
   if (problem !== undefined) return problem
   const { truncateFrom } = batch
   if (truncateFrom !== undefined && truncateFrom <= state.base.index) {

@@ -26,7 +26,7 @@ export const sectorOf = (position: number): number => Math.floor((position - sec
 export const endOf = (sector: number): number => sectorBytes + sector * filledBytes
 
 /** The end of all positions in a file of this size. */
-export const roomBytes = (fileBytes: number): number => endOf(Math.floor(fileBytes / sectorBytes) - 1)
+export const capacityBytes = (fileBytes: number): number => endOf(Math.floor(fileBytes / sectorBytes) - 1)
 
 /** The offset of a position in the file. The position after the last record byte of a sector has the offset of the next sector. */
 export const offsetOf = (position: number): number => {
@@ -43,31 +43,31 @@ export interface Sectors {
   readonly stamps: Uint32Array
 }
 
-/** Files are read in pieces that fit into the CPU's cache. */
-const maxPieceBytes = 512 * 1024
+/** Files are read in chunks that fit into the CPU's cache. */
+const maxChunkBytes = 512 * 1024
 
 /**
  * Reads the first `bytes` bytes of a segment with this stamp.
  *
- * A piece is copied only if it or the previous one has a sector with the stamp. So the unused part of a segment takes no memory.
+ * A chunk is copied only if it or the previous one has a sector with the stamp. So the unused part of a segment takes no memory.
  */
 export const read = Effect.fnUntraced(function* (
   file: ReadableFile,
   { bytes, stamp }: { readonly bytes: number; readonly stamp: number }
 ) {
   const stamps = new Uint32Array(Math.floor(bytes / sectorBytes))
-  const buffer = new Uint8Array(Math.min(maxPieceBytes, bytes))
+  const buffer = new Uint8Array(Math.min(maxChunkBytes, bytes))
   let records = new Uint8Array(0)
   let isNearWritten = true
-  for (let offset = 0; offset < bytes; offset += maxPieceBytes) {
-    const piece = yield* file.read(offset, Math.min(maxPieceBytes, bytes - offset), buffer)
+  for (let offset = 0; offset < bytes; offset += maxChunkBytes) {
+    const chunk = yield* file.read(offset, Math.min(maxChunkBytes, bytes - offset), buffer)
     const firstSector = offset / sectorBytes
-    const isWritten = readStamps(piece, stamps.subarray(firstSector), stamp)
+    const isWritten = readStamps(chunk, stamps.subarray(firstSector), stamp)
     if (isWritten || isNearWritten) {
-      const end = endOf(firstSector + Math.floor(piece.byteLength / sectorBytes) - 1)
-      // Memory for the first piece, then for all of them: a segment with a second piece is usually full.
-      if (end > records.byteLength) records = grown(records, offset === 0 ? end : roomBytes(bytes))
-      const compacted = withoutStamps(piece, firstSector === 0)
+      const end = endOf(firstSector + Math.floor(chunk.byteLength / sectorBytes) - 1)
+      // Memory for the first chunk, then for all of them: a segment with a second chunk is usually full.
+      if (end > records.byteLength) records = grown(records, offset === 0 ? end : capacityBytes(bytes))
+      const compacted = withoutStamps(chunk, firstSector === 0)
       records.set(compacted, firstSector === 0 ? 0 : endOf(firstSector - 1))
     }
     isNearWritten = isWritten
@@ -75,12 +75,12 @@ export const read = Effect.fnUntraced(function* (
   return { records, stamps } satisfies Sectors
 })
 
-/** Copies the stamps of a piece into `into`; returns whether one of them is `stamp`. */
-const readStamps = (piece: Uint8Array, into: Uint32Array, stamp: number): boolean => {
-  const view = new DataView(piece.buffer, piece.byteOffset, piece.byteLength)
+/** Copies the stamps of a chunk into `into`; returns whether one of them is `stamp`. */
+const readStamps = (chunk: Uint8Array, into: Uint32Array, stamp: number): boolean => {
+  const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.byteLength)
   let isWritten = false
   let sector = 0
-  for (let at = filledBytes; at < piece.byteLength; at += sectorBytes) {
+  for (let at = filledBytes; at < chunk.byteLength; at += sectorBytes) {
     const found = view.getUint32(at, true)
     into[sector++] = found
     isWritten ||= found === stamp
@@ -94,15 +94,15 @@ const grown = (previous: Uint8Array, bytes: number): Uint8Array<ArrayBuffer> => 
   return larger
 }
 
-/** Removes the stamps of a piece, in place. */
-const withoutStamps = (piece: Uint8Array, hasHeader: boolean): Uint8Array => {
+/** Removes the stamps of a chunk, in place. */
+const withoutStamps = (chunk: Uint8Array, hasHeader: boolean): Uint8Array => {
   const headerBytes = hasHeader ? sectorBytes : 0
   let end = headerBytes
-  for (let at = headerBytes; at + filledBytes < piece.byteLength; at += sectorBytes) {
-    piece.copyWithin(end, at, at + filledBytes)
+  for (let at = headerBytes; at + filledBytes < chunk.byteLength; at += sectorBytes) {
+    chunk.copyWithin(end, at, at + filledBytes)
     end += filledBytes
   }
-  return piece.subarray(0, end)
+  return chunk.subarray(0, end)
 }
 
 // --- writing --------------------------------------------------------------------------------------

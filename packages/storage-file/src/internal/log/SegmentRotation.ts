@@ -90,7 +90,7 @@ const nextSegment = Effect.fnUntraced(function* (log: OpenLog, neededEnd: number
   const next = yield* log.next === undefined
     ? makeNextNow(log, neededEnd)
     : joinNext(log, log.next, neededEnd)
-  if (SectorFormat.roomBytes(next.header.fileBytes) >= neededEnd) return next
+  if (SectorFormat.capacityBytes(next.header.fileBytes) >= neededEnd) return next
   const larger = yield* makeNext(log, neededEnd)
   yield* next.file.close
   return yield* Fiber.join(larger)

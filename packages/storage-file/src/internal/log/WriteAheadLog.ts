@@ -97,7 +97,7 @@ const removeAhead = (directory: LogDirectory, { number }: Recovery.AheadSegment)
   directory.remove(SegmentHeader.nameOf(number))
 
 const expectCovered = (directory: ReadableDirectory, base: EntryId, snapshot: SnapshotMeta | undefined) => {
-  const detail = RaftStorage.problemWithBase({ base, blocks: [] }, snapshot)
+  const detail = RaftStorage.validateBase({ base, blocks: [] }, snapshot)
   return detail === undefined ? Effect.void : Effect.fail(damaged(directory.path, 0, detail))
 }
 
@@ -120,23 +120,22 @@ const makeDurable = Effect.fnUntraced(function* (
 const write = (log: Log, batch: WriteBatch): Effect.Effect<void, StorageError> =>
   Effect.suspend(() => {
     if (log.endReason !== undefined) return Effect.fail(log.endReason)
-    const problem = problemOf(log, batch)
+    const problem = checkBatch(log, batch)
     if (problem !== undefined) return Effect.die(new Error(`Batch refused: ${problem}`))
     log.isWriting = true
-    return Effect.onExit(makeRoomAndAppend(log, batch), (exit) => finishWrite(log, batch, exit))
+    return Effect.onExit(rollAndAppend(log, batch), (exit) => finishWrite(log, batch, exit))
   })
 
-const problemOf = (log: Log, batch: WriteBatch): string | undefined =>
+const checkBatch = (log: Log, batch: WriteBatch): string | undefined =>
   log.isWriting
     ? "another is still being written"
-    : (RaftStorage.problemWithBatch(log.extent, batch) ??
-      RaftStorage.problemWithBase(batch, log.newestSnapshot()))
+    : (RaftStorage.validateBatch(log.extent, batch) ?? RaftStorage.validateBase(batch, log.newestSnapshot()))
 
-const makeRoomAndAppend = (log: Log, batch: WriteBatch) =>
+const rollAndAppend = (log: Log, batch: WriteBatch) =>
   Effect.suspend(() => {
     const recordBytes = Record.sizeOf(batch)
     const append = OpenLog.append(log, batch)
-    return OpenLog.hasRoom(log, recordBytes) && !SegmentRotation.shouldRotateEarly(log, batch)
+    return OpenLog.hasCapacity(log, recordBytes) && !SegmentRotation.shouldRotateEarly(log, batch)
       ? append
       : Effect.andThen(SegmentRotation.rotate(log, recordBytes), append)
   })
@@ -169,7 +168,7 @@ const advance = (log: Log, batch: WriteBatch): Effect.Effect<void> => {
 const close = Effect.fnUntraced(function* (log: Log) {
   const isOrderly = log.endReason === undefined && !log.isWriting && log.hasWritten
   log.endReason ??= OpenLog.writeFailed(log, "the store is closed")
-  if (isOrderly && OpenLog.hasRoom(log, Record.emptyRecordBytes)) {
+  if (isOrderly && OpenLog.hasCapacity(log, Record.emptyRecordBytes)) {
     yield* Effect.catch(OpenLog.append(log, { blocks: [] }), (error) =>
       Effect.logWarning("The log was closed without its last record", error)
     )

@@ -228,13 +228,13 @@ const toPart = (file: LogFile, header: SnapshotFormat.SnapshotHeader, chunks: nu
 export const sizeBytes = ({ chunkFill, chunks, header }: SnapshotPart): number =>
   chunks * header.chunkBytes + chunkFill
 
-/** Adds a piece. An incomplete chunk stays in memory. */
-export const write = Effect.fnUntraced(function* (part: SnapshotPart, piece: Uint8Array) {
+/** Appends bytes. An incomplete chunk stays in memory. */
+export const write = Effect.fnUntraced(function* (part: SnapshotPart, bytes: Uint8Array) {
   const { chunkBytes } = part.header
-  for (let at = 0; at < piece.byteLength;) {
-    const left = piece.byteLength - at
+  for (let at = 0; at < bytes.byteLength;) {
+    const left = bytes.byteLength - at
     const isWhole = part.chunkFill === 0 && left >= chunkBytes
-    const taken = piece.subarray(
+    const taken = bytes.subarray(
       at,
       at + (isWhole ? left - (left % chunkBytes) : chunkBytes - part.chunkFill)
     )

@@ -178,7 +178,7 @@ const toWriter = (
 
   return {
     offset: () => SnapshotFile.sizeBytes(part),
-    write: (piece) => lastIfItFails(SnapshotFile.write(part, piece)),
+    write: (bytes) => lastIfItFails(SnapshotFile.write(part, bytes)),
     commit: lastIfItFails(
       Effect.andThen(
         store.commits.withPermit(commit(store, purpose, part)),

@@ -17,7 +17,7 @@ export class NodeObserver {
   private readonly everApplied: Array<LogEntry | undefined> = []
 
   /** Records the events of a node, from each start anew. */
-  tracerOf(nodeId: NodeId): RaftTracer {
+  makeTracer(nodeId: NodeId): RaftTracer {
     let record: NodeRecord
     return {
       onStart: (state) => {

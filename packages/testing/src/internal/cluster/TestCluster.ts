@@ -130,8 +130,8 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 
     const count = options.size + (options.spares ?? 0)
     const nodeIds = Array.from({ length: count }, (_, i) => NodeId.make(`n${i + 1}`))
-    const founders = nodeIds.slice(0, options.size)
-    const members = Object.fromEntries(founders.map((nodeId) => [nodeId, `memory:${nodeId}`]))
+    const bootstrapMembers = nodeIds.slice(0, options.size)
+    const members = Object.fromEntries(bootstrapMembers.map((nodeId) => [nodeId, `memory:${nodeId}`]))
     const clusterName = ClusterName.make("test")
     /** One object per node, which a disk can use as a key. */
     const owners = new Map(
@@ -151,13 +151,13 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     const trace = new TraceLog(nowMillis)
     const observe = options.observe ?? (() => RaftTrace.silent)
     const record =
-      options.trace === false ? () => RaftTrace.silent : (nodeId: NodeId) => trace.tracerOf(nodeId)
+      options.trace === false ? () => RaftTrace.silent : (nodeId: NodeId) => trace.makeTracer(nodeId)
     const clockOf = options.clockOf ?? (() => clock)
     const violated = Deferred.makeUnsafe<never>()
     const invariants = Invariants.make((violation) => {
       Deferred.doneUnsafe(violated, Effect.die(explain(violation)))
     })
-    const compare = Divergence.tracerOf(machine.internals, (found) =>
+    const compare = Divergence.makeTracer(machine.internals, (found) =>
       invariants.violate(new Violation("Divergence", found.nodeId, found.message))
     )
     const checks =
@@ -167,12 +167,12 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 
     // --- nodes ------------------------------------------------------------------------------------
 
-    const tracerOf = (nodeId: NodeId): RaftTracer => {
+    const makeTracer = (nodeId: NodeId): RaftTracer => {
       const watchers = [
         record(nodeId),
-        invariants.tracerOf(nodeId),
+        invariants.makeTracer(nodeId),
         observe(nodeId),
-        observer.tracerOf(nodeId)
+        observer.makeTracer(nodeId)
       ]
       if (options.isDeterministic !== false) watchers.push(compare(nodeId))
       return RaftTrace.all(watchers)
@@ -188,7 +188,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       nodeIds,
       optionsOf: (nodeId) => ({
         nodeId,
-        ...(founders.includes(nodeId) ? { members } : { join: true }),
+        ...(bootstrapMembers.includes(nodeId) ? { members } : { join: true }),
         clusterName,
         attributes: options.attributesOf?.(nodeId) ?? {},
         config: { consistencyCheckIntervalMillis: 1000, ...options.config, ...options.configOf?.(nodeId) },
@@ -197,7 +197,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       environment: Layer.mergeAll(
         Layer.succeed(RaftTransport, network.transport),
         Layer.succeed(RaftStorage, disk.storage),
-        Layer.succeed(RaftTrace.RaftTrace, tracerOf),
+        Layer.succeed(RaftTrace.RaftTrace, makeTracer),
         Layer.succeed(RaftRules, options.rules ?? Transition.apply)
       ),
       seed: options.seed,
@@ -284,7 +284,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     })
 
     if (options.isCreated ?? options.startDown === true) {
-      yield* Effect.forEach(founders, (nodeId, at) =>
+      yield* Effect.forEach(bootstrapMembers, (nodeId, at) =>
         Effect.scoped(
           Effect.flatMap(disk.storage.open(ownerOf(nodeId)), ({ saveIdentity }) =>
             saveIdentity({

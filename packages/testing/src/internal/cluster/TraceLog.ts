@@ -37,7 +37,7 @@ export class TraceLog {
   }
 
   /** Returns the tracer for a node's next run. */
-  tracerOf(nodeId: NodeId): RaftTracer {
+  makeTracer(nodeId: NodeId): RaftTracer {
     let run: { state: NodeState.NodeState }
     const add = (details: Details, prefix = "") => {
       if (this.running.get(nodeId) === run) this.add(run.state, details, prefix)

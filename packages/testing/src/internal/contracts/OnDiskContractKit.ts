@@ -44,9 +44,9 @@ export interface ContractCase<R = never> {
   readonly run: Effect.Effect<void, ContractViolation | StorageError, R>
 }
 
-export type Kit<State, R> = ReturnType<typeof kitOf<State, R>>
+export type Kit<State, R> = ReturnType<typeof makeKit<State, R>>
 
-export const kitOf = <State, R>(options: ContractOptions<State, R>) => {
+export const makeKit = <State, R>(options: ContractOptions<State, R>) => {
   const { initial, items, structure } = options
   const open = (
     directory: string
@@ -137,24 +137,24 @@ export const readAll = Effect.fnUntraced(function* (
   copy: Copy,
   from: { readonly offset: number; readonly maxBytes: number } = { offset: 0, maxBytes: 65_536 }
 ) {
-  const pieces: Array<Uint8Array> = []
+  const chunks: Array<Uint8Array> = []
   for (let { offset } = from; offset < copy.sizeBytes;) {
-    const piece = yield* copy.read(offset, from.maxBytes)
+    const chunk = yield* copy.read(offset, from.maxBytes)
     const most = Math.min(from.maxBytes, copy.sizeBytes - offset)
-    if (piece.byteLength < 1 || piece.byteLength > most)
+    if (chunk.byteLength < 1 || chunk.byteLength > most)
       return yield* violated(
-        `a read at byte ${offset} returned ${piece.byteLength} bytes: expected 1 to ${most}`
+        `a read at byte ${offset} returned ${chunk.byteLength} bytes: expected 1 to ${most}`
       )
-    pieces.push(piece)
-    offset += piece.byteLength
+    chunks.push(chunk)
+    offset += chunk.byteLength
   }
-  return Bytes.concat(pieces)
+  return Bytes.concat(chunks)
 })
 
-/** Pieces of 1, 2, 4, … bytes, so that one ends inside any header. */
-export const piecesOf = (bytes: Uint8Array): Stream.Stream<Uint8Array> => {
-  const pieces: Array<Uint8Array> = []
+/** Chunks of 1, 2, 4, … bytes, so that one ends inside any header. */
+export const chunksOf = (bytes: Uint8Array): Stream.Stream<Uint8Array> => {
+  const chunks: Array<Uint8Array> = []
   for (let start = 0; start < bytes.byteLength; start = 2 * start + 1)
-    pieces.push(bytes.subarray(start, 2 * start + 1))
-  return Stream.rechunk(Stream.fromArray(pieces), 1)
+    chunks.push(bytes.subarray(start, 2 * start + 1))
+  return Stream.rechunk(Stream.fromArray(chunks), 1)
 }

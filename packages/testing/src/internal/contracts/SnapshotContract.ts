@@ -18,17 +18,17 @@ import {
   takeSnapshot,
   violated,
   writeAll,
-  writePieces
+  writeChunks
 } from "./StorageContractKit.ts"
 import { append, beginAfter, block, truncate, vote } from "./StorageScripts.ts"
 
 const mebibyte = 1024 * 1024
 
-const keeps = (what: string, snapshot: Snapshot, pieceBytes = 10_000): ContractCase => ({
+const keeps = (what: string, snapshot: Snapshot, chunkBytes = 10_000): ContractCase => ({
   name: `keeps ${what}`,
   run: Effect.andThen(
     session(home, (store) =>
-      Effect.andThen(takeSnapshot(store, snapshot, pieceBytes), expectNewest(store, snapshot))
+      Effect.andThen(takeSnapshot(store, snapshot, chunkBytes), expectNewest(store, snapshot))
     ),
     expectReopenedWith(snapshot)
   )
@@ -44,13 +44,13 @@ const contentsCases: ReadonlyArray<ContractCase> = [
   { name: "has no snapshot when new", run: expectReopenedWith(undefined) },
   keeps("an empty snapshot", snapshotOf(3, { sizeBytes: 0 })),
   keeps("a snapshot of one byte", snapshotOf(3, { sizeBytes: 1 })),
-  keeps("a snapshot in pieces of one byte", snapshotOf(3, { sizeBytes: 300 }), 1),
-  keeps("a snapshot in pieces of 7 bytes", snapshotOf(3, { sizeBytes: 70_000 }), 7),
-  keeps("a snapshot in pieces of 4 KiB", snapshotOf(3, { sizeBytes: 8 * 4096 }), 4096),
-  keeps("a snapshot in pieces of 64 KiB", snapshotOf(3, { sizeBytes: 4 * 65_536 }), 65_536),
-  keeps("a snapshot in pieces of 64 KiB and a byte", snapshotOf(3, { sizeBytes: 300_000 }), 65_537),
+  keeps("a snapshot in chunks of one byte", snapshotOf(3, { sizeBytes: 300 }), 1),
+  keeps("a snapshot in chunks of 7 bytes", snapshotOf(3, { sizeBytes: 70_000 }), 7),
+  keeps("a snapshot in chunks of 4 KiB", snapshotOf(3, { sizeBytes: 8 * 4096 }), 4096),
+  keeps("a snapshot in chunks of 64 KiB", snapshotOf(3, { sizeBytes: 4 * 65_536 }), 65_536),
+  keeps("a snapshot in chunks of 64 KiB and a byte", snapshotOf(3, { sizeBytes: 300_000 }), 65_537),
   keeps(
-    "a snapshot of several mebibytes in one piece",
+    "a snapshot of several mebibytes in one chunk",
     snapshotOf(3, { sizeBytes: 5 * mebibyte }),
     5 * mebibyte
   ),
@@ -138,9 +138,9 @@ const replacementCases: ReadonlyArray<ContractCase> = [
           Effect.gen(function* () {
             const taking = yield* store.snapshots.writer({ meta: taken.meta, purpose: "Take" })
             const receiving = yield* store.snapshots.writer({ meta: received.meta, purpose: "Receive" })
-            yield* writePieces(receiving, received.bytes, { until: 1000 })
-            yield* writePieces(taking, taken.bytes)
-            yield* writePieces(receiving, received.bytes)
+            yield* writeChunks(receiving, received.bytes, { until: 1000 })
+            yield* writeChunks(taking, taken.bytes)
+            yield* writeChunks(receiving, received.bytes)
             const [first, second] = isReceivedFirst ? [receiving, taking] : [taking, receiving]
             yield* first.commit
             yield* second.commit

@@ -20,7 +20,7 @@ import {
   takeSnapshot,
   violated,
   writeAll,
-  writePieces
+  writeChunks
 } from "./StorageContractKit.ts"
 import { append, beginAfter, block } from "./StorageScripts.ts"
 
@@ -35,7 +35,7 @@ const writingCases: ReadonlyArray<ContractCase> = [
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: unfinished.meta, purpose: "Take" })
-          yield* writePieces(writer, unfinished.bytes)
+          yield* writeChunks(writer, unfinished.bytes)
           yield* expectNewest(store, previous)
         })
       )
@@ -43,17 +43,17 @@ const writingCases: ReadonlyArray<ContractCase> = [
     })
   },
   {
-    name: "copies each written piece",
+    name: "copies each written chunk",
     run: Effect.gen(function* () {
       const snapshot = snapshotOf(5, { sizeBytes: 1000 })
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: snapshot.meta, purpose: "Take" })
-          const piece = new Uint8Array(100)
+          const chunk = new Uint8Array(100)
           for (let at = 0; at < 1000; at += 100) {
-            piece.set(snapshot.bytes.subarray(at, at + 100))
-            yield* writer.write(piece)
-            piece.fill(0)
+            chunk.set(snapshot.bytes.subarray(at, at + 100))
+            yield* writer.write(chunk)
+            chunk.fill(0)
           }
           yield* writer.commit
         })
@@ -82,9 +82,9 @@ const writingCases: ReadonlyArray<ContractCase> = [
       Effect.gen(function* () {
         const snapshot = snapshotOf(5)
         const writer = yield* store.snapshots.writer({ meta: snapshot.meta, purpose: "Take" })
-        yield* writePieces(writer, snapshot.bytes)
+        yield* writeChunks(writer, snapshot.bytes)
         yield* writer.commit
-        yield* expectDefect(writer.write(new Uint8Array(1)), "a piece after the commit")
+        yield* expectDefect(writer.write(new Uint8Array(1)), "a chunk after the commit")
         yield* expectDefect(writer.commit, "a second commit")
         yield* expectNewest(store, snapshot)
       })
@@ -109,7 +109,7 @@ const writingCases: ReadonlyArray<ContractCase> = [
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: snapshot.meta, purpose: "Take" })
           for (const [position, batch] of batches.entries()) {
-            yield* writePieces(writer, snapshot.bytes, { until: (position + 1) * 10_000 })
+            yield* writeChunks(writer, snapshot.bytes, { until: (position + 1) * 10_000 })
             yield* store.write(batch)
           }
           yield* writer.commit
@@ -129,7 +129,7 @@ const large = snapshotOf(9, { id: "large", sizeBytes: 3 * mebibyte })
 /** Writes most of a snapshot and does not commit it. */
 const leaveUnfinished = session(home, (store) =>
   Effect.flatMap(store.snapshots.writer({ meta: large.meta, purpose: "Receive" }), (writer) =>
-    writePieces(writer, large.bytes, { until: 2.5 * mebibyte })
+    writeChunks(writer, large.bytes, { until: 2.5 * mebibyte })
   )
 )
 
@@ -153,7 +153,7 @@ const startsAgain = (name: string, options: ReceiveOptions): ContractCase => ({
       Effect.gen(function* () {
         const writer = yield* store.snapshots.writer({ ...options, purpose: "Receive" })
         if (writer.offset() !== 0) return yield* violated(`the writer is at byte ${writer.offset()}, not 0`)
-        yield* writePieces(writer, snapshot.bytes)
+        yield* writeChunks(writer, snapshot.bytes)
         return yield* writer.commit
       })
     )
@@ -173,7 +173,7 @@ const resumeCases: ReadonlyArray<ContractCase> = [
           const offset = writer.offset()
           if (offset > 2.5 * mebibyte || offset < 2.5 * mebibyte - mayBeLostBytes)
             return yield* violated(`the incomplete snapshot has ${offset} bytes`)
-          yield* writePieces(writer, large.bytes)
+          yield* writeChunks(writer, large.bytes)
           return yield* writer.commit
         })
       )
@@ -187,14 +187,14 @@ const resumeCases: ReadonlyArray<ContractCase> = [
         yield* session(home, (store) =>
           Effect.flatMap(
             store.snapshots.writer({ meta: large.meta, purpose: "Take", resume: true }),
-            (writer) => writePieces(writer, large.bytes, { until })
+            (writer) => writeChunks(writer, large.bytes, { until })
           )
         )
       }
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: large.meta, purpose: "Take", resume: true })
-          yield* writePieces(writer, large.bytes)
+          yield* writeChunks(writer, large.bytes)
           yield* writer.commit
         })
       )
@@ -228,7 +228,7 @@ const resumeCases: ReadonlyArray<ContractCase> = [
               purpose: "Receive",
               resume: true
             })
-            yield* writePieces(writer, large.bytes)
+            yield* writeChunks(writer, large.bytes)
             yield* writer.commit
           })
         ).pipe(Effect.andThen(expectOffset(store, { meta: large.meta, resume: true }, 0)))
@@ -270,7 +270,7 @@ export const powerCases = <R>(
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: unfinished.meta, purpose: "Take" })
-          yield* writePieces(writer, unfinished.bytes)
+          yield* writeChunks(writer, unfinished.bytes)
           yield* losePower(home)
           yield* expectReason(writer.commit, "IoFailed", "a commit after the failure")
         })
@@ -284,7 +284,7 @@ export const powerCases = <R>(
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: large.meta, purpose: "Receive" })
-          yield* writePieces(writer, large.bytes, { until: 2 * mebibyte })
+          yield* writeChunks(writer, large.bytes, { until: 2 * mebibyte })
           yield* losePower(home)
         })
       )
@@ -292,7 +292,7 @@ export const powerCases = <R>(
         Effect.gen(function* () {
           const options = { meta: large.meta, purpose: "Receive", resume: true } as const
           const writer = yield* store.snapshots.writer(options)
-          yield* writePieces(writer, large.bytes)
+          yield* writeChunks(writer, large.bytes)
           yield* writer.commit
         })
       )

@@ -136,33 +136,33 @@ export const snapshotOf = (
   bytes: contents(options.sizeBytes ?? 100, lastIndex)
 })
 
-const pieces = (bytes: Uint8Array, pieceBytes: number): ReadonlyArray<Uint8Array> =>
-  Array.from({ length: Math.ceil(bytes.byteLength / pieceBytes) }, (_, position) =>
-    bytes.subarray(position * pieceBytes, (position + 1) * pieceBytes)
+const chunks = (bytes: Uint8Array, chunkBytes: number): ReadonlyArray<Uint8Array> =>
+  Array.from({ length: Math.ceil(bytes.byteLength / chunkBytes) }, (_, position) =>
+    bytes.subarray(position * chunkBytes, (position + 1) * chunkBytes)
   )
 
 /** Writes and commits a snapshot. */
-export const takeSnapshot = (store: LogStore, { bytes, meta }: Snapshot, pieceBytes = 10_000) =>
+export const takeSnapshot = (store: LogStore, { bytes, meta }: Snapshot, chunkBytes = 10_000) =>
   Effect.scoped(
     Effect.flatMap(store.snapshots.writer({ meta, purpose: "Take" }), (writer) =>
-      Effect.andThen(writePieces(writer, bytes, { pieceBytes }), writer.commit)
+      Effect.andThen(writeChunks(writer, bytes, { chunkBytes }), writer.commit)
     )
   )
 
 /** Writes the bytes from the writer's offset up to `until`. */
-export const writePieces = (
+export const writeChunks = (
   writer: SnapshotWriter,
   bytes: Uint8Array,
   {
-    pieceBytes = 10_000,
+    chunkBytes = 10_000,
     until = bytes.byteLength
-  }: { readonly pieceBytes?: number; readonly until?: number } = {}
+  }: { readonly chunkBytes?: number; readonly until?: number } = {}
 ) =>
-  Effect.forEach(pieces(bytes.subarray(writer.offset(), until), pieceBytes), writer.write, { discard: true })
+  Effect.forEach(chunks(bytes.subarray(writer.offset(), until), chunkBytes), writer.write, { discard: true })
 
 const maxReadBytes = 50_000
 
-/** Reads the whole snapshot in pieces and compares it. */
+/** Reads the whole snapshot in chunks and compares it. */
 export const expectContents = Effect.fnUntraced(function* (
   reader: SnapshotReader,
   bytes: Uint8Array,

@@ -189,7 +189,7 @@ const toLogStore =
     write: (batch) =>
       Effect.suspend(() => {
         if (session.ended !== undefined) return fail(session.ended)
-        const problem = problemOf(disk, batch)
+        const problem = checkBatch(disk, batch)
         if (problem !== undefined) return Effect.die(new Error(`Batch refused: ${problem}`))
         return persist(disk, session, {
           kind: "Batch",
@@ -213,13 +213,13 @@ const toLogStore =
     })
   })
 
-const problemOf = (disk: Disk, batch: WriteBatch): string | undefined => {
+const checkBatch = (disk: Disk, batch: WriteBatch): string | undefined => {
   for (const { kind } of disk.inFlight) {
     if (kind === "Batch") return "the previous batch is still being written"
   }
   return (
-    RaftStorage.problemWithBatch(RaftStorage.extentOf(disk.state), batch) ??
-    RaftStorage.problemWithBase(batch, disk.shelf.newest?.meta)
+    RaftStorage.validateBatch(RaftStorage.extentOf(disk.state), batch) ??
+    RaftStorage.validateBase(batch, disk.shelf.newest?.meta)
   )
 }
 

@@ -1,7 +1,7 @@
 /**
  * Simulated files of states on disk (the module `OnDisk` of the core), in memory and on the `Clock`.
  *
- * They are as unkind as the port allows: a power failure keeps any commit since the last flush, an installation without
+ * Simulates the worst behaviour that `OnDisk` permits: a power failure keeps any commit since the last flush, an installation without
  * its switch leaves either state, a copy may have a later commit, and a flush after a failed one makes nothing durable.
  * They also report a node that breaks its side of the port.
  */
@@ -13,7 +13,7 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { type Dice, makeDice } from "../network/LinkFaults.ts"
+import { type Rng, makeRng } from "../network/LinkFaults.ts"
 import type { Fate } from "./FaultyDisk.ts"
 
 /**
@@ -91,7 +91,7 @@ interface Session {
 export class Directory {
   readonly name: string
   readonly options: Options
-  readonly dice: Dice
+  readonly rng: Rng
   /** The durable commit, which is `undefined` for the initial state, and the later ones. */
   commits: Array<Commit | undefined> = [undefined]
   /** Written by an installation whose switch has not been called. */
@@ -109,7 +109,7 @@ export class Directory {
     this.name = name
     this.options = options
     this.flakiness = options.flakiness
-    this.dice = makeDice(`${options.seed}/${name}`)
+    this.rng = makeRng(`${options.seed}/${name}`)
   }
 
   hang(isHanging: boolean): void {
@@ -144,7 +144,7 @@ export class Directory {
     this.session = undefined
     if (this.installed === undefined) return
     this.options.onEvent("installsCutOff")
-    if (this.dice.happens(0.5)) this.commits = [this.installed]
+    if (this.rng.happens(0.5)) this.commits = [this.installed]
     this.installed = undefined
   }
 
@@ -152,7 +152,7 @@ export class Directory {
   wait(slowMillis: number): Effect.Effect<void> {
     return Effect.suspend(() => {
       const millis =
-        this.latencyMillis + (this.dice.happens(this.flakiness) ? this.dice.within([1, slowMillis]) : 0)
+        this.latencyMillis + (this.rng.happens(this.flakiness) ? this.rng.within([1, slowMillis]) : 0)
       return Effect.andThen(this.gate.await, millis === 0 ? Effect.yieldNow : Effect.sleep(millis))
     })
   }
@@ -161,8 +161,8 @@ export class Directory {
   failureOf(session: Session, operation: string, probability = 0): StorageError | undefined {
     if (this.session !== session) return this.error(operation, "the files are closed")
     // Commits are so frequent that they would take nearly all requested failures.
-    const isRequested = this.failsNext && (operation !== "commit" || this.dice.happens(0.2))
-    if (!isRequested && !this.dice.happens(probability)) return undefined
+    const isRequested = this.failsNext && (operation !== "commit" || this.rng.happens(0.2))
+    if (!isRequested && !this.rng.happens(probability)) return undefined
     if (isRequested) this.failsNext = false
     this.options.onEvent("stateFailures")
     return this.error(operation, "the test requested a disk error")
@@ -174,7 +174,7 @@ export class Directory {
 
   private losePower(): void {
     const last = this.commits.length - 1
-    const kept = this.dice.happens(0.5) ? 0 : this.dice.within([0, last])
+    const kept = this.rng.happens(0.5) ? 0 : this.rng.within([0, last])
     if (kept < last) this.options.onEvent("statesRolledBack")
     this.commits = [this.commits[kept]]
   }
@@ -205,7 +205,7 @@ const filesOf = <State>(
   format: Format<State>,
   found: Commit | undefined
 ): Files<State> => {
-  const { dice, options } = directory
+  const { rng, options } = directory
   const { onEvent } = options
   const misuse = (what: string) => options.onMisuse(`${directory.name}: ${what}`)
   const expectIdle = (what: string) => {
@@ -230,7 +230,7 @@ const filesOf = <State>(
       Effect.suspend(() => {
         if (!isOpen()) misuse("a copy was read after its Scope had closed")
         if (offset >= bytes.byteLength) misuse(`a copy of ${bytes.byteLength} bytes was read at ${offset}`)
-        const length = dice.happens(0.1) ? dice.within([1, maxBytes]) : maxBytes
+        const length = rng.happens(0.1) ? rng.within([1, maxBytes]) : maxBytes
         return attempt("read", () => bytes.subarray(offset, offset + length))
       })
   })
@@ -254,7 +254,7 @@ const filesOf = <State>(
       directory.commits.push(last)
     },
     afterCommit: Effect.suspend(() => {
-      if (!dice.happens(directory.flakiness)) return Effect.void
+      if (!rng.happens(directory.flakiness)) return Effect.void
       session.waitsFor = "afterCommit"
       return Effect.ensuring(
         directory.wait(200),
@@ -273,17 +273,17 @@ const filesOf = <State>(
     export: Effect.gen(function* () {
       const first = yield* lastCommit("export")
       yield* directory.wait(1_500)
-      const copied = yield* attempt("export", () => (dice.happens(0.5) ? first : last!), directory.flakiness)
+      const copied = yield* attempt("export", () => (rng.happens(0.5) ? first : last!), directory.flakiness)
       onEvent("statesCopied")
       let isOpen = true
       yield* Effect.addFinalizer(() => Effect.sync(() => (isOpen = false)))
       return copyOf(copied, () => isOpen)
     }),
     install: Effect.fnUntraced(
-      function* (pieces, position) {
+      function* (chunks, position) {
         expectIdle("an installation")
         session.waitsFor = "an installation"
-        const commit = { bytes: Bytes.concat(yield* Stream.runCollect(pieces)), position }
+        const commit = { bytes: Bytes.concat(yield* Stream.runCollect(chunks)), position }
         const replace = yield* Effect.try({
           try: () => format.decode(commit.bytes),
           catch: (cause) => directory.error("install", messageOf(cause))
@@ -306,7 +306,7 @@ const filesOf = <State>(
     rehearse: Effect.fnUntraced(function* (from, to) {
       const { bytes } = yield* lastCommit("rehearse")
       // Long, so that the switch of versions meets other faults.
-      if (directory.flakiness > 0) yield* Effect.sleep(dice.within([0, 3_000]))
+      if (directory.flakiness > 0) yield* Effect.sleep(rng.within([0, 3_000]))
       try {
         format.rehearse(bytes, from, to)
         return undefined

@@ -42,7 +42,7 @@ export const disks = (disk: FaultyDisk, states: StateDisk): FaultyDisk => {
     failNextWrite: (owner, fate) =>
       Effect.suspend(() => {
         const directory = directoryOf(owner)
-        if (directory.dice.happens(0.4)) return disk.failNextWrite(owner, fate)
+        if (directory.rng.happens(0.4)) return disk.failNextWrite(owner, fate)
         directory.failsNext = true
         return Effect.void
       })

@@ -43,7 +43,7 @@ export class Diverged extends Error {
 const failed = new Uint8Array()
 
 /** Compares each reply and each state digest with the first one of its index. */
-export const tracerOf = (
+export const makeTracer = (
   { implementation, machine }: Internals,
   onDiverged: (diverged: Diverged) => void
 ): ((nodeId: NodeId) => RaftTracer) => {

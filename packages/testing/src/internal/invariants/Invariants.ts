@@ -12,7 +12,7 @@ import * as MembershipSafety from "./MembershipSafety.ts"
 import * as Permanence from "./Permanence.ts"
 
 export interface Invariants {
-  readonly tracerOf: (nodeId: NodeId) => RaftTracer
+  readonly makeTracer: (nodeId: NodeId) => RaftTracer
   /** Records and throws a violation that was found elsewhere. */
   readonly violate: (violation: Violation) => never
   /** A node has lost its disk. */
@@ -70,7 +70,7 @@ export const make = (onViolation: (violation: Violation) => void = () => {}): In
     wiped: (nodeId) => {
       for (const invariant of all) invariant.onWiped?.(nodeId)
     },
-    tracerOf: (nodeId) => ({
+    makeTracer: (nodeId) => ({
       onStart: onStart(nodeId),
       onTurn: onTurn(nodeId),
       onStep: onStep(nodeId),

@@ -81,7 +81,7 @@ export const make = <State>(
   const compareWithRestored = ({ nodeId, state }: Seen, version: number, where: () => string): void => {
     const { decoder, encode } = stateCodec(version)
     const restoring = decoder()
-    for (const piece of encode(state)) restoring.add(piece)
+    for (const chunk of encode(state)) restoring.add(chunk)
     const found = Difference.find(state, restoring.finish())
     if (found === undefined) return
     const { path, values } = found
@@ -129,11 +129,11 @@ export const make = <State>(
 
   return {
     around: (instance, nodeId) => {
-      const onMistake = (message: string) => violate(new MachineViolation("Handler", nodeId, message))
+      const onViolation = (message: string) => violate(new MachineViolation("Handler", nodeId, message))
       const checked = HandlerChecks.around(instance, {
         machineName: name,
         isImmutable,
-        onMistake,
+        onViolation,
         onChecked: (command, meta) =>
           compareWithFirst({ nodeId, state: instance.view().state }, command, meta)
       })
@@ -153,7 +153,7 @@ export const make = <State>(
             return reply
           } catch (cause) {
             if (mustNotThrow && isImmutable)
-              onMistake(
+              onViolation(
                 `${name}: the handler threw on ${Difference.show(command)}: ${messageOf(cause)}. Return { error } instead`
               )
             throw cause

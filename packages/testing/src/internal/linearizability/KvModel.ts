@@ -223,7 +223,7 @@ interface LineFields {
   readonly status: "ok" | "fail" | "unknown"
 }
 
-const problemOf = ({ op, value, output, call_ns, return_ns, status }: LineFields): string | undefined => {
+const validateLine = ({ op, value, output, call_ns, return_ns, status }: LineFields): string | undefined => {
   if (return_ns < call_ns) return "return_ns must not be before call_ns"
   const writes = op === "put" || op === "append" || op === "cas"
   if (writes && value === undefined) return `a ${op} needs a value`
@@ -254,7 +254,7 @@ const Line = Schema.Struct({
   call_ns: Schema.Finite,
   return_ns: Schema.Finite,
   status: Schema.Literals(["ok", "fail", "unknown"])
-}).check(Schema.makeFilter(problemOf))
+}).check(Schema.makeFilter(validateLine))
 type Line = typeof Line.Type
 
 const fromLine = (line: Line): KvOperation => ({

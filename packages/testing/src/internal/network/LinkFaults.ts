@@ -72,7 +72,7 @@ export const hashText = (text: string): number => {
  * @category models
  * @since 0.1.0
  */
-export class Dice {
+export class Rng {
   private state = 0
 
   /** Sets the state for message `number` of the link with this seed. */
@@ -106,26 +106,26 @@ export class Dice {
 }
 
 /**
- * Creates the dice for a seed.
+ * Creates the random number generator for a seed.
  *
  * @category constructors
  * @since 0.1.0
  */
-export const makeDice = (seed: string): Dice => {
-  const dice = new Dice()
-  dice.reset(hashText(seed), 0)
-  return dice
+export const makeRng = (seed: string): Rng => {
+  const rng = new Rng()
+  rng.reset(hashText(seed), 0)
+  return rng
 }
 
 /** The result of {@link drawDelay} for a lost message. */
 export const lost = -1
 
 /** Returns the delay of a message in milliseconds, or {@link lost}. */
-export const drawDelay = (dice: Dice, settings: LinkSettings, reply: boolean): number => {
-  if (dice.happens(reply ? settings.replyLoss : settings.requestLoss)) return lost
-  const delayMillis = dice.within(reply ? settings.replyDelayMillis : settings.requestDelayMillis)
-  return dice.happens(reply ? settings.heldReplies : settings.heldRequests)
-    ? delayMillis + dice.within(settings.heldMillis)
+export const drawDelay = (rng: Rng, settings: LinkSettings, reply: boolean): number => {
+  if (rng.happens(reply ? settings.replyLoss : settings.requestLoss)) return lost
+  const delayMillis = rng.within(reply ? settings.replyDelayMillis : settings.requestDelayMillis)
+  return rng.happens(reply ? settings.heldReplies : settings.heldRequests)
+    ? delayMillis + rng.within(settings.heldMillis)
     : delayMillis
 }
 

@@ -18,7 +18,7 @@ import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import * as LinkFaults from "./LinkFaults.ts"
 import {
-  Dice,
+  Rng,
   type Direction,
   drawDelay,
   hashText,
@@ -114,7 +114,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     const setTimer = yield* LinkFaults.make
 
     const topology = new Topology()
-    const dice = new Dice()
+    const rng = new Rng()
     const observe = options.observe
     const ownSettings = new Map<string, LinkSettings>()
     const links = new Map<MemoryPeers, Map<NodeId, Map<NodeId, Link>>>()
@@ -256,11 +256,11 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       const transmission = { link, number, message }
       link.traffic.add(message)
       const reply = isReply(message._tag)
-      dice.reset(link.seed, number)
-      const delayMillis = drawDelay(dice, link.settings, reply)
+      rng.reset(link.seed, number)
+      const delayMillis = drawDelay(rng, link.settings, reply)
       // The duplicate is drawn before the delivery, because a delivery may send messages and so reset the generator.
-      const isDuplicated = dice.happens(link.settings.duplication)
-      const duplicateDelayMillis = isDuplicated ? drawDelay(dice, link.settings, reply) : lost
+      const isDuplicated = rng.happens(link.settings.duplication)
+      const duplicateDelayMillis = isDuplicated ? drawDelay(rng, link.settings, reply) : lost
       const dueMillis = link.cut || delayMillis === lost ? undefined : dueMillisOf(transmission, delayMillis)
       report("Sent", transmission, dueMillis)
       if (dueMillis === undefined) report("Lost", transmission)

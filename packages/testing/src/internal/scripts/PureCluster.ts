@@ -51,8 +51,8 @@ export class PureCluster {
   /** Messages that were sent and have not arrived, oldest first. */
   inFlight: Array<Envelope> = []
   private readonly observers: ReadonlyArray<Observer>
-  /** The piece of a snapshot that was last sent from one node to another. */
-  private readonly pieces = new Map<string, string>()
+  /** The chunk of a snapshot that was last sent from one node to another. */
+  private readonly chunks = new Map<string, string>()
 
   constructor(options: Options) {
     this.observers = options.observers
@@ -128,7 +128,7 @@ export class PureCluster {
   }
 
   /**
-   * The node's snapshot sender for `peer` looks at the state once, and sends the next piece that the peer has not got;
+   * The node's snapshot sender for `peer` looks at the state once, and sends the next chunk that the peer has not got;
    * again with every heartbeat, because it may be lost. Returns whether it sent something.
    */
   sendSnapshot(node: SimulatedNode, peer: NodeId): boolean {
@@ -137,10 +137,10 @@ export class PureCluster {
     if (!node.isUp || newest === undefined || role._tag !== "Leader") return false
     if (!Replication.needsSnapshot(node.state, peer)) return false
     const offset = Snapshotting.transferProgressOf(node.state, peer, newest.meta)?.offset
-    const piece = `${roleName(node.state)} ${newest.meta.id} ${offset} ${role.heartbeatCount}`
-    if (offset === undefined || this.pieces.get(`${node.id}>${peer}`) === piece) return false
-    this.pieces.set(`${node.id}>${peer}`, piece)
-    const data = bytes.subarray(offset, offset + config.snapshotPieceBytes)
+    const chunk = `${roleName(node.state)} ${newest.meta.id} ${offset} ${role.heartbeatCount}`
+    if (offset === undefined || this.chunks.get(`${node.id}>${peer}`) === chunk) return false
+    this.chunks.set(`${node.id}>${peer}`, chunk)
+    const data = bytes.subarray(offset, offset + config.snapshotChunkBytes)
     const { meta: snapshot } = newest
     const sizeBytes = bytes.byteLength
     this.send(node.id, peer, { _tag: "InstallSnapshot", term, snapshot, sizeBytes, offset, data })

@@ -162,7 +162,7 @@ export class ScriptedCluster {
     const options = text.split(",").map((option) => option.trim())
     const learners = options.find((option) => /^\d+ learners?$/.test(option))
     const kept = options.find((option) => /^keeps \d+ entr(y|ies)$/.test(option))
-    const piece = options.find((option) => /^pieces of \d+ bytes$/.test(option))
+    const chunk = options.find((option) => /^chunks of \d+ bytes$/.test(option))
     this.hasSlowDisks = options.includes("slow disks")
     this.trace = new Trace({ hasSlowDisks: this.hasSlowDisks })
     const invariants: PureInvariants = new PureInvariants(() => this.cluster)
@@ -173,7 +173,7 @@ export class ScriptedCluster {
           preVote: !options.includes("no pre-vote"),
           checkQuorum: !options.includes("no check quorum"),
           snapshotTrailingEntries: Number(kept?.split(" ")[1] ?? 0),
-          snapshotPieceBytes: Number(piece?.split(" ")[2] ?? 1000),
+          snapshotChunkBytes: Number(chunk?.split(" ")[2] ?? 1000),
           ...(options.includes("one entry a message") ? { maxAppendBytes: 1 } : undefined)
         }),
         stored: this.stored,

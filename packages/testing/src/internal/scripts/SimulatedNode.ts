@@ -9,7 +9,7 @@ import {
   Configurations,
   type Event,
   FirstElection,
-  type KeepSnapshotPiece,
+  type KeepSnapshotChunk,
   LogEntry,
   LogIndex,
   NodeState,
@@ -185,16 +185,16 @@ export class SimulatedNode {
     if (action._tag === "Persist") this.unwritten.push(action)
     if (action._tag === "SendNow") this.options.send(action)
     if (action._tag === "SendWhenDurable") this.held.push(action)
-    if (action._tag === "KeepSnapshotPiece") this.keepPiece(action)
+    if (action._tag === "KeepSnapshotChunk") this.keepChunk(action)
     if (action._tag === "RestoreMachine") this.machine = [...(this.snapshots.newest?.terms ?? [])]
   }
 
   /** Like the actor, it replies to the leader only in a durable term. */
-  private keepPiece({ from, piece }: KeepSnapshotPiece): void {
-    const offset = this.snapshots.keep(from, piece)
+  private keepChunk({ from, chunk }: KeepSnapshotChunk): void {
+    const offset = this.snapshots.keep(from, chunk)
     const { durability, currentTerm: term } = this.state
     if (offset === undefined || durability.hardStateTicket > durability.durableTicket) return
-    const news = { snapshotId: piece.snapshot.id, offset, matchIndex: LogIndex.zero }
+    const news = { snapshotId: chunk.snapshot.id, offset, matchIndex: LogIndex.zero }
     this.options.send({ to: from, message: { _tag: "InstallSnapshotReply", term, ...news } })
   }
 
@@ -222,8 +222,8 @@ export class SimulatedNode {
 
   private store(write: RaftStorage.WriteBatch): void {
     const problem =
-      RaftStorage.problemWithBatch(RaftStorage.extentOf(this.stored), write) ??
-      RaftStorage.problemWithBase(write, this.snapshots.newest?.meta)
+      RaftStorage.validateBatch(RaftStorage.extentOf(this.stored), write) ??
+      RaftStorage.validateBase(write, this.snapshots.newest?.meta)
     if (problem !== undefined) throw new Error(`The disk of ${this.id} refuses a write: ${problem}`)
     RaftStorage.applyBatch(this.stored, write)
     if (write.truncateFrom !== undefined) {

@@ -48,7 +48,7 @@ export class SimulatedSnapshots {
     return true
   }
 
-  /** Stores a piece. Returns the offset of the next missing byte, or `undefined` if the snapshot is complete. */
+  /** Stores a chunk. Returns the offset of the next missing byte, or `undefined` if the snapshot is complete. */
   keep(from: NodeId, { snapshot: meta, data, offset, sizeBytes }: InstallSnapshot): number | undefined {
     if (this.unfinished.some(({ snapshot }) => snapshot.meta.id === meta.id)) return undefined
     const part = this.part?.id === meta.id ? this.part : { id: meta.id, bytes: [] }

@@ -156,8 +156,8 @@ const describeMessage = (message: RaftMessage): string => {
       return `(term ${message.term}) question ${message.requestId}: read at ${message.readIndex}`
     case "InstallSnapshot": {
       const { offset, data, sizeBytes } = message
-      const piece = `bytes ${offset} to ${offset + data.byteLength} of ${sizeBytes}`
-      return `(term ${message.term}) ${describeSnapshot(message.snapshot)}: ${piece}`
+      const chunk = `bytes ${offset} to ${offset + data.byteLength} of ${sizeBytes}`
+      return `(term ${message.term}) ${describeSnapshot(message.snapshot)}: ${chunk}`
     }
     case "InstallSnapshotReply":
       return message.matchIndex > 0

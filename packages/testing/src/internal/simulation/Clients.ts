@@ -14,7 +14,7 @@ import type { Nodes } from "../cluster/Nodes.ts"
 import type { Internals } from "../invariants/MachineChecks.ts"
 import type { Recorder } from "../linearizability/History.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
-import { makeDice } from "../network/LinkFaults.ts"
+import { makeRng } from "../network/LinkFaults.ts"
 import type * as Coverage from "./Coverage.ts"
 import type { Plan } from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
@@ -44,11 +44,11 @@ const runClient = <State, Command>(options: Options<State, Command>, client: num
     const setTimer = yield* LinkFaults.make
     const clock = yield* Clock.Clock
     const start = Effect.runForkWith(yield* Effect.annotateLogs(Effect.context(), { fiber: "request" }))
-    const dice = makeDice(`${plan.seed}/client/${client}`)
-    const pauseMillis = (1_000 * plan.clients) / plan.operationsPerSecond
-    let node = dice.oneOf(cluster.nodeIds)
+    const rng = makeRng(`${plan.seed}/client/${client}`)
+    const intervalMillis = (1_000 * plan.clients) / plan.operationsPerSecond
+    let node = rng.oneOf(cluster.nodeIds)
     const session = SessionClients.makeClient(() => {
-      if (dice.happens(0.4)) node = dice.oneOf(cluster.nodeIds)
+      if (rng.happens(0.4)) node = rng.oneOf(cluster.nodeIds)
       return cluster.local(node).channel
     }, options.counters)
     const { decodeReply, machine, stateOf } = options.internals.implementation
@@ -91,8 +91,8 @@ const runClient = <State, Command>(options: Options<State, Command>, client: num
         if (hasEnded) return
         if (clock.currentTimeMillisUnsafe() >= plan.durationMillis) return finish(Exit.void)
         // A client usually stays at its node.
-        if (dice.happens(0.2)) node = dice.oneOf(cluster.nodeIds)
-        const input = workload.next({ dice, client, count: count++, last })
+        if (rng.happens(0.2)) node = rng.oneOf(cluster.nodeIds)
+        const input = workload.next({ rng, client, count: count++, last })
         const end = recorder.begin({
           client,
           input,
@@ -106,7 +106,7 @@ const runClient = <State, Command>(options: Options<State, Command>, client: num
           // A defect is a failure of the run, not an answer.
           if (Exit.isFailure(exit) && Exit.hasDies(exit)) return finish(Exit.die(Cause.squash(exit.cause)))
           last = { input, outcome: end(exit) }
-          setTimer(isStorm() ? 1 : Math.ceil(pauseMillis * 2 * dice.next()), continueOrFail)
+          setTimer(isStorm() ? 1 : Math.ceil(intervalMillis * 2 * rng.next()), continueOrFail)
         })
       }
 

@@ -101,7 +101,7 @@ export const add = (sum: Counters, run: Counters): Counters => {
 }
 
 /** Counts the events of a node. */
-export const tracerOf =
+export const makeTracer =
   (counters: Counters) =>
   (_nodeId: NodeId): RaftTracer => ({
     onStart: (state) => {

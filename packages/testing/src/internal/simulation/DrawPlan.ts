@@ -1,7 +1,7 @@
 /** Derives the plan of a run from its seed. */
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { NodeId } from "@effect-raft/core/Identity"
-import { type Dice, makeDice } from "../network/LinkFaults.ts"
+import { type Rng, makeRng } from "../network/LinkFaults.ts"
 import type { Fault, Plan, ScheduledFault, Victim } from "./Plan.ts"
 import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
 
@@ -35,23 +35,23 @@ const timing = (heartbeatIntervalMillis: number) => ({
 })
 
 const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
-  const dice = makeDice(`${seed}/plan`)
-  const size = bounds.size ?? dice.oneOf([1, 2, 3, 3, 3, 4, 5, 5, 7])
+  const rng = makeRng(`${seed}/plan`)
+  const size = bounds.size ?? rng.oneOf([1, 2, 3, 3, 3, 4, 5, 5, 7])
   const nodes = Array.from({ length: size }, (_, i) => NodeId.make(`n${i + 1}`))
-  const durationMillis = bounds.durationMillis ?? dice.within([5_000, 20_000])
-  const isRough = dice.happens(0.6)
+  const durationMillis = bounds.durationMillis ?? rng.within([5_000, 20_000])
+  const isRough = rng.happens(0.6)
   const plan: Plan = {
     seed,
     size,
     durationMillis,
-    clients: bounds.clients ?? dice.within([1, 6]),
-    operationsPerSecond: bounds.operationsPerSecond ?? dice.oneOf([5, 20, 50, 100]),
-    requestTimeoutMillis: dice.oneOf([100, 1_000, 60_000]),
+    clients: bounds.clients ?? rng.within([1, 6]),
+    operationsPerSecond: bounds.operationsPerSecond ?? rng.oneOf([5, 20, 50, 100]),
+    requestTimeoutMillis: rng.oneOf([100, 1_000, 60_000]),
     sessions: drawSessions(seed),
-    interleave: dice.happens(0.5),
+    interleave: rng.happens(0.5),
     preemptAfterSteps: drawPreemption(seed),
     network: {
-      delayMillis: dice.oneOf([
+      delayMillis: rng.oneOf([
         [0, 0],
         [1, 1],
         [0, 10],
@@ -59,61 +59,61 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
         [0, 60],
         [0, 300]
       ] as const),
-      loss: isRough ? dice.oneOf([0, 0.01, 0.1, 0.2]) : 0,
-      duplication: isRough ? dice.oneOf([0, 0.05, 0.3]) : 0,
-      heldRequests: isRough ? dice.oneOf([0, 0, 0.05, 0.2]) : 0,
-      heldReplies: isRough ? dice.oneOf([0, 0, 0.1, 0.5]) : 0,
-      inOrder: dice.happens(0.3)
+      loss: isRough ? rng.oneOf([0, 0.01, 0.1, 0.2]) : 0,
+      duplication: isRough ? rng.oneOf([0, 0.05, 0.3]) : 0,
+      heldRequests: isRough ? rng.oneOf([0, 0, 0.05, 0.2]) : 0,
+      heldReplies: isRough ? rng.oneOf([0, 0, 0.1, 0.5]) : 0,
+      inOrder: rng.happens(0.3)
     },
-    config: drawConfig(dice),
-    driftPerMille: nodes.map(() => dice.oneOf([0, 0, 0, -20, 20, 100])),
-    diskMillis: drawDisks(dice, nodes),
+    config: drawConfig(rng),
+    driftPerMille: nodes.map(() => rng.oneOf([0, 0, 0, -20, 20, 100])),
+    diskMillis: drawDisks(rng, nodes),
     stateOnDisk: drawStateOnDisk(seed, bounds),
-    notifyLost: dice.happens(0.5),
-    faults: drawFaults(dice, nodes, durationMillis)
+    notifyLost: rng.happens(0.5),
+    faults: drawFaults(rng, nodes, durationMillis)
   }
   return withRestarts(withOutsiders(withOperators(plan)))
 }
 
 /** Without pre-vote and check-quorum, elections are frequent; with small appends a log is repaired entry by entry. */
-const drawConfig = (dice: Dice): Plan["config"] => ({
-  preVote: dice.happens(0.6),
-  checkQuorum: dice.happens(0.6),
-  maxAppendBytes: dice.oneOf([1, 200, 500_000]),
-  maxInflightEntries: dice.oneOf([1, 10, 10_000]),
-  snapshotEveryEntries: dice.oneOf([4, 20, 100, 1_000_000]),
-  snapshotTrailingEntries: dice.oneOf([0, 0, 3, 20]),
-  snapshotPieceBytes: dice.oneOf([100, 1_000, 65_536])
+const drawConfig = (rng: Rng): Plan["config"] => ({
+  preVote: rng.happens(0.6),
+  checkQuorum: rng.happens(0.6),
+  maxAppendBytes: rng.oneOf([1, 200, 500_000]),
+  maxInflightEntries: rng.oneOf([1, 10, 10_000]),
+  snapshotEveryEntries: rng.oneOf([4, 20, 100, 1_000_000]),
+  snapshotTrailingEntries: rng.oneOf([0, 0, 3, 20]),
+  snapshotChunkBytes: rng.oneOf([100, 1_000, 65_536])
 })
 
 /** In half of the runs fibers are preempted after a few steps, so that a switch can happen between any two effects. */
 const drawPreemption = (seed: string): number => {
-  const dice = makeDice(`${seed}/preemption`)
-  return dice.happens(0.5) ? defaultPreemptAfterSteps : dice.within([4, 100])
+  const rng = makeRng(`${seed}/preemption`)
+  return rng.happens(0.5) ? defaultPreemptAfterSteps : rng.within([4, 100])
 }
 
 /** Half of the runs use sessions. Short timeouts make sessions expire, and low limits make the cluster refuse some. */
 const drawSessions = (seed: string): Plan["sessions"] => {
-  const dice = makeDice(`${seed}/sessions`)
-  if (dice.happens(0.5)) return null
+  const rng = makeRng(`${seed}/sessions`)
+  if (rng.happens(0.5)) return null
   return {
-    sessionTimeoutMillis: dice.oneOf([200, 1_000, 5_000, 60_000]),
-    maxSessions: dice.oneOf([3, 10, 1_000]),
-    maxSessionReplies: dice.oneOf([1, 2, 100]),
-    maxSessionReplyBytes: dice.oneOf([1, 100, 10_000])
+    sessionTimeoutMillis: rng.oneOf([200, 1_000, 5_000, 60_000]),
+    maxSessions: rng.oneOf([3, 10, 1_000]),
+    maxSessionReplies: rng.oneOf([1, 2, 100]),
+    maxSessionReplyBytes: rng.oneOf([1, 100, 10_000])
   }
 }
 
 const drawStateOnDisk = (seed: string, { stateOnDisk }: Bounds): Plan["stateOnDisk"] => {
-  const dice = makeDice(`${seed}/state`)
-  const isDrawn = dice.happens(0.25)
-  return (stateOnDisk ?? isDrawn) ? { flakiness: dice.oneOf([0, 0.05, 0.3]) } : undefined
+  const rng = makeRng(`${seed}/state`)
+  const isDrawn = rng.happens(0.25)
+  return (stateOnDisk ?? isDrawn) ? { flakiness: rng.oneOf([0, 0.05, 0.3]) } : undefined
 }
 
 /** In half of the runs the disks are slow, so that a crash can lose writes in progress. */
-const drawDisks = (dice: Dice, nodes: ReadonlyArray<NodeId>): ReadonlyArray<number> => {
-  const areSlow = dice.happens(0.5)
-  return nodes.map(() => (areSlow ? dice.oneOf([0, 2, 10, 50, 150]) : 0))
+const drawDisks = (rng: Rng, nodes: ReadonlyArray<NodeId>): ReadonlyArray<number> => {
+  const areSlow = rng.happens(0.5)
+  return nodes.map(() => (areSlow ? rng.oneOf([0, 2, 10, 50, 150]) : 0))
 }
 
 /** The kinds of faults of a run, their frequency and duration, and the affected nodes. */
@@ -125,104 +125,104 @@ interface FaultMix {
   readonly victim: () => Victim
 }
 
-const drawFaultMix = (dice: Dice, nodes: ReadonlyArray<NodeId>): FaultMix =>
-  dice.happens(0.4) ? drawLeaderFaults(dice, nodes) : drawSwarm(dice, nodes)
+const drawFaultMix = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix =>
+  rng.happens(0.4) ? drawLeaderFaults(rng, nodes) : drawSwarm(rng, nodes)
 
 /** Repeatedly isolates, pauses or crashes the leader, which returns when another has replaced it. */
-const drawLeaderFaults = (dice: Dice, nodes: ReadonlyArray<NodeId>): FaultMix => ({
-  kinds: [isolate, crash, dice.oneOf([isolate, crash, pause])],
-  everyMillis: dice.oneOf([300, 600, 1_200]),
-  lengths: [[1, dice.oneOf([1_000, 2_000])]],
-  victim: drawVictims(dice, nodes, 0.75)
+const drawLeaderFaults = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix => ({
+  kinds: [isolate, crash, rng.oneOf([isolate, crash, pause])],
+  everyMillis: rng.oneOf([300, 600, 1_200]),
+  lengths: [[1, rng.oneOf([1_000, 2_000])]],
+  victim: drawVictims(rng, nodes, 0.75)
 })
 
-const drawSwarm = (dice: Dice, nodes: ReadonlyArray<NodeId>): FaultMix => {
-  const variety = dice.oneOf([0.1, 0.35])
+const drawSwarm = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix => {
+  const variety = rng.oneOf([0.1, 0.35])
   return {
-    kinds: faultKinds.filter(() => dice.happens(variety)),
-    everyMillis: dice.oneOf([200, 500, 1_000, 2_000]),
-    lengths: dice.oneOf([[short], [middle], [long], [short, middle, long]]),
-    victim: drawVictims(dice, nodes, dice.oneOf([0, 0.5, 0.9]))
+    kinds: faultKinds.filter(() => rng.happens(variety)),
+    everyMillis: rng.oneOf([200, 500, 1_000, 2_000]),
+    lengths: rng.oneOf([[short], [middle], [long], [short, middle, long]]),
+    victim: drawVictims(rng, nodes, rng.oneOf([0, 0.5, 0.9]))
   }
 }
 
 const drawVictims =
-  (dice: Dice, nodes: ReadonlyArray<NodeId>, leaderShare: number): FaultMix["victim"] =>
+  (rng: Rng, nodes: ReadonlyArray<NodeId>, leaderShare: number): FaultMix["victim"] =>
   () =>
-    dice.happens(leaderShare) ? "leader" : dice.oneOf(nodes)
+    rng.happens(leaderShare) ? "leader" : rng.oneOf(nodes)
 
 const short = [1, 50] as const
 const middle = [50, 800] as const
 const long = [600, 4_000] as const
 
 const drawFaults = (
-  dice: Dice,
+  rng: Rng,
   nodes: ReadonlyArray<NodeId>,
   durationMillis: number
 ): Array<ScheduledFault> => {
-  const { kinds, everyMillis, lengths, victim } = drawFaultMix(dice, nodes)
+  const { kinds, everyMillis, lengths, victim } = drawFaultMix(rng, nodes)
   const faults: Array<ScheduledFault> = []
   if (kinds.length === 0) return faults
   // The first second is usually needed for the first election.
-  for (let at = dice.within([0, 1_500]); at < durationMillis; at += dice.within([1, 2 * everyMillis])) {
+  for (let at = rng.within([0, 1_500]); at < durationMillis; at += rng.within([1, 2 * everyMillis])) {
     faults.push({
       atMillis: at,
-      forMillis: dice.within(dice.oneOf(lengths)),
-      fault: dice.oneOf(kinds)(dice, nodes, victim)
+      forMillis: rng.within(rng.oneOf(lengths)),
+      fault: rng.oneOf(kinds)(rng, nodes, victim)
     })
   }
   return faults
 }
 
-type FaultKind = (dice: Dice, nodes: ReadonlyArray<NodeId>, victim: () => Victim) => Fault
+type FaultKind = (rng: Rng, nodes: ReadonlyArray<NodeId>, victim: () => Victim) => Fault
 
-const isolate: FaultKind = (_dice, _nodes, victim) => ({ _tag: "Isolate", node: victim() })
+const isolate: FaultKind = (_rng, _nodes, victim) => ({ _tag: "Isolate", node: victim() })
 
-const pause: FaultKind = (_dice, _nodes, victim) => ({ _tag: "Pause", node: victim() })
+const pause: FaultKind = (_rng, _nodes, victim) => ({ _tag: "Pause", node: victim() })
 
-const crash: FaultKind = (dice, _nodes, victim) => ({
+const crash: FaultKind = (rng, _nodes, victim) => ({
   _tag: "Crash",
   node: victim(),
-  keepsUnsynced: dice.happens(0.5)
+  keepsUnsynced: rng.happens(0.5)
 })
 
 const faultKinds: ReadonlyArray<FaultKind> = [
-  (dice, nodes) => ({ _tag: "Partition", groups: drawGroups(dice, nodes) }),
-  (dice, nodes, victim) => ({ _tag: "OneWay", from: victim(), to: dice.oneOf(nodes) }),
+  (rng, nodes) => ({ _tag: "Partition", groups: drawGroups(rng, nodes) }),
+  (rng, nodes, victim) => ({ _tag: "OneWay", from: victim(), to: rng.oneOf(nodes) }),
   isolate,
-  (dice, nodes) => ({
+  (rng, nodes) => ({
     _tag: "Flap",
-    one: dice.oneOf(nodes),
-    other: dice.oneOf(nodes),
-    periodMillis: dice.within([5, 400])
+    one: rng.oneOf(nodes),
+    other: rng.oneOf(nodes),
+    periodMillis: rng.within([5, 400])
   }),
   crash,
   () => ({ _tag: "Blackout" }),
-  (_dice, _nodes, victim) => ({ _tag: "Restart", node: victim() }),
+  (_rng, _nodes, victim) => ({ _tag: "Restart", node: victim() }),
   pause,
-  (dice, _nodes, victim) => ({
+  (rng, _nodes, victim) => ({
     _tag: "SlowDisk",
     node: victim(),
-    latencyMillis: dice.within([1, 300])
+    latencyMillis: rng.within([1, 300])
   }),
-  (_dice, _nodes, victim) => ({ _tag: "HangingDisk", node: victim() }),
-  (dice, _nodes, victim) => ({
+  (_rng, _nodes, victim) => ({ _tag: "HangingDisk", node: victim() }),
+  (rng, _nodes, victim) => ({
     _tag: "FailingWrite",
     node: victim(),
-    keepsUnsynced: dice.happens(0.5)
+    keepsUnsynced: rng.happens(0.5)
   }),
-  (dice, nodes) => ({
+  (rng, nodes) => ({
     _tag: "ClockJump",
-    node: dice.oneOf(nodes),
-    byMillis: dice.within([-100_000, 100_000])
+    node: rng.oneOf(nodes),
+    byMillis: rng.within([-100_000, 100_000])
   }),
   () => ({ _tag: "Storm" })
 ]
 
-const drawGroups = (dice: Dice, nodes: ReadonlyArray<NodeId>): ReadonlyArray<ReadonlyArray<NodeId>> => {
+const drawGroups = (rng: Rng, nodes: ReadonlyArray<NodeId>): ReadonlyArray<ReadonlyArray<NodeId>> => {
   const groups: [Array<NodeId>, Array<NodeId>, Array<NodeId>] = [[], [], []]
-  const count = dice.within([2, 3])
-  for (const node of nodes) groups[dice.within([0, count - 1])]!.push(node)
+  const count = rng.within([2, 3])
+  for (const node of nodes) groups[rng.within([0, count - 1])]!.push(node)
   return groups.filter((group) => group.length > 0)
 }
 
@@ -255,7 +255,7 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
     maxInflightEntries: 16_384,
     snapshotEveryEntries: 1_000_000,
     snapshotTrailingEntries: 10_000,
-    snapshotPieceBytes: 256 * 1024
+    snapshotChunkBytes: 256 * 1024
   },
   driftPerMille: [],
   diskMillis: [],
@@ -271,13 +271,13 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
  * lease. They are drawn separately, so that the rest of the plan does not change.
  */
 const withOperators = (plan: Plan): Plan => {
-  const dice = makeDice(`${plan.seed}/operators`)
+  const rng = makeRng(`${plan.seed}/operators`)
   const leases =
-    plan.config.checkQuorum && dice.happens(0.5) ? { leaseReads: true, maxClockDriftPercent: drift } : {}
-  const isBusy = dice.happens(0.4)
-  const spares = isBusy ? dice.within([0, 3]) : 0
-  const lag = isBusy ? { maxPromotionLagBytes: pick(dice, [0, 100, 1_000_000]) } : {}
-  const actions = isBusy ? drawActions(dice, namesOf(plan.size + spares), plan.durationMillis) : []
+    plan.config.checkQuorum && rng.happens(0.5) ? { leaseReads: true, maxClockDriftPercent: drift } : {}
+  const isBusy = rng.happens(0.4)
+  const spares = isBusy ? rng.within([0, 3]) : 0
+  const lag = isBusy ? { maxPromotionLagBytes: pick(rng, [0, 100, 1_000_000]) } : {}
+  const actions = isBusy ? drawActions(rng, namesOf(plan.size + spares), plan.durationMillis) : []
   const faults = [...plan.faults, ...actions].sort((one, other) => one.atMillis - other.atMillis)
   return { ...plan, spares, config: { ...plan.config, ...leases, ...lag }, faults }
 }
@@ -289,38 +289,38 @@ const namesOf = (count: number): ReadonlyArray<NodeId> =>
   Array.from({ length: count }, (_, position) => NodeId.make(`n${position + 1}`))
 
 const drawActions = (
-  dice: Dice,
+  rng: Rng,
   nodes: ReadonlyArray<NodeId>,
   durationMillis: number
 ): Array<ScheduledFault> => {
-  const everyMillis = pick(dice, [100, 400, 1_500])
+  const everyMillis = pick(rng, [100, 400, 1_500])
   const actions: Array<ScheduledFault> = []
-  for (let at = dice.within([200, 1_500]); at < durationMillis; at += dice.within([1, 2 * everyMillis])) {
-    actions.push({ atMillis: at, forMillis: 0, fault: drawAction(dice, nodes) })
+  for (let at = rng.within([200, 1_500]); at < durationMillis; at += rng.within([1, 2 * everyMillis])) {
+    actions.push({ atMillis: at, forMillis: 0, fault: drawAction(rng, nodes) })
   }
   return actions
 }
 
-const drawAction = (dice: Dice, nodes: ReadonlyArray<NodeId>): Fault =>
-  dice.happens(0.2)
-    ? { _tag: "Transfer", to: dice.happens(0.5) ? pick(dice, nodes) : null }
-    : { _tag: "ChangeMembership", change: drawChange(dice, nodes) }
+const drawAction = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault =>
+  rng.happens(0.2)
+    ? { _tag: "Transfer", to: rng.happens(0.5) ? pick(rng, nodes) : null }
+    : { _tag: "ChangeMembership", change: drawChange(rng, nodes) }
 
-const drawChange = (dice: Dice, nodes: ReadonlyArray<NodeId>): MembershipChange => {
-  const nodeId = pick(dice, nodes)
+const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange => {
+  const nodeId = pick(rng, nodes)
   const address = `memory:${nodeId}`
-  return pick<MembershipChange>(dice, [
+  return pick<MembershipChange>(rng, [
     { _tag: "AddLearner", nodeId, address },
     { _tag: "AddLearner", nodeId, address, autoPromote: true },
     { _tag: "Promote", nodeId },
     { _tag: "Demote", nodeId },
     { _tag: "Remove", nodeId },
-    { _tag: "ReplaceVoters", voters: nodes.filter(() => dice.happens(0.6)) },
+    { _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.6)) },
     { _tag: "Move", nodeId, address: `${address}/elsewhere` }
   ])
 }
 
-const pick = <A>(dice: Dice, list: ReadonlyArray<A>): A => list[dice.within([0, list.length - 1])]!
+const pick = <A>(rng: Rng, list: ReadonlyArray<A>): A => list[rng.within([0, list.length - 1])]!
 
 // --- outsiders -----------------------------------------------------------------------------------------
 
@@ -329,13 +329,13 @@ const pick = <A>(dice: Dice, list: ReadonlyArray<A>): A => list[dice.within([0, 
  * or to one node.
  */
 const withOutsiders = (plan: Plan): Plan => {
-  const dice = makeDice(`${plan.seed}/outsiders`)
-  if (!dice.happens(0.2)) return plan
+  const rng = makeRng(`${plan.seed}/outsiders`)
+  if (!rng.happens(0.2)) return plan
   const messages: Array<ScheduledFault> = []
-  for (let at = dice.within([0, 2_000]); at < plan.durationMillis; at += dice.within([100, 4_000])) {
-    const to = dice.happens(0.4) ? "leader" : NodeId.make(`n${dice.within([1, plan.size])}`)
-    const fault = { _tag: "Outsider", to, seed: dice.within([0, 1_000_000]) } as const
-    messages.push({ atMillis: at, forMillis: dice.within([10, 1_000]), fault })
+  for (let at = rng.within([0, 2_000]); at < plan.durationMillis; at += rng.within([100, 4_000])) {
+    const to = rng.happens(0.4) ? "leader" : NodeId.make(`n${rng.within([1, plan.size])}`)
+    const fault = { _tag: "Outsider", to, seed: rng.within([0, 1_000_000]) } as const
+    messages.push({ atMillis: at, forMillis: rng.within([10, 1_000]), fault })
   }
   const faults = [...plan.faults, ...messages].sort((one, other) => one.atMillis - other.atMillis)
   return { ...plan, faults }
@@ -350,16 +350,16 @@ const withOutsiders = (plan: Plan): Plan => {
 const withRestarts = (plan: Plan): Plan => {
   const nodes = Array.from({ length: plan.size }, (_, i) => NodeId.make(`n${i + 1}`))
   const restarts = [
-    ...drawRestarts(plan, "members", (dice) => ({
+    ...drawRestarts(plan, "members", (rng) => ({
       _tag: "OtherMembers",
-      node: dice.happens(0.4) ? "leader" : NodeId.make(`n${dice.within([1, plan.size])}`),
-      members: nodes.filter(() => dice.happens(0.5))
+      node: rng.happens(0.4) ? "leader" : NodeId.make(`n${rng.within([1, plan.size])}`),
+      members: nodes.filter(() => rng.happens(0.5))
     })),
-    ...drawRestarts(plan, "wipes", (dice) => {
+    ...drawRestarts(plan, "wipes", (rng) => {
       // Usually one disk. Sometimes a majority, after which there can be no leader.
-      const share = dice.happens(0.1) ? 0.7 : 0
-      const first = dice.within([0, plan.size - 1])
-      return { _tag: "Wipe", nodes: nodes.filter((_, at) => at === first || dice.happens(share)) }
+      const share = rng.happens(0.1) ? 0.7 : 0
+      const first = rng.within([0, plan.size - 1])
+      return { _tag: "Wipe", nodes: nodes.filter((_, at) => at === first || rng.happens(share)) }
     })
   ]
   if (restarts.length === 0) return plan
@@ -370,13 +370,13 @@ const withRestarts = (plan: Plan): Plan => {
 const drawRestarts = (
   plan: Plan,
   what: string,
-  drawFault: (dice: Dice) => Fault
+  drawFault: (rng: Rng) => Fault
 ): ReadonlyArray<ScheduledFault> => {
-  const dice = makeDice(`${plan.seed}/${what}`)
+  const rng = makeRng(`${plan.seed}/${what}`)
   const faults: Array<ScheduledFault> = []
-  if (!dice.happens(0.2)) return faults
-  for (let at = dice.within([500, 3_000]); at < plan.durationMillis; at += dice.within([500, 5_000])) {
-    faults.push({ atMillis: at, forMillis: dice.within([1, 1_000]), fault: drawFault(dice) })
+  if (!rng.happens(0.2)) return faults
+  for (let at = rng.within([500, 3_000]); at < plan.durationMillis; at += rng.within([500, 5_000])) {
+    faults.push({ atMillis: at, forMillis: rng.within([1, 1_000]), fault: drawFault(rng) })
   }
   return faults
 }

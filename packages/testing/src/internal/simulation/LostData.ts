@@ -61,7 +61,7 @@ export class LostData {
     )
   }
 
-  tracerOf(nodeId: NodeId): RaftTracer {
+  makeTracer(nodeId: NodeId): RaftTracer {
     return {
       onStart: (state) => {
         // With a log the node still has its old disk: another fault started it just before the disk was emptied.

@@ -9,7 +9,7 @@ import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { Nodes } from "../cluster/Nodes.ts"
-import { Dice } from "../network/LinkFaults.ts"
+import { Rng } from "../network/LinkFaults.ts"
 import type { LostData } from "./LostData.ts"
 import * as Outsider from "./Outsider.ts"
 import type { Fault, ScheduledFault, Victim } from "./Plan.ts"
@@ -36,7 +36,7 @@ export interface Target {
     readonly node: (nodeId: NodeId) => Operated
   }
   /** The first members of the cluster. */
-  readonly founders: ReadonlyArray<NodeId>
+  readonly bootstrapMembers: ReadonlyArray<NodeId>
   readonly clockOf: (nodeId: NodeId) => NodeClock
   /** Whether a node has stopped, by itself or by a fault. */
   readonly hasStopped: (nodeId: NodeId) => boolean
@@ -214,9 +214,11 @@ const inject = (
  * Whether the cluster must survive the loss of these disks (docs/decisions/cluster-identity.md): all its first members
  * know that it was created, one of them keeps its data, and no node regards one of these voters as a learner.
  */
-const mayWipe = ({ cluster, founders, lostData }: Target, nodes: ReadonlyArray<NodeId>): boolean =>
-  founders.every((founder) => cluster.state(founder).hasCluster && !lostData.has(founder)) &&
-  founders.some((founder) => !nodes.includes(founder)) &&
+const mayWipe = ({ cluster, bootstrapMembers, lostData }: Target, nodes: ReadonlyArray<NodeId>): boolean =>
+  bootstrapMembers.every(
+    (bootstrapMember) => cluster.state(bootstrapMember).hasCluster && !lostData.has(bootstrapMember)
+  ) &&
+  bootstrapMembers.some((bootstrapMember) => !nodes.includes(bootstrapMember)) &&
   !cluster.nodeIds.some((nodeId) =>
     cluster.state(nodeId).membership.learners.some(({ id }) => nodes.includes(id))
   )
@@ -257,9 +259,9 @@ const sendFromOutsider = (
   { seed, to }: Extract<Fault, { readonly _tag: "Outsider" }>,
   time: Effect.Effect<void>
 ): Effect.Effect<void> => {
-  const dice = new Dice()
-  dice.reset(seed, 0)
-  const draw = (bound: number) => dice.within([0, bound - 1])
+  const rng = new Rng()
+  rng.reset(seed, 0)
+  const draw = (bound: number) => rng.within([0, bound - 1])
   const send = Effect.sync(() => {
     const node = find(cluster, to)
     // The outsider claims that the cluster is created, which must be true.

@@ -183,7 +183,7 @@ const textOf = (bytes: Uint8Array): string => String.fromCharCode(...bytes)
  * the state machine are not.
  */
 export interface Breakdowns {
-  readonly tracerOf: (nodeId: NodeId) => RaftTracer
+  readonly makeTracer: (nodeId: NodeId) => RaftTracer
   /** Whether a node has stopped for any reason. */
   readonly hasStopped: (nodeId: NodeId) => boolean
 }
@@ -193,7 +193,7 @@ export const make = (onBreakdown: (what: string) => void): Breakdowns => {
   const stopped = new Set<NodeId>()
   return {
     hasStopped: (nodeId) => stopped.has(nodeId),
-    tracerOf: (nodeId) => ({
+    makeTracer: (nodeId) => ({
       onStart: () => {
         stopped.delete(nodeId)
       },

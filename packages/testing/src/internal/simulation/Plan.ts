@@ -108,7 +108,7 @@ export const Plan = Schema.Struct({
     maxInflightEntries: Schema.Int,
     snapshotEveryEntries: Schema.Int,
     snapshotTrailingEntries: Schema.Int,
-    snapshotPieceBytes: Schema.Int,
+    snapshotChunkBytes: Schema.Int,
     /** If true, clients read by lease. */
     leaseReads: Schema.optionalKey(Schema.Boolean),
     maxClockDriftPercent: Schema.optionalKey(Schema.Int),

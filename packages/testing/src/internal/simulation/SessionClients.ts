@@ -212,7 +212,7 @@ const asTransient = (error: RaftError): RaftError => {
  * first answer.
  */
 export interface Sessions {
-  readonly tracerOf: (nodeId: NodeId) => RaftTracer
+  readonly makeTracer: (nodeId: NodeId) => RaftTracer
   /**
    * An entry as the state machine received it: a session's command as an ordinary command if it was applied, otherwise
    * as an empty entry.
@@ -280,7 +280,7 @@ export const make = (
   }
 
   return {
-    tracerOf: (nodeId) => ({
+    makeTracer: (nodeId) => ({
       onApplied: (entry, reply) => {
         const answer = entry.kind === "Session" ? (reply as SessionAnswer) : undefined
         if (entry.index === modelIndex + 1) first(entry, answer)

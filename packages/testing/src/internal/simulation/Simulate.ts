@@ -123,7 +123,7 @@ export class SimulationFailed extends Error {
  *   commands: { Add: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + by }) } }
  * }) {}
  *
- * const test = RaftTest.simulate(Counter, { next: ({ dice }) => ({ _tag: "Add", by: dice.within([1, 9]) }) }, { runs: 50 })
+ * const test = RaftTest.simulate(Counter, { next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 9]) }) }, { runs: 50 })
  * ```
  *
  * @category functions

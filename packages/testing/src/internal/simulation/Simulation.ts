@@ -153,7 +153,7 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
     const fail = (property: string, message: string) => {
       Deferred.doneUnsafe(failed, Exit.die(new Failed(property, message)))
     }
-    const cover = Coverage.tracerOf(notes.counters)
+    const cover = Coverage.makeTracer(notes.counters)
     const breakdowns = Oracle.make((what) => fail("Breakdown", what))
     const lostData = new LostData(notes.counters, (what) => fail("Lost Data", what))
     const disks = DiskChecks.of(() => cluster, lostData)
@@ -165,12 +165,12 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
       (what) => fail("Sessions", what),
       alongside === undefined
     )
-    const trackLostData = (nodeId: NodeId) => lostData.tracerOf(nodeId)
+    const trackLostData = (nodeId: NodeId) => lostData.makeTracer(nodeId)
     const watch = [
       trackLostData,
       cover,
-      sessions.tracerOf,
-      breakdowns.tracerOf,
+      sessions.makeTracer,
+      breakdowns.makeTracer,
       checkDurability,
       checkCommitment,
       checkVotes
@@ -212,7 +212,7 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
         const named = members.get(nodeId)
         return named === undefined ? {} : { members: named, join: false }
       },
-      observe: (nodeId) => RaftTrace.all(watch.map((tracerOf) => tracerOf(nodeId)))
+      observe: (nodeId) => RaftTrace.all(watch.map((makeTracer) => makeTracer(nodeId)))
     })
     notes.trace = cluster.trace
     yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
@@ -221,7 +221,7 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
 
     const target: Nemesis.Target = {
       cluster,
-      founders: cluster.nodeIds.slice(0, plan.size),
+      bootstrapMembers: cluster.nodeIds.slice(0, plan.size),
       lostData,
       clockOf: (nodeId) => clocks.get(nodeId)!,
       hasStopped: breakdowns.hasStopped,

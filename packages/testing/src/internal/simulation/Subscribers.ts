@@ -6,7 +6,7 @@ import type { NodeId } from "@effect-raft/core/Identity"
 import { type Channel, LogIndex, Replica } from "@effect-raft/core/unstable"
 import type { Nodes } from "../cluster/Nodes.ts"
 import type { Internals } from "../invariants/MachineChecks.ts"
-import { makeDice } from "../network/LinkFaults.ts"
+import { makeRng } from "../network/LinkFaults.ts"
 import type { Plan } from "./Plan.ts"
 import type { Streams, Workload } from "./Workload.ts"
 
@@ -18,7 +18,7 @@ export const start = <Methods>(
   { appliedAt, local, nodeIds }: Pick<Nodes, "appliedAt" | "local" | "nodeIds">
 ): Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope> => {
   if (subscribers === undefined) return Effect.succeed(Effect.succeed(undefined))
-  const dice = makeDice(`${seed}/subscribers`)
+  const rng = makeRng(`${seed}/subscribers`)
 
   const expected = (request: Uint8Array): ReadonlyArray<Uint8Array> => {
     const replica = Replica.make(machine)
@@ -40,7 +40,7 @@ export const start = <Methods>(
     Stream.suspend(() => Stream.fromIterable(expected(request())))
   )
 
-  return Effect.map(subscribers({ nodeIds, dice, at }), (check) => Effect.suspend(() => check(faultless)))
+  return Effect.map(subscribers({ nodeIds, rng, at }), (check) => Effect.suspend(() => check(faultless)))
 }
 
 const onlyStreams = () => Effect.die(new Error("the subscribers of a simulation may only follow streams"))

@@ -19,7 +19,7 @@ import type * as Fiber from "effect/Fiber"
 import type * as Scheduler from "effect/Scheduler"
 import { Advance } from "../cluster/TestCluster.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
-import { Dice, hashText } from "../network/LinkFaults.ts"
+import { Rng, hashText } from "../network/LinkFaults.ts"
 
 /** No task is ready, no timer is set, and the program has not ended. */
 export class Stuck extends Error {
@@ -180,7 +180,7 @@ const makeClock = (timers: TimerHeap, nowMillis: () => number): Clock.Clock => {
 
 /** The ready tasks, in one queue for each dispatcher. */
 class ReadyTasks {
-  private readonly dice: Dice | undefined
+  private readonly rng: Rng | undefined
   private readonly queues: Array<TaskQueue> = []
   /** Index of the first queue that is not used up. */
   private first = 0
@@ -188,8 +188,8 @@ class ReadyTasks {
 
   constructor(options: Options) {
     if (options.interleave !== true) return
-    this.dice = new Dice()
-    this.dice.reset(hashText(`${options.seed}/order`), this.draws)
+    this.rng = new Rng()
+    this.rng.reset(hashText(`${options.seed}/order`), this.draws)
   }
 
   get hasNext(): boolean {
@@ -202,7 +202,7 @@ class ReadyTasks {
 
   /** Returns the next task. A queue with further tasks moves to the end. */
   take(): (() => void) | undefined {
-    const queue = this.dice === undefined ? this.takeFirst() : this.takeAny(this.dice)
+    const queue = this.rng === undefined ? this.takeFirst() : this.takeAny(this.rng)
     if (queue === undefined) return undefined
     const task = queue.tasks.shift()
     if (queue.tasks.length > 0) this.queues.push(queue)
@@ -216,9 +216,9 @@ class ReadyTasks {
     return undefined
   }
 
-  private takeAny(dice: Dice): TaskQueue | undefined {
+  private takeAny(rng: Rng): TaskQueue | undefined {
     const { queues } = this
-    const chosen = Math.floor(dice.next() * queues.length)
+    const chosen = Math.floor(rng.next() * queues.length)
     const queue = queues[chosen]
     // Like `splice`, but without allocating an array.
     for (let at = chosen; at < queues.length - 1; at++) queues[at] = queues[at + 1]!

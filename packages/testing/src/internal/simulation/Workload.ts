@@ -3,7 +3,7 @@ import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { Operation } from "../linearizability/History.ts"
-import type { Dice } from "../network/LinkFaults.ts"
+import type { Rng } from "../network/LinkFaults.ts"
 
 /**
  * A linearizable read of the state. `label` tells the `check` of a workload what was read.
@@ -46,7 +46,7 @@ export type Call<State, Command> = Operation<Command | Read<State>, Answer>
  */
 export interface Turn<State, Command> {
   /** The only allowed source of random numbers. */
-  readonly dice: Dice
+  readonly rng: Rng
   readonly client: number
   /** The number of earlier requests of this client. */
   readonly count: number
@@ -86,7 +86,7 @@ export interface Workload<State, Command, Methods = unknown> {
    */
   readonly subscribers?: (nodes: {
     readonly nodeIds: ReadonlyArray<string>
-    readonly dice: Dice
+    readonly rng: Rng
     readonly at: (nodeId: string) => Streams<Methods>
   }) => Effect.Effect<(expected: Streams<Methods>) => Effect.Effect<string | undefined>, never, Scope.Scope>
 }

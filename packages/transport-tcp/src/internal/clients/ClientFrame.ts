@@ -112,9 +112,9 @@ const creditIn = (bytes: Uint8Array): number => {
 }
 
 /** Throws `MalformedFrame` if the kind is unknown. */
-export const requestOf = (id: number, kind: number, bytes: Uint8Array): ClientRequest => {
+export const toRequest = (id: number, kind: number, bytes: Uint8Array): ClientRequest => {
   if (kind > withTraceParent && bytes.byteLength >= traceParentBytes) {
-    const request = requestOf(id, kind - withTraceParent, bytes.subarray(traceParentBytes))
+    const request = toRequest(id, kind - withTraceParent, bytes.subarray(traceParentBytes))
     if (isProposalRequest(request))
       return { ...request, traceParent: fromUtf8.decode(bytes.subarray(0, traceParentBytes)) }
   }

@@ -5,7 +5,11 @@
  * expects. The node answers `Welcome`, `NotOpen` while it starts or stops, or `Refuse` with the reason as text.
  */
 import { anonymous } from "@effect-raft/core/Caller"
-import { type ClientListener, type RaftClientService, refusalOf } from "@effect-raft/core/RaftClientTransport"
+import {
+  type ClientListener,
+  type RaftClientService,
+  checkHello
+} from "@effect-raft/core/RaftClientTransport"
 import { ClusterId, ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -53,15 +57,15 @@ export const Welcome = SchemaFrame.make(
 /** Why no client is served now. Unlike after a refusal, the client tries again. */
 const NotOpen = SchemaFrame.make(frameTypes, "NotOpen", Schema.String)
 
-/** The system does not reuse its chunks, so they may be kept, and only a frame in two pieces is copied. */
+/** The system does not reuse its chunks, so they may be kept, and only a frame in two parts is copied. */
 const buffers = { slabBytes: 4 * 1024, useInPlaceFromBytes: 1 }
 
 const open = (socket: CheckedSocket) => Connection.open(socket, new FrameReader(Handshake.maxBytes, buffers))
 
 /** The client's part. It sends nothing to a node that it does not trust. */
 export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hello: Hello) {
-  const { distrust, mismatchWith } = socket.proof
-  if (distrust !== undefined) return yield* new CertificateRejected({ detail: distrust })
+  const { authorizationError, mismatchWith } = socket.proof
+  if (authorizationError !== undefined) return yield* new CertificateRejected({ detail: authorizationError })
   const connection = yield* open(socket)
   yield* connection.write(Buffer.concat([Preamble.encode(protocol), Hello.encode(hello)]))
   yield* Handshake.receiveVersion(connection, protocol)
@@ -89,15 +93,15 @@ export const answerHello = Effect.fnUntraced(function* (
   const notOpen = (detail: string) =>
     Effect.andThen(connection.writeLast(NotOpen.encode(detail)), Effect.fail(new NotOpenYet({ detail })))
   yield* connection.write(Preamble.encode(protocol))
-  const otherVersion = Preamble.refusalOf(yield* Handshake.receiveVersion(connection, protocol), protocol)
+  const otherVersion = Preamble.checkVersion(yield* Handshake.receiveVersion(connection, protocol), protocol)
   if (otherVersion !== undefined) return yield* refuse(otherVersion)
   const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
-  if (socket.proof.distrust !== undefined) return yield* refuse(socket.proof.distrust)
+  if (socket.proof.authorizationError !== undefined) return yield* refuse(socket.proof.authorizationError)
 
   const service = current()
   if (service === undefined) return yield* notOpen("the node is starting or stopping")
   const handshake = service.handshake()
-  const refusal = refusalOf(hello, handshake)
+  const refusal = checkHello(hello, handshake)
   if (refusal !== undefined) return yield* refuse(refusal)
   const { authorization } = hello
   const owner = socket.proof.caller ?? anonymous

@@ -64,7 +64,7 @@ export const take = (reader: FrameReader, { magic, name }: Protocol): number | u
 }
 
 /** Why the other end is refused if it uses this version; `undefined` if it is not. */
-export const refusalOf = (theirs: number, { name, version }: Protocol): string | undefined =>
+export const checkVersion = (theirs: number, { name, version }: Protocol): string | undefined =>
   theirs === version
     ? undefined
     : `this node uses version ${version} of the ${name}, the other end uses version ${theirs}; run the same release on both`

@@ -113,7 +113,7 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
     const target = yield* Effect.mapError(Effect.fromResult(Address.parse(listen)), failed)
     const security = yield* Effect.mapError(Credentials.makeSecurity(options), ({ detail }) => failed(detail))
     const problem =
-      Credentials.refusalOf(security, target.host) ??
+      Credentials.checkPlainText(security, target.host) ??
       (security._tag === "Tls" && nodeId !== undefined ? security.credentials.requireNode(nodeId) : undefined)
     if (problem !== undefined) return yield* failed(problem)
 

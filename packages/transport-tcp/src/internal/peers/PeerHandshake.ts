@@ -24,12 +24,12 @@ export const sendHello: (
   Scope.Scope
 > = Effect.fnUntraced(function* (socket, hello) {
   const connection = yield* begin(socket)
-  const distrust = connection.proof.distrust ?? connection.proof.mismatchWith(hello.to)
-  if (distrust !== undefined) {
+  const authorizationError = connection.proof.authorizationError ?? connection.proof.mismatchWith(hello.to)
+  if (authorizationError !== undefined) {
     // So that the other end logs it too.
-    const reason = `node ${hello.from} dialled node ${hello.to} and does not trust the node that answered: ${distrust}`
+    const reason = `node ${hello.from} dialled node ${hello.to} and does not trust the node that answered: ${authorizationError}`
     yield* connection.writeLast(Preamble.encodeRefuse(protocol, reason))
-    return yield* new CertificateRejected({ detail: distrust })
+    return yield* new CertificateRejected({ detail: authorizationError })
   }
   yield* connection.write(Hello.encode(hello))
   yield* Handshake.receiveVersion(connection, protocol)
@@ -45,11 +45,11 @@ export const receiveHello: (
   Scope.Scope
 > = Effect.fnUntraced(function* (socket) {
   const connection = yield* begin(socket)
-  const { distrust, mismatchWith } = connection.proof
+  const { authorizationError, mismatchWith } = connection.proof
   const version = yield* Handshake.receiveVersion(connection, protocol)
-  if (distrust !== undefined)
-    return yield* refuse(connection, `the dialling node is not trusted: ${distrust}`)
-  const otherVersion = Preamble.refusalOf(version, protocol)
+  if (authorizationError !== undefined)
+    return yield* refuse(connection, `the dialling node is not trusted: ${authorizationError}`)
+  const otherVersion = Preamble.checkVersion(version, protocol)
   if (otherVersion !== undefined) return yield* refuse(connection, otherVersion)
   const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
   const mismatch = mismatchWith(hello.from)

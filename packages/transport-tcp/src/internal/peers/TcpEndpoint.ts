@@ -92,7 +92,7 @@ export const make: (
       accept,
       setPeers,
       send: (to, message) => links.get(to)?.send(message) ?? false,
-      problemWith: validateAddress,
+      validateAddress,
       attributesOf: (peer) => links.get(peer)?.attributes ?? {},
       reintroduce: Effect.sync(() => links.forEach((link) => link.reintroduce()))
     }

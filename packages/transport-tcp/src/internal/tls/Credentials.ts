@@ -110,8 +110,8 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
     let current = yield* load(files)
     let lastWarning = ""
     const roleOf = yield* CertificateRole.RoleOf
-    const problemFor = (nodeId: NodeId, certificate: X509Certificate) =>
-      problemWith(nodeId, certificate, roleOf(certificate), files)
+    const validateCertificate = (nodeId: NodeId, certificate: X509Certificate) =>
+      validate(nodeId, certificate, roleOf(certificate), files)
     const nodes = new Set<NodeId>()
 
     const keepCurrent = (problem: string, log: typeof Effect.logError): Effect.Effect<void> => {
@@ -128,7 +128,7 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
           return Effect.void
         }
         for (const nodeId of nodes) {
-          const problem = problemFor(nodeId, loaded.certificate)
+          const problem = validateCertificate(nodeId, loaded.certificate)
           if (problem !== undefined) return keepCurrent(problem, Effect.logError)
         }
         // Clients without a role could do everything then.
@@ -147,7 +147,7 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
     const open = new Map<Tls.TLSSocket, Chain.Check>()
     yield* Effect.timeoutOption(yield* ReloadRequested, reloadMillis).pipe(
       Effect.andThen(reload),
-      Effect.andThen(() => closeDistrusted(open, current)),
+      Effect.andThen(() => closeUntrusted(open, current)),
       Effect.forever,
       Effect.annotateLogs({ fiber: "certificates" }),
       Effect.forkScoped({ startImmediately: true })
@@ -158,7 +158,7 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
       certificate: () => current.certificate,
       requireNode: (nodeId) => {
         nodes.add(nodeId)
-        return problemFor(nodeId, current.certificate)
+        return validateCertificate(nodeId, current.certificate)
       },
       roleOf,
       supervise: (socket) => {
@@ -169,7 +169,7 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
     }
   })
 
-const closeDistrusted = Effect.fnUntraced(function* (
+const closeUntrusted = Effect.fnUntraced(function* (
   open: ReadonlyMap<Tls.TLSSocket, Chain.Check>,
   { authorities }: Loaded
 ) {
@@ -290,7 +290,7 @@ const describe = (certificate: NodeCrypto.X509Certificate): string =>
  */
 export interface Proof {
   /** Why the certificate is rejected, for every node id; `undefined` if it is trusted, or if none is required. */
-  readonly distrust: string | undefined
+  readonly authorizationError: string | undefined
   /** Why a trusted certificate does not belong to this node; `undefined` if it does. */
   readonly mismatchWith: (nodeId: NodeId) => string | undefined
   /** What a trusted certificate allows. */
@@ -301,16 +301,16 @@ export interface Proof {
 
 /** Without TLS no certificate is required. */
 export const notRequired: Proof = {
-  distrust: undefined,
+  authorizationError: undefined,
   mismatchWith: () => undefined,
   role: "node",
   caller: Caller.anonymous
 }
 
 /** A certificate is required, and it is missing or rejected. */
-export const rejectedProof = (distrust: string): Proof => ({
-  distrust,
-  mismatchWith: () => distrust,
+export const rejectedProof = (authorizationError: string): Proof => ({
+  authorizationError,
+  mismatchWith: () => authorizationError,
   role: "reader",
   caller: Caller.anonymous
 })
@@ -331,7 +331,7 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
     )
   }
   return {
-    distrust: undefined,
+    authorizationError: undefined,
     mismatchWith: (nodeId) => {
       if (!isFor(certificate, nodeId))
         return `its certificate is not for node ${nodeId}: it names ${namesOf(certificate)}`
@@ -370,7 +370,7 @@ const isFor = (certificate: X509Certificate, nodeId: NodeId): boolean =>
   certificate.checkHost(nodeId, { subject: "always", wildcards: false }) === nodeId
 
 /** Why a node cannot use this certificate for itself. Other nodes would refuse it. */
-const problemWith = (
+const validate = (
   nodeId: NodeId,
   certificate: X509Certificate,
   role: CertificateRole.CertificateRole | undefined,
@@ -455,7 +455,7 @@ export const makeSecurity = ({
     : Effect.map(make(tls), (credentials) => ({ _tag: "Tls", credentials }))
 
 /** Why no connection with this host is allowed; `undefined` if it is. */
-export const refusalOf = (security: Security, host: Host.Host): string | undefined =>
+export const checkPlainText = (security: Security, host: Host.Host): string | undefined =>
   security._tag === "Tls" || security.anywhere || isLoopback(host)
     ? undefined
     : `${Host.formatHost(host)} is outside this machine, and without encryption others could read and change the messages; ` +

@@ -133,7 +133,7 @@ export const dial: (
   target: Host.HostPort,
   security: Credentials.Security
 ) => Effect.Effect<CheckedSocket, DialFailed, Scope.Scope> = Effect.fnUntraced(function* (target, security) {
-  const refusal = Credentials.refusalOf(security, target.host)
+  const refusal = Credentials.checkPlainText(security, target.host)
   if (refusal !== undefined) return yield* new DialFailed({ detail: refusal, isPortClosed: false })
   const host = Host.formatHost(target.host)
   const where = { host, port: target.port, lookup: Address.lookupFrom(yield* Address.lookup(host)) }
