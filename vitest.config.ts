@@ -5,7 +5,12 @@ import { CountsReporter } from "./tools/vitest/CountsReporter.ts"
 // source, so nothing is built before. `TEST_COUNTS_FILE` names a file that gets the numbers of passed and failed tests.
 const countsFile = process.env["TEST_COUNTS_FILE"]
 
-const processTests = "**/*.process.test.ts"
+// The guides show the last two under the names that a user would give them. One simulates for long, one opens sockets.
+const processTests = [
+  "**/*.process.test.ts",
+  "apps/demo/examples/seats/faults.test.ts",
+  "apps/demo/examples/transport/transport.test.ts"
+]
 const browserTests = "**/*.browser.test.ts"
 const clientTests = "**/*.clients.test.ts"
 
@@ -13,6 +18,8 @@ export default defineConfig({
   test: {
     // The files of a worker share its modules: loading `effect` for each of them took two thirds of the time.
     isolate: false,
+    // Node loads the sources itself. Vite's module runner reads every import through a getter, which costs a third more CPU time.
+    experimental: { viteModuleRunner: false, nodeLoader: false },
     maxWorkers: "100%",
     // Ends what hangs. No test takes so long, not even beside other work on a slow machine.
     testTimeout: 300_000,
@@ -23,13 +30,15 @@ export default defineConfig({
         extends: true,
         test: {
           name: "test",
+          // See tools/vitest/Scale.ts. The other projects run at scale 1 by default.
+          env: { TEST_SCALE: process.env["TEST_SCALE"] ?? "0.15" },
           include: ["**/*.test.ts"],
-          exclude: [...configDefaults.exclude, processTests, browserTests, clientTests]
+          exclude: [...configDefaults.exclude, ...processTests, browserTests, clientTests]
         }
       },
       {
         extends: true,
-        test: { name: "processes", include: [processTests], globalSetup: ["tools/vitest/Bundle.ts"] }
+        test: { name: "processes", include: processTests, globalSetup: ["tools/vitest/Bundle.ts"] }
       },
       {
         extends: true,

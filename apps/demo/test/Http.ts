@@ -1,6 +1,7 @@
 /** Plain HTTP requests to a node, as `curl` sends them. */
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
+import { until } from "./Command.ts"
 
 export interface Answer {
   readonly status: number
@@ -12,10 +13,7 @@ export interface Answer {
 /** Far longer than any answer takes, also on a busy machine. */
 const timeoutMillis = 60_000
 
-/**
- * One request, repeated while the node answers 503, which means that the request was not executed, for example because
- * there is no leader.
- */
+/** One request. */
 export const request = (
   method: "GET" | "PUT",
   url: string,
@@ -30,17 +28,43 @@ export const request = (
       return { status: response.status, bytes, text: bytes.toString("utf8"), etag }
     },
     catch: (error) => new Error(`${method} ${url} had no answer: ${String(error)}`)
-  }).pipe(
-    Effect.repeat({ while: ({ status }) => status === 503, schedule: Schedule.spaced(50), times: 1_000 })
-  )
+  })
 
-/** Writes a value and returns its revision. A write whose outcome is unknown is sent again. */
+/** Waits until a node knows a leader and has caught up. */
+export const awaitReady = (url: string): Effect.Effect<void, Error> =>
+  until(Effect.map(request("GET", `${url}/readyz`), ({ status }) => status !== 503))
+
+/** Sends one request for a key, as soon as the node is ready. */
+export const requestKey = (
+  method: "GET" | "PUT",
+  url: string,
+  key: string,
+  body?: Uint8Array<ArrayBuffer> | string
+) => Effect.andThen(awaitReady(url), request(method, `${url}/kv/${key}`, body))
+
+const parseRevision = ({ status, text }: Answer): Effect.Effect<number, Error> =>
+  status === 200
+    ? Effect.succeed((JSON.parse(text) as { readonly revision: number }).revision)
+    : Effect.fail(new Error(`PUT answered ${status}: ${text}`))
+
+/** Writes a value once, and returns its revision. */
 export const put = (url: string, key: string, value: string): Effect.Effect<number, Error> =>
+  Effect.flatMap(requestKey("PUT", url, key, value), parseRevision)
+
+/** Waits until a new learner can be promoted: the leader sends it a further write only after its first acknowledgement. */
+export const awaitReplicating = (url: string): Effect.Effect<void, Error> =>
+  Effect.asVoid(Effect.andThen(put(url, "replicated", ""), requestKey("GET", url, "replicated")))
+
+/**
+ * Only for tests that have killed, stalled or cut off a node, which may have been the leader: sends the write again
+ * while it was not executed (503) or its outcome is unknown (504).
+ */
+export const putDuringFault = (url: string, key: string, value: string): Effect.Effect<number, Error> =>
   request("PUT", `${url}/kv/${key}`, value).pipe(
-    Effect.repeat({ while: ({ status }) => status === 504, times: 100 }),
-    Effect.flatMap(({ status, text }) =>
-      status === 200
-        ? Effect.succeed((JSON.parse(text) as { readonly revision: number }).revision)
-        : Effect.fail(new Error(`PUT ${key} answered ${status}: ${text}`))
-    )
+    Effect.repeat({
+      while: ({ status }) => status === 503 || status === 504,
+      schedule: Schedule.spaced(50),
+      times: 1_000
+    }),
+    Effect.flatMap(parseRevision)
   )

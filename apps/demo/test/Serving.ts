@@ -39,6 +39,9 @@ export const places = Effect.fnUntraced(function* (count: number) {
   const base = yield* Effect.orDie(Ports.freeBase((from) => ClusterPlan.portsFrom(from, count)))
   const ids = Array.from({ length: count }, (_, at) => `n${at + 1}`)
   const members = ids.flatMap((id, at) => ["--member", `${id}=127.0.0.1:${base + at + 1}`])
+  // Only a fault shall cause an election, also on a busy machine. The first election does not wait for this timeout,
+  // except that of a single node, which has no rival.
+  const timing = count === 1 ? [] : ["--election-timeout", "2000"]
   return ids.map((id, at): Place => {
     const peerPort = base + at + 1
     const httpPort = base + 101 + at
@@ -54,7 +57,7 @@ export const places = Effect.fnUntraced(function* (count: number) {
       peerPort,
       clientsPort,
       etcdPort: base + 301 + at,
-      flags: [...own, ...listen, ...members]
+      flags: [...own, ...listen, ...timing, ...members]
     }
   })
 })

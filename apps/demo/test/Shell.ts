@@ -3,6 +3,7 @@
  *
  * - The directory is temporary, the ports from 7000 on are free ones, and the machines 10.0.0.x are loopback addresses.
  * - `effect-raft` is the bundle, also after `npx` or `pnpm`.
+ * - `serve` and `up` get a long election timeout, so that a busy machine causes no election.
  * - A command that runs until it is stopped gets its own process, as in another terminal.
  */
 import * as NodeFs from "node:fs"
@@ -38,17 +39,13 @@ const endless = [
   { command: /^node \S+\.ts/, ready: /^/ }
 ]
 
-/** A call can fail because a busy machine has caused an election. A wrong command fails each time. */
 const prelude = `
 set -euo pipefail
-retry() { command "$@" || command "$@" || command "$@"; }
-effect-raft() { retry effect-raft "$@"; }
-effect-raft-backup() { retry effect-raft-backup "$@"; }
-etcdctl() { retry etcdctl --command-timeout=30s --dial-timeout=30s "$@"; }
+etcdctl() { command etcdctl --command-timeout=30s --dial-timeout=30s "$@"; }
 `
 
-/** curl repeats a request after 503 and 504, and exits with 22 after any other status from 400 on. */
-const curlrc = "silent\nshow-error\nfail\nretry = 5\n"
+/** curl exits with 22 after a status from 400 on. */
+const curlrc = "silent\nshow-error\nfail\n"
 
 /** The address that stands for 10.0.0.n. */
 const hostOf = (n: number | string) => `127.10.0.${n}`
@@ -93,6 +90,7 @@ export const open = Effect.fnUntraced(function* (
       code
         .replaceAll(/\b(npx|pnpm) effect-raft\b/g, "effect-raft")
         .replaceAll(/^effect-raft up\b/gm, "$& --base-port 7000")
+        .replaceAll(/^effect-raft (up|serve)\b/gm, "$& --election-timeout 2000")
         .replaceAll(/\b10\.0\.0\.(\d)/g, (_, n: string) => hostOf(n))
     )
 

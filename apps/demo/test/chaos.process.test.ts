@@ -6,7 +6,7 @@ import { mainModule, run, scenario, start, temporaryDirectory } from "./Command.
 import * as Http from "./Http.ts"
 import * as Pages from "./Pages.ts"
 
-const plantedBugs = resolve(import.meta.dirname, "../../../packages/core/test/planted/preload.ts")
+const staleReads = resolve(import.meta.dirname, "StaleReads.ts")
 
 describe("chaos", () => {
   for (const api of ["native", "etcd"])
@@ -34,19 +34,12 @@ describe("chaos", () => {
     })
   )
 
-  scenario("shows a read that misses a write, if followers read without the leader", () =>
+  scenario("shows a read that misses a write, if the nodes answer from an old state", () =>
     Effect.gen(function* () {
-      const env = {
-        NODE_OPTIONS: `--import=${plantedBugs}`,
-        PLANTED_BUG: "a follower reads its own state without asking the leader",
-        TMPDIR: yield* temporaryDirectory
-      }
-      // The first fault of this seed cuts off a follower for almost 3 seconds.
+      const env = { NODE_OPTIONS: `--import=${staleReads}`, TMPDIR: yield* temporaryDirectory }
+      // A run ends with a read of each key, so one acknowledged write is enough, whatever the timing.
       const flags = ["--nodes", "3", "--duration", "1s", "--faults", "cut", "--seed", "43"]
-      // The seed does not fix the timing of real processes, so a run can end without a stale read.
-      const { code, stderr } = yield* run(["chaos", ...flags], "", { env, program: mainModule }).pipe(
-        Effect.repeat({ until: ({ code }) => code !== 0, times: 5 })
-      )
+      const { code, stderr } = yield* run(["chaos", ...flags], "", { env, program: mainModule })
       expect(stderr).toContain("NOT LINEARIZABLE: these ")
       expect(stderr).toMatch(
         /client \d at n\d +(wrote|replaced) [^]*client \d at n\d +(read|found) .*\nThe last read is wrong/

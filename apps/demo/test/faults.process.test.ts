@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import * as NodePath from "node:path"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
-import { scenario, start, temporaryDirectory } from "./Command.ts"
+import { scenario, start, temporaryDirectory, until } from "./Command.ts"
 import * as Http from "./Http.ts"
 import * as Pages from "./Pages.ts"
 import * as Serving from "./Serving.ts"
@@ -71,7 +71,7 @@ describe("the dashboard of up", () => {
           ? frame.nodes.find(({ id, role }) => id !== leader && role === "Leader")?.id
           : undefined
       )
-      yield* Http.put(url, "written", `with ${next}`)
+      yield* Http.putDuringFault(url, "written", `with ${next}`)
       expect((yield* press({ _tag: "Heal" })).status).toBe(204)
       yield* page.until((frame) => (frame.cut.length === 0 ? Pages.leaderOf(frame) : undefined))
       const { passed } = yield* page.until((frame) =>
@@ -133,11 +133,7 @@ describe("serve", () => {
         /loaded .*\/(src\/faults\/|dashboard\/src\/internal\/(Hub|Events|Site)\.ts)/
       )
       yield* Pages.open(place!.url)
-      yield* Effect.suspend(() =>
-        /loaded .*\/dashboard\/src\/internal\/Hub\.ts/.test(node.stderr())
-          ? Effect.void
-          : Effect.fail("not yet")
-      ).pipe(Effect.eventually)
+      yield* until(Effect.sync(() => /loaded .*\/dashboard\/src\/internal\/Hub\.ts/.test(node.stderr())))
       expect(node.stderr()).not.toMatch(/loaded .*\/(src\/faults|grpc-js)\//)
     })
   )

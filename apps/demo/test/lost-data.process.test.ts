@@ -17,7 +17,7 @@ import * as Serving from "./Serving.ts"
 const putMany = (place: Serving.Place, name: string) =>
   Effect.forEach(
     [1, 2, 3, 4, 5],
-    (number) => Http.put(place.url, `${name}-${number}`, `value of ${name}-${number}`),
+    (number) => Http.putDuringFault(place.url, `${name}-${number}`, `value of ${name}-${number}`),
     {
       discard: true
     }
@@ -34,9 +34,6 @@ const hasItself = ({ url }: Serving.Place, key: string) =>
     Http.request("GET", `${url}/kv/${key}?consistency=stale`),
     ({ text }) => text === `value of ${key}`
   )
-
-/** An election timeout so long that no election starts because the test machine is busy. */
-const patient = ["--election-timeout", "2000"]
 
 const kill = (node: Running) =>
   Effect.suspend(() => {
@@ -95,7 +92,7 @@ describe("a node", () => {
         preload: NodePath.join(import.meta.dirname, "FailingDisk.ts"),
         env: { FAILING_DISK: fault }
       })
-      yield* Http.request("GET", `${victim.url}/readyz`)
+      yield* Http.awaitReady(victim.url)
       NodeFs.writeFileSync(fault, "HANG")
       const isStalled = Effect.map(statusOf(victim), ({ health }) => health.state === "DiskStalled")
       yield* until(Effect.andThen(putMany(first, "while"), isStalled))
@@ -124,7 +121,7 @@ describe("a node", () => {
     Effect.gen(function* () {
       const places = yield* Serving.places(3)
       const [original, other] = places as [Serving.Place, Serving.Place]
-      yield* Effect.forEach(places, (place) => Serving.serveWith(place, patient), { concurrency: 3 })
+      yield* Effect.forEach(places, Serving.serve, { concurrency: 3 })
       yield* putMany(original, "before")
       const copy = NodePath.join(yield* temporaryDirectory, "copy")
       NodeFs.cpSync(original.directory, copy, { recursive: true })
@@ -150,7 +147,7 @@ describe("a node", () => {
         const places = yield* Serving.places(3)
         const running = new Map<string, Running>()
         const start = (place: Serving.Place) =>
-          Effect.map(Serving.serveWith(place, patient), (node) => running.set(place.id, node))
+          Effect.map(Serving.serve(place), (node) => running.set(place.id, node))
         yield* Effect.forEach(places, start, { concurrency: 3 })
         const first = places[0]!
         yield* putMany(first, "one")

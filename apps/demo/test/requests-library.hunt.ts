@@ -1,6 +1,6 @@
 /**
  * Fuzzes what an application and an operator pass to the library: the arguments of methods, options, and the headers of
- * backups. All inputs are derived from Schemas. `SEED=7 ROUNDS=500 pnpm hunt requests` runs longer.
+ * backups. All inputs are derived from Schemas. `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs longer.
  */
 import { expect } from "@effect/vitest"
 import * as Backup from "@effect-raft/core/Backup"
@@ -26,6 +26,7 @@ import * as Struct from "effect/Struct"
 import * as Digest from "effect/crypto/Digest"
 import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as Command from "./Command.ts"
 import * as Library from "./fuzz/Library.ts"
 import * as Payloads from "./fuzz/Payloads.ts"
@@ -35,7 +36,7 @@ import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
 
 const seed = Number(process.env["SEED"] ?? 1)
-const rounds = Number(process.env["ROUNDS"] ?? 24)
+const rounds = scaled(24)
 
 /** No id of a member, because a valid change of the membership could leave the node without a quorum. */
 const hints = ["n9", "127.0.0.1:1", 1, 5000]

@@ -1,6 +1,6 @@
 /**
  * Fuzzes three real nodes: with transactions at the limits of the store, and with inputs that are derived from the Schemas of
- * their routes and of the native protocol. `SEED=7 ROUNDS=500 pnpm hunt requests` runs longer. The requests depend on the
+ * their routes and of the native protocol. `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs longer. The requests depend on the
  * seed; their timing does not.
  */
 import { expect } from "@effect/vitest"
@@ -15,6 +15,7 @@ import * as Stream from "effect/Stream"
 import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as NodeProcess from "../src/cluster/NodeProcess.ts"
 import * as Command from "./Command.ts"
 import * as Apis from "./fuzz/Apis.ts"
@@ -28,7 +29,7 @@ import type { Place } from "./Serving.ts"
 import * as Serving from "./Serving.ts"
 
 const seed = Number(process.env["SEED"] ?? 1)
-const rounds = Number(process.env["ROUNDS"] ?? 24)
+const rounds = scaled(24)
 
 /** docs/guides/kubernetes.md: three times the data, and 512 MiB. */
 const maxRssBytes = 3 * Extremes.maxDataBytes + 512 * 1024 * 1024
@@ -43,7 +44,7 @@ const startAll = (places: ReadonlyArray<Place>) =>
   Effect.forEach(
     places,
     Effect.fnUntraced(function* (place) {
-      const flags = ["--clients", `127.0.0.1:${place.clientsPort}`, "--election-timeout", "2000"]
+      const flags = ["--clients", `127.0.0.1:${place.clientsPort}`]
       const running = yield* Command.start(["serve", ...place.flags, ...flags], "", {
         preload: NodePath.resolve(import.meta.dirname, "fuzz/Container.ts"),
         env: { ...NodeProcess.environmentWith(process.env), USAGE_FILE: usageFile(place) }
@@ -54,6 +55,7 @@ const startAll = (places: ReadonlyArray<Place>) =>
     { concurrency: "unbounded" }
   )
 
+/** The hunt overloads the nodes and changes their leader, so its own calls may fail. */
 const patiently = <A, E>(call: Effect.Effect<A, E>) =>
   Effect.retry(call, { schedule: Schedule.spaced(200), times: 100 })
 

@@ -62,9 +62,9 @@ describe("three nodes", () => {
       const nodes = yield* startAll(places)
       const [first, second] = places
       const bytes = Uint8Array.from({ length: 1_000 }, (_, at) => at % 256)
-      const put = yield* Http.request("PUT", `${first?.url}/kv/host`, bytes)
+      const put = yield* Http.requestKey("PUT", first!.url, "host", bytes)
       expect(put.status, put.text).toBe(200)
-      expect((yield* Http.request("GET", `${second?.url}/kv/host`)).bytes).toEqual(Buffer.from(bytes))
+      expect((yield* Http.requestKey("GET", second!.url, "host")).bytes).toEqual(Buffer.from(bytes))
 
       const leader = yield* leaderOf(nodes)
       const survivors = nodes.filter((node) => node !== leader)
@@ -72,7 +72,8 @@ describe("three nodes", () => {
       const writer = yield* Effect.forkChild(
         writeForever(
           survivors.map(({ place }) => place.url),
-          written
+          written,
+          Http.putDuringFault
         )
       )
       yield* until(Effect.sync(() => written.size >= 20))

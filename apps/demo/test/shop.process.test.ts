@@ -1,5 +1,5 @@
 /**
- * The shop of the README. Each of its three processes is killed in turn while it has orders; `SHOP_KILLS=30` kills each ten times.
+ * The shop of the README. Each of its three processes is killed in turn while it has orders; `TEST_SCALE=10` kills each ten times.
  *
  * How long the work of a killed process waits depends on the machine, so it is printed and not checked.
  */
@@ -13,11 +13,12 @@ import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import { Order } from "../examples/shop/Shop.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import { type Running, scenario, startExample, temporaryDirectory, until } from "./Command.ts"
 
-const kills = Number(process.env["SHOP_KILLS"] ?? 3)
+const kills = scaled(3, 3)
 const orders = 100
 /** The customers of the shop use lower numbers. */
 const firstOrder = 1_000_000

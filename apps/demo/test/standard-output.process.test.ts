@@ -21,7 +21,7 @@ describe("a command whose output cannot be written", () => {
         const [place] = yield* Serving.places(1)
         yield* InProcess.serve(place!)
         const endpoint = ["--endpoint", place!.url]
-        yield* Http.request("PUT", `${place!.url}/kv/big`, new Uint8Array(900_000))
+        yield* Http.requestKey("PUT", place!.url, "big", new Uint8Array(900_000))
 
         const commands = [["get", "big"], ["status"], ["member", "list", "--json"]]
         for (const command of commands) {

@@ -43,7 +43,7 @@ describe("up", () => {
         const up = yield* start([...flags, "--base-port", String(base)])
         const pids = yield* Effect.forEach(nodes, (node) => pidOf(up, node))
         expect(up.stdout()).toContain(urlOf(2))
-        expect((yield* Http.request("PUT", `${urlOf(1)}/kv/kept`, "by all")).status).toBe(200)
+        expect((yield* Http.requestKey("PUT", urlOf(1), "kept", "by all")).status).toBe(200)
 
         process.kill(pids[1]!, "SIGKILL")
         yield* up.waitForOutput(/^n2 .* ended: killed by SIGKILL$/m)
@@ -57,7 +57,7 @@ describe("up", () => {
 
         const again = yield* start(flags)
         yield* Effect.forEach(nodes, (node) => pidOf(again, node))
-        expect((yield* Http.request("GET", `${urlOf(3)}/kv/kept`)).text).toBe("by all")
+        expect((yield* Http.requestKey("GET", urlOf(3), "kept")).text).toBe("by all")
       })
   )
 

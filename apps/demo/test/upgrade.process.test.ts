@@ -73,7 +73,7 @@ describe("a rolling upgrade", () => {
         expect(yield* nodes[at]!.ended).toBe(0)
         const place = places[at]!
         nodes[at] = yield* serve(place, options)
-        yield* Http.request("GET", `${place.url}/readyz`)
+        yield* Http.awaitReady(place.url)
         const before = written.size
         yield* until(Effect.sync(() => written.size >= before + 50))
       })

@@ -17,9 +17,9 @@ describe("a watch", () => {
       const endpoints = places.map(({ url }) => url).join(",")
 
       const expected: Array<number> = []
-      const write = (count: number) =>
+      const write = (count: number, put = Http.put) =>
         Effect.forEach(Array.from({ length: count }), () =>
-          Effect.map(Http.put(two!, "a/key", "value"), (revision) => expected.push(revision))
+          Effect.map(put(two!, "a/key", "value"), (revision) => expected.push(revision))
         )
       yield* write(1)
       const command = yield* Command.start([
@@ -36,7 +36,7 @@ describe("a watch", () => {
       yield* command.waitForOutput(new RegExp(`"revision":${expected[10]},`))
       first!.kill("SIGKILL")
       yield* first!.ended
-      yield* write(20)
+      yield* write(20, Http.putDuringFault)
 
       yield* command.waitForOutput(new RegExp(`"revision":${expected.at(-1)},`))
       const printed = command.stdout().trim().split("\n")

@@ -3,6 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { readdirSync, readFileSync } from "node:fs"
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as Recording from "../src/recording/Recording.ts"
 import * as ScriptRecording from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
@@ -105,8 +106,8 @@ const playWith = (seed: number): SimulatedRun.SimulatedRun => {
 }
 
 describe("a simulated run", () => {
-  it("is repeated from its data, for 5 seeds", () => {
-    for (let seed = 1; seed <= 5; seed++) {
+  it("is repeated from its data, for several seeds", () => {
+    for (let seed = 1; seed <= scaled(5); seed++) {
       const first = playWith(seed)
       const data = Schema.decodeUnknownSync(SimulatedRun.Run)(JSON.parse(JSON.stringify(first.run)))
       assert.isAbove(data.acts.length, 5)

@@ -1,8 +1,9 @@
-/** Many runs with runners of Effect's cluster: `SEEDS=10000 pnpm hunt cluster`. They begin after those of `simulation.test.ts`. */
+/** Many runs with runners of Effect's cluster: `TEST_SCALE=100 pnpm hunt cluster`. They begin after those of `simulation.test.ts`. */
 import { describe, it } from "vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as ClusterRuns from "./support/ClusterRuns.ts"
 
-const seeds = Number(process.env["SEEDS"] ?? 100)
+const seeds = scaled(100)
 
 /** So that no test reaches the time limit, also on a busy machine. */
 const atOnce = 10

@@ -1,5 +1,6 @@
 /** A leader accepts each forwarded command once, however often and in whatever order it arrives. */
 import { describe, expect, it } from "@effect/vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import { ForwardDedup, type Decision } from "../src/internal/calls/ForwardDedup.ts"
 import type { Term } from "../src/internal/model/Term.ts"
 import { Rng } from "./rules/Rng.ts"
@@ -57,8 +58,8 @@ describe("a leader that receives forwarded commands", () => {
     expect(new Set(firstIds.map((id) => check(id)))).toEqual(new Set(["Ignore"]))
   })
 
-  it("accepts each command once in 1,000 random orders", () => {
-    for (let seed = 0; seed < 1000; seed++) {
+  it("accepts each command once in random orders", () => {
+    for (let seed = 0; seed < scaled(1000); seed++) {
       const rng = new Rng(seed)
       const check = leader()
       const taken = new Set<number>()

@@ -1,8 +1,9 @@
-/** Many runs with leases: `SEEDS=10000 pnpm hunt leases`. They begin after those of `leases.test.ts`. */
+/** Many runs with leases: `TEST_SCALE=5 pnpm hunt leases`. They begin after those of `leases.test.ts`. */
 import { describe, it } from "vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as LeaseRuns from "./leases/LeaseRuns.ts"
 
-const seeds = Number(process.env["SEEDS"] ?? 2_000)
+const seeds = scaled(2_000)
 
 /** So that no test reaches the time limit, also on a busy machine. */
 const atOnce = 250

@@ -3,9 +3,10 @@
  * seeds.
  */
 import { assert, describe, it } from "@effect/vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as LeaseRuns from "./leases/LeaseRuns.ts"
 
-const seeds = 20
+const seeds = scaled(20)
 
 describe("leases of a state machine", () => {
   it(`last 9/10 of their duration and end when they are not renewed, with seeds 1 to ${seeds}`, () => {

@@ -6,6 +6,7 @@ import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as StateMachine from "../src/StateMachine.ts"
 import * as Aims from "./planted/Aims.ts"
 import { Shelf } from "./planted/Shelf.ts"
@@ -66,7 +67,7 @@ it.effect("the group switches its version between commands, and nodes recover st
       },
       {
         stateOnDisk: true,
-        runs: 4,
+        runs: scaled(4, 2),
         size: 3,
         duration: "4 seconds",
         operationsPerSecond: 20

@@ -9,6 +9,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as StateMachine from "../src/StateMachine.ts"
 import * as Feed from "./client/Feed.ts"
 import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
@@ -95,11 +96,11 @@ describe("Simulate.simulate", () => {
     Effect.gen(function* () {
       const summary = yield* Simulate.simulate(Counting, workload, {
         seed: 100,
-        runs: 3,
+        runs: scaled(3),
         duration: "3 seconds",
         operationsPerSecond: 50
       })
-      assert.strictEqual(summary.runs, 3)
+      assert.strictEqual(summary.runs, scaled(3))
       assert.isAbove(summary.counters.committed, 0)
     })
   )

@@ -38,7 +38,13 @@ beforeEach(() => {
   vi.stubGlobal("EventSource", Events)
   vi.stubGlobal("location", { reload })
   vi.stubGlobal("document", Object.assign(new EventTarget(), { hidden: false }))
-  vi.stubGlobal("fetch", async () => Response.json({ revision: 7, entries: [], count: 0, next: null }))
+  vi.stubGlobal("fetch", async (path: string) =>
+    Response.json(
+      path.startsWith("./history")
+        ? { revision: 7, changes: [] }
+        : { revision: 7, entries: [], count: 0, next: null }
+    )
+  )
 })
 afterEach(() => {
   vi.useRealTimers()
@@ -108,14 +114,18 @@ describe("a page", () => {
     assert.lengthOf(opened, 1)
   })
 
-  it("learns from a short watch when its key was deleted", async () => {
+  it("learns from the history when its key was deleted", async () => {
+    const changes = [{ revision: 8, entry: null }]
+    vi.stubGlobal("fetch", async (path: string) =>
+      Response.json(
+        path.startsWith("./history?key=gone&after=0")
+          ? { revision: 9, changes }
+          : { revision: 9, entries: [], count: 0, next: null }
+      )
+    )
     store.open("gone")
     await vi.advanceTimersByTimeAsync(0)
-    assert.match(last().url, /^\.\/watch\?key=gone&after=0/)
-    last().tell("message", { revision: 8, changes: [{ delete: { key: "gone" } }] })
     assert.deepStrictEqual(store.versions.value, [{ revision: 8, entry: undefined }])
-    await vi.advanceTimersByTimeAsync(2_000)
-    assert.strictEqual(last().readyState, Events.CLOSED)
   })
 })
 

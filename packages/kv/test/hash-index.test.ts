@@ -1,5 +1,6 @@
 /** A hash table that can be forked behaves like a `Map`, also if many keys have the same hash. */
 import { assert, describe, it } from "@effect/vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import { HashIndex } from "../src/internal/store/HashIndex.ts"
 import { KeyProbe } from "../src/internal/store/KvKey.ts"
 import { Page } from "../src/internal/store/Page.ts"
@@ -55,25 +56,26 @@ describe("a table of records", () => {
   for (const [name, hashOf] of Object.entries(hashes)) {
     it(`has the contents of a map, and its forks those of their time, with hashes that are ${name}`, () => {
       const rng = makeRng(3)
+      const keys = scaled(8000)
       const tested = tableOf(hashOf)
       const { table } = tested
       const model = new Map<string, number>()
       const forks: Array<readonly [HashIndex, ReadonlyMap<string, number>]> = []
-      for (let i = 1; i <= 48_000; i++) {
-        const key = `key ${rng(8000)}`
+      for (let i = 1; i <= 6 * keys; i++) {
+        const key = `key ${rng(keys)}`
         // It grows, and then shrinks to almost nothing.
-        if (rng(8) < (i < 24_000 ? 1 : 7)) {
+        if (rng(8) < (i < 3 * keys ? 1 : 7)) {
           assert.strictEqual(tested.delete(key), model.delete(key))
         } else {
           const isNew = !model.has(key)
           assert.strictEqual(tested.set(key, i) === undefined, isNew)
           model.set(key, i)
         }
-        if (i % 12_000 === 0) forks.push([table.fork(), new Map(model)])
+        if ((2 * i) % (3 * keys) === 0) forks.push([table.fork(), new Map(model)])
       }
       assert.strictEqual(tested.get("no such key"), undefined)
       assert.isFalse(tested.delete("no such key"))
-      assert.isAbove(Math.max(...forks.map(([{ size }]) => size)), 4000)
+      assert.isAbove(Math.max(...forks.map(([{ size }]) => size)), keys / 2)
       for (const [fork, then] of [...forks, [table, model] as const]) assertHolds(tested, fork, then)
     })
 

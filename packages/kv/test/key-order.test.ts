@@ -1,5 +1,6 @@
 /** Keys in the order of their UTF-8 bytes, and ranges of them, compared with sorted arrays of bytes. */
 import { assert, describe, it } from "@effect/vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import { KeyOrder } from "../src/internal/store/KeyOrder.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
 import * as KvKey from "../src/internal/store/KvKey.ts"
@@ -33,7 +34,7 @@ describe("the order of keys", () => {
       assert.strictEqual(order.size, keys.size)
     }
     check(order, keys)
-    for (let round = 0; round < 4000; round++) {
+    for (let round = 0; round < scaled(4000, 2000); round++) {
       const key = textFrom(rng, 4).repeat(rng(10) === 0 ? 60 : 1)
       if (KvKey.validate(key) !== undefined) continue
       if (keys.has(key)) {
@@ -61,7 +62,7 @@ describe("the memory of the order", () => {
   it.each([8, 300, 4096])("does not grow if few keys of %i bytes are created and deleted often", (length) => {
     const leaves = leavesAfter((order) => {
       const keyOf = (number: number) => `${number}`.padStart(length, "0")
-      for (let number = 0; number < 20_000; number++) {
+      for (let number = 0; number < scaled(20_000, 3000); number++) {
         order.add(keyOf((number * 7) % 1000))
         if (number < 3) continue
         const old = keyOf(((number - 3) * 7) % 1000)

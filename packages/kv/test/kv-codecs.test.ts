@@ -2,6 +2,7 @@
 import * as Machine from "@effect-raft/core/internal/model/Machine"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
+import { sample, scaled } from "../../../tools/vitest/Scale.ts"
 import { metaAt } from "../../core/test/cluster/Meta.ts"
 import * as KeyCodecs from "../src/internal/machine/KeyCodecs.ts"
 import * as KvKey from "../src/internal/store/KvKey.ts"
@@ -97,7 +98,8 @@ const longTexts = function* () {
 describe("keys", () => {
   it("of up to 4096 bytes are valid everywhere, whatever their last character is", () => {
     let keys = 0
-    for (const key of longTexts()) {
+    const isAtLimit = (key: string) => [4096, 4097].includes(Buffer.byteLength(key))
+    for (const key of sample(Array.from(longTexts()), isAtLimit)) {
       const size = Buffer.byteLength(key)
       assert.strictEqual(KvKey.validate(key) === undefined, size <= 4096, `${size} bytes, ${key.slice(-6)}`)
       if (size > 4096) continue
@@ -112,7 +114,7 @@ describe("keys", () => {
       Machine.restoreFrom(restored, chunks)
       for (const { view } of [instance, restored]) assert.strictEqual(view().get(key)?.revision, 1)
     }
-    assert.isAbove(keys, 1000)
+    assert.isAbove(keys, scaled(1000))
   })
 
   it.each(["a", "a/b", "../a", " ", "\n", "\uFEFFbom", "ключ", "k".repeat(4096), "é".repeat(2048)])(

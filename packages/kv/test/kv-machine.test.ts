@@ -3,6 +3,7 @@ import * as Machine from "@effect-raft/core/internal/model/Machine"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import { metaAt } from "../../core/test/cluster/Meta.ts"
 import type { KvCommand, KvState } from "../src/KvMachine.ts"
 import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
@@ -183,7 +184,7 @@ describe("the machine", () => {
 
   it("writes between the chunks of a snapshot do not change it, nor do writes to a machine that was restored from it", () => {
     const rng = makeRng(7)
-    const keys = 4000
+    const keys = scaled(4000, 1000)
     let position = 0
     const write = (instance: ReturnType<typeof Fixture.make>, key: number) =>
       instance.apply(

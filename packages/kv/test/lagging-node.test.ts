@@ -5,6 +5,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import { Kv } from "../src/Kv.ts"
 import * as Lock from "../src/Lock.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
@@ -12,7 +13,9 @@ import * as VirtualNodes from "./support/VirtualNodes.ts"
 /** Clients ask the first node first, and another one is the leader. */
 const start = Effect.gen(function* () {
   // The history must hold what the sick node misses, or its watch rightly ends with `Compacted`.
-  const cluster = yield* VirtualNodes.make("lagging", 64 * 1024 * 1024)
+  const cluster = yield* VirtualNodes.make("lagging", 64 * 1024 * 1024, {
+    maxInflightBytes: Math.min(scaled(8, 2), 8) * 1024 * 1024
+  })
   const [sick, leader] = cluster.nodeIds as [NodeId, NodeId]
   const first = yield* cluster.awaitLeader()
   if (first !== leader) yield* cluster.drive(cluster.node(first).transferLeadership({ to: leader }))

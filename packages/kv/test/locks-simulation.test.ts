@@ -1,8 +1,9 @@
 /** Locks and leases under simulated faults. `pnpm hunt locks` tries more seeds. */
 import { assert, describe, it } from "@effect/vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as LockRuns from "./support/LockRuns.ts"
 
-const seeds = 3
+const seeds = scaled(3)
 
 describe("under faults", () => {
   it(`a lock has one holder at a time, and all leases end at last, with seeds 1 to ${seeds}`, () => {

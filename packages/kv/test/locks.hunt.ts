@@ -1,8 +1,9 @@
-/** Many runs with locks: `SEEDS=10000 pnpm hunt locks`. They begin after those of `locks-simulation.test.ts`. */
+/** Many runs with locks: `TEST_SCALE=20 pnpm hunt locks`. They begin after those of `locks-simulation.test.ts`. */
 import { describe, it } from "vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as LockRuns from "./support/LockRuns.ts"
 
-const seeds = Number(process.env["SEEDS"] ?? 500)
+const seeds = scaled(500)
 
 /** So that no test reaches the time limit, also on a busy machine. */
 const atOnce = 50

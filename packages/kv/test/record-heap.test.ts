@@ -3,6 +3,7 @@
  * bytes.
  */
 import { assert, describe, it } from "@effect/vitest"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
 import type { HashIndex } from "../src/internal/store/HashIndex.ts"
 import { KeyProbe } from "../src/internal/store/KvKey.ts"
@@ -35,11 +36,12 @@ const assertValue = (value: Uint8Array | undefined, expected: Uint8Array, what: 
 describe("RecordHeap", () => {
   it("keeps values of any size", () => {
     const records = new KvStore()
+    const count = scaled(6000)
     const sizes = [0, 1, 255, 4096, 8192, 70_000]
     const bytesOf = (i: number) => sizes[i % sizes.length]!
-    for (let i = 0; i < 6000; i++) put(records, `k${i}`, i, bytesOf(i))
-    assert.strictEqual(records.current.size, 6000)
-    for (let i = 0; i < 6000; i++) {
+    for (let i = 0; i < count; i++) put(records, `k${i}`, i, bytesOf(i))
+    assert.strictEqual(records.current.size, count)
+    for (let i = 0; i < count; i++) {
       const { revision, value } = records.current.get(`k${i}`)!
       assert.strictEqual(revision, i)
       assertValue(value, valueOf(bytesOf(i), i), `k${i}`)
@@ -102,7 +104,7 @@ describe("RecordHeap", () => {
       const records = new KvStore()
       const found = new Set<ArrayBufferLike>()
       let underWay: Records | undefined
-      for (let i = 0; i < 20_000; i++) {
+      for (let i = 0; i < scaled(20_000, 5000); i++) {
         put(records, `k${i % 1000}`, i)
         found.add(bufferOf(records.current.index, `k${i % 1000}`))
         // As many writes while there is a fork as without one.
@@ -118,7 +120,7 @@ describe("RecordHeap", () => {
     assert.isAtMost(buffersOf("None"), 42)
     assert.isAtMost(buffersOf("Ended"), 42)
     assert.isAtMost(buffersOf("EndedLater"), 50)
-    assert.isAtLeast(buffersOf("Kept"), 300)
+    assert.isAtLeast(buffersOf("Kept"), scaled(300, 75))
   })
 
   it("needs at most about twice the memory of its records, whatever is overwritten and deleted", () => {
@@ -155,7 +157,7 @@ describe("RecordHeap", () => {
       const rng = makeRng(keys)
       const records = new KvStore()
       const model = new Map<string, number>()
-      for (let revision = 1; revision <= 20_000; revision++) {
+      for (let revision = 1; revision <= scaled(20_000); revision++) {
         const key = `k${rng(keys)}`
         put(records, key, revision, bytes)
         model.set(key, revision)
@@ -180,7 +182,7 @@ describe("RecordHeap", () => {
         assertValue(value, valueOf(bytesOf(revision), revision), key)
       }
     }
-    for (let revision = 1; revision < 40_000; revision++) {
+    for (let revision = 1; revision < scaled(40_000, 6000); revision++) {
       // Some keys are written often, some sometimes, and some once.
       const key = [`hot ${rng(20)}`, `warm ${rng(2000)}`, `cold ${revision}`][Math.floor(rng(30) / 14)]!
       put(records, key, revision, bytesOf(revision))

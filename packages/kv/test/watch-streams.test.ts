@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as KvError from "../src/KvError.ts"
 import type { KvCommand } from "../src/KvMachine.ts"
 import type { Entry } from "../src/internal/store/Entry.ts"
@@ -44,7 +45,7 @@ const start = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { 
 const writeWhileNodesCrash = (nodes: Nodes) =>
   Effect.gen(function* () {
     const kv = yield* nodes.kv
-    for (let at = 0; at < 300; at++) {
+    for (let at = 0; at < scaled(300, 120); at++) {
       const key = `${at % 3 === 0 ? "b" : "a"}/${at % 7}`
       const write =
         at % 5 === 4 ? Effect.asVoid(kv.delete(key)) : Effect.asVoid(kv.put(key, new Uint8Array(10)))
@@ -71,7 +72,7 @@ it.effect("a watch gets every change once and in order while nodes crash", () =>
     yield* nodes.propose(put("a/last"))
     yield* nodes.until("the last change arrives", () => seen.at(-1)?.revision === lastRevisionOf(nodes))
     const expected = modelOf(nodes).between(KeyRange.from({ prefix: "a/" }), 0, Infinity)
-    assert.isAbove(expected.length, 100)
+    assert.isAbove(expected.length, scaled(100, 40))
     assert.deepStrictEqual(
       seen.flatMap(({ changes }) => changes),
       expected
@@ -203,7 +204,7 @@ it.effect("a watch finds the only node that still has its history", () =>
       assert.strictEqual((yield* nodes.drive(Effect.flip(Stream.runDrain(local)))).reason._tag, "Compacted")
     }
     // Each client begins at a random node.
-    for (let clients = 0; clients < 8; clients++) {
+    for (let clients = 0; clients < scaled(8, 4); clients++) {
       const watch = (yield* nodes.kv).watch("a", { after: 0 })
       assert.lengthOf(yield* nodes.drive(Stream.runCollect(Stream.take(watch, 1))), 1)
     }

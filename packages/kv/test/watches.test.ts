@@ -4,6 +4,7 @@
  */
 import { assert, describe, it } from "@effect/vitest"
 import type { Subscription } from "@effect-raft/core/internal/model/Machine"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as KvSnapshot from "../src/internal/machine/KvSnapshot.ts"
 import type { Entry } from "../src/internal/store/Entry.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
@@ -156,7 +157,7 @@ const run = (seed: number, historyBytes: number, maxValueBytes: number) => {
   )
   for (const client of clients) client.connect(anyNode())
   let revision = 0
-  for (let round = 0; round < 2000; round++) {
+  for (let round = 0; round < scaled(2000, 500); round++) {
     revision += 1 + rng(3)
     model.write(writeOf(rng, revision, maxValueBytes))
     for (const node of nodes)

@@ -1,4 +1,7 @@
-/** `changes` at a remote client of three nodes over TCP, through kills of the node that serves it. */
+/**
+ * `changes` at a remote client of three nodes over TCP, through kills of the node that serves it. This is the smoke test
+ * of `pnpm test`: all other clusters with real sockets are process tests.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
@@ -22,69 +25,66 @@ class Numbers extends StateMachine.Service<Numbers>()("test/Numbers", {
 
 const total = 200
 
-it.live(
-  "shows each of 200 changes, and each new answer to a query, once while each node is restarted",
-  () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const members = yield* addresses
-      const clients = yield* addresses
-      const ids = ["n1", "n2", "n3"] as const
-      const start = Effect.fnUntraced(function* (nodeId: (typeof ids)[number]) {
-        const scope = yield* Scope.fork(yield* Effect.scope)
-        const options = { nodeId, members, directory: join(directory, nodeId), clients: clients[nodeId] }
-        yield* Layer.buildWithScope(NodeRaft.layer(Numbers, options), scope)
-        return scope
-      })
-      const running = new Map(
-        yield* Effect.forEach(ids, (id) => Effect.map(start(id), (scope) => [id, scope] as const))
-      )
+it.live("shows each of 200 changes, and each new answer to a query, once while each node is restarted", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const members = yield* addresses
+    const clients = yield* addresses
+    const ids = ["n1", "n2", "n3"] as const
+    const start = Effect.fnUntraced(function* (nodeId: (typeof ids)[number]) {
+      const scope = yield* Scope.fork(yield* Effect.scope)
+      const options = { nodeId, members, directory: join(directory, nodeId), clients: clients[nodeId] }
+      yield* Layer.buildWithScope(NodeRaft.layer(Numbers, options), scope)
+      return scope
+    })
+    const running = new Map(
+      yield* Effect.forEach(ids, (id) => Effect.map(start(id), (scope) => [id, scope] as const))
+    )
 
-      const endpoints = Object.values(clients)
-      const [writer, reader] = yield* Effect.all([
-        Layer.build(NodeRaft.layerClient(Numbers, { endpoints, timeout: "30 seconds" })),
-        Layer.build(NodeRaft.layerClient(Numbers, { endpoints, timeout: "30 seconds" }))
-      ])
-      yield* Context.get(writer, Numbers).Add({ next: 0 })
-      const following = yield* Context.get(reader, Numbers)
-        .changes()
-        .pipe(
-          Stream.takeUntil(({ state }) => state.length === total),
-          Stream.runCollect,
-          Effect.forkChild
-        )
-      const followingAnswers = yield* Context.get(reader, Numbers)
-        .Hundreds.changes()
-        .pipe(
-          Stream.takeUntil((hundreds) => hundreds === total / 100),
-          Stream.runCollect,
-          Effect.forkChild
-        )
-      const writing = yield* Effect.forEach(
-        Array.from({ length: total - 1 }, (_, i) => i + 1),
-        (next) => Effect.andThen(Context.get(writer, Numbers).Add({ next }), Effect.sleep(5))
-      ).pipe(Effect.forkChild)
-      for (const id of ids) {
-        yield* Effect.sleep(300)
-        yield* Scope.close(running.get(id)!, Exit.void)
-        running.set(id, yield* start(id))
-      }
-      yield* Fiber.join(writing)
+    const endpoints = Object.values(clients)
+    const [writer, reader] = yield* Effect.all([
+      Layer.build(NodeRaft.layerClient(Numbers, { endpoints, timeout: "30 seconds" })),
+      Layer.build(NodeRaft.layerClient(Numbers, { endpoints, timeout: "30 seconds" }))
+    ])
+    yield* Context.get(writer, Numbers).Add({ next: 0 })
+    const following = yield* Context.get(reader, Numbers)
+      .changes()
+      .pipe(
+        Stream.takeUntil(({ state }) => state.length === total),
+        Stream.runCollect,
+        Effect.forkChild
+      )
+    const followingAnswers = yield* Context.get(reader, Numbers)
+      .Hundreds.changes()
+      .pipe(
+        Stream.takeUntil((hundreds) => hundreds === total / 100),
+        Stream.runCollect,
+        Effect.forkChild
+      )
+    const writing = yield* Effect.forEach(
+      Array.from({ length: total - 1 }, (_, i) => i + 1),
+      (next) => Effect.andThen(Context.get(writer, Numbers).Add({ next }), Effect.sleep(5))
+    ).pipe(Effect.forkChild)
+    for (const id of ids) {
+      yield* Effect.sleep(300)
+      yield* Scope.close(running.get(id)!, Exit.void)
+      running.set(id, yield* start(id))
+    }
+    yield* Fiber.join(writing)
 
-      assert.deepStrictEqual(yield* Fiber.join(followingAnswers), [0, 1, 2])
-      const [first, ...later] = yield* Fiber.join(following)
-      assert.isUndefined(first!.command)
-      assert.deepStrictEqual(
-        later.map(({ command }) => command),
-        Array.from({ length: total - first!.state.length }, (_, i) => ({
-          _tag: "Add" as const,
-          next: first!.state.length + i
-        }))
-      )
-      assert.deepStrictEqual(
-        later.at(-1)!.state,
-        Array.from({ length: total }, (_, i) => i)
-      )
-    }).pipe(Effect.scoped),
-  60_000
+    assert.deepStrictEqual(yield* Fiber.join(followingAnswers), [0, 1, 2])
+    const [first, ...later] = yield* Fiber.join(following)
+    assert.isUndefined(first!.command)
+    assert.deepStrictEqual(
+      later.map(({ command }) => command),
+      Array.from({ length: total - first!.state.length }, (_, i) => ({
+        _tag: "Add" as const,
+        next: first!.state.length + i
+      }))
+    )
+    assert.deepStrictEqual(
+      later.at(-1)!.state,
+      Array.from({ length: total }, (_, i) => i)
+    )
+  }).pipe(Effect.scoped)
 )

@@ -15,6 +15,7 @@ import {
   truncate,
   vote
 } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { sample } from "../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -190,7 +191,7 @@ describe.each(scripts)("a power failure at any operation of a run $name", (scrip
       yield* run(script, whole, nothing(), 1)
       const operations = whole.operations()
       assert.isAtLeast(operations, 40)
-      for (let at = 0; at < operations; at++) {
+      for (const at of sample(Array.from({ length: operations }, (_, at) => at))) {
         const cut = MemoryLogFileSystem.make()
         const progress = nothing()
         yield* runUntilPowerFails(script, cut, progress, at, 1)

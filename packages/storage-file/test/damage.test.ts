@@ -1,6 +1,7 @@
 /** Damage in acknowledged records is detected and changes nothing, in new and in reused segment files. */
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { sample } from "../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import * as Record from "../src/internal/log/Record.ts"
 import * as SectorFormat from "../src/internal/log/SectorFormat.ts"
@@ -96,7 +97,9 @@ describe("damage", () => {
       }
       const sealBytes = 72
       const used = bytes.findLastIndex((byte) => byte !== 0) + 1
-      for (let at = 0; at < used - sealBytes; at += 13) {
+      for (const at of sample(
+        Array.from({ length: Math.ceil((used - sealBytes) / 13) }, (_, count) => 13 * count)
+      )) {
         const found = yield* openOn(log, flipped(bytes, at, 3))
         const isSafe = Result.isSuccess(found)
           ? found.success.prefix === many.length

@@ -5,6 +5,7 @@ import type { StoreOwner } from "@effect-raft/core/RaftStorage"
 import * as RaftStorageContract from "@effect-raft/testing/RaftStorageContract"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
+import { sample } from "../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -29,7 +30,8 @@ describe("FileStorage on real files keeps the contract: it", () => {
   const oneHomeOnly = RaftStorageContract.cases({ homes: "One" }).filter(
     (one) => !manyHomes.some((other) => other.name === one.name)
   )
-  for (const { name, run } of manyHomes) {
+  // The files in memory, below, always get every case.
+  for (const { name, run } of sample(manyHomes)) {
     it.effect(name, () => Effect.provide(run, Layer.fresh(onFiles("Many"))))
   }
   for (const { name, run } of oneHomeOnly) {

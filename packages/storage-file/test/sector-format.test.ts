@@ -13,7 +13,7 @@ const stamp = 0x12345678
 const portionBytes = 512 * 1024
 
 /** Bytes that differ from their neighbours. */
-const record = (bytes: number) => Uint8Array.from({ length: bytes }, (_, at) => (at * 31) % 251)
+const record = (bytes: number) => new Uint8Array(bytes).map((_, at) => (at * 31) % 251)
 
 /** Lays out these parts in an empty file. Returns the file, and the sizes and buffers of the portions. */
 const write = (layOut: SectorFormat.Layout, parts: ReadonlyArray<Uint8Array>, position: number) => {

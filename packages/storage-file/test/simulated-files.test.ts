@@ -7,6 +7,7 @@ import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import { scale, scaled } from "../../../tools/vitest/Scale.ts"
 import * as SimulatedFiles from "../src/SimulatedFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
@@ -30,25 +31,23 @@ const workload: Workload<number, StateMachine.CommandOf<typeof Total>> = {
 describe("the simulator on the write-ahead log", () => {
   it("all checks pass with torn, failing and full disks", () => {
     let summary = Simulate.emptySummary(1)
-    for (let seed = 1; seed <= 40; seed++) {
+    for (let seed = 1; seed <= scaled(40, 6); seed++) {
       const plan = DrawPlan.draw(`${seed}`, { durationMillis: 5_000, operationsPerSecond: 50 })
       const report = Simulation.run(Total, workload, plan, { disks: SimulatedFiles.make })
       assert.isUndefined(report.failure, `seed ${seed}`)
       summary = Simulate.addToSummary(summary, { ...report, seed, operations: report.history.length })
     }
-    for (const met of [
-      "tornWrites",
+    const common = [
       "failedFsyncs",
-      "failedWrites",
       "segmentsRolled",
       "segmentsRemoved",
       "segmentsReused",
-      "tailsCut",
       "recoveries",
       "snapshotsInstalled"
-    ] as const) {
-      assert.isAbove(summary.counters[met], 0, met)
-    }
+    ] as const
+    // These need more seeds than the short form has.
+    const rare = scale < 1 ? [] : (["tornWrites", "failedWrites", "tailsCut"] as const)
+    for (const met of [...common, ...rare]) assert.isAbove(summary.counters[met], 0, met)
   })
 
   it("the same seed gives the same run, byte for byte", () => {

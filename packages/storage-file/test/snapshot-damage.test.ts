@@ -8,6 +8,7 @@ import {
 } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
 import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { sample } from "../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
 import * as SnapshotFormat from "../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -16,12 +17,19 @@ import * as Result from "effect/Result"
 import { flip, name, open, snapshot, withSnapshot, writePart } from "./stored-snapshot.ts"
 import { bytesToTry, directory, expectSnapshot } from "./support.ts"
 
+/** The bytes of a file, always with those on both sides of an edge. */
+const bytesOfSnapshot = (length: number, ...edges: ReadonlyArray<number>) =>
+  sample(
+    Array.from({ length }, (_, at) => at),
+    (at) => edges.includes(at) || edges.includes(at + 1)
+  )
+
 describe("a changed bit", () => {
   it.effect("at any byte of a snapshot is detected", () =>
     Effect.gen(function* () {
       const files = yield* withSnapshot
       const bytes = files.bytesOf(directory, name).slice()
-      for (let at = 0; at < bytes.byteLength; at++) {
+      for (const at of bytesOfSnapshot(bytes.byteLength, bytes.byteLength - SnapshotFormat.footerBytes)) {
         files.replace(directory, name, flip(bytes, at, at % 8))
         const read = yield* Effect.result(open(files, (store) => expectSnapshot(store, snapshot)))
         if (Result.isSuccess(read)) return assert.fail(`byte ${at} of ${bytes.byteLength}`)
@@ -67,7 +75,7 @@ describe("a changed bit", () => {
       yield* open(files, (store) => writePart(store, snapshot, 190))
       const bytes = files.bytesOf(directory, "receive.part").slice()
       const headerBytes = bytes.byteLength - 2 * (64 + SnapshotFormat.chunkHeaderBytes)
-      for (let at = 0; at < bytes.byteLength; at++) {
+      for (const at of bytesOfSnapshot(bytes.byteLength, headerBytes, headerBytes + 72)) {
         files.replace(directory, "receive.part", flip(bytes, at, at % 8))
         const offset = yield* open(files, (store) => writePart(store, snapshot, 200))
         const wholeChunks = Math.max(0, Math.floor((at - headerBytes) / 72))

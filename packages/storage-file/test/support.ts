@@ -13,6 +13,7 @@ import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/mo
 import type { Snapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
 import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
+import { sample } from "../../../tools/vitest/Scale.ts"
 import { checksum } from "../src/internal/fs/Checksum.ts"
 import type { LogFileSystem, ReadableFile } from "../src/internal/fs/LogFileSystem.ts"
 import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
@@ -96,13 +97,21 @@ export const bytesToTry = ({
   readonly from?: number
   readonly step?: number
   readonly to: number
-}): ReadonlyArray<number> =>
-  Array.from({ length: Math.ceil((to - from) / step) }, (_, count) => from + count * step).filter(
+}): ReadonlyArray<number> => {
+  const bytes = Array.from(
+    { length: Math.ceil((to - from) / step) },
+    (_, count) => from + count * step
+  ).filter(
     (at, count) =>
       count % 13 === 0 ||
       (at + 8) % sectorBytes < 12 ||
       edges.some((edge) => at >= edge - 12 && at < edge + 72)
   )
+  return sample(
+    bytes,
+    (at) => (at + step) % sectorBytes <= step || edges.some((edge) => Math.abs(at - edge) <= step)
+  )
+}
 
 /** Reads the newest snapshot from end to end and compares. */
 export const expectSnapshot = (store: LogStore, { bytes, meta }: Snapshot) =>

@@ -2,6 +2,7 @@
  * Compares the checker with the definition: all orders of small histories are tried, and the verdicts must agree. Then
  * the known anomalies, and long histories.
  */
+import { scaled } from "../../../tools/vitest/Scale.ts"
 import type { Operation } from "../src/internal/linearizability/History.ts"
 import {
   type KvInput,
@@ -42,21 +43,21 @@ describe("the checker agrees with trying every order", () => {
 
   for (const [name, mix] of Object.entries(Generated.mixes)) {
     it(`on small histories of few values: ${name}`, () => {
-      const counts = verdicts(Generated.smallHistory, mix, 1_000)
-      assert.isAbove(counts.Linearizable, 100)
-      assert.isAbove(counts.NotLinearizable, 100)
+      const counts = verdicts(Generated.smallHistory, mix, scaled(1_000))
+      assert.isAbove(counts.Linearizable, scaled(100))
+      assert.isAbove(counts.NotLinearizable, scaled(100))
     })
 
     it(`on small histories of unique values: ${name}`, () => {
-      const counts = verdicts(Generated.shortHistory, mix, 1_000)
-      assert.isAbove(counts.Linearizable, 100)
-      assert.isAbove(counts.NotLinearizable, 30)
+      const counts = verdicts(Generated.shortHistory, mix, scaled(1_000))
+      assert.isAbove(counts.Linearizable, scaled(100))
+      assert.isAbove(counts.NotLinearizable, scaled(30))
     })
   }
 
   it("with a proposed order, valid or not", () => {
     const proven = { right: 0, wrong: 0 }
-    for (let seed = 1; seed <= 2_000; seed++) {
+    for (let seed = 1; seed <= scaled(2_000); seed++) {
       const operations = Generated.smallHistory(seed, Generated.mixes.everything)
       const ended = operations.filter(({ outcome }) => outcome._tag === "Ok")
       const expected = Linearizability.check(KvModel, operations)
@@ -76,13 +77,13 @@ describe("the checker agrees with trying every order", () => {
         else proven.wrong++
       }
     }
-    assert.isAbove(proven.right, 100)
-    assert.isAbove(proven.wrong, 100)
+    assert.isAbove(proven.right, scaled(100))
+    assert.isAbove(proven.wrong, scaled(100))
   })
 
   it("without the hints of the model", () => {
     const { initial, step, key } = KvModel
-    for (let seed = 1; seed <= 2_000; seed++) {
+    for (let seed = 1; seed <= scaled(2_000); seed++) {
       const operations = Generated.smallHistory(seed, Generated.mixes.everything)
       const { _tag } = Linearizability.check({ initial, step, key }, operations)
       assert.strictEqual(_tag, Linearizability.check(KvModel, operations)._tag, `seed ${seed}`)
@@ -313,8 +314,8 @@ describe("long histories", () => {
   for (const [name, mix] of Object.entries(Generated.mixes)) {
     // With appends, deletes and failed swaps many different orders must be tried.
     const maxSteps = name === "everything" ? 4_000_000 : 150_000
-    it(`${name}, 15 clients: 3,000 operations pass, and fail with one stale read`, () => {
-      const operations = Generated.longHistory({ seed: 1, count: 3_000, clients: 15, mix })
+    it(`${name}, 15 clients: many operations pass, and fail with one stale read`, () => {
+      const operations = Generated.longHistory({ seed: 1, count: scaled(3_000), clients: 15, mix })
       const verdict = Linearizability.check(KvModel, operations, { maxSteps })
       assert.strictEqual(verdict._tag, "Linearizable", Linearizability.render(KvModel, verdict))
       const stale = Linearizability.check(KvModel, Generated.withStaleRead(operations), { maxSteps })

@@ -6,14 +6,15 @@ import { existsSync } from "node:fs"
 import { homedir } from "node:os"
 import { delimiter, join } from "node:path"
 import { inspect } from "node:util"
+import { scale } from "../../../../tools/vitest/Scale.ts"
 import * as Ports from "../../src/cluster/Ports.ts"
 import * as Command from "../Command.ts"
 import * as Serving from "../Serving.ts"
 
 export const isRoot = process.getuid?.() === 0
 
-/** `CLIENTS=short` asks for fewer kills and changes. */
-export const isShort = process.env["CLIENTS"] === "short"
+/** A `TEST_SCALE` above 1 asks for more kills and changes. */
+export const isShort = scale <= 1
 
 /** Where .ci/install-clients puts the binaries. */
 const installed = join(isRoot ? "/var/cache" : join(homedir(), ".cache"), "effect-raft-clients", "bin")

@@ -8,10 +8,9 @@ import * as Programs from "./Programs.ts"
 const mebibyte = 1024 * 1024
 export const historyBytes = (Programs.isShort ? 8 : 64) * mebibyte
 
-/** The clients share the CPU with the nodes, and that must not cause an election. */
 export const serve = (place: Serving.Place) =>
   Serving.serveWith(place, [
-    ...["--etcd", `127.0.0.1:${place.etcdPort}`, "--election-timeout", "2000"],
+    ...["--etcd", `127.0.0.1:${place.etcdPort}`],
     ...["--history", `${historyBytes / mebibyte}`]
   ])
 
@@ -62,6 +61,6 @@ export const writeNoise = (client: EtcdClient, changes: number, valueBytes = 64)
       value: { key: Buffer.from(`noise/${at}`), value: Buffer.alloc(valueBytes) }
     }
   }))
-  const write = Effect.retry(client.call("Txn", { success }), { times: 3 })
+  const write = client.call("Txn", { success })
   return Effect.replicateEffect(write, changes / 100, { concurrency: 4, discard: true })
 }

@@ -1,6 +1,6 @@
 /**
  * Sends the same random requests to real etcd and to the store, and compares the responses and the events of watches.
- * `REQUESTS=20000 SEED=2` changes their number and choice.
+ * `TEST_SCALE=7 SEED=2` changes their number and choice.
  *
  * Revisions are compared by their order, because ours have gaps. A round ends when the two states may differ.
  */
@@ -11,12 +11,13 @@ import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { scenario } from "../Command.ts"
 import * as Serving from "../Serving.ts"
 import * as Programs from "./Programs.ts"
 import { RandomRequests, type Request } from "./RandomRequests.ts"
 
-const requests = Number(process.env["REQUESTS"] ?? 20_000)
+const requests = scaled(3_000)
 const seed = Number(process.env["SEED"] ?? 1)
 
 /** The response, or the error as text. */

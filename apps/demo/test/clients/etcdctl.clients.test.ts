@@ -6,6 +6,7 @@ import { rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import * as Command from "../Command.ts"
 import { scenario } from "../Command.ts"
+import * as Http from "../Http.ts"
 import * as Serving from "../Serving.ts"
 import * as Programs from "./Programs.ts"
 import { eventually } from "./Programs.ts"
@@ -145,7 +146,8 @@ scenario("etcdctl inspects the cluster, moves its leader and changes its members
     const id = yield* idOf("n4")
     yield* follower.fails(`member promote ${id}`, "can only promote a learner member which is in sync")
     const learner = yield* joinAt(one!)
-    yield* eventually(follower.run(`member promote ${id}`))
+    yield* Http.awaitReplicating(one!.url)
+    yield* follower.run(`member promote ${id}`)
     yield* prints("member list", new RegExp(`n4, \\S+, ${Programs.urlOf(one!)}, false`))
 
     learner.kill("SIGTERM")
@@ -268,12 +270,7 @@ scenario(
     Effect.gen(function* () {
       const { holds, run } = etcdctlAt((yield* Store.start).endpoints)
       const results = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*/g)?.join("\n")
-      // It deletes 10,000 long binary keys at once. On a busy machine, that can outlast the nodes' request timeout.
-      const datascale = Effect.retry(run("check datascale --auto-compact --auto-defrag"), {
-        while: (error) => error.includes("request timed out"),
-        times: 2
-      })
-      const memory = results(yield* datascale)
+      const memory = results(yield* run("check datascale --auto-compact --auto-defrag"))
       expect(memory).toContain("PASS")
       yield* Console.log(memory)
       // It takes a minute, and judges the speed of the machine.

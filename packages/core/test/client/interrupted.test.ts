@@ -1,5 +1,5 @@
 /**
- * Interrupted callers leave nothing behind. After ten thousand interrupted proposals and reads, at the nodes and
+ * Interrupted callers leave nothing behind. After thousands of interrupted proposals and reads, at the nodes and
  * through remote clients, all slots are free and no new fiber runs.
  */
 import { assert } from "@effect/vitest"
@@ -7,10 +7,11 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Metric from "effect/Metric"
 import * as Random from "effect/Random"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import type { Client, TallyCluster } from "./ClientTest.ts"
 import { clientTest } from "./ClientTest.ts"
 
-const rounds = 100
+const rounds = scaled(100, 10)
 const callsOfRound = 100
 
 /** Counts the fibers that run now. */
@@ -66,7 +67,7 @@ const waiting = (cluster: TallyCluster) =>
 const idle = { proposals: 0, reads: 0, forwarded: 0 }
 
 clientTest(
-  "ten thousand interrupted proposals and reads leave no slot and no fiber behind",
+  "thousands of interrupted proposals and reads leave no slot and no fiber behind",
   { size: 3, trace: false },
   (cluster) => {
     const { alive, service } = countFibers()
@@ -91,7 +92,7 @@ clientTest(
 )
 
 clientTest(
-  "ten thousand interrupted calls of a remote client leave no call, no slot and no fiber behind",
+  "thousands of interrupted calls of a remote client leave no call, no slot and no fiber behind",
   { size: 3, trace: false },
   (cluster, remote) => {
     const { alive, service } = countFibers()

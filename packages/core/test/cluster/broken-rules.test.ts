@@ -3,6 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Random from "effect/Random"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
 import * as Transition from "../../src/internal/consensus/Transition.ts"
 import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
@@ -82,7 +83,11 @@ const runWithFaults = (rules: Rules | undefined, seed: string) =>
 
 describe("clusters", () => {
   it.effect("correct rules pass all checks", () =>
-    Effect.forEach([1, 2, 3], (attempt) => runWithFaults(undefined, `sound ${attempt}`), { discard: true })
+    Effect.forEach(
+      Array.from({ length: scaled(3) }, (_, at) => at + 1),
+      (attempt) => runWithFaults(undefined, `sound ${attempt}`),
+      { discard: true }
+    )
   )
 
   for (const [what, rules] of Object.entries(broken)) {

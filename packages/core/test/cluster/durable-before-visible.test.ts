@@ -5,6 +5,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
+import { sample } from "../../../../tools/vitest/Scale.ts"
 import type { RecoveredState } from "../../src/RaftStorage.ts"
 import * as LogEntry from "../../src/internal/model/LogEntry.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
@@ -49,7 +50,14 @@ const compacting = {
   config: { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
 }
 
-for (const [round, { what, config }] of [plain, plain, plain, compacting, compacting, compacting].entries()) {
+for (const [round, { what, config }] of sample([
+  plain,
+  plain,
+  plain,
+  compacting,
+  compacting,
+  compacting
+]).entries()) {
   let checked = 0
   const broken: Array<string> = []
   let observed: JournalCluster | undefined

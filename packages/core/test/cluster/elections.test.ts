@@ -1,6 +1,7 @@
 /** Elections with network faults: nodes that return with a high term, and links that work in one direction. */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
@@ -177,7 +178,7 @@ for (const { what, cut } of oneWayLinks) {
 }
 
 for (const preVote of [true, false]) {
-  for (let round = 1; round <= 5; round++) {
+  for (let round = 1; round <= scaled(5); round++) {
     clusterTest(
       `a candidate with an old log${preVote ? "" : " and a higher term"} does not prevent an election (preVote: ${preVote}, ${round})`,
       { size: 3, config: { preVote } },

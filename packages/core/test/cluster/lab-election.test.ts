@@ -4,6 +4,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { lab, labElectionTimeoutMillis } from "./LabHarness.ts"
 
 lab("the first election gives one leader and one term, and both are the same 2 s later", { size: 3 }, (lab) =>
@@ -51,7 +52,7 @@ lab("a new leader is elected after a network failure, but not without a quorum",
 lab("there is one leader each time that three of seven servers are disconnected", { size: 7 }, (lab) =>
   Effect.gen(function* () {
     yield* lab.checkOneLeader
-    for (let round = 0; round < 9; round++) {
+    for (let round = 0; round < scaled(9, 2); round++) {
       const chosen = (yield* Random.shuffle(lab.servers)).slice(0, 3)
       chosen.forEach(lab.disconnect)
       // Either the leader is still among the four, or they elect one.

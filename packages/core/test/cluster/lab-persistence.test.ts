@@ -3,6 +3,7 @@
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { lab, type Lab, labElectionTimeoutMillis } from "./LabHarness.ts"
@@ -40,9 +41,9 @@ lab("no command is lost when all servers restart, then the leader and then a fol
   })
 )
 
-lab("no command is lost in five rounds in which each server is down at some time", { size: 5 }, (lab) =>
+lab("no command is lost in rounds in which each server is down at some time", { size: 5 }, (lab) =>
   Effect.gen(function* () {
-    for (let round = 0; round < 5; round++) {
+    for (let round = 0; round < scaled(5); round++) {
       yield* lab.one(lab.newCommand(), everywhere(lab))
       const leader = yield* lab.checkOneLeader
       const [one, two, three, four] = [1, 2, 3, 4].map((steps) => lab.after(leader, steps)) as [
@@ -62,7 +63,7 @@ lab("no command is lost in five rounds in which each server is down at some time
       yield* Effect.forEach([four, leader], lab.start)
     }
     yield* lab.one(lab.newCommand(), everywhere(lab))
-    for (const server of lab.servers) assert.strictEqual(lab.commands(server).length, 16)
+    for (const server of lab.servers) assert.strictEqual(lab.commands(server).length, 1 + 3 * scaled(5))
   })
 )
 
@@ -86,12 +87,12 @@ lab("no command is lost when a server is disconnected and then the other two cra
 )
 
 lab(
-  "49 rounds of five concurrent proposals are committed on an unreliable network",
+  "rounds of five concurrent proposals are committed on an unreliable network",
   { size: 5, network: LinkFaults.unreliable },
   (lab) =>
     Effect.gen(function* () {
       const agree = Effect.suspend(() => lab.one(lab.newCommand(), { expectedServers: 1, retry: true }))
-      for (let round = 0; round < 49; round++) {
+      for (let round = 0; round < scaled(49); round++) {
         yield* Effect.all(
           Array.from({ length: 5 }, () => agree),
           { concurrency: "unbounded" }
@@ -99,6 +100,7 @@ lab(
       }
       lab.cluster.network.configure(LinkFaults.reliable)
       yield* lab.one("the end", everywhere(lab))
-      for (const server of lab.servers) assert.isAtLeast(new Set(lab.commands(server)).size, 246)
+      for (const server of lab.servers)
+        assert.isAtLeast(new Set(lab.commands(server)).size, 1 + 5 * scaled(49))
     })
 )

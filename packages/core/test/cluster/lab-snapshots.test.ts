@@ -5,6 +5,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { lab, type Lab, next } from "./LabHarness.ts"
@@ -14,6 +15,8 @@ const interval = 10
 const maxLogBytes = 2000
 
 const config = { snapshotEveryEntries: interval, snapshotTrailingEntries: 0, snapshotChunkBytes: 100 }
+
+const roundCount = scaled(30, 3)
 
 const everywhere = { expectedServers: 3, retry: true }
 const withoutOne = { expectedServers: 2, retry: true }
@@ -63,7 +66,7 @@ const rounds = (
   Effect.gen(function* () {
     yield* lab.one(lab.newCommand(), everywhere)
     let leader = yield* lab.checkOneLeader
-    for (let round = 0; round < 30; round++) {
+    for (let round = 0; round < roundCount; round++) {
       const isLeaderGone = round % 3 === 1
       const [victim, sender] = isLeaderGone ? [leader, lab.after(leader, 1)] : [lab.after(leader, 1), leader]
       yield* options.leave(victim)
@@ -90,12 +93,12 @@ lab("the stored log stays small with a snapshot every ten entries", { size: 3, c
   Effect.gen(function* () {
     yield* lab.one(lab.newCommand(), everywhere)
     const leader = yield* lab.checkOneLeader
-    for (let round = 0; round < 30; round++) {
+    for (let round = 0; round < roundCount; round++) {
       yield* submitSome(lab, leader)
       yield* lab.one(lab.newCommand(), everywhere)
       yield* checkLogs(lab)
     }
-    for (const server of lab.servers) assert.isAbove(lab.cluster.state(server).log.base.index, 30 * 5)
+    for (const server of lab.servers) assert.isAbove(lab.cluster.state(server).log.base.index, roundCount * 5)
     yield* checkMachines(lab)
   })
 )
@@ -116,7 +119,7 @@ for (const [kind, network] of [
         Effect.gen(function* () {
           yield* play(lab)
           // Without installed snapshots the test would show nothing.
-          assert.isAbove(counted.installs, 5)
+          assert.isAbove(counted.installs, roundCount / 6)
         })
     )
   }
@@ -179,7 +182,7 @@ lab(
   (lab) =>
     Effect.gen(function* () {
       let largest = 0
-      for (let count = 0; count < 150; count++) {
+      for (let count = 0; count < scaled(150, 60); count++) {
         yield* lab.one(`${lab.newCommand()} ${"x".repeat(count % 60)}`, everywhere)
         for (const bytes of yield* Effect.forEach(lab.servers, lab.logBytes)) {
           largest = Math.max(largest, bytes)

@@ -5,6 +5,7 @@
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { sample } from "../../../../tools/vitest/Scale.ts"
 import { NodeId } from "../../src/internal/model/NodeId.ts"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
 
@@ -41,7 +42,7 @@ const older = [
   { preVote: false, checkQuorum: false }
 ]
 
-for (const settings of older) {
+for (const settings of sample(older)) {
   for (const unguarded of [["n1"], ["n1", "n2"]].map((names) => names.map((name) => NodeId.make(name)))) {
     const others = `${unguarded.join(" and ")} of n1 to n3 with ${JSON.stringify(settings)}`
     const configOf = (nodeId: NodeId) => (unguarded.includes(nodeId) ? settings : guards)

@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
@@ -29,7 +30,7 @@ for (const [kind, network] of Object.entries({ reliable, unreliable, longReorder
       Effect.gen(function* () {
         yield* cluster.awaitLeader()
         const answered: Array<string> = []
-        for (let i = 0; i < 40; i++) {
+        for (let i = 0; i < scaled(40, 10); i++) {
           const [writer, reader] = yield* Random.shuffle(cluster.nodeIds)
           const written = yield* Effect.result(cluster.at(writer).Append({ text: `${i}` }))
           if (Result.isSuccess(written)) answered.push(`${i}`)
@@ -41,7 +42,7 @@ for (const [kind, network] of Object.entries({ reliable, unreliable, longReorder
             )
           }
         }
-        assert.isAtLeast(answered.length, 20)
+        assert.isAtLeast(answered.length, scaled(40, 10) / 2)
       })
   )
 }

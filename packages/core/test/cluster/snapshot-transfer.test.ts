@@ -5,6 +5,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RaftLog from "../../src/internal/consensus/RaftLog.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
@@ -231,7 +232,8 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         const { leader, followers } = yield* elect(cluster)
         const [behind] = followers
         yield* cluster.kill(behind)
-        for (let i = 0; i < 40; i++) yield* cluster.at(leader).Append({ text: "x".repeat(800_000) })
+        const textBytes = Math.min(800_000, scaled(800_000, 100_000))
+        for (let i = 0; i < 40; i++) yield* cluster.at(leader).Append({ text: "x".repeat(textBytes) })
         yield* cluster.until("the leader has compacted its log", () => baseOf(cluster, leader) >= 40)
         const { currentTerm } = cluster.state(leader)
         yield* cluster.start(behind)
@@ -244,7 +246,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
           assert.strictEqual(cluster.state(behind).role._tag, "Follower")
         }
         // The first of the forty entries is the leader's no-op.
-        const sizeBytes = 39 * 800_000
+        const sizeBytes = 39 * textBytes
         assert.isAtLeast(flow.chunks, sizeBytes / (64 * 1024))
         assert.isAtMost(flow.chunks, (1.1 * sizeBytes) / (64 * 1024))
         assert.strictEqual(flow.largestChunk, 64 * 1024)

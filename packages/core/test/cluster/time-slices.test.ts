@@ -16,6 +16,9 @@ import * as RaftTransport from "../../src/RaftTransport.ts"
 
 const count = 200
 
+/** A single voter has no rival, so a short election timeout only starts it sooner. */
+const config = { electionTimeout: 100, heartbeatInterval: 20, requestTimeout: "1 minute" } as const
+
 /** Each call of a handler takes one millisecond of the node's clock. */
 let workedMillis = 0
 const work = <A>(result: A): A => {
@@ -51,7 +54,7 @@ const longestBlock = <E>(load: Effect.Effect<unknown, E, Slow | RaftNode.Of<Slow
     return longest
   }).pipe(
     Effect.provide(
-      Slow.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false }).pipe(
+      Slow.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false, config }).pipe(
         Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
       )
     ),

@@ -44,9 +44,12 @@ const withWork = (clock: Clock.Clock): Clock.Clock =>
     monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(work) * 10_000n
   })
 
-const oneNode = Big.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false }).pipe(
-  Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
-)
+const oneNode = Big.layer({
+  nodeId: "n1",
+  members: { n1: "memory:1" },
+  exactlyOnce: false,
+  config: { requestTimeout: "1 minute" }
+}).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]))
 
 /** Runs `effect`, and fails if one turn of the event loop does the work of more than a few steps. */
 const inSmallTurns = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {

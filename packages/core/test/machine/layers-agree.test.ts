@@ -30,7 +30,10 @@ class Names extends StateMachine.Service<Names>()("test/Names", {
   }
 }) {}
 
-const node = Names.layer({ nodeId: "n1", members: { n1: "memory:1" } }).pipe(
+/** A single voter has no rival, so a short election timeout only starts it sooner. */
+const config = { electionTimeout: 100, heartbeatInterval: 20, requestTimeout: "1 minute" } as const
+
+const node = Names.layer({ nodeId: "n1", members: { n1: "memory:1" }, config }).pipe(
   Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
 )
 
@@ -45,7 +48,7 @@ const clientTransport = Layer.effect(
 
 const layers: Record<string, Layer.Layer<Names, unknown>> = {
   "on a node": node,
-  "through a client": Names.layerClient({ endpoints: ["n1"] }).pipe(
+  "through a client": Names.layerClient({ endpoints: ["n1"], timeout: "1 minute" }).pipe(
     Layer.provide(Layer.provide(clientTransport, node))
   ),
   "in memory": Names.layerMemory

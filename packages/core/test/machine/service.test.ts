@@ -5,6 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Faults from "@effect-raft/testing/Faults"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
@@ -70,7 +71,7 @@ describe("the service of a state machine", () => {
     }).pipe(Effect.provide(Bank.layerMemory))
   )
 
-  it.effect.each(Array.from({ length: 10 }, (_, i) => `seed ${i}`))(
+  it.effect.each(Array.from({ length: scaled(10) }, (_, i) => `seed ${i}`))(
     "applies each command exactly once in spite of lost messages and restarts (%s)",
     (seed) =>
       Effect.gen(function* () {
@@ -106,7 +107,7 @@ describe("the service of a state machine", () => {
             ? (accounts) => accounts["ann"]
             : { _tag: "Deposit", to: "ann", amount: rng.within([1, 10]) }
       },
-      { runs: 2 }
+      { runs: scaled(2) }
     )
   )
 

@@ -3,6 +3,7 @@ import { stepUnits } from "@effect-raft/core/internal/machine/StateShape"
 import { assert, describe, it } from "@effect/vitest"
 import { Bytes, Chunk, Effect, Equal, Hash, HashMap, HashSet, Option, Schema } from "effect"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 const times = <A>(length: number, make: (n: number) => A) => Array.from({ length }, (_, n) => make(n))
 
@@ -72,7 +73,7 @@ describe("generated states", () => {
       assert.isTrue(Bytes.Equivalence(whole(restored).slice(), whole(state)))
       assert.strictEqual(digest(Hall, restored), digest(Hall, state))
     },
-    { arbitrary: { runs: 8, size: 4 } }
+    { arbitrary: { runs: scaled(8, 2), size: 4 } }
   )
 })
 

@@ -1,8 +1,9 @@
-/** Many runs with a task of the leader: `SEEDS=10000 pnpm hunt turns`. They begin after those of `turns.test.ts`. */
+/** Many runs with a task of the leader: `TEST_SCALE=20 pnpm hunt turns`. They begin after those of `turns.test.ts`. */
 import { describe, it } from "vitest"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as TurnRuns from "./TurnRuns.ts"
 
-const seeds = Number(process.env["SEEDS"] ?? 500)
+const seeds = scaled(500)
 
 /** So that no test reaches the time limit, also on a busy machine. */
 const atOnce = 100

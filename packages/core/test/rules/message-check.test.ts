@@ -1,5 +1,6 @@
 /** Which messages a node accepts: those from members, and from nodes that joined while it was away. */
 import { describe, expect, it } from "vitest"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import type { Configuration } from "../../src/internal/model/Membership.ts"
 import * as Membership from "../../src/internal/model/Membership.ts"
 import type { RaftMessage } from "../../src/internal/model/RaftMessage.ts"
@@ -228,7 +229,7 @@ describe("random messages", () => {
   }
 
   it.each(roles)("from a non-member change nothing at a %s", (_, make) => {
-    for (let seed = 1; seed <= 100; seed++) {
+    for (let seed = 1; seed <= scaled(100); seed++) {
       const [node, rng] = [make(), new Rng(seed)]
       const before = node.state
       for (let count = 0; count < 5; count++) {
@@ -245,7 +246,7 @@ describe("random messages", () => {
   it.each(roles)(
     "from members break no assertion of a %s, remove no committed entry and raise its term only within the limit",
     (_, make) => {
-      for (let seed = 1; seed <= 150; seed++) {
+      for (let seed = 1; seed <= scaled(150); seed++) {
         const [node, rng] = [make(), new Rng(seed)]
         for (let count = 0; count < 30; count++) {
           const before = node.state

@@ -1,5 +1,6 @@
 /** Majorities, compared with a naive search (paper, sections 5.2 and 6). */
 import { describe, expect, it } from "vitest"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as Quorum from "../../src/internal/consensus/Quorum.ts"
 import * as Membership from "../../src/internal/model/Membership.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
@@ -28,9 +29,9 @@ const drawSets = (rng: Rng): Quorum.VotingSets => {
 }
 
 describe("the value that a quorum has reached", () => {
-  it("equals the result of a naive search for 20,000 random sets and values", () => {
+  it("equals the result of a naive search for random sets and values", () => {
     const rng = new Rng(10)
-    for (let round = 0; round < 20_000; round++) {
+    for (let round = 0; round < scaled(20_000); round++) {
       const sets = drawSets(rng)
       const values = new Map(sets.flat().map((voter) => [voter, rng.below(6)]))
       const valueOf = (voter: NodeId) => values.get(voter) ?? 0
@@ -63,9 +64,9 @@ describe("the value that a quorum has reached", () => {
 })
 
 describe("the result of an election", () => {
-  it("equals the result of a naive count for 20,000 random elections", () => {
+  it("equals the result of a naive count for random elections", () => {
     const rng = new Rng(11)
-    for (let round = 0; round < 20_000; round++) {
+    for (let round = 0; round < scaled(20_000); round++) {
       const sets = drawSets(rng)
       const votes = new Map<NodeId, boolean>()
       for (const voter of sets.flat()) if (!rng.oneIn(3)) votes.set(voter, rng.oneIn(2))
@@ -105,9 +106,9 @@ describe("the votes that a membership counts", () => {
     return isMajority(membership.voters) && (membership._tag === "Simple" || isMajority(membership.outgoing))
   }
 
-  it("are those of its voters, in both sets while joint, for 20,000 random memberships", () => {
+  it("are those of its voters, in both sets while joint, for random memberships", () => {
     const rng = new Rng(12)
-    for (let round = 0; round < 20_000; round++) {
+    for (let round = 0; round < scaled(20_000); round++) {
       const membership = drawMembership(rng)
       const votes = new Map(Membership.allMembers(membership).map(({ id }) => [id, rng.oneIn(2)]))
       const expected = naiveAgrees(membership, (id) => votes.get(id) === true)

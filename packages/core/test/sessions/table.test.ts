@@ -5,6 +5,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import type { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import type { SessionId } from "../../src/internal/model/SessionId.ts"
 import type { Term } from "../../src/internal/model/Term.ts"
@@ -272,7 +273,7 @@ describe("the table and the naive model", () => {
       }
       assert.deepStrictEqual(restarting.table.toSection(), driver.table.toSection())
     },
-    { arbitrary: { runs: 500 } }
+    { arbitrary: { runs: scaled(500) } }
   )
 })
 

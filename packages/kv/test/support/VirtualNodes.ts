@@ -13,9 +13,13 @@ import { KvMachine } from "../../src/KvMachine.ts"
 import * as Fixture from "./Fixture.ts"
 
 /** Starts three nodes whose history takes at most `historyBytes`. */
-export const make = Effect.fnUntraced(function* (seed: string, historyBytes?: number) {
+export const make = Effect.fnUntraced(function* (
+  seed: string,
+  historyBytes?: number,
+  config: TestCluster.Options["config"] = {}
+) {
   const machine = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const cluster = yield* TestCluster.make(machine, { size: 3, seed })
+  const cluster = yield* TestCluster.make(machine, { size: 3, seed, config })
   const clients = yield* MemoryClientTransport.make
   const scope = yield* Effect.scope
   const listeners = new Map<NodeId, Scope.Closeable>()

@@ -11,6 +11,7 @@ import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
 class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
@@ -128,7 +129,7 @@ it.effect("replicas agree under random faults, with snapshots", () =>
       }),
       invariant: (sql) => sql.get`SELECT 1 FROM users WHERE name = 'mallory'` === undefined
     },
-    { runs: 2 }
+    { runs: scaled(2) }
   )
 )
 
@@ -238,12 +239,16 @@ it.live("a slow query is named in a warning", () => {
   }) {}
   const warnings: Array<string> = []
   const logger = Logger.make(({ message }) => warnings.push(String(message)))
-  const node = Slow.layer({ nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
-    Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([logger])])
-  )
+  const node = Slow.layer({
+    nodeId: "n1",
+    members: { n1: "memory:n1" },
+    config: { requestTimeout: "1 minute" }
+  }).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([logger])]))
   return Effect.gen(function* () {
     const slow = yield* Slow
-    yield* Effect.retry(Effect.delay(slow.Report(), 10), { times: 500 })
+    const { status } = yield* Slow.Node
+    yield* Effect.repeat(Effect.delay(status, 10), { until: ({ machineVersion }) => machineVersion === 1 })
+    yield* slow.Report()
     yield* Effect.yieldNow
     expect(warnings.join()).toContain("Users: Report blocked the event loop")
   }).pipe(

@@ -12,7 +12,6 @@ import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Schedule from "effect/Schedule"
 import { scenario, temporaryDirectory, until } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Requests from "./roles/Requests.ts"
@@ -42,17 +41,13 @@ const start = Effect.gen(function* () {
     { concurrency: "unbounded" }
   )
   const operator = issue("ann", "operator")
-  const asOperator = places.map(({ httpPort }) => {
+  const asOperator = yield* Effect.forEach(places, ({ httpPort }) => {
     const ask = Requests.makeHttp(httpPort, operator)
-    // While there is no leader, as on a busy machine, nodes answer 503.
-    return (question: Requests.HttpQuestion) =>
-      Effect.map(
-        Effect.repeat(ask(question), {
-          while: ({ status }) => status === 503,
-          schedule: Schedule.spaced(50)
-        }),
-        ({ text }) => JSON.parse(text) as unknown
-      )
+    return Effect.as(
+      until(Effect.map(ask({ method: "GET", path: "/readyz" }), ({ status }) => status === 200)),
+      (question: Requests.HttpQuestion) =>
+        Effect.map(ask(question), ({ text }) => JSON.parse(text) as unknown)
+    )
   })
   const read = (path: string) => Effect.forEach(asOperator, (ask) => ask({ method: "GET", path }))
   /** Members and keys, as each node sees them. */
@@ -101,8 +96,7 @@ const openSession = (places: ReadonlyArray<Serving.Place>, tls: Files) =>
       return answer?._tag === "Opened"
         ? Effect.succeed(answer.session)
         : Effect.fail(new Error("No node leads"))
-    }),
-    Effect.retry(Schedule.spaced(50))
+    })
   )
 
 describe("a client", () => {

@@ -1,9 +1,9 @@
 /** Changing the members of a running cluster by the commands. */
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Schedule from "effect/Schedule"
 import * as NodeFs from "node:fs"
 import { scenario, until } from "./Command.ts"
+import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
 
@@ -12,9 +12,6 @@ const joining = ({ flags }: Serving.Place) => {
   const members = flags.indexOf("--member")
   return [...flags.slice(0, members), "--join"]
 }
-
-const isEarly = ({ errorLines }: InProcess.Ended) =>
-  errorLines.join().includes("try again when it has caught up")
 
 /** The rows of a table without its heading, each split into its columns. */
 const rowsOf = ({ outputLines }: InProcess.Ended) =>
@@ -38,6 +35,7 @@ describe("effect-raft member", () => {
         const cli = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", endpoints])
         const at = (name: string) => `${name}=127.0.0.1:${places.find(({ id }) => id === name)!.peerPort}`
 
+        yield* Http.awaitReady(first!.url)
         expect((yield* cli("put", "k", "v")).code).toBe(0)
         const added = yield* cli("member", "add", at("n2"))
         expect([added.code, added.errorLines]).toEqual([0, []])
@@ -53,11 +51,8 @@ describe("effect-raft member", () => {
         const addedAgain = yield* cli("member", "add", at("n3"), "--timeout", "1000")
         expect(addedAgain.code).toBe(1)
         expect(addedAgain.outputLines.join()).toContain("`effect-raft member promote n3` makes it a voter")
-        // Until the leader has had an answer from a learner, promoting the learner is refused with the advice to try
-        // again.
-        const promoted = yield* cli("member", "promote", "n3", "--timeout", "20000").pipe(
-          Effect.repeat({ while: isEarly, schedule: Schedule.spaced(50), times: 200 })
-        )
+        yield* Http.awaitReplicating(places[2]!.url)
+        const promoted = yield* cli("member", "promote", "n3")
         expect([promoted.code, promoted.errorLines]).toEqual([0, []])
 
         const replaced = yield* cli("member", "replace", at("n2"), at("n3"), at("n4"))

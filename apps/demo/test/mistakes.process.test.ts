@@ -39,10 +39,10 @@ const occupy = (port: number): Effect.Effect<Net.Server, never, Scope.Scope> =>
   )
 
 const put = (place: Serving.Place, key: string, body: Uint8Array<ArrayBuffer> | string) =>
-  Http.request("PUT", `${place.url}/kv/${key}`, body)
+  Http.requestKey("PUT", place.url, key, body)
 
 const textOf = (place: Serving.Place, key: string) =>
-  Effect.map(Http.request("GET", `${place.url}/kv/${key}`), ({ text }) => text)
+  Effect.map(Http.requestKey("GET", place.url, key), ({ text }) => text)
 
 /** Runs a node, writes a key, and stops the node. */
 const leaveData = Effect.fnUntraced(function* (place: Serving.Place) {
