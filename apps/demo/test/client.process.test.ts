@@ -2,11 +2,14 @@
 import * as Lease from "@effect-raft/kv/Lease"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { scenario } from "./Command.ts"
+import * as Net from "node:net"
+import { scenario, until } from "./Command.ts"
 import * as InProcess from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
 
 const bytes = Uint8Array.from({ length: 256 }, (_, at) => at)
+
+const awaitReady = (url: string) => until(Effect.promise(async () => (await fetch(`${url}/readyz`)).ok))
 
 describe("the commands of a client", () => {
   scenario("read and write keys, and have an exit code for each outcome", () =>
@@ -97,6 +100,43 @@ describe("the commands of a client", () => {
       )
       yield* InProcess.serve({ ...place!, flags }, ["--http-url", url, "--insecure"])
       expect((yield* InProcess.run(["put", "k", "v", "-e", url])).code).toBe(0)
+    })
+  )
+
+  scenario(
+    "write nothing if the node's address for clients leads to another cluster, as through a tunnel",
+    () =>
+      Effect.gen(function* () {
+        const [local] = yield* Serving.places(1)
+        yield* InProcess.serve(local!, Serving.clientsFlag(local!))
+        const [remote] = yield* Serving.places(1)
+        const advertised = ["--clients-at", `127.0.0.1:${local!.clientsPort}`]
+        yield* InProcess.serve(remote!, [...Serving.clientsFlag(remote!), ...advertised])
+        for (const { url } of [local!, remote!]) yield* awaitReady(url)
+
+        const { code, errorLines } = yield* InProcess.run(["put", "k", "v", "-e", remote!.url])
+        expect(code).toBe(2)
+        expect(errorLines.join()).toMatch(/belongs to cluster .* forwarded port/)
+        expect((yield* InProcess.run(["get", "k", "-e", local!.url])).code).toBe(1)
+      })
+  )
+
+  scenario("name the address for clients if only HTTP answers, as behind a firewall", () =>
+    Effect.gen(function* () {
+      const [place] = yield* Serving.places(1)
+      const silent = yield* Effect.acquireRelease(
+        Effect.sync(() => Net.createServer((socket) => socket.on("error", () => {}).resume())),
+        (server) => Effect.sync(() => server.close())
+      )
+      yield* Effect.callback<void>((resume) => void silent.listen(0, "127.0.0.1", () => resume(Effect.void)))
+      const address = `127.0.0.1:${(silent.address() as Net.AddressInfo).port}`
+      yield* InProcess.serve(place!, [...Serving.clientsFlag(place!), "--clients-at", address])
+      yield* awaitReady(place!.url)
+
+      const { code, errorLines } = yield* InProcess.run(["get", "k", "-e", place!.url, "--timeout", "3000"])
+      expect(code).toBe(3)
+      expect(errorLines.join()).toContain(`${address}: no reply`)
+      expect(errorLines.join()).toContain("--clients-at")
     })
   )
 

@@ -2,7 +2,7 @@
  * Connects the native client to nodes that are given by their HTTP URLs. Before each connection it asks the node's `/status`
  * for the cluster's name and the address for clients, which can change when the node restarts.
  */
-import { ClusterName } from "@effect-raft/core/Identity"
+import { ClusterId, ClusterName } from "@effect-raft/core/Identity"
 import { ConnectFailed, type RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Endpoint from "@effect-raft/node/Endpoint"
@@ -15,7 +15,14 @@ export const makeNode = (url: string) => Endpoint.make(Admin.api, url)
 export const readStatus = ({ request }: Node, timeoutMillis: number) =>
   request(({ node }) => node.status({}), timeoutMillis, { preflight: false })
 
-/** A transport whose endpoints are the `url`s of these nodes. Other addresses come from redirects, and go to `tcp` directly. */
+const hint =
+  "Behind a firewall, a proxy or a forwarded port, run this command where that address leads to the node, " +
+  "or start the node with --clients and --clients-at"
+
+/**
+ * A transport whose endpoints are the `url`s of these nodes. Other addresses come from redirects, and go to `tcp` directly.
+ * The request for the status and the connection may take `timeoutMillis` each.
+ */
 export const makeTransport = (
   nodes: ReadonlyArray<Node>,
   tcp: RaftClientTransport["Service"],
@@ -37,7 +44,10 @@ export const makeTransport = (
     if (own.clients === null)
       return yield* fail(`node ${own.id} runs ${status.machine}, and has no address for native clients`, true)
     clusterName = ClusterName.make(status.clusterName)
-    return own.clients
+    return {
+      address: own.clients,
+      clusterId: status.clusterId === null ? null : ClusterId.make(status.clusterId)
+    }
   })
 
   return {
@@ -45,16 +55,32 @@ export const makeTransport = (
     connect: Effect.fnUntraced(function* (options) {
       const { endpoint } = options
       const node = nodes.find(({ url }) => url === endpoint)
-      const address = node === undefined ? endpoint : yield* resolve(node)
-      return yield* Effect.mapError(
-        tcp.connect({ ...options, endpoint: address, clusterName: clusterName ?? options.clusterName }),
-        ({ detail, isRefusal }) =>
-          new ConnectFailed({
-            endpoint,
-            detail: node === undefined ? detail : `at its address for clients, ${address}: ${detail}`,
-            isRefusal
-          })
-      )
+      const { address, clusterId } =
+        node === undefined ? { address: endpoint, clusterId: null } : yield* resolve(node)
+      const detail = `no reply within ${timeoutMillis} ms`
+      return yield* tcp
+        .connect({
+          ...options,
+          endpoint: address,
+          clusterName: clusterName ?? options.clusterName,
+          // Through a tunnel, an address such as 127.0.0.1:7201 can lead to a node of another cluster.
+          clusterId: options.clusterId ?? clusterId
+        })
+        .pipe(
+          Effect.timeoutOrElse({
+            duration: timeoutMillis,
+            orElse: () => Effect.fail({ detail, isRefusal: false })
+          }),
+          Effect.mapError(
+            ({ detail, isRefusal }) =>
+              new ConnectFailed({
+                endpoint,
+                detail:
+                  node === undefined ? detail : `at its address for clients, ${address}: ${detail}. ${hint}`,
+                isRefusal
+              })
+          )
+        )
     })
   }
 }

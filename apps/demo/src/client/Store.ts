@@ -71,17 +71,18 @@ const layer = (
 ) =>
   Layer.unwrap(
     Effect.gen(function* () {
-      // Longer than the client's default, because it includes the request for the status and the check of a password.
-      const connectTimeout = Math.max(1_000, Math.ceil(timeoutMillis / 4))
+      // Longer than the client's default, because it includes the check of a password.
+      const stepMillis = Math.max(1_000, Math.ceil(timeoutMillis / 4))
       const hasCertificate = tls !== undefined && Option.isSome(tls.certificate)
       const transport = Effect.map(RaftClientTransport, (tcp) =>
-        Discovery.makeTransport(nodes, tcp, { hasCertificate, timeoutMillis: connectTimeout })
+        Discovery.makeTransport(nodes, tcp, { hasCertificate, timeoutMillis: stepMillis })
       )
       const client = KvMachine.layerClient({
         endpoints: nodes.map(({ url }) => url),
         clusterId,
         timeout: timeoutMillis,
-        connectTimeout,
+        // The transport limits its two steps itself, so that the error names the one that hangs.
+        connectTimeout: 3 * stepMillis,
         // A stale read shows the state of the node that was given.
         queryAt: "any",
         // Most commands make a single call, for which a session would triple the log entries.
