@@ -305,6 +305,40 @@ scenario("passwords and tokens work on every node, and streams that are open end
   })
 )
 
+scenario("a native client logs in again after a denial, so it recovers once its password is valid", () =>
+  Effect.gen(function* () {
+    const place = (yield* Serving.places(1))[0]!
+    yield* InProcess.serve(place, portsOf(place))
+    const etcd = yield* EtcdClient.make({ endpoint: `127.0.0.1:${place.etcdPort}` })
+    yield* setUp(etcd)
+    const asRoot = { token: (yield* etcd.call("Authenticate", { name: "root", password: "r:t" })).token }
+    const setPassword = (password: string) =>
+      etcd.call("UserChangePassword", { name: "ann", password }, asRoot)
+    yield* etcd.call("RoleGrantPermission", { name: "public", perm: { ...publicKeys, permType: 2 } }, asRoot)
+    const kv = yield* logIn(place, "next")
+    const put = kv.put("public/a", bytes("hers"))
+    const denial = { reason: { kind: "InvalidCredentials" } }
+
+    // The application got its new password before the store did.
+    expect(yield* Effect.flip(put)).toMatchObject(denial)
+    yield* setPassword("next")
+    yield* put
+
+    // A provisioning tool sets the same password again, which ends all logins.
+    const follow = kv.follow({ prefix: "public/" })
+    const followed = yield* Stream.toQueue(follow, { capacity: 1 })
+    yield* Queue.take(followed)
+    yield* setPassword("next")
+    expect(yield* Effect.flip(put)).toMatchObject(denial)
+    yield* put
+    expect(yield* Effect.flip(Queue.take(followed))).toMatchObject(denial)
+    yield* Stream.runHead(follow)
+
+    yield* etcd.call("UserDelete", { name: "ann" }, asRoot)
+    for (const call of [put, put]) expect(yield* Effect.flip(call)).toMatchObject(denial)
+  })
+)
+
 scenario("a lost password of root is replaced when a node starts, and the other users are kept", () =>
   Effect.gen(function* () {
     const place = (yield* Serving.places(1))[0]!

@@ -145,7 +145,9 @@ const connect: (
         if (reader.type === ClientFrame.frameTypes.Answers) return handler.onAnswers(answersIn(reader))
         if (reader.type !== ClientFrame.frameTypes.Evicted) return ClientFrame.handlePing(reader, outbox)
         isEvicted = true
-        connection.close("the node has reached maxConnections, and this connection was idle longest")
+        connection.close(
+          "the node has reached maxConnections and this connection was idle, or it needs a new login"
+        )
       },
       outbox,
       watchdog: watchdog(connection, outbox, settings)
