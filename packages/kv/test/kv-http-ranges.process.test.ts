@@ -152,7 +152,10 @@ describe("GET /history", () => {
         assert.deepStrictEqual([changes.length, changes[0], changes.at(-1)], [8, "3 v3", "3010 deleted"])
         assert.deepStrictEqual(yield* readChanges(node, "key=a&after=8"), ["9 v9", "3010 deleted"])
         assert.deepStrictEqual(yield* readChanges(node, "key=b"), [])
-        assert.strictEqual((yield* node.ask("GET", "/history?key=")).status, 400)
+        assert.deepInclude((yield* node.ask("GET", "/history?key=")).json, {
+          error: "BadRequest",
+          in: "query"
+        })
         assert.match((yield* node.ask("GET", "/metrics")).text, /^kv_watches\{.*\} 0$/m)
       })
     )

@@ -33,12 +33,13 @@ const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbid
 export const ofAccess = (error: KvError.KvError): Denial | typeof ApiError.Unavailable.Type =>
   error.reason._tag === "AccessDenied" ? toDenial(error.reason) : unavailable(error)
 
-/** The response to a failed read. */
+/** The response to a failed read. `keyIn` is the part of the request that has the key. */
 export const ofRead = (
-  error: KvError.KvError
+  error: KvError.KvError,
+  keyIn: "path" | "query" = "path"
 ): typeof ApiError.BadRequest.Type | ReturnType<typeof ofAccess> =>
   error.reason._tag === "KeyInvalid" || error.reason._tag === "Refused"
-    ? badRequest(error.reason._tag === "KeyInvalid" ? "path" : "query", error.reason.detail)
+    ? badRequest(error.reason._tag === "KeyInvalid" ? keyIn : "query", error.reason.detail)
     : ofAccess(error)
 
 /** The response to a failed read of a range. */
@@ -47,7 +48,9 @@ export const ofRange = (
 ): ReturnType<typeof ofRead> | typeof ApiError.Compacted.Type => {
   const { message, reason } = error
   if (reason._tag === "FutureRevision") return badRequest("query", message)
-  return reason._tag === "Compacted" ? { error: "Compacted", message, oldest: reason.oldest } : ofRead(error)
+  return reason._tag === "Compacted"
+    ? { error: "Compacted", message, oldest: reason.oldest }
+    : ofRead(error, "query")
 }
 
 /** The response to a failed write. */

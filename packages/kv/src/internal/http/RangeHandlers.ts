@@ -56,7 +56,7 @@ export const layer = HttpApiBuilder.group(
         Effect.fnUntraced(function* ({ query: { after = 0, key, values = "base64", ...form } }) {
           const { changes, revision } = yield* Effect.mapError(
             History.read(node, Parameters.keyOf(key, form), after),
-            Failures.ofRead
+            (error) => Failures.ofRead(error, "query")
           )
           yield* reserve(changes.flatMap(({ change }) => (change._tag === "Put" ? [change.entry] : [])))
           return {
