@@ -198,7 +198,7 @@ export const layerClient = <Self, Own>(
     machine.layerClient(options as Own),
     Layer.unwrap(
       Effect.map(
-        OptionTypes.validate(OptionTypes.client, { insecure, tls, user }),
+        OptionTypes.validateClient({ insecure, tls, user }),
         (): Layer.Layer<RaftClientTransport, InvalidOptions | CredentialsInvalid> => {
           const authorization = user && toAuthorization(user)
           return tls === undefined

@@ -24,6 +24,20 @@ it.effect.each([
   })
 )
 
+it.effect.each([
+  "ann:classified",
+  { user: "ann", password: "classified" },
+  { name: undefined, password: "classified" },
+  { name: "ann:1", password: "classified" }
+])("a client refuses the user %j, and does not print the password", (user) =>
+  Effect.gen(function* () {
+    const layer = NodeRaft.layerClient(Total, { endpoints: ["127.0.0.1:7201"], user: user as never })
+    const { message } = yield* Effect.flip(Layer.build(layer))
+    assert.match(message, /^user: .*expected \{ name, password \}/)
+    assert.notInclude(message, "classified")
+  })
+)
+
 it.each([
   [{ paylod: {} }, /"Add" has an unknown field "paylod"; expected one of: payload/],
   [{ error: [Schema.String] }, /"Add": error must be one Schema/]

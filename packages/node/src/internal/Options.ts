@@ -2,7 +2,7 @@
  * The types of the options of `NodeRaft`, for callers without a type check. What a value means is checked where it is used:
  * by the core, the transport or the HTTP server.
  */
-import { decodeOption } from "@effect-raft/core/RaftConfig"
+import { decodeOption, InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
@@ -23,7 +23,8 @@ export const client = {
   ...security,
   user: Schema.optional(
     Schema.Struct({
-      name: Schema.String,
+      // The login is sent as `NAME:PASSWORD`, so a colon would end the name.
+      name: Schema.String.check(Schema.isPattern(/^[^:]+$/)),
       password: Schema.Union([Schema.String, Schema.Redacted(Schema.String)])
     })
   )
@@ -57,3 +58,15 @@ export const validate = (schemas: Readonly<Record<string, Schema.Codec<unknown>>
   Effect.forEach(Object.entries(schemas), ([name, schema]) =>
     decodeOption(name, schema, Reflect.get(options, name))
   )
+
+/** Unlike the other errors, that of `user` does not show the value, which may contain a password. */
+export const validateClient = ({ user, ...options }: Record<keyof typeof client, unknown>) =>
+  Schema.is(client.user)(user)
+    ? validate(security, options)
+    : Effect.fail(
+        new InvalidOptions({
+          option: "user",
+          detail:
+            "invalid value: expected { name, password }, with a name without a colon, and a string or Redacted as password"
+        })
+      )
