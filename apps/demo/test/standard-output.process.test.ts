@@ -89,7 +89,7 @@ describe("a command that is done", () => {
     "exits although something keeps the event loop alive, as a connection attempt that fetch has abandoned does",
     () =>
       Effect.gen(function* () {
-        const preload = "data:text/javascript,setTimeout(() => process.exit(9), 20_000)"
+        const preload = "data:text/javascript,setInterval(() => {}, 1000)"
         const { code, stdout } = yield* Command.run(["--version"], "", { preload })
         expect([code, stdout]).toEqual([0, expect.stringContaining("effect-raft")])
       })

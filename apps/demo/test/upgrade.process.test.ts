@@ -58,6 +58,7 @@ describe("a rolling upgrade", () => {
       const nodes = yield* Effect.forEach(places, (place) => serve(place, earlier), { concurrency: 3 })
 
       const urls = places.map(({ url }) => url)
+      yield* Effect.forEach(urls, Http.awaitReady)
       const clients = [
         ["session", yield* connect(places, true)],
         ["plain", yield* connect(places, false)]
