@@ -73,7 +73,7 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
     nodes.push(...started)
     const file = NodePath.join(directory, "monday.backup")
     expect(yield* increment(100)).toBe(105)
-    yield* Effect.repeat(Effect.zip(admin.status, Admin.statusOf(url(1))), {
+    yield* Effect.repeat(Effect.zip(admin.status, Admin.fetchStatus(url(1))), {
       until: ([leading, own]) => own.appliedIndex >= leading.commitIndex
     })
 

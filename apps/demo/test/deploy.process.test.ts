@@ -4,7 +4,7 @@ import { globSync, mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSy
 import { resolve } from "node:path"
 import { gauges } from "@effect-raft/cluster/internal/http/Metrics"
 import { fromReason, ShuttingDown, StateDiverged } from "@effect-raft/core/RaftError"
-import * as RaftMetrics from "@effect-raft/core/RaftMetrics"
+import { RaftMetrics } from "@effect-raft/core/unstable"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { describe, expect, it } from "@effect/vitest"

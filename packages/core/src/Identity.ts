@@ -6,5 +6,5 @@
  *
  * @since 0.1.0
  */
-export { ClusterId, clusterIdOf, newStore, short, StoredIdentity } from "./internal/model/ClusterIdentity.ts"
-export { ClusterName, defaultGroup, GroupId, NodeId } from "./internal/model/NodeId.ts"
+export { ClusterId, StoredIdentity } from "./internal/model/ClusterIdentity.ts"
+export { ClusterName, GroupId, NodeId } from "./internal/model/NodeId.ts"

@@ -7,17 +7,14 @@
  * @since 0.1.0
  */
 export {
-  configurationsIn,
   decodeBlock,
   encodeBlock,
-  entryAt,
   type EntryBlock,
   type EntryId,
   lastIndex,
   type LogEntry,
-  MalformedBlock,
-  termAt
+  MalformedBlock
 } from "./internal/model/LogEntry.ts"
-export { LogIndex, plus as addToIndex } from "./internal/model/LogIndex.ts"
+export { LogIndex } from "./internal/model/LogIndex.ts"
 export { SnapshotMeta } from "./internal/model/Snapshot.ts"
 export { Term } from "./internal/model/Term.ts"

@@ -7,17 +7,11 @@
  */
 export {
   allMembers,
-  fromPayload,
-  isMember,
-  isSame,
-  isVoter,
   Learner,
   Member,
   Membership,
   MembershipChange,
   MembershipRejection,
   ofVoters,
-  PeerAddress,
-  toRecoveryPayload,
-  votingSets
+  PeerAddress
 } from "./internal/model/Membership.ts"

@@ -7,12 +7,6 @@
 import type * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 
-export {
-  makeShared as makeTimeSlices,
-  type Shared as TimeSlices,
-  sliceMillis
-} from "./internal/model/TimeSlice.ts"
-
 /**
  * The reading of a monotonic clock in milliseconds. Only differences have a meaning.
  *

@@ -15,9 +15,6 @@ export {
   ConnectFailed,
   type ConnectionHandler,
   type ConnectOptions,
-  isProposalRequest,
-  isStreamRequest,
-  type ProposalRequest,
   RaftClientListener,
   RaftClientService,
   RaftClientTransport,
@@ -26,4 +23,3 @@ export {
   type ServerHandshake
 } from "./internal/ports/RaftClientTransport.ts"
 export { layer as layerMemory } from "./internal/memory/MemoryClientTransport.ts"
-export { traceParentBytes } from "./internal/model/Spans.ts"

@@ -6,4 +6,4 @@
  */
 export { RaftMessage } from "./internal/model/RaftMessage.ts"
 export { MalformedMessage } from "./internal/wire/MessageBytes.ts"
-export { decode, encode, encodedBytes, holdsViews } from "./internal/wire/MessageCodec.ts"
+export { decode, encode, encodedBytes } from "./internal/wire/MessageCodec.ts"

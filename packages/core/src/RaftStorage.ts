@@ -6,17 +6,12 @@
  * @since 0.1.0
  */
 export {
-  applyBatch,
-  damageAdvice,
   DamagedStore,
-  emptyState,
   extentAfter,
   extentOf,
   ForeignStore,
   type HardState,
   IoFailed,
-  isUsed,
-  lastIndexOf,
   type LogExtent,
   type LogStore,
   NotAStore,

@@ -1,12 +1,13 @@
 /**
- * The internals that `@effect-raft/testing` needs: it checks invariants on the state of a node, replaces its rules, and
- * runs it on a simulated network.
+ * The internals that the other packages of effect-raft need. The test kit checks invariants on the state of a node,
+ * replaces its rules, and runs it on a simulated network; the others share utilities, such as the parsing of options.
  *
- * **Not for applications or adapters.** Anything here may change in any release, also a patch release. The kit depends on
+ * **Not for applications or adapters.** Anything here may change in any release, also a patch release. The packages depend on
  * exactly one version of this package for that reason.
  *
  * @since 0.1.0
  */
+export { CommandFailed } from "./RaftError.ts"
 export { type Channel, invalidCommand } from "./internal/calls/Channel.ts"
 export type { Action, KeepSnapshotChunk, Persist, SendWhenDurable } from "./internal/consensus/Action.ts"
 export * as Configurations from "./internal/consensus/Configurations.ts"
@@ -27,9 +28,11 @@ export * as RaftOptions from "./internal/machine/RaftOptions.ts"
 export * as MemoryStorage from "./internal/memory/MemoryStorage.ts"
 export * as MemoryTransport from "./internal/memory/MemoryTransport.ts"
 export type { MemoryPeer, MemoryPeers } from "./internal/memory/MemoryTransport.ts"
-export { StoreId } from "./internal/model/ClusterIdentity.ts"
+export { clusterIdOf, newStore, StoreId } from "./internal/model/ClusterIdentity.ts"
 export * as LogEntry from "./internal/model/LogEntry.ts"
+export { configurationsIn, entryAt, termAt } from "./internal/model/LogEntry.ts"
 export * as LogIndex from "./internal/model/LogIndex.ts"
+export { plus as addToIndex } from "./internal/model/LogIndex.ts"
 export {
   type CommandResult,
   type Instance,
@@ -37,9 +40,18 @@ export {
   restoreFrom,
   type Tagged
 } from "./internal/model/Machine.ts"
-export { CommandFailed } from "./RaftError.ts"
 export * as Membership from "./internal/model/Membership.ts"
-export type { Configuration } from "./internal/model/Membership.ts"
+export {
+  type Configuration,
+  isMember,
+  isSame as isSameMembership,
+  isVoter,
+  fromPayload as membershipFromPayload,
+  toRecoveryPayload,
+  votingSets
+} from "./internal/model/Membership.ts"
+export { defaultGroup } from "./internal/model/NodeId.ts"
+export { decodeOption, toBytes, toMillis } from "./internal/model/Options.ts"
 export * as RaftMessage from "./internal/model/RaftMessage.ts"
 export {
   type AppendEntries,
@@ -50,13 +62,27 @@ export {
 export { ResolvedConfig } from "./internal/model/ResolvedConfig.ts"
 export type { SessionId, SessionLimits } from "./internal/model/SessionId.ts"
 export * as Snapshot from "./internal/model/Snapshot.ts"
+export { traceParentBytes } from "./internal/model/Spans.ts"
 export * as Term from "./internal/model/Term.ts"
+export {
+  makeShared as makeTimeSlices,
+  sliceMillis,
+  type Shared as TimeSlices
+} from "./internal/model/TimeSlice.ts"
 export { RaftRules, type Rules } from "./internal/node/Node.ts"
 export * as Replica from "./internal/node/Replica.ts"
 export { encodeReply } from "./internal/node/Replica.ts"
+export {
+  isProposalRequest,
+  isStreamRequest,
+  type ProposalRequest
+} from "./internal/ports/RaftClientTransport.ts"
+export { applyBatch, damageAdvice, emptyState, isUsed, lastIndexOf } from "./internal/ports/RaftStorage.ts"
 export * as LocalChannel from "./internal/server/LocalChannel.ts"
 export * as Session from "./internal/sessions/Session.ts"
 export * as SessionRecord from "./internal/sessions/SessionRecord.ts"
 export type { SessionAnswer } from "./internal/sessions/SessionRecord.ts"
+export * as RaftMetrics from "./internal/trace/RaftMetrics.ts"
 export * as RaftTrace from "./internal/trace/RaftTrace.ts"
 export type { RaftTracer, Step, Turn } from "./internal/trace/RaftTrace.ts"
+export { holdsViews } from "./internal/wire/MessageCodec.ts"

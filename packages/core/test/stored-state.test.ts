@@ -1,6 +1,7 @@
 /** The state of a store after very many batches. */
 import { describe, expect, it } from "vitest"
 import * as RaftStorage from "../src/RaftStorage.ts"
+import { applyBatch, emptyState, lastIndexOf } from "../src/internal/ports/RaftStorage.ts"
 import type { EntryBlock } from "../src/internal/model/LogEntry.ts"
 import * as Build from "./rules/Build.ts"
 import { index } from "./rules/Harness.ts"
@@ -9,11 +10,11 @@ import { index } from "./rules/Harness.ts"
 const blockCount = 200_000
 
 const written = (): RaftStorage.StoredState => {
-  const state = RaftStorage.emptyState()
+  const state = emptyState()
   const [block] = Build.blocks([1])
   for (let at = 1; at <= blockCount; at++) {
     const next: EntryBlock = { ...block!, firstIndex: index(at) }
-    RaftStorage.applyBatch(state, { blocks: [next] })
+    applyBatch(state, { blocks: [next] })
   }
   return state
 }
@@ -21,9 +22,9 @@ const written = (): RaftStorage.StoredState => {
 describe("a log of very many blocks", () => {
   it("keeps all later entries when it is compacted", () => {
     const state = written()
-    RaftStorage.applyBatch(state, { blocks: [], base: Build.logBase({ index: 10, term: 1 }) })
+    applyBatch(state, { blocks: [], base: Build.logBase({ index: 10, term: 1 }) })
     expect(state.base.index).toBe(10)
     expect([state.blocks.length, state.blocks[0]?.firstIndex]).toEqual([blockCount - 10, 11])
-    expect(RaftStorage.lastIndexOf(state)).toBe(blockCount)
+    expect(lastIndexOf(state)).toBe(blockCount)
   })
 })

@@ -7,8 +7,10 @@
  * @since 0.1.0
  */
 import { RoleOf } from "@effect-raft/core/CertificateRole"
-import { InvalidOptions, toMillis } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { toMillis } from "@effect-raft/core/unstable"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
+import { checkServer, makeCredentials } from "@effect-raft/transport-tcp/unstable"
 import * as NodeStream from "@effect/platform-node/NodeStream"
 import type * as Grpc from "@grpc/grpc-js"
 import type { NonEmptyReadonlyArray } from "effect/Array"
@@ -108,10 +110,10 @@ export const make: (
       for (const [name, value] of Object.entries(fields)) if (value !== undefined) metadata.set(name, value)
       return metadata
     }
-    const files = tls && (yield* Tls.make(tls))
+    const files = tls && (yield* makeCredentials(tls))
     const host = address.replace(/^\[|\]?:\d+$/g, "")
-    const checkServer = Tls.checkServer(yield* RoleOf)
-    const verify: Grpc.VerifyOptions = { checkServerIdentity: (_, peer) => checkServer(host, peer) }
+    const checkIdentity = checkServer(yield* RoleOf)
+    const verify: Grpc.VerifyOptions = { checkServerIdentity: (_, peer) => checkIdentity(host, peer) }
     const isSecure = files !== undefined || scheme === "https"
     // gRPC would send an IP address as the server's name, which Node refuses.
     const override =

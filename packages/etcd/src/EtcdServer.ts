@@ -5,13 +5,14 @@
  * @since 0.1.0
  */
 import { NodeId } from "@effect-raft/core/Identity"
-import { InvalidOptions, toBytes, toMillis } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { toBytes, toMillis } from "@effect-raft/core/unstable"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
 import { Auth } from "@effect-raft/kv/Auth"
 import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as Listener from "@effect-raft/transport-tcp/Listener"
+import { defaultMaxConnections, makeListener } from "@effect-raft/transport-tcp/unstable"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
@@ -141,7 +142,7 @@ const make = Effect.fnUntraced(function* (options: Options) {
     probes: Probes.make(backend),
     metrics: Metrics.format(backend)
   })
-  const listener = yield* Listener.make({
+  const listener = yield* makeListener({
     connectionsFrom: "etcd clients",
     listen: Host.formatHostPort(listen),
     tls,
@@ -180,7 +181,7 @@ const names: ReadonlyArray<string> = [
 ] satisfies ReadonlyArray<keyof Options>
 
 const check = Effect.fnUntraced(function* (options: Options) {
-  const { insecure = false, maxConnections = Listener.maxConnections("clients"), tls, url } = options
+  const { insecure = false, maxConnections = defaultMaxConnections("clients"), tls, url } = options
   const invalid = (option: keyof Options, expected: string) =>
     new InvalidOptions({
       option,

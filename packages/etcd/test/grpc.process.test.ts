@@ -1,5 +1,5 @@
 /** gRPC on the wire, with handlers that the tests supply. Timeouts run in virtual time. */
-import { MemoryBudget } from "@effect-raft/transport-tcp/Listener"
+import { MemoryBudget } from "@effect-raft/transport-tcp/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -21,6 +21,7 @@ import * as Stream from "effect/Stream"
 import { Kv } from "./Kv.ts"
 import * as KvError from "./KvError.ts"
 import * as Lock from "./Lock.ts"
+import { heldBy, queueOf } from "./internal/LockQueue.ts"
 import type { Entry } from "./internal/store/Entry.ts"
 import type { Changes, Reset } from "./internal/Changes.ts"
 
@@ -74,7 +75,7 @@ export const observe = (name: string): Stream.Stream<Option.Option<Leader>, KvEr
       () => new Map<string, Entry>(),
       (candidates, item) => {
         const next = apply(candidates, item)
-        return [next, [Option.fromUndefinedOr(Lock.queueOf(name, Array.from(next.values()))[0])]]
+        return [next, [Option.fromUndefinedOr(queueOf(name, Array.from(next.values()))[0])]]
       }
     ),
     Stream.map(Option.map(toLeader)),
@@ -83,7 +84,7 @@ export const observe = (name: string): Stream.Stream<Option.Option<Leader>, KvEr
 
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
-const toLeader = (entry: Entry): Leader => ({ ...Lock.heldBy(entry), value: decoder.decode(entry.value) })
+const toLeader = (entry: Entry): Leader => ({ ...heldBy(entry), value: decoder.decode(entry.value) })
 
 const apply = (candidates: ReadonlyMap<string, Entry>, item: Reset | Changes): Map<string, Entry> => {
   if (item._tag === "Reset") return new Map(item.entries.map((entry) => [entry.key, entry]))

@@ -6,7 +6,8 @@
  * @since 0.1.0
  */
 import * as Leadership from "@effect-raft/core/Leadership"
-import { InvalidOptions, toBytes } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { toBytes } from "@effect-raft/core/unstable"
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"

@@ -21,7 +21,7 @@ export {
   type JsonEntry,
   of as entryToJson,
   ofChange as changeToJson,
-  textOf
+  decodeText
 } from "./internal/http/JsonEntry.ts"
 export { KvApi as api } from "./internal/http/KvApi.ts"
 

@@ -28,10 +28,12 @@ import * as Stream from "effect/Stream"
 import { Kv } from "./Kv.ts"
 import * as KvError from "./KvError.ts"
 import * as Lease from "./Lease.ts"
-import type { Entry, Revision } from "./internal/store/Entry.ts"
+import type { Revision } from "./internal/store/Entry.ts"
 import * as KeyRange from "./internal/store/KeyRange.ts"
-import * as Txn from "./Txn.ts"
 import * as Errors from "./internal/Errors.ts"
+import { type Held, heldBy, keyOf, queueOf } from "./internal/LockQueue.ts"
+
+export { type Held, keyOf }
 
 /**
  * The options of a lock, and of an election.
@@ -48,23 +50,6 @@ export interface Options {
   readonly wait?: Duration.Input
   /** Runs once if the call has to wait, with the value of the holder's key, or an empty one if that could not be read. */
   readonly onWait?: (holder: string) => Effect.Effect<void>
-}
-
-/**
- * A lock that this process has.
- *
- * @category models
- * @since 0.1.0
- */
-export interface Held {
-  /** The key of this holder. */
-  readonly key: string
-  /**
-   * A number that is higher than that of every holder before: the revision of the key. To compare it, use `condition`.
-   */
-  readonly fencingToken: Revision
-  /** Holds as long as this process has the lock. A transaction with it changes nothing when another one may have got the lock. */
-  readonly condition: Txn.Comparison
 }
 
 /**
@@ -174,39 +159,6 @@ const lost = (lease: Lease.Id, detail: string) =>
 
 const keyLost = (lease: Lease.Id, key: string) =>
   lost(lease, `${key} was deleted or written by another process`)
-
-/**
- * What the holder with this key has.
- *
- * @category functions
- * @since 0.1.0
- */
-export const heldBy = ({ createRevision, key, revision }: Entry): Held => ({
-  key,
-  fencingToken: createRevision,
-  // A leader that was elected by etcd's client rewrites its key to proclaim a value, and remains the leader.
-  condition: Txn.hasRevision(key, revision)
-})
-
-/**
- * The key with which a lease takes part in a lock: `NAME/ID`, with the id in hexadecimal, as etcd's clients write it.
- *
- * @category functions
- * @since 0.1.0
- */
-export const keyOf = (name: string, lease: Lease.Id): string => `${name}/${Lease.formatId(lease)}`
-
-/**
- * The holder of a lock and the processes that wait for it, in order. Other keys with the same prefix, such as those of
- * the lock `NAME/OTHER`, do not count.
- *
- * @category functions
- * @since 0.1.0
- */
-export const queueOf = (name: string, entries: ReadonlyArray<Entry>): ReadonlyArray<Entry> =>
-  entries
-    .filter(({ key, lease }) => lease !== null && key === keyOf(name, lease))
-    .toSorted((one, other) => one.createRevision - other.createRevision)
 
 /** Fails when the key of a holder was deleted or written. */
 const changeOf = (kv: Kv["Service"], held: Held, lease: Lease.Id) =>

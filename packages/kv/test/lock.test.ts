@@ -11,6 +11,7 @@ import * as Election from "../src/Election.ts"
 import { Kv } from "../src/Kv.ts"
 import * as KvError from "../src/KvError.ts"
 import * as Lock from "../src/Lock.ts"
+import { heldBy } from "../src/internal/LockQueue.ts"
 import * as Txn from "../src/Txn.ts"
 import * as KvNodes from "./support/KvNodes.ts"
 import { because } from "../src/internal/Errors.ts"
@@ -188,7 +189,7 @@ describe("a lock", () => {
       yield* drive(kv().put(key, Uint8Array.of(1), { lease }))
       yield* advance("5 seconds")
       assert.deepStrictEqual(events, [])
-      const { condition } = Lock.heldBy(Option.getOrThrow(yield* drive(kv().get(key))))
+      const { condition } = heldBy(Option.getOrThrow(yield* drive(kv().get(key))))
       assert.isTrue((yield* drive(kv().txn({ if: [condition], then: [Txn.delete(key)] }))).succeeded)
       yield* advance("2 seconds")
       assert.deepStrictEqual(events, ["a begins", "a ends"])

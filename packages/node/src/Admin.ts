@@ -16,7 +16,7 @@ import * as Endpoint from "./Endpoint.ts"
 import { api, type Member, type Status } from "./internal/admin/Api.ts"
 
 export { api, Member, Status } from "./internal/admin/Api.ts"
-export { membersOf } from "./internal/admin/Members.ts"
+export { toMembers } from "./internal/admin/Members.ts"
 
 /**
  * An operation has failed.
@@ -83,7 +83,7 @@ export interface Admin {
  * @category functions
  * @since 0.1.0
  */
-export const statusOf = (
+export const fetchStatus = (
   url: string,
   timeout: Duration.Input = statusTimeoutMillis
 ): Effect.Effect<Status, Endpoint.EndpointsInvalid | Endpoint.RequestFailed, HttpClient> =>
@@ -96,7 +96,7 @@ export const statusOf = (
  * @category functions
  * @since 0.1.0
  */
-export const clusterOf = (
+export const checkSameCluster = (
   nodes: ReadonlyArray<{ readonly url: string; readonly clusterId: string | null }>,
   expected?: string
 ): Effect.Effect<string | undefined, AdminError> => {
@@ -159,7 +159,7 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
       )
       const answers = results.filter(Result.isSuccess).map(({ success }) => success)
       const problems = results.filter(Result.isFailure).map(({ failure }) => failure.message)
-      return { answers, problems, clusterId: yield* clusterOf(answers, expected) }
+      return { answers, problems, clusterId: yield* checkSameCluster(answers, expected) }
     })
 
     // A given endpoint is preferred to the URL that other nodes know, because that may be reachable only for them.

@@ -25,7 +25,7 @@ export {
   BadRequest,
   type Denial,
   toDenial,
-  failureOf,
+  toFailure,
   Forbidden,
   OutcomeUnknown,
   RefuseBadRequests,
@@ -68,7 +68,7 @@ export type NodeHttp = Server | Node | RefuseBadRequests
  *
  * const handlers = HttpApiBuilder.group(api, "counter", (handlers) =>
  *   Effect.map(Counter, (counter) =>
- *     handlers.handle("increment", () => Effect.mapError(counter.Increment(), NodeHttp.failureOf))
+ *     handlers.handle("increment", () => Effect.mapError(counter.Increment(), NodeHttp.toFailure))
  *   )
  * )
  *

@@ -51,6 +51,6 @@ it.effect("an invalid payload is named with its command and field, and is a bad 
   Effect.gen(function* () {
     const error = yield* Effect.flip(Total.use((total) => total.Add({ by: 1.5 })))
     assert.match(error.message, /Add: Expected an integer.* at \["by"\]/)
-    assert.strictEqual(NodeHttp.failureOf(error).error, "BadRequest")
+    assert.strictEqual(NodeHttp.toFailure(error).error, "BadRequest")
   }).pipe(Effect.provide(Total.layerMemory))
 )

@@ -5,7 +5,8 @@
  *
  * @since 0.1.0
  */
-import { type InvalidOptions, toBytes } from "@effect-raft/core/RaftConfig"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { toBytes } from "@effect-raft/core/unstable"
 import type { RaftStorage, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"

@@ -13,6 +13,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import { prefixOf, segmentBytes, temporaryDirectory, withStore, writeAll } from "./support.ts"
+import type { ContractCase } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 
 const directoryOf =
   (root: string) =>
@@ -40,7 +41,7 @@ describe("FileStorage on real files keeps the contract: it", () => {
 })
 
 describe("FileStorage on files in memory keeps the contract: it", () => {
-  const run = (one: (files: MemoryLogFileSystem.MemoryLogFileSystem) => RaftStorageContract.ContractCase) =>
+  const run = (one: (files: MemoryLogFileSystem.MemoryLogFileSystem) => ContractCase) =>
     Effect.suspend(() => {
       const files = MemoryLogFileSystem.make()
       const layer = FileStore.layer({ directory: directoryOf("/"), segmentBytes })

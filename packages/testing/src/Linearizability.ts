@@ -18,4 +18,3 @@ export {
 } from "./internal/linearizability/KvModel.ts"
 export { check, render, type Verdict } from "./internal/linearizability/Linearizability.ts"
 export { type Model, Unknown } from "./internal/linearizability/Model.ts"
-export { type RegisterInput, RegisterModel } from "./internal/linearizability/RegisterModel.ts"

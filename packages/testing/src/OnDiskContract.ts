@@ -22,8 +22,7 @@ import {
 } from "./internal/contracts/OnDiskContractKit.ts"
 import { violated } from "./internal/contracts/StorageContractKit.ts"
 
-export type { ContractCase, ContractOptions } from "./internal/contracts/OnDiskContractKit.ts"
-export { ContractViolation } from "./internal/contracts/StorageContractKit.ts"
+export type { ContractOptions } from "./internal/contracts/OnDiskContractKit.ts"
 
 /**
  * All cases that apply to the state. Run each as a test: `it.live(name, () => run)`.

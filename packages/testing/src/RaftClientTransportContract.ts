@@ -11,7 +11,6 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
-import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import type {
   AcceptedConnection,
@@ -24,21 +23,9 @@ import type {
   ServerHandshake
 } from "@effect-raft/core/RaftClientTransport"
 import { NotLeader, OutcomeUnknown, Overloaded } from "@effect-raft/core/RaftError"
-import { ClusterId, ClusterName, defaultGroup, GroupId, NodeId } from "@effect-raft/core/Identity"
-
-/**
- * The transport does not meet a requirement.
- *
- * @category errors
- * @since 0.1.0
- */
-export class ContractViolation extends Schema.TaggedError<ContractViolation>()("ContractViolation", {
-  detail: Schema.String
-}) {
-  override get message() {
-    return `Broken client transport contract: ${this.detail}`
-  }
-}
+import { ClusterId, ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
+import { defaultGroup } from "@effect-raft/core/unstable"
+import { type Case, ContractViolation } from "./Contract.ts"
 
 /**
  * A transport, and a listener that it reaches.
@@ -55,23 +42,12 @@ export interface Site {
 }
 
 /**
- * One requirement. `run` fails, dies or does not end if it is not met.
- *
- * @category models
- * @since 0.1.0
- */
-export interface ContractCase {
-  readonly name: string
-  readonly run: Effect.Effect<void, ContractViolation | ConnectFailed>
-}
-
-/**
  * All cases, each with its own site.
  *
  * @category functions
  * @since 0.1.0
  */
-export const cases = (site: Effect.Effect<Site, never, Scope.Scope>): ReadonlyArray<ContractCase> =>
+export const cases = (site: Effect.Effect<Site, never, Scope.Scope>): ReadonlyArray<Case<ConnectFailed>> =>
   requirements.map(({ name, test }) => ({ name, run: site.pipe(Effect.flatMap(test), Effect.scoped) }))
 
 // --- both ends ----------------------------------------------------------------------------------------

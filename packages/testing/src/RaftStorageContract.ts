@@ -13,7 +13,8 @@
  */
 import * as Effect from "effect/Effect"
 import type { StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
-import { defaultGroup, GroupId } from "@effect-raft/core/Identity"
+import { GroupId } from "@effect-raft/core/Identity"
+import { defaultGroup } from "@effect-raft/core/unstable"
 import * as LogBaseScripts from "./internal/contracts/LogBaseScripts.ts"
 import * as SnapshotContract from "./internal/contracts/SnapshotContract.ts"
 import * as SnapshotWriterContract from "./internal/contracts/SnapshotWriterContract.ts"
@@ -41,9 +42,6 @@ import {
   truncate,
   vote
 } from "./internal/contracts/StorageScripts.ts"
-
-export { ContractViolation } from "./internal/contracts/StorageContractKit.ts"
-export type { ContractCase } from "./internal/contracts/StorageContractKit.ts"
 
 /**
  * What the cases may assume about the storage under test.

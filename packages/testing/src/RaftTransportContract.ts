@@ -24,7 +24,6 @@ import {
   b,
   c,
   connect,
-  type ContractViolation,
   expect,
   expectSame,
   isProbe,
@@ -35,19 +34,9 @@ import {
   send,
   type Sites
 } from "./internal/contracts/TransportContractNode.ts"
+import type { Case, ContractViolation } from "./Contract.ts"
 
-export { ContractViolation, type Site } from "./internal/contracts/TransportContractNode.ts"
-
-/**
- * One requirement. `run` fails, dies or does not end if it is not met.
- *
- * @category models
- * @since 0.1.0
- */
-export interface ContractCase {
-  readonly name: string
-  readonly run: Effect.Effect<void, ContractViolation | TransportError>
-}
+export type { Site } from "./internal/contracts/TransportContractNode.ts"
 
 /**
  * Makes a new network. Its result makes the sites of that network, one for each node.
@@ -63,7 +52,7 @@ export type Network = Effect.Effect<Sites, TransportError, Scope.Scope>
  * @category functions
  * @since 0.1.0
  */
-export const cases = (network: Network): ReadonlyArray<ContractCase> =>
+export const cases = (network: Network): ReadonlyArray<Case<TransportError>> =>
   requirements.map(({ name, test }) => ({
     name,
     run: network.pipe(Effect.flatMap(test), Effect.scoped)

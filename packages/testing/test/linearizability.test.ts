@@ -11,11 +11,7 @@ import {
   type KvOutput
 } from "../src/internal/linearizability/KvModel.ts"
 import * as Linearizability from "../src/internal/linearizability/Linearizability.ts"
-import {
-  type RegisterInput,
-  RegisterModel,
-  type RegisterOutput
-} from "../src/internal/linearizability/RegisterModel.ts"
+import { type RegisterInput, RegisterModel, type RegisterOutput } from "./linearizability/RegisterModel.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Generated from "./linearizability/Generated.ts"
 import { allOrders } from "./linearizability/allOrders.ts"

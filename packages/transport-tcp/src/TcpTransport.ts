@@ -16,7 +16,8 @@ import {
   TransportError
 } from "@effect-raft/core/RaftTransport"
 import type { PeerAddress } from "@effect-raft/core/Membership"
-import { type InvalidOptions, toBytes, toMillis } from "@effect-raft/core/RaftConfig"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { toBytes, toMillis } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"

@@ -1,5 +1,4 @@
 /** Raft peers and clients over TCP, with optional mutual TLS. */
-export * as Listener from "./Listener.ts"
 export * as TcpClientServer from "./TcpClientServer.ts"
 export * as TcpClientTransport from "./TcpClientTransport.ts"
 export * as TcpTransport from "./TcpTransport.ts"

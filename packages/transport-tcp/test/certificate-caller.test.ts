@@ -1,5 +1,5 @@
 import { assert, it } from "@effect/vitest"
-import * as Tls from "../src/Tls.ts"
+import { toCaller } from "../src/internal/tls/CertificateCaller.ts"
 
 // As Node writes the subjects of certificates that were made with openssl.
 it.each([
@@ -13,5 +13,5 @@ it.each([
   [undefined, null]
 ])("the certificate for %j names the caller %j", (subject, name) => {
   const certificate = { subject, subjectAltName: undefined, issuer: "CN=authority" }
-  assert.strictEqual(Tls.toCaller(certificate, () => undefined).id, name)
+  assert.strictEqual(toCaller(certificate, () => undefined).id, name)
 })

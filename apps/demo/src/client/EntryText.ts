@@ -9,7 +9,7 @@ const needsEscapes = /[\p{Cc}\p{Cs}]/u
 export const ofText = (text: string): string => (needsEscapes.test(text) ? JSON.stringify(text) : text)
 
 const shownValue = (value: Uint8Array): string => {
-  const text = KvHttp.textOf(value)
+  const text = KvHttp.decodeText(value)
   return text === undefined ? `(${value.byteLength} bytes)` : ofText(text)
 }
 

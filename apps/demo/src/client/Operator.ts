@@ -57,7 +57,7 @@ export const failureOf = (
 
 /** The status of the node at this URL; `undefined` if it does not answer. */
 export const statusAt = (url: string): Effect.Effect<Admin.Status | undefined> =>
-  Admin.statusOf(url).pipe(
+  Admin.fetchStatus(url).pipe(
     Effect.orElseSucceed(() => undefined),
     Effect.provide(FetchHttpClient.layer)
   )

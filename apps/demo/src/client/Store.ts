@@ -120,7 +120,7 @@ const survey = Effect.fnUntraced(function* (
   const answers = (yield* Effect.forEach(nodes, ask, { concurrency: 16 })).flat()
   const rank = ({ url }: Discovery.Node) => (answers.some((answer) => answer.url === url) ? 0 : 1)
   return {
-    clusterId: yield* Effect.mapError(Admin.clusterOf(answers), (error) => failureOf(error)),
+    clusterId: yield* Effect.mapError(Admin.checkSameCluster(answers), (error) => failureOf(error)),
     ordered: nodes.toSorted((one, other) => rank(one) - rank(other))
   }
 })

@@ -58,7 +58,7 @@ export const status = Command.make(
     const nodes = answers.flatMap(({ endpoint, status }) =>
       status === null ? [] : [{ url: endpoint ?? "", clusterId: status.clusterId }]
     )
-    yield* Effect.mapError(Admin.clusterOf(nodes, clusterId), (error) => Operator.failureOf(error))
+    yield* Effect.mapError(Admin.checkSameCluster(nodes, clusterId), (error) => Operator.failureOf(error))
     if (answers.every(({ status }) => status === null)) {
       return yield* new CommandFailed({
         message: "no node answers at these endpoints; name other nodes with --endpoint",

@@ -146,8 +146,8 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     seed: 18,
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
     file: "log/Recovery.ts",
-    find: "  RaftStorage.applyBatch(state, batch)\n",
-    replace: "  const { truncateFrom: _ignored, ...rest } = batch\n  RaftStorage.applyBatch(state, rest)\n"
+    find: "  applyBatch(state, batch)\n",
+    replace: "  const { truncateFrom: _ignored, ...rest } = batch\n  applyBatch(state, rest)\n"
   },
   {
     name: "entries below the snapshot come back when the log is read",

@@ -1,7 +1,7 @@
 /**
  * The handlers of a node's dashboard. They are loaded with the first request.
  */
-import { defaultGroup } from "@effect-raft/core/Identity"
+import { defaultGroup } from "@effect-raft/core/unstable"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Endpoint from "@effect-raft/node/Endpoint"
@@ -73,7 +73,7 @@ const sourcesOf = (
 ): Effect.Effect<ReadonlyArray<Hub.Source>, never, HttpClient> =>
   Effect.gen(function* () {
     const client = yield* ofOwnCluster(raft)
-    const members = Admin.membersOf(raft, ownUrl, yield* raft.status)
+    const members = Admin.toMembers(raft, ownUrl, yield* raft.status)
     return [
       { id: raft.nodeId, url: null, reports: own },
       ...members
@@ -106,7 +106,7 @@ const atLeader = (raft: RaftNode.Any, { client, stopping, url: ownUrl }: Server)
     }
     const status = yield* raft.status
     const { leader } = status
-    const url = Admin.membersOf(raft, ownUrl, status).find(({ id }) => id === leader)?.http ?? null
+    const url = Admin.toMembers(raft, ownUrl, status).find(({ id }) => id === leader)?.http ?? null
     if (url === null) {
       return Remote.unreachable(
         leader === null

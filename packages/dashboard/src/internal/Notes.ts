@@ -6,6 +6,7 @@
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as Membership from "@effect-raft/core/Membership"
+import { isSameMembership } from "@effect-raft/core/unstable"
 import type { Any, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -111,7 +112,7 @@ export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError>
         ledTerm = term
         silentSinceMillis = undefined
       }
-      if (before !== undefined && !Membership.isSame(before.membership, membership)) {
+      if (before !== undefined && !isSameMembership(before.membership, membership)) {
         notes.add({ _tag: "Members", ...idsOf(membership) })
       }
       before = status

@@ -1,7 +1,7 @@
 /**
  * What a node tells about itself, to its own page and to the nodes whose pages show it too: `GET /reports`, one JSON text in each line.
  */
-import * as RaftMetrics from "@effect-raft/core/RaftMetrics"
+import { RaftMetrics } from "@effect-raft/core/unstable"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
 import type * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -47,7 +47,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
   Effect.gen(function* () {
     const status = yield* raft.status
     const log = yield* raft.log
-    const members = Admin.membersOf(raft, server.url, status)
+    const members = Admin.toMembers(raft, server.url, status)
     const metrics = (yield* server.metrics).filter(
       ({ attributes }) =>
         attributes?.["node"] === raft.nodeId && (attributes["group"] ?? raft.groupId) === raft.groupId

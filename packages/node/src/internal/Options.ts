@@ -2,7 +2,8 @@
  * The types of the options of `NodeRaft`, for callers without a type check. What a value means is checked where it is used:
  * by the core, the transport or the HTTP server.
  */
-import { decodeOption, InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { decodeOption } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"

@@ -50,7 +50,7 @@ const routes = Layer.provide(
   HttpApiBuilder.group(api, "total", (handlers) =>
     Effect.map(Total, (total) =>
       handlers.handleAll({
-        add: ({ payload }) => Effect.mapError(total.Add(payload), NodeHttp.failureOf),
+        add: ({ payload }) => Effect.mapError(total.Add(payload), NodeHttp.toFailure),
         unannotated: () => Effect.void,
         secret: () => Effect.void,
         export: () => Effect.void,

@@ -5,7 +5,7 @@ import { type ActionError, RaftWorkflows } from "../../RaftWorkflows.ts"
 import { NotFound, Refused, WorkflowsApi } from "./Api.ts"
 
 const ofRead = (error: Exclude<ActionError, { readonly _tag: "ActionRefused" }>) =>
-  error._tag === "WorkflowNotFound" ? NotFound.make({ message: error.message }) : NodeHttp.failureOf(error)
+  error._tag === "WorkflowNotFound" ? NotFound.make({ message: error.message }) : NodeHttp.toFailure(error)
 
 const ofAction = (error: ActionError) =>
   error._tag === "ActionRefused" ? Refused.make({ message: error.message }) : ofRead(error)
@@ -18,10 +18,10 @@ export const layer = HttpApiBuilder.group(WorkflowsApi, "workflows", (handlers) 
         workflows.list({ ...rest, newerThan, olderThan }).pipe(
           // The schema has checked the ages.
           Effect.catchTag("InvalidOptions", Effect.die),
-          Effect.mapError(NodeHttp.failureOf)
+          Effect.mapError(NodeHttp.toFailure)
         ),
       overview: () =>
-        Effect.mapError(Effect.all({ counts, runners, usage }, { concurrency: 3 }), NodeHttp.failureOf),
+        Effect.mapError(Effect.all({ counts, runners, usage }, { concurrency: 3 }), NodeHttp.toFailure),
       show: ({ params }) => Effect.mapError(workflows.show(params.id), ofRead),
       retry: ({ params, payload }) => Effect.mapError(workflows.retry(params.id, payload), ofAction),
       interrupt: ({ params }) => Effect.mapError(workflows.interrupt(params.id), ofAction),

@@ -10,7 +10,8 @@
  * A message that does not fit into a command of the log would be refused each time, and workflows would send it again and again. So
  * the caller gets a defect with {@link MessageTooLarge}, and in the place of a large reply that defect is saved.
  */
-import { InvalidOptions, toBytes } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { toBytes } from "@effect-raft/core/unstable"
 import { RaftError } from "@effect-raft/core/RaftError"
 import type * as ByteSize from "effect/ByteSize"
 import * as Cause from "effect/Cause"

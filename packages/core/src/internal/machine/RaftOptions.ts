@@ -3,7 +3,8 @@
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { decodeOption, InvalidOptions } from "../../RaftConfig.ts"
+import { InvalidOptions } from "../../RaftConfig.ts"
+import { decodeOption } from "../model/Options.ts"
 import type * as RaftNode from "../../RaftNode.ts"
 import { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { type Membership, none, ofVoters } from "../model/Membership.ts"

@@ -4,7 +4,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import * as RaftMetrics from "../../RaftMetrics.ts"
+import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { Action } from "../consensus/Action.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"

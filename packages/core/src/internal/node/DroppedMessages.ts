@@ -5,7 +5,7 @@
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import * as RaftMetrics from "../../RaftMetrics.ts"
+import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { DropReason, MessageDropped } from "../consensus/Action.ts"
 
 const quietMillis = 60_000

@@ -5,7 +5,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
-import * as RaftMetrics from "../../RaftMetrics.ts"
+import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { SnapshotPurpose } from "../ports/RaftStorage.ts"
 
 /** The pause after the first failure. Each further one doubles it. */

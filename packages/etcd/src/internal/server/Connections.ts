@@ -1,5 +1,5 @@
 /** One port for gRPC and JSON: identifies the client of each connection, and tells HTTP/2 from HTTP/1 by the first bytes. */
-import type * as Listener from "@effect-raft/transport-tcp/Listener"
+import type { Listener } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import type * as Net from "node:net"
 import * as EtcdError from "../protocol/EtcdError.ts"
@@ -17,7 +17,7 @@ const http2Preface = Buffer.from("PRI")
 
 /** Passes each connection of the listener to the server of its protocol. */
 export const serve = (
-  listener: Listener.Listener,
+  listener: Listener,
   servers: Record<"grpc" | "json", (socket: Net.Socket, peer: Peer) => void>
 ): Effect.Effect<void> => {
   const accounts = Memory.make(listener.memory)

@@ -1,5 +1,5 @@
 /** The text of `/metrics` on the etcd port: the metrics of the process, and those that alerts for etcd use, under etcd's names. */
-import * as RaftMetrics from "@effect-raft/core/RaftMetrics"
+import { RaftMetrics } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"

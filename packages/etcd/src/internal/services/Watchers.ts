@@ -3,7 +3,7 @@
  *
  * All methods run inside a read of the node, and return the responses to send, in order.
  */
-import { sliceMillis } from "@effect-raft/core/Monotonic"
+import { sliceMillis } from "@effect-raft/core/unstable"
 import type { Cursor } from "@effect-raft/core/StateMachine"
 import * as Key from "@effect-raft/kv/Key"
 import type { Bounds, Change } from "@effect-raft/kv/Kv"

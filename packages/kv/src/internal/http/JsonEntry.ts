@@ -37,7 +37,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
  * @category json
  * @since 0.1.0
  */
-export const textOf = (value: Uint8Array): string | undefined => {
+export const decodeText = (value: Uint8Array): string | undefined => {
   try {
     return decoder.decode(value)
   } catch {
@@ -46,7 +46,7 @@ export const textOf = (value: Uint8Array): string | undefined => {
 }
 
 const valueOf = (value: Uint8Array, values: Values) => {
-  const text = values === "text" ? textOf(value) : undefined
+  const text = values === "text" ? decodeText(value) : undefined
   if (text !== undefined) return { value: text }
   return values === "text" ? { base64: Base64.encode(value) } : { value: Base64.encode(value) }
 }

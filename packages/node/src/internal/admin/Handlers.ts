@@ -2,7 +2,7 @@
  * The handlers for the node's status, metrics and backups, and for operators.
  */
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as Membership from "@effect-raft/core/Membership"
+import { isMember } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -11,7 +11,7 @@ import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import * as ApiError from "../http/ApiError.ts"
 import * as Api from "./Api.ts"
 import * as Backups from "./Backups.ts"
-import { membersOf, urlOf } from "./Members.ts"
+import { toMembers, urlOf } from "./Members.ts"
 
 export interface Options {
   readonly node: RaftNode.Any
@@ -47,7 +47,7 @@ const layerNode = ({ node, scrape, url }: Options) =>
           Effect.map(node.status, (status) => ({
             ...status,
             machine: node.machineName,
-            members: membersOf(node, url(), status)
+            members: toMembers(node, url(), status)
           })),
         health: () =>
           Effect.flatMap(node.status, (status) =>
@@ -86,7 +86,7 @@ const serving = ({
       ? unhealthy(
           null,
           "the node knows no leader" +
-            (Membership.isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
+            (isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
             reasonsOf(refusals)
         )
       : leader === null || health.state !== "Healthy"
@@ -98,7 +98,7 @@ const reasonsOf = (refusals: RaftNode.RaftStatus["refusals"]): string =>
 
 /** Requests are not forwarded; other nodes answer with the leader's URL. */
 const layerOperator = ({ node, url }: Options) => {
-  const failureOf = (error: RaftError) => {
+  const toFailure = (error: RaftError) => {
     const { message, outcome, reason } = error
     // First, so that no reason can be mapped to "no effect" by mistake.
     if (outcome === "unknown") return ApiError.outcomeUnknown(error)
@@ -122,12 +122,12 @@ const layerOperator = ({ node, url }: Options) => {
     handlers.handleAll({
       changeMembership: ({ payload }) =>
         Effect.zipWith(node.changeMembership(payload), node.status, (membership, { refusals }) => ({
-          members: membersOf(node, url(), { membership, refusals })
-        })).pipe(Effect.mapError(failureOf)),
+          members: toMembers(node, url(), { membership, refusals })
+        })).pipe(Effect.mapError(toFailure)),
       transferLeadership: ({ payload }) =>
         Effect.mapBoth(node.transferLeadership(payload), {
           onSuccess: (leader) => ({ leader }),
-          onFailure: failureOf
+          onFailure: toFailure
         })
     })
   )

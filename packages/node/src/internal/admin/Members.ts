@@ -2,6 +2,7 @@
  * The members of a cluster as the admin API shows them.
  */
 import * as Membership from "@effect-raft/core/Membership"
+import { votingSets } from "@effect-raft/core/unstable"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { Member } from "./Api.ts"
 
@@ -12,12 +13,12 @@ import type { Member } from "./Api.ts"
  * @category functions
  * @since 0.1.0
  */
-export const membersOf = (
+export const toMembers = (
   node: RaftNode.Any,
   url: string,
   { membership, refusals }: Pick<RaftNode.RaftStatus, "membership" | "refusals">
 ): ReadonlyArray<Member> => {
-  const sets = Membership.votingSets(membership)
+  const sets = votingSets(membership)
   return Membership.allMembers(membership).map(({ address, id }) => {
     const votes = sets.map((set) => set.includes(id))
     return {

@@ -165,7 +165,7 @@ export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(Refu
  * @category errors
  * @since 0.1.0
  */
-export const failureOf = (
+export const toFailure = (
   error: RaftError
 ): typeof BadRequest.Type | Denial | typeof Unavailable.Type | typeof OutcomeUnknown.Type => {
   const { message, outcome, reason } = error

@@ -5,7 +5,7 @@ import * as Caller from "@effect-raft/core/Caller"
 import type * as CertificateRole from "@effect-raft/core/CertificateRole"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import { toCaller } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as Function from "effect/Function"
 import * as Option from "effect/Option"
@@ -38,7 +38,7 @@ export interface Options {
 export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admit => {
   const ownerAt = Function.memoize((socket: Permissions.TlsSocket) => {
     const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined
-    return certificate === undefined ? Caller.anonymous : Tls.toCaller(certificate, roleOf)
+    return certificate === undefined ? Caller.anonymous : toCaller(certificate, roleOf)
   })
 
   const identify = (request: HttpServerRequest): Effect.Effect<Caller.Caller, Refusal> => {

@@ -3,6 +3,7 @@
  */
 import { RoleOf } from "@effect-raft/core/CertificateRole"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
+import { checkServer, makeCredentials } from "@effect-raft/transport-tcp/unstable"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
@@ -23,12 +24,12 @@ export const layer = (files: Tls.TlsFiles | undefined): Layer.Layer<HttpClient, 
         const agents = yield* NodeHttpClient.makeAgent({
           lookup: TcpTransport.lookup,
           keepAlive: true,
-          checkServerIdentity: Tls.checkServer(yield* RoleOf),
+          checkServerIdentity: checkServer(yield* RoleOf),
           // A resumed session shows no certificate, so it could not be checked again.
           maxCachedSessions: 0
         })
         if (files === undefined) return agents
-        const { pem, supervise } = yield* Tls.make(files)
+        const { pem, supervise } = yield* makeCredentials(files)
         // Node reads them for each request, and reuses a connection only if they are the same. So a renewed certificate
         // is used at once.
         for (const name of ["cert", "key", "ca"] as const)

@@ -8,7 +8,7 @@
  * if necessary from other connections, which are closed: a client that loses its connection knows that the outcome is unknown.
  */
 import type { IncomingMessage } from "node:http"
-import type * as Listener from "@effect-raft/transport-tcp/Listener"
+import { type Accepted, MemoryBudget } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
@@ -26,12 +26,12 @@ const maxBodyBytes = 2 * 1024 * 1024
 const alwaysBytes = 16 * 1024
 
 /** What this module knows of a connection. */
-export interface Connection extends Pick<Listener.Accepted, "share" | "socket"> {
+export interface Connection extends Pick<Accepted, "share" | "socket"> {
   unanswered: number
 }
 
 export interface Options {
-  readonly memory: Listener.MemoryBudget
+  readonly memory: MemoryBudget
   /** A connection that has held memory for this time is closed if another one needs it. */
   readonly stallTimeoutMillis: number
   readonly warn: (message: string) => void

@@ -5,7 +5,7 @@ import * as Http from "node:http"
 import type { Socket } from "node:net"
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Monotonic from "@effect-raft/core/Monotonic"
-import * as Listener from "@effect-raft/transport-tcp/Listener"
+import { type Accepted, defaultMaxConnections, makeListener } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Clock from "effect/Clock"
@@ -58,7 +58,7 @@ export interface Options
   readonly nodeId?: string | undefined
 }
 
-interface Connection extends Listener.Accepted, HttpMemory.Connection {
+interface Connection extends Accepted, HttpMemory.Connection {
   /** When its last response was finished, or it was opened. */
   usedMillis: number
 }
@@ -66,11 +66,11 @@ interface Connection extends Listener.Accepted, HttpMemory.Connection {
 /** Listens until the scope closes. Connections wait until `serve` is called. */
 export const make = Effect.fnUntraced(function* (options: Options) {
   const {
-    maxConnections = Listener.maxConnections("clients"),
+    maxConnections = defaultMaxConnections("clients"),
     nodeId,
     stallTimeoutMillis = defaultStallMillis
   } = options
-  const listener = yield* Listener.make({
+  const listener = yield* makeListener({
     connectionsFrom: "HTTP clients",
     listen: Host.formatHostPort(options.listen),
     tls: options.tls,
@@ -110,7 +110,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
         ? Effect.succeed(tooMany)
         : undefined
 
-  const accept = (server: Http.Server) => (accepted: Listener.Accepted) =>
+  const accept = (server: Http.Server) => (accepted: Accepted) =>
     Effect.callback<void>((resume) => {
       const { slot, socket } = accepted
       if (socket.closed) return resume(Effect.void)

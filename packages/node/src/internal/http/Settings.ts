@@ -1,7 +1,8 @@
 /**
  * The options of an HTTP server, checked before anything is started.
  */
-import { InvalidOptions, toBytes, toMillis } from "@effect-raft/core/RaftConfig"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { toBytes, toMillis } from "@effect-raft/core/unstable"
 import * as Tls from "@effect-raft/transport-tcp/Tls"
 import type * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"

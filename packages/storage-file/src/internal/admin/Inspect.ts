@@ -4,9 +4,10 @@
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import { addToIndex, damageAdvice, isUsed, lastIndexOf, termAt } from "@effect-raft/core/unstable"
 import { type StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import * as LogEntry from "@effect-raft/core/LogEntry"
-import { addToIndex, LogIndex, SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
+import { LogIndex, SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
 import { NodeId, StoredIdentity } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -95,7 +96,7 @@ const summaryOf = (state: RaftStorage.StoredState): NonNullable<InspectionReport
   currentTerm: state.hardState.currentTerm,
   votedFor: state.hardState.votedFor,
   base: state.base,
-  lastIndex: RaftStorage.lastIndexOf(state),
+  lastIndex: lastIndexOf(state),
   entries: rangesOf(state.blocks)
 })
 
@@ -116,7 +117,7 @@ const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findin
     return lost === undefined ? { _tag: "Empty" } : refusal(lost)
   }
   const { ahead, position, segment, state, tornBytes } = log.found
-  if (ids.found === undefined && RaftStorage.isUsed(state))
+  if (ids.found === undefined && isUsed(state))
     return damaged(
       join(directory.path, StoreDirectory.identityFileName),
       0,
@@ -151,7 +152,7 @@ const damaged = (file: string, offset: number, detail: string): Verdict => ({
   file,
   offset,
   detail,
-  advice: RaftStorage.damageAdvice
+  advice: damageAdvice
 })
 
 /** The report on a file, with the owner in it and a problem that makes a node refuse it. */
@@ -225,7 +226,7 @@ const rangesOf = (blocks: ReadonlyArray<LogEntry.EntryBlock>): ReadonlyArray<Ent
   const ranges: Array<EntryRange> = []
   for (const block of blocks) {
     for (let index = block.firstIndex; index <= LogEntry.lastIndex(block); index = addToIndex(index, 1)) {
-      const term = LogEntry.termAt(block, index)
+      const term = termAt(block, index)
       const last = ranges.at(-1)
       if (last !== undefined && last.term === term && last.lastIndex === index - 1) {
         ranges[ranges.length - 1] = { ...last, lastIndex: index }

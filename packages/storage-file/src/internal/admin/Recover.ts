@@ -9,9 +9,18 @@
  * at the index in that record (see `Continuation`).
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import { clusterIdOf, newStore, type StoredIdentity } from "@effect-raft/core/Identity"
+import type { StoredIdentity } from "@effect-raft/core/Identity"
+import {
+  addToIndex,
+  clusterIdOf,
+  configurationsIn,
+  entryAt,
+  membershipFromPayload,
+  newStore,
+  toRecoveryPayload
+} from "@effect-raft/core/unstable"
 import * as LogEntry from "@effect-raft/core/LogEntry"
-import { addToIndex, type LogIndex, type Term } from "@effect-raft/core/LogEntry"
+import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -178,17 +187,17 @@ const membershipIn = ({
   identity,
   snapshot
 }: Pick<RecoveredState, "blocks" | "identity" | "snapshot">): Membership.Membership | undefined => {
-  const entries = blocks.flatMap(LogEntry.configurationsIn)
+  const entries = blocks.flatMap(configurationsIn)
   const last = entries[entries.length - 1]
   return last === undefined
     ? (snapshot?.membership ?? identity?.cluster?.membership)
-    : Membership.fromPayload(last.payload)
+    : membershipFromPayload(last.payload)
 }
 
 const write = Effect.fnUntraced(function* (store: LogStore, plan: Recovery) {
   const { continuesAfter, previous, owner, index, membership, term } = plan
   const nowMillis = yield* Clock.currentTimeMillis
-  const payload = Membership.toRecoveryPayload(membership, {
+  const payload = toRecoveryPayload(membership, {
     atMillis: nowMillis,
     previous: previous ?? null,
     by: owner.nodeId,
@@ -207,5 +216,5 @@ const lastTimestampMillis = ({ blocks, snapshot }: Pick<RecoveredState, "blocks"
   const last = blocks[blocks.length - 1]
   return last === undefined
     ? (snapshot?.lastTimestampMillis ?? 0)
-    : LogEntry.entryAt(last, LogEntry.lastIndex(last)).timestampMillis
+    : entryAt(last, LogEntry.lastIndex(last)).timestampMillis
 }

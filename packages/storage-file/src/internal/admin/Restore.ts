@@ -5,7 +5,7 @@
  * a node without data.
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import { newStore } from "@effect-raft/core/Identity"
+import { newStore } from "@effect-raft/core/unstable"
 import type { LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
 import { allMembers } from "@effect-raft/core/Membership"
 import * as Clock from "effect/Clock"

@@ -12,8 +12,9 @@
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import { addToIndex, applyBatch, emptyState, lastIndexOf } from "@effect-raft/core/unstable"
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import { addToIndex, type EntryId, LogIndex, Term } from "@effect-raft/core/LogEntry"
+import { type EntryId, LogIndex, Term } from "@effect-raft/core/LogEntry"
 import * as LogEntry from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import { damaged } from "../fs/FileErrors.ts"
@@ -120,7 +121,7 @@ const recoverFrom = Effect.fnUntraced(function* (
 })
 
 const begin = ({ hardState, log }: Record.Opening): Replay => {
-  const state = RaftStorage.emptyState()
+  const state = emptyState()
   state.hardState = hardState
   state.committed = log.committed
   state.base = baseOfExisting(log.lastIndex)
@@ -148,7 +149,7 @@ const expectContinued = (
     hardState.currentTerm === state.hardState.currentTerm &&
     hardState.votedFor === state.hardState.votedFor &&
     log.base.index === base.index &&
-    log.lastIndex === RaftStorage.lastIndexOf(state)
+    log.lastIndex === lastIndexOf(state)
   return isSame
     ? Effect.void
     : Effect.fail(
@@ -267,7 +268,7 @@ const absorb = (replay: Replay, batch: RaftStorage.WriteBatch): string | undefin
     state.blocks.length = 0
     state.base = baseOfExisting(addToIndex(truncateFrom, -1))
   }
-  RaftStorage.applyBatch(state, batch)
+  applyBatch(state, batch)
   replay.base = RaftStorage.extentAfter(log, batch).base
   return undefined
 }

@@ -8,6 +8,7 @@
  * After a failed or interrupted write, the log refuses all writes with the same error, because it is not known what the disk has.
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import { emptyState } from "@effect-raft/core/unstable"
 import type { StorageError, StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
 import type { EntryId, LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
 import * as LogEntry from "@effect-raft/core/LogEntry"
@@ -85,7 +86,7 @@ export const openReadOnly = Effect.fnUntraced(function* (
 /** Creates the first segment of a new log. */
 const create = Effect.fnUntraced(function* (directory: LogDirectory, options: WriteAheadLogOptions) {
   yield* SegmentFiles.removeLeftovers(directory, 0)
-  const state = RaftStorage.emptyState()
+  const state = emptyState()
   const opening = { hardState: state.hardState, log: RaftStorage.extentOf(state) }
   const neededEnd = SegmentHeader.headerBytes
   const { file } = yield* SegmentFiles.make(directory, { ...options, number: 1, neededEnd, opening })

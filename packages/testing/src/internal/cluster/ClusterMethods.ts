@@ -6,10 +6,16 @@ import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { NodeId } from "@effect-raft/core/Identity"
-import * as Membership from "@effect-raft/core/Membership"
+import {
+  type Channel,
+  connect,
+  isMember,
+  type LocalChannel,
+  LocalNode,
+  NodeState
+} from "@effect-raft/core/unstable"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { RaftNode } from "@effect-raft/core/RaftNode"
-import { type Channel, connect, type LocalChannel, LocalNode, NodeState } from "@effect-raft/core/unstable"
 import type { Internals } from "../invariants/MachineChecks.ts"
 import type { Nodes, NotReached } from "./Nodes.ts"
 
@@ -48,7 +54,7 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   const running = () => nodeIds.filter(cluster.isRunning)
   /** Preferably a member of the cluster, as far as it knows. */
   const anyRunning = () =>
-    running().find((nodeId) => Membership.isMember(cluster.state(nodeId).membership, nodeId)) ??
+    running().find((nodeId) => isMember(cluster.state(nodeId).membership, nodeId)) ??
     running()[0] ??
     nodeIds[0]!
   /** An isolated node does not know the leader of the newest term. */

@@ -18,6 +18,7 @@ import * as TestClock from "effect/testing/TestClock"
 import type { StartError } from "@effect-raft/core/RaftNode"
 import type { Class, CommandOf, StateOf } from "@effect-raft/core/StateMachine"
 import {
+  defaultGroup,
   leaderOf,
   type Machine,
   type RaftOptions,
@@ -26,11 +27,12 @@ import {
   type RaftTracer,
   type Rules,
   StoreId,
-  Transition
+  Transition,
+  votingSets
 } from "@effect-raft/core/unstable"
 import { RaftStorage, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import { ClusterId, ClusterName, defaultGroup, NodeId } from "@effect-raft/core/Identity"
+import { ClusterId, ClusterName, NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
@@ -263,7 +265,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 
     /** Whether a majority of the voters follow it in its term. */
     const isFollowed = (leader: NodeId): boolean =>
-      Membership.votingSets(state(leader).membership).every((voters) => {
+      votingSets(state(leader).membership).every((voters) => {
         const followers = voters.filter(
           (nodeId) =>
             isRunning(nodeId) &&

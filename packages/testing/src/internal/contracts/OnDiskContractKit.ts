@@ -8,7 +8,8 @@ import * as Equal from "effect/Equal"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Difference from "../invariants/Difference.ts"
-import { type ContractViolation, violated } from "./StorageContractKit.ts"
+import { violated } from "./StorageContractKit.ts"
+import type { Case, ContractViolation } from "../../Contract.ts"
 
 /**
  * The state under test, and how the cases use it as a list of numbers.
@@ -33,16 +34,7 @@ export interface ContractOptions<State, R = never> {
   readonly losePower?: (directory: string) => Effect.Effect<void, never, R>
 }
 
-/**
- * One requirement. `run` fails or dies if it is not met.
- *
- * @category models
- * @since 0.1.0
- */
-export interface ContractCase<R = never> {
-  readonly name: string
-  readonly run: Effect.Effect<void, ContractViolation | StorageError, R>
-}
+export type ContractCase<R = never> = Case<StorageError, R>
 
 export type Kit<State, R> = ReturnType<typeof makeKit<State, R>>
 

@@ -3,7 +3,6 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Exit from "effect/Exit"
-import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import {
   type LogStore,
@@ -14,36 +13,14 @@ import {
   type StoreOwner,
   type WriteBatch
 } from "@effect-raft/core/RaftStorage"
-import { LogIndex } from "@effect-raft/core/unstable"
+import { defaultGroup, LogIndex } from "@effect-raft/core/unstable"
 import * as Membership from "@effect-raft/core/Membership"
-import { ClusterName, defaultGroup, type GroupId, NodeId } from "@effect-raft/core/Identity"
+import { ClusterName, type GroupId, NodeId } from "@effect-raft/core/Identity"
 import type { SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
 import * as StorageModel from "./StorageModel.ts"
+import { type Case, ContractViolation } from "../../Contract.ts"
 
-/**
- * The store does not meet a requirement.
- *
- * @category errors
- * @since 0.1.0
- */
-export class ContractViolation extends Schema.TaggedError<ContractViolation>()("ContractViolation", {
-  detail: Schema.String
-}) {
-  override get message() {
-    return `Broken storage contract: ${this.detail}`
-  }
-}
-
-/**
- * One requirement. `run` fails or dies if it is not met.
- *
- * @category models
- * @since 0.1.0
- */
-export interface ContractCase<R = never> {
-  readonly name: string
-  readonly run: Effect.Effect<void, ContractViolation | StorageError, RaftStorage | R>
-}
+export type ContractCase<R = never> = Case<StorageError, RaftStorage | R>
 
 export const ownerOf = (
   nodeId: string,

@@ -5,7 +5,6 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
-import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import type {
   Endpoint,
@@ -14,26 +13,13 @@ import type {
   TransportError
 } from "@effect-raft/core/RaftTransport"
 import * as LogEntry from "@effect-raft/core/LogEntry"
-import { type AppendEntries, LogIndex } from "@effect-raft/core/unstable"
+import { type AppendEntries, defaultGroup, LogIndex } from "@effect-raft/core/unstable"
 import type { PeerAddress } from "@effect-raft/core/Membership"
-import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/Identity"
+import { ClusterName, NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import { Term } from "@effect-raft/core/LogEntry"
 import { fingerprint } from "./RaftMessageArbitrary.ts"
-
-/**
- * The transport does not meet a requirement.
- *
- * @category errors
- * @since 0.1.0
- */
-export class ContractViolation extends Schema.TaggedError<ContractViolation>()("ContractViolation", {
-  detail: Schema.String
-}) {
-  override get message() {
-    return `Broken transport contract: ${this.detail}`
-  }
-}
+import { ContractViolation } from "../../Contract.ts"
 
 /**
  * A place for one open node, and the address by which its peers reach it.

@@ -11,8 +11,8 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import { applyBatch, emptyState, MemoryStorage } from "@effect-raft/core/unstable"
 import type { RecoveredState, StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
-import { MemoryStorage } from "@effect-raft/core/unstable"
 import type { StoredIdentity } from "@effect-raft/core/Identity"
 import type { Fate, FaultyDisk } from "./FaultyDisk.ts"
 
@@ -48,7 +48,7 @@ interface Disk {
 
 const newDisk = (location: string): Disk => ({
   location,
-  state: RaftStorage.emptyState(),
+  state: emptyState(),
   shelf: MemoryStorage.emptyStore(),
   identity: undefined,
   session: undefined,
@@ -94,7 +94,7 @@ export const make = (): MemoryDisk["Service"] => {
     wipe: (owner) =>
       change(owner, (disk) => {
         crash(disk, "Lost")
-        disk.state = RaftStorage.emptyState()
+        disk.state = emptyState()
         disk.shelf = MemoryStorage.emptyStore()
         disk.identity = undefined
       }),
@@ -193,7 +193,7 @@ const toLogStore =
         if (problem !== undefined) return Effect.die(new Error(`Batch refused: ${problem}`))
         return persist(disk, session, {
           kind: "Batch",
-          change: () => RaftStorage.applyBatch(disk.state, batch)
+          change: () => applyBatch(disk.state, batch)
         })
       }),
     saveIdentity: (identity) =>

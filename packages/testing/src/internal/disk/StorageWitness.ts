@@ -9,6 +9,7 @@
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import { applyBatch, emptyState } from "@effect-raft/core/unstable"
 import type {
   LogStore,
   RecoveredState,
@@ -68,7 +69,7 @@ interface StoreRecord {
 
 const newRecord = (nodeId: NodeId): StoreRecord => ({
   nodeId,
-  acknowledged: RaftStorage.emptyState(),
+  acknowledged: emptyState(),
   pending: undefined,
   snapshot: undefined,
   identity: undefined,
@@ -137,7 +138,7 @@ const wrongLog = (record: StoreRecord, recovered: RecoveredState): string | unde
   if (problem === undefined || record.pending === undefined) return problem
   const { acknowledged, pending } = record
   const withPending = { ...acknowledged, blocks: acknowledged.blocks.slice() }
-  RaftStorage.applyBatch(withPending, pending)
+  applyBatch(withPending, pending)
   const otherwise = StorageModel.difference(StorageModel.ofRecovered(withPending), found)
   return otherwise && `${problem}; and if the last write counts, ${otherwise}`
 }
@@ -183,7 +184,7 @@ const write = (record: StoreRecord, store: LogStore, batch: WriteBatch) =>
     return Effect.flatMap(store.write(batch), () => {
       if (!isFirstToFail) return broken(record, "it accepted a batch after one that had failed")
       record.pending = undefined
-      RaftStorage.applyBatch(record.acknowledged, batch)
+      applyBatch(record.acknowledged, batch)
       record.writes++
       return Effect.void
     })

@@ -5,7 +5,15 @@
  * configurations have overlapping majorities, and a joint configuration is followed by its own new voters. A leader
  * appends a configuration only after an entry of its own term is committed. No removed node is elected.
  */
-import { type Configuration, Configurations, type NodeState } from "@effect-raft/core/unstable"
+import {
+  type Configuration,
+  Configurations,
+  isMember,
+  isSameMembership,
+  isVoter,
+  membershipFromPayload,
+  type NodeState
+} from "@effect-raft/core/unstable"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type * as LogIndex from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
@@ -19,7 +27,7 @@ export const membershipSafety = (): Invariant => {
 
   const isCommitted = ({ index, membership }: Configuration): boolean => {
     const known = committed.get(index)
-    return known !== undefined && Membership.isSame(known, membership)
+    return known !== undefined && isSameMembership(known, membership)
   }
 
   const recordCommitted = ({ commitIndex, configurations: { first, later } }: NodeState.NodeState): void => {
@@ -37,7 +45,7 @@ export const membershipSafety = (): Invariant => {
   ): void => {
     const known = committed.get(first.index)
     if (!hasCluster || known === undefined || first.membership.voters.length === 0) return
-    if (!Membership.isSame(known, first.membership))
+    if (!isSameMembership(known, first.membership))
       throw new Violation(
         property,
         nodeId,
@@ -97,9 +105,9 @@ const isTooEarly = (before: NodeState.NodeState, after: NodeState.NodeState): bo
  * 4.2.2).
  */
 const isEligible = ({ self, membership, configurations, commitIndex }: NodeState.NodeState): boolean =>
-  Membership.isMember(membership, self) ||
+  isMember(membership, self) ||
   (Configurations.latest(configurations).index > commitIndex &&
-    Membership.isVoter(Configurations.previous(configurations).membership, self))
+    isVoter(Configurations.previous(configurations).membership, self))
 
 /** Why one membership must not follow the other; `undefined` if it may. */
 const invalidStep = (before: Membership.Membership, after: Membership.Membership): string | undefined => {
@@ -150,7 +158,7 @@ export const snapshotMembership = (): Invariant => {
   const check = (nodeId: NodeId, { snapshot }: NodeState.NodeState): void => {
     if (snapshot === undefined) return
     const expected = at(snapshot.lastIndex)
-    if (expected !== undefined && !Membership.isSame(expected, snapshot.membership)) {
+    if (expected !== undefined && !isSameMembership(expected, snapshot.membership)) {
       const detail = `the membership in its snapshot ${snapshot.id} is not the one in force at ${snapshot.lastIndex}`
       throw new Violation(property, nodeId, detail)
     }
@@ -168,7 +176,7 @@ export const snapshotMembership = (): Invariant => {
       if (after.snapshot !== before.snapshot) check(nodeId, after)
     },
     onApplied: (_nodeId, { index, kind, payload }: LogEntry) => {
-      if (kind === "Configuration" && !known.has(index)) known.set(index, Membership.fromPayload(payload))
+      if (kind === "Configuration" && !known.has(index)) known.set(index, membershipFromPayload(payload))
     }
   }
 }

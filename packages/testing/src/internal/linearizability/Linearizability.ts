@@ -3,7 +3,7 @@
  * call and its return (Herlihy and Wing, 1990).
  *
  * The problem is NP-complete, so the number of steps is limited, and the verdict is `TooHard` at the limit.
- * `linearizability/Search` describes the search; `KvModel` and `RegisterModel` describe the objects.
+ * `linearizability/Search` describes the search; a `Model`, such as `KvModel`, describes the object.
  */
 import { isWitness, renderCounterexample } from "./Counterexample.ts"
 import { Demand } from "./Demand.ts"

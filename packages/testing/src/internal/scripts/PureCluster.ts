@@ -5,6 +5,7 @@
  */
 import {
   Election,
+  emptyState,
   type Event,
   Membership,
   type NodeState,
@@ -64,7 +65,7 @@ export class PureCluster {
           id,
           config: options.config,
           membership: members.includes(id) ? options.membership : Membership.none,
-          stored: options.stored?.[id] ?? RaftStorage.emptyState(),
+          stored: options.stored?.[id] ?? emptyState(),
           snapshot: options.snapshots?.[id],
           readings: () => ({
             nowMillis: this.nowMillis,

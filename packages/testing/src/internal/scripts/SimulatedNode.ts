@@ -6,6 +6,7 @@
  */
 import {
   type Action,
+  applyBatch,
   Configurations,
   type Event,
   FirstElection,
@@ -225,7 +226,7 @@ export class SimulatedNode {
       RaftStorage.validateBatch(RaftStorage.extentOf(this.stored), write) ??
       RaftStorage.validateBase(write, this.snapshots.newest?.meta)
     if (problem !== undefined) throw new Error(`The disk of ${this.id} refuses a write: ${problem}`)
-    RaftStorage.applyBatch(this.stored, write)
+    applyBatch(this.stored, write)
     if (write.truncateFrom !== undefined) {
       this.storedTerms.length = Math.min(this.storedTerms.length, write.truncateFrom - 1)
     }

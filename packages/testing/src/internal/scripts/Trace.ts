@@ -10,7 +10,8 @@ import {
   RaftLog,
   type RoleState,
   type SnapshotReceived,
-  type SnapshotTaken
+  type SnapshotTaken,
+  votingSets
 } from "@effect-raft/core/unstable"
 import type { EntryBlock, LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
 import * as Membership from "@effect-raft/core/Membership"
@@ -83,7 +84,7 @@ export class Trace implements Observer {
 
 /** `n1 n2 and n3 n4 | n5`: the voters, new ones first where it is joint, then the learners. */
 const describeMembership = (membership: Membership.Membership): string => {
-  const voters = Membership.votingSets(membership).map((set) => set.join(" "))
+  const voters = votingSets(membership).map((set) => set.join(" "))
   const learners = membership.learners.map(({ id }) => id).join(" ")
   return `${voters.join(" and ")}${learners === "" ? "" : ` | ${learners}`}`
 }

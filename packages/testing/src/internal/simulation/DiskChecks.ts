@@ -4,10 +4,9 @@
  * replicas" (section 5.4.2).
  */
 import type { HardState } from "@effect-raft/core/RaftStorage"
-import { type NodeState, RaftLog, type RaftTracer } from "@effect-raft/core/unstable"
+import { type NodeState, RaftLog, type RaftTracer, termAt, votingSets } from "@effect-raft/core/unstable"
 import * as LogEntry from "@effect-raft/core/LogEntry"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
-import * as Membership from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { Nodes } from "../cluster/Nodes.ts"
@@ -29,7 +28,7 @@ export const commitmentTracer =
           `${nodeId} leads term ${currentTerm} and commits index ${commitIndex} of term ${entry.term}${how}`
         )
       if (entry.term !== currentTerm) return report(" by counting")
-      for (const voters of Membership.votingSets(after.membership)) {
+      for (const voters of votingSets(after.membership)) {
         let holding = 0
         for (const voter of voters) if (disks.holds(voter, entry)) holding += 1
         if (holding * 2 <= voters.length)
@@ -69,9 +68,7 @@ export const of = (cluster: () => Pick<Nodes, "nodeIds" | "disk" | "ownerOf">, l
       let at = blocks.length - 1
       while (at >= 0 && blocks[at]!.firstIndex > index) at -= 1
       const block = blocks[at]
-      return (
-        block !== undefined && LogEntry.lastIndex(block) >= index && LogEntry.termAt(block, index) === term
-      )
+      return block !== undefined && LogEntry.lastIndex(block) >= index && termAt(block, index) === term
     }
   }
 }
@@ -150,7 +147,7 @@ export const votesTracer =
   (disks: Disks, onUnelected: (what: string) => void) =>
   (nodeId: NodeId): RaftTracer => {
     const expectElected = ({ currentTerm, membership }: NodeState.NodeState): void => {
-      for (const voters of Membership.votingSets(membership)) {
+      for (const voters of votingSets(membership)) {
         const votes = voters.filter((voter) => mayHaveVoted(disks, voter, { currentTerm, candidate: nodeId }))
         if (votes.length * 2 <= voters.length) {
           const count = `${votes.length} of ${voters.length} votes`

@@ -5,13 +5,8 @@
  * which does not know the reason still knows whether the command may have taken effect.
  */
 import * as Zlib from "node:zlib"
-import {
-  type ClientAnswer,
-  type ClientRequest,
-  isProposalRequest,
-  type ProposalRequest,
-  traceParentBytes
-} from "@effect-raft/core/RaftClientTransport"
+import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
+import { isProposalRequest, type ProposalRequest, traceParentBytes } from "@effect-raft/core/unstable"
 import { OutcomeUnknown, RaftError, RaftErrorReason, Unreachable } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Option from "effect/Option"

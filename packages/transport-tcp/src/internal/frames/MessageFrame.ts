@@ -1,5 +1,6 @@
 /** A Raft message in a frame. */
 import * as RaftMessage from "@effect-raft/core/RaftMessage"
+import { holdsViews } from "@effect-raft/core/unstable"
 import { type FrameReader, MalformedFrame } from "./FrameReader.ts"
 import { frameHeaderBytes, type FrameWriter } from "./FrameWriter.ts"
 
@@ -21,6 +22,6 @@ export const decode = (reader: FrameReader): RaftMessage.RaftMessage | Malformed
     return new MalformedFrame({ detail: `a frame of unknown type ${reader.type}` })
   const message = reader.decoded(RaftMessage.decode)
   if (message._tag === "MalformedMessage") return new MalformedFrame({ detail: message.detail })
-  if (RaftMessage.holdsViews(message)) reader.keep()
+  if (holdsViews(message)) reader.keep()
   return message
 }

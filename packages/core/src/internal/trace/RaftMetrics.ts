@@ -1,18 +1,13 @@
 /**
  * The metrics of a node. Every series has the attributes `node` and `group`.
  *
- * Every node records them. Export them with `effect/observability`, or read one with `Metric.value`. Most are read from
+ * Every node records them. Applications export them with `effect/observability`. Most are read from
  * the node when they are exported, so they add no work to a command.
  */
 import * as Metric from "effect/Metric"
-import { boundsSeconds } from "./internal/calls/Durations.ts"
+import { boundsSeconds } from "./Durations.ts"
 
-/**
- * 1 for the current role, 0 for the others.
- *
- * @category metrics
- * @since 0.1.0
- */
+/** 1 for the current role, 0 for the others. */
 export const role = Metric.gauge("raft_role", { description: "1 for the role of the node, 0 for the others" })
 
 export const term = Metric.gauge("raft_term", { description: "Current term" })
@@ -33,22 +28,12 @@ export const appliedIndex = Metric.gauge("raft_applied_index", {
   description: "Index of the last entry that was applied to the state machine"
 })
 
-/**
- * See `Health` in the status. A node that has stopped is not healthy.
- *
- * @category metrics
- * @since 0.1.0
- */
+/** See `Health` in the status. A node that has stopped is not healthy. */
 export const healthy = Metric.gauge("raft_healthy", {
   description: "1 if the node is up to date and its disk completes fsyncs, otherwise 0"
 })
 
-/**
- * For a node that has not been up to date yet, the time since it started.
- *
- * @category metrics
- * @since 0.1.0
- */
+/** For a node that has not been up to date yet, the time since it started. */
 export const lagSeconds = Metric.gauge("raft_lag_seconds", {
   description: "Age of the applied state: the node has applied everything that was committed so long ago"
 })
@@ -81,33 +66,20 @@ export const leaderChanges = Metric.counter("raft_leader_changes_total", {
 /**
  * By `outcome`. `applied`: the entry was applied, even if its command failed. `none`: refused. `unknown`: it may still
  * be applied, or its reply is lost.
- *
- * @category metrics
- * @since 0.1.0
  */
 export const proposals = Metric.counter("raft_proposals_total", {
   description: "Proposals at this node as the leader, by outcome",
   incremental: true
 })
 
-/**
- * By `kind`: `proposals`, `reads` or `forwarded`, as in `Raft.Waiting`.
- *
- * @category metrics
- * @since 0.1.0
- */
+/** By `kind`: `proposals`, `reads` or `forwarded`, as in `Raft.Waiting`. */
 export const waitingCalls = Metric.gauge("raft_waiting_calls", { description: "Calls that wait, by kind" })
 
 export const oldestProposalSeconds = Metric.gauge("raft_oldest_proposal_seconds", {
   description: "How long the oldest proposal in the leader's log waits to be applied"
 })
 
-/**
- * The commit latency of the writes of all clients. Only the leader records it.
- *
- * @category metrics
- * @since 0.1.0
- */
+/** The commit latency of the writes of all clients. Only the leader records it. */
 export const proposalSeconds = Metric.histogram("raft_proposal_duration_seconds", {
   description: "Time from a proposal's entry in the leader's log until it is applied there",
   boundaries: boundsSeconds
@@ -122,12 +94,7 @@ export const snapshotSeconds = Metric.histogram("raft_snapshot_duration_seconds"
   boundaries: [0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30, 100]
 })
 
-/**
- * By `purpose`: `Take` for the node's own snapshots, `Receive` for those of a leader.
- *
- * @category metrics
- * @since 0.1.0
- */
+/** By `purpose`: `Take` for the node's own snapshots, `Receive` for those of a leader. */
 export const snapshotsFailed = Metric.counter("raft_snapshots_failed_total", {
   description:
     "Snapshots that could not be written to disk, by purpose: taken by the node, received, or copied for a follower",
@@ -152,9 +119,6 @@ export const commandFailures = Metric.counter("raft_command_failures_total", {
 /**
  * By `reason`: `QueueFull`, or the check that failed: `NotAMember`, `ReplyFromNonMember`, `TermTooFarAhead` or `Impossible`
  * (see `DropReason`).
- *
- * @category metrics
- * @since 0.1.0
  */
 export const messagesDropped = Metric.counter("raft_messages_dropped_total", {
   description: "Messages of other nodes that were dropped, by reason",

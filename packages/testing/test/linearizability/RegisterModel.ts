@@ -1,17 +1,14 @@
 /**
- * The model of a single register for the linearizability checker, with the operations of Maelstrom's lin-kv: read,
+ * The model of a single register for the tests of the linearizability checker, with read,
  * write and compare-and-set.
  */
-import { type Model, Unknown } from "./Model.ts"
+import { type Model, Unknown } from "../../src/internal/linearizability/Model.ts"
 
 /** `null` is the value before the first write. */
 export type RegisterValue = string | number | boolean | null
 
 /**
  * An operation on a register.
- *
- * @category models
- * @since 0.1.0
  */
 export type RegisterInput =
   | { readonly op: "read" }
@@ -22,10 +19,7 @@ export type RegisterInput =
 export type RegisterOutput = RegisterValue
 
 /**
- * A single register with read, write and compare-and-set, as in Maelstrom's lin-kv workload.
- *
- * @category models
- * @since 0.1.0
+ * A single register with read, write and compare-and-set.
  */
 export const RegisterModel: Model<RegisterValue, RegisterInput, RegisterOutput> = {
   initial: null,
