@@ -1,8 +1,18 @@
 /** `effect-raft workflows`: the durable workflows of a cluster that runs `ClusterMachine`. */
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
-import { type ActionError, layer, RaftWorkflows, State } from "@effect-raft/cluster/RaftWorkflows"
+import {
+  type ActionError,
+  type Details,
+  layer,
+  RaftWorkflows,
+  State,
+  type Step,
+  type Summary
+} from "@effect-raft/cluster/RaftWorkflows"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Console from "effect/Console"
+import * as DateTime from "effect/DateTime"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -14,7 +24,7 @@ import * as EndpointFlags from "../client/EndpointFlags.ts"
 import * as ExitCode from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
 import type { Nodes } from "../client/Operator.ts"
-import * as WorkflowText from "../client/WorkflowText.ts"
+import * as Table from "../client/Table.ts"
 
 const use = <A>(
   nodes: Nodes,
@@ -75,7 +85,7 @@ const list = Command.make(
   Effect.fnUntraced(function* ({ json, nodes, ...options }) {
     const page = yield* use(nodes, ({ list }) => list(options))
     if (json) return yield* Console.log(JSON.stringify(page))
-    yield* Console.log(WorkflowText.ofList(page.workflows))
+    yield* Console.log(formatList(page.workflows))
     if (page.next !== null) yield* Console.error(`There are more: repeat with --cursor ${page.next}`)
   })
 ).pipe(
@@ -93,7 +103,7 @@ const show = Command.make(
   { ...one, json: Flags.json("Print one JSON object: `RaftWorkflows.Details` of @effect-raft/cluster") },
   Effect.fnUntraced(function* ({ id, json, nodes }) {
     const details = yield* use(nodes, ({ show }) => show(id))
-    yield* Console.log(json ? JSON.stringify(details) : WorkflowText.ofDetails(details))
+    yield* Console.log(json ? JSON.stringify(details) : formatDetails(details))
   })
 ).pipe(
   Command.withDescription(
@@ -170,3 +180,66 @@ export const workflows = Command.make("workflows").pipe(
     }
   ])
 )
+
+/** Errors and names come from applications, and must not break lines or control the terminal. */
+const formatTable = (rows: ReadonlyArray<ReadonlyArray<string>>): string =>
+  Table.format(rows.map((row) => row.map((cell) => cell.replaceAll(/\p{Cc}+/gu, " "))))
+
+/** Times are in UTC. */
+const formatTime = (millis: number): string =>
+  Option.match(DateTime.make(millis), {
+    onNone: () => String(millis),
+    onSome: (at) => DateTime.formatIso(at).replace(/\.\d+Z$/, "Z")
+  })
+
+const formatDuration = ({ endedMillis, startedMillis }: Step | Summary): string =>
+  endedMillis === null ? "-" : Duration.format(Duration.millis(Math.round(endedMillis - startedMillis)))
+
+const formatList = (workflows: ReadonlyArray<Summary>): string =>
+  formatTable([
+    ["ID", "NAME", "STATE", "STARTED", "TOOK", "ERROR"],
+    ...workflows.map((one) => [
+      one.id,
+      one.name,
+      one.state,
+      formatTime(one.startedMillis),
+      formatDuration(one),
+      one.error ?? ""
+    ])
+  ])
+
+const formatNote = ({ childId, dueMillis, error, result }: Step): string =>
+  [childId, dueMillis === null ? null : `due ${formatTime(dueMillis)}`, error ?? result]
+    .filter((part) => part !== null)
+    .join(" ")
+
+const formatDetails = (details: Details): string => {
+  const { endedMillis, omittedSteps, parent, steps } = details
+  const facts = {
+    id: details.id,
+    name: details.name,
+    state: details.isInterrupting ? `${details.state}, being interrupted` : details.state,
+    started: formatTime(details.startedMillis),
+    ended: endedMillis === null ? null : formatTime(endedMillis),
+    parent: parent && `${parent.name} ${parent.id}`,
+    runner: `${details.runner ?? "none"} (shard ${details.shard})`,
+    payload: details.payload,
+    result: details.result,
+    error: details.error
+  }
+  const head = formatTable(
+    Object.entries(facts).flatMap(([name, value]) => (value === null ? [] : [[name, value]]))
+  )
+  if (steps.length === 0) return head
+  const rows = steps.map((one) => [
+    one.name,
+    one.kind,
+    String(one.attempt),
+    one.state,
+    formatTime(one.startedMillis),
+    formatDuration(one),
+    formatNote(one)
+  ])
+  const omitted = omittedSteps === 0 ? "" : `(${omittedSteps} earlier steps are not shown)\n`
+  return `${head}\n\n${omitted}${formatTable([["STEP", "KIND", "ATTEMPT", "STATE", "STARTED", "TOOK", "DETAILS"], ...rows])}`
+}

@@ -2,8 +2,10 @@
  * A node of the key-value store: `NodeRaft.layer` with the store's routes and the dashboard.
  */
 import { RaftError } from "@effect-raft/core/RaftError"
-import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
+import { Auth } from "@effect-raft/kv/Auth"
+import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
+import * as KvError from "@effect-raft/kv/KvError"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -13,13 +15,13 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Redacted from "effect/Redacted"
+import * as Schedule from "effect/Schedule"
 import * as Host from "effect/net/Host"
 import { CommandFailed, fail, stateDiverged } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
-import type { LinkGate } from "../faults/LinkGate.ts"
 import { readyPrefix } from "../cluster/NodeProcess.ts"
 import * as Ports from "../cluster/Ports.ts"
-import * as RootPassword from "./RootPassword.ts"
+import type { LinkGate } from "../faults/LinkGate.ts"
 import * as StopWatchdog from "./StopWatchdog.ts"
 
 export interface NodeOptions {
@@ -102,7 +104,7 @@ const mebibyte = 1024 * 1024
 
 const makeLayer = (options: NodeOptions) => {
   const quotaBytes = Option.getOrUndefined(Option.map(options.quotaMebibytes, (size) => size * mebibyte))
-  const reset = Option.match(options.rootPassword, { onNone: () => Layer.empty, onSome: RootPassword.layer })
+  const reset = Option.match(options.rootPassword, { onNone: () => Layer.empty, onSome: resetRootPassword })
   return Layer.mergeAll(KvHttp.layer, Dashboard.layer, layerEtcd(options), reset).pipe(
     Layer.provide([Kv.layerWith({ quotaBytes }), options.gate?.counts ?? Layer.empty]),
     Layer.provideMerge(nodeOf(options))
@@ -169,3 +171,24 @@ const layerEtcd = (options: NodeOptions) =>
 /** Without `members`, a node advertises the address at which it listens, if that is a single one. */
 const joining = ({ listen }: NodeOptions) =>
   Flags.isEveryAddress(listen) ? { join: true } : { join: true, address: Host.formatHostPort(listen) }
+
+/**
+ * `serve --reset-root-password FILE`: sets the password as soon as the cluster has a leader. The node serves meanwhile,
+ * because it may be needed for that. Whoever can start a node owns its data anyway.
+ */
+const resetRootPassword = (password: Redacted.Redacted) =>
+  Auth.use(({ users }) => users.changePassword("root", password)).pipe(
+    Effect.retry({
+      while: (error) => error._tag === "KvError" && KvError.isTransient(error),
+      schedule: Schedule.spaced("200 millis")
+    }),
+    Effect.matchEffect({
+      onSuccess: () =>
+        Effect.logWarning("The password of root is set. Remove --reset-root-password and its file"),
+      onFailure: ({ message }) => Effect.logError(`The password of root is not set: ${message}`)
+    }),
+    Effect.annotateLogs({ fiber: "rootPassword" }),
+    Effect.forkScoped,
+    Layer.effectDiscard,
+    Layer.provide(Auth.layer)
+  )

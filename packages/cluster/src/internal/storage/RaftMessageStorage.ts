@@ -11,16 +11,10 @@
  * the caller gets a defect with {@link MessageTooLarge}, and in the place of a large reply that defect is saved.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { toBytes } from "@effect-raft/core/unstable"
 import { RaftError } from "@effect-raft/core/RaftError"
+import { toBytes } from "@effect-raft/core/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import * as Cause from "effect/Cause"
-import { MalformedMessage, type PersistenceError } from "effect/cluster/ClusterError"
-import type * as Envelope from "effect/cluster/Envelope"
-import * as MessageStorage from "effect/cluster/MessageStorage"
-import * as Reply from "effect/cluster/Reply"
-import * as ShardId from "effect/cluster/ShardId"
-import * as Snowflake from "effect/cluster/Snowflake"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -29,14 +23,29 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
+import { MalformedMessage, type PersistenceError } from "effect/cluster/ClusterError"
+import { CurrentAddress } from "effect/cluster/Entity"
+import type * as Envelope from "effect/cluster/Envelope"
+import * as MessageStorage from "effect/cluster/MessageStorage"
+import * as Reply from "effect/cluster/Reply"
+import * as ShardId from "effect/cluster/ShardId"
+import * as Snowflake from "effect/cluster/Snowflake"
+import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "../../ClusterMachine.ts"
-import { isCronType, isDelayed, type Message, type NewReply } from "../machine/Message.ts"
+import {
+  isCronType,
+  isDelayed,
+  isWorkflowType,
+  type Message,
+  type NewReply,
+  type Request,
+  runKey
+} from "../machine/Message.ts"
 import { MessageTooLarge, ShardLost } from "../machine/MessageError.ts"
 import { addressKey, entityKey } from "../machine/Messages.ts"
 import { partsOf, toMillis } from "./Calls.ts"
-import { callerOf } from "./Caller.ts"
 import * as EncodedMessage from "./EncodedMessage.ts"
-import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
+import { expirationMillis, LocalRunner, type RunnerState } from "./LocalRunner.ts"
 
 /** How much is stored, and for how long. */
 export interface Options {
@@ -132,7 +141,7 @@ export const makeEncoded = Effect.fnUntraced(function* ({ keepFinished = "7 days
         yield* call(cluster.SaveSignal({ signal: EncodedMessage.toSignal(envelope) }), { timeout })
         return MessageStorage.SaveResultEncoded.Success()
       }
-      const caller = yield* callerOf(envelope.address, runner)
+      const caller = yield* findCaller(envelope.address, runner)
       // A cron job retries its next run also when it is abandoned. It is replayed, because its reply is not saved either.
       const options = isCronType(envelope.address.entityType) ? { orElse: Effect.succeed(null) } : {}
       const save = (payload: unknown) => {
@@ -320,3 +329,25 @@ export const layerWith = (
       return shutdown.abandonWaits(withSizeErrors(storage))
     })
   ).pipe(Layer.provide([Snowflake.layerGenerator, LocalRunner.layer]))
+
+/**
+ * Finds the workflow for which a request is sent. A full store accepts such a request, because the workflow could not end without it.
+ *
+ * The primary key of the run that sends the request, or that waits for the entity that sends it.
+ */
+const findCaller = (
+  target: Pick<Request, "entityId" | "entityType">,
+  runner: RunnerState
+): Effect.Effect<string | undefined> =>
+  Effect.contextWith((context: Context.Context<never>) => {
+    const instance = Context.getOrUndefined(context, WorkflowInstance)
+    if (instance !== undefined) {
+      // The state machine knows the run of a step or a timer by its address.
+      const isOwn = isWorkflowType(target.entityType) && target.entityId === instance.executionId
+      return Effect.succeed(
+        isOwn ? undefined : runKey(`Workflow/${instance.workflow._tag}`, instance.executionId)
+      )
+    }
+    const address = Context.getOrUndefined(context, CurrentAddress)
+    return Effect.succeed(address === undefined ? undefined : runner.callerOf(entityKey(address)))
+  })

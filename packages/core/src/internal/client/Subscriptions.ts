@@ -20,9 +20,6 @@ import * as RcRef from "effect/RcRef"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as Monotonic from "../../Monotonic.ts"
-import type { Channel } from "../calls/Channel.ts"
-import * as Misses from "../model/Misses.ts"
-import { type ClientAnswer, creditOf } from "../ports/RaftClientTransport.ts"
 import {
   fromReason,
   type RaftError,
@@ -30,6 +27,8 @@ import {
   ShuttingDown,
   Unreachable
 } from "../../RaftError.ts"
+import type { Channel } from "../calls/Channel.ts"
+import { type ClientAnswer, creditOf } from "../ports/RaftClientTransport.ts"
 import { checkRequestSize } from "./Connection.ts"
 import * as Dialer from "./Dialer.ts"
 import type { Departure } from "./Endpoints.ts"
@@ -54,7 +53,7 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
   const subscribe: Channel["subscribe"] = ({ isMiss, request }) =>
     Stream.suspend(() => {
       let unservedSinceMillis: number | undefined
-      const misses = Misses.make(settings.endpoints.length, isMiss)
+      const misses = makeMisses(settings.endpoints.length, isMiss)
       const atOneNode = Effect.gen(function* () {
         unservedSinceMillis ??= nowMillis()
         const { invalidate, value: open } = yield* Effect.timeoutOrElse(connected, {
@@ -199,3 +198,36 @@ const isRefusal = ({ _tag }: RaftErrorReason): boolean =>
   _tag === "AnswerTooLarge" ||
   _tag === "Overloaded" ||
   _tag === "Unreachable"
+
+/**
+ * Lets a subscription try the other nodes when one says that it lacks what the request needs (a miss). Nodes keep their
+ * histories separately, so one that was restarted lacks changes that the others have.
+ *
+ * Returns the operators for the attempts of one subscription that implement its option `isMiss`.
+ */
+const makeMisses = (endpoints: number, isMiss: ((item: Uint8Array) => boolean) | undefined) => {
+  /** The last miss and the failed attempts since the first, until another item arrives. */
+  let miss: Uint8Array | undefined
+  let failures = 0
+  return {
+    /** Ends an attempt at a miss, with an error after which the subscription continues at the next node. */
+    failOnMiss:
+      <Retry>(retry: () => Retry) =>
+      <E>(items: Stream.Stream<Uint8Array, E>): Stream.Stream<Uint8Array, E | Retry> =>
+        isMiss === undefined
+          ? items
+          : items.pipe(
+              Stream.takeWhile((item) => {
+                miss = isMiss(item) ? item : undefined
+                if (miss === undefined) failures = 0
+                return miss === undefined
+              }),
+              Stream.onEnd(Effect.failSync(retry))
+            ),
+    /** Replaces the failure of an attempt by the miss, once each endpoint has had its turn. */
+    orLastMiss: <E>(attempt: Stream.Stream<Uint8Array, E>): Stream.Stream<Uint8Array, E> =>
+      Stream.catch(attempt, (error) =>
+        miss !== undefined && ++failures >= endpoints ? Stream.succeed(miss) : Stream.fail(error)
+      )
+  }
+}

@@ -1,21 +1,24 @@
 /**
  * The handlers of `/kv/{key}`. Bodies are read as bytes, whatever their content type is, up to the largest value allowed.
  */
+import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
+import * as HttpIncomingMessage from "effect/http/HttpIncomingMessage"
+import type { HttpServerError } from "effect/http/HttpServerError"
+import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { Kv, type PutOptions } from "../../Kv.ts"
 import { KvMachine } from "../../KvMachine.ts"
-import * as Values from "./Values.ts"
 import type { Entry } from "../store/Entry.ts"
 import type * as ApiError from "./ApiError.ts"
 import * as Failures from "./Failures.ts"
 import * as KvApi from "./KvApi.ts"
 import * as Metrics from "./Metrics.ts"
 import * as Parameters from "./Parameters.ts"
-import * as RequestBody from "./RequestBody.ts"
+import * as Values from "./Values.ts"
 
 export const layer = HttpApiBuilder.group(
   KvApi.KvApi,
@@ -47,7 +50,7 @@ export const layer = HttpApiBuilder.group(
             const key = yield* keyOf(params, query)
             const condition = yield* conditionOf(query, headers)
             const options = query.lease === undefined ? condition : { ...condition, lease: query.lease }
-            const value = yield* RequestBody.read(request, kv.maxValueBytes)
+            const value = yield* readBody(request, kv.maxValueBytes)
             const revision = yield* Effect.mapError(kv.put(key, value, options), Failures.ofWrite)
             return HttpApiSchema.withHeaders({ body: { revision }, headers: { etag: revision } })
           },
@@ -123,3 +126,30 @@ const conditionOf = (
   if (query.ifAbsent === "true") return Effect.succeed({ ifAbsent: true })
   return Effect.succeed(query.ifMatch === undefined ? {} : { ifMatch: query.ifMatch })
 }
+
+/**
+ * Reads bodies that may be larger than those of most requests.
+ *
+ * The bytes of a body, whatever its content type is.
+ */
+const readBody = (
+  request: HttpServerRequest,
+  maxBytes: number
+): Effect.Effect<Uint8Array, typeof ApiError.ValueTooLarge.Type | typeof ApiError.BadRequest.Type> => {
+  const announcedBytes = Number(request.headers["content-length"])
+  // The header is enough, so the body is not read.
+  if (announcedBytes > maxBytes) return Effect.fail(Failures.valueTooLarge(announcedBytes, maxBytes))
+  return request.arrayBuffer.pipe(
+    Effect.provideService(HttpIncomingMessage.MaxBodySize, ByteSize.bytes(maxBytes)),
+    Effect.mapBoth({
+      onSuccess: (buffer) => new Uint8Array(buffer),
+      onFailure: (error) =>
+        isTooLarge(error)
+          ? Failures.valueTooLarge(maxBytes + 1, maxBytes)
+          : Failures.badRequest("body", "the body is incomplete")
+    })
+  )
+}
+
+const isTooLarge = ({ reason }: HttpServerError): boolean =>
+  reason._tag === "RequestParseError" && reason.reason === "BodyTooLarge"

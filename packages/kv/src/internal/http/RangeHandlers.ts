@@ -4,15 +4,19 @@ import * as Effect from "effect/Effect"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
 import { Kv } from "../../Kv.ts"
 import * as KvError from "../../KvError.ts"
-import { largeValueBytes } from "./Values.ts"
-import { KvMachine } from "../../KvMachine.ts"
+import { KvMachine, type KvState } from "../../KvMachine.ts"
+import * as Watch from "../../Watch.ts"
+import type { Change } from "../Changes.ts"
+import * as Errors from "../Errors.ts"
+import * as Rules from "../auth/Rules.ts"
 import type { Entry } from "../store/Entry.ts"
+import * as KvKey from "../store/KvKey.ts"
+import * as Authentication from "./Authentication.ts"
 import * as Failures from "./Failures.ts"
-import * as History from "./History.ts"
 import * as JsonEntry from "./JsonEntry.ts"
 import { KvApi } from "./KvApi.ts"
 import * as Parameters from "./Parameters.ts"
-import * as Errors from "../Errors.ts"
+import { largeValueBytes } from "./Values.ts"
 
 export const layer = HttpApiBuilder.group(
   KvApi,
@@ -55,7 +59,7 @@ export const layer = HttpApiBuilder.group(
         "history",
         Effect.fnUntraced(function* ({ query: { after = 0, key, values = "base64", ...form } }) {
           const { changes, revision } = yield* Effect.mapError(
-            History.read(node, Parameters.keyOf(key, form), after),
+            readHistory(node, Parameters.keyOf(key, form), after),
             (error) => Failures.ofRead(error, "query")
           )
           yield* reserve(changes.flatMap(({ change }) => (change._tag === "Put" ? [change.entry] : [])))
@@ -98,3 +102,43 @@ const noMemory = Effect.fail(
     )
   )
 )
+
+const maxChanges = 8
+
+/**
+ * Reads the last changes of one key from the node's history. Only they show when a key was deleted, and what it was before.
+ *
+ * The changes after the revision `after`, as far as the history reaches, oldest first. `revision` is that of the state.
+ */
+const readHistory = Effect.fnUntraced(function* (
+  node: (typeof KvMachine.Node)["Service"],
+  key: string,
+  after: number
+) {
+  const invalid = KvKey.validate(key)
+  if (invalid !== undefined) return yield* Errors.invalidKey(invalid)
+  let hasMore = true
+  const open = (state: KvState) => {
+    const oldest = Math.max(state.watches.journal.oldest, state.compactedRevision - 1)
+    const cursor = Watch.open(state, { range: key, after: Math.max(after, oldest) }, () => (hasMore = true))
+    return { cursor, revision: state.revision }
+  }
+  const { cursor, revision } = yield* Effect.acquireRelease(
+    Authentication.read(node, (state, caller) => Rules.readKey(state, { key }, caller), open),
+    ({ cursor }) => Effect.sync(cursor.close)
+  )
+  const changes: Array<{ readonly revision: number; readonly change: Change }> = []
+  while (hasMore) {
+    hasMore = false
+    const event = cursor.next()
+    if (event !== undefined) {
+      // The caller's permission was checked only for the changes up to `revision`.
+      if (event._tag === "Compacted" || event.revision > revision) break
+      for (const change of event.changes) changes.push({ revision: event.revision, change })
+      if (changes.length > maxChanges) changes.shift()
+      hasMore = true
+    }
+    yield* Effect.yieldNow
+  }
+  return { revision, changes }
+}, Effect.scoped)

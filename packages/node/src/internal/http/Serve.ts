@@ -10,18 +10,21 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import type * as HttpApi from "effect/http-api/HttpApi"
+import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
+import * as HttpApiSwagger from "effect/http-api/HttpApiSwagger"
+import * as OpenApi from "effect/http-api/OpenApi"
 import * as HttpRouter from "effect/http/HttpRouter"
+import * as HttpServerRequest from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import { clusterHeader } from "../../Endpoint.ts"
 import { IsStarting } from "../Starting.ts"
 import * as AdminApi from "../admin/Api.ts"
-import * as Docs from "../admin/Docs.ts"
 import * as Handlers from "../admin/Handlers.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Callers from "./Callers.ts"
-import * as ClusterHeader from "./ClusterHeader.ts"
 import * as Guard from "./Guard.ts"
 import * as HttpServer from "./HttpServer.ts"
 import * as Permissions from "./Permissions.ts"
@@ -65,7 +68,7 @@ const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNod
     Layer.provide(Handlers.layer(options), Layer.succeedContext(badRequests))
   )
   yield* Effect.provideContext(addApi(table)(AdminApi.api), handlers)
-  yield* Docs.add(table, node.machineName)
+  yield* addDocs(table, node.machineName)
   const open = (listening: Listening) => {
     url = listening.url
     return badRequests.pipe(Context.add(Server, site.serverAt(listening)), Context.add(Node, node))
@@ -112,7 +115,7 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
       : Callers.make({ node, roleOf: roleIn, authenticator: () => authenticator, isStarting })
   const ownNames = [new URL(settings.urlAt(0)).host, ...settings.allowedHosts].map(Guard.nameOf)
   const guarded = Guard.make({ table, ownNames, roleOf, isStarting, admit })
-  const handle = node === undefined ? guarded : ClusterHeader.check(node, guarded)
+  const handle = node === undefined ? guarded : checkClusterHeader(node, guarded)
   const roleFor = ({ method, url }: { readonly method: string; readonly url: string }) => {
     const path = table.canonical(RouteTable.pathOf(url))
     return ((path === undefined ? undefined : table.find(method, path)) ?? Rules.defaultsOf(method)).role
@@ -144,3 +147,86 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
 
   return { table, scrape, handle, roleFor, serverAt }
 })
+
+/**
+ * Checks and sets the header that keeps a client with one cluster, whatever runs behind an address later.
+ *
+ * Every response has the id of the node's cluster. A request with the id of another cluster is rejected with 421 before
+ * it has any effect.
+ */
+const checkClusterHeader = <E, R>(
+  node: RaftNode.Any,
+  handle: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>
+) => {
+  // It never changes once the node has one.
+  let known: string | null = null
+  const ownId = Effect.suspend(() =>
+    known === null ? Effect.map(node.status, ({ clusterId }) => (known = clusterId)) : Effect.succeed(known)
+  )
+  const withId = (response: HttpServerResponse.HttpServerResponse) =>
+    Effect.map(ownId, (id) =>
+      id === null ? response : HttpServerResponse.setHeader(response, clusterHeader, id)
+    )
+  return Effect.flatMap(HttpServerRequest.HttpServerRequest, ({ headers: { [clusterHeader]: expected } }) =>
+    expected === undefined || expected === known
+      ? handle
+      : Effect.flatMap(ownId, (id) =>
+          id === expected ? handle : Effect.succeed(rejectCluster(node.nodeId, id, expected))
+        )
+  ).pipe(Effect.flatMap(withId))
+}
+
+const rejectCluster = (nodeId: string, own: string | null, expected: string) => {
+  if (own === null) {
+    // It may be about to join the client's cluster, or to create another one.
+    const message = `node ${nodeId} belongs to no cluster yet`
+    const body = { error: "Unavailable", message, outcome: "none", reason: "NoLeader" } as const
+    return HttpServerResponse.jsonUnsafe(body satisfies typeof ApiError.Unavailable.Type, { status: 503 })
+  }
+  const message =
+    `node ${nodeId} belongs to cluster ${own}, but the client expects cluster ${expected.slice(0, 64)}. ` +
+    "Check the endpoints. If the cluster was restored, recovered or replaced, restart the client"
+  return HttpServerResponse.jsonUnsafe({ error: "WrongCluster", message, outcome: "none" }, { status: 421 })
+}
+
+/**
+ * `/openapi.json` and the page at `/docs`, for all APIs of a server. They are made at the first request: layers add APIs
+ * after the server has started, and the page's scripts take 2 MB.
+ */
+const addDocs = Effect.fnUntraced(function* (table: RouteTable.RouteTable, machineName: string) {
+  const scope = yield* Effect.scope
+  /** Keeps the result until another API is added. */
+  const cached = <A, E>(make: (api: HttpApi.Top) => Effect.Effect<A, E>) => {
+    let last: { readonly apis: number; readonly value: A } | undefined
+    return Effect.suspend(() => {
+      const apis = table.apis.length
+      if (last?.apis === apis) return Effect.succeed(last.value)
+      return Effect.map(make(mergeApis(table.apis, machineName)), (value) => (last = { apis, value }).value)
+    })
+  }
+  const spec = cached((api) => Effect.sync(() => HttpServerResponse.jsonUnsafe(OpenApi.fromApi(api))))
+  const page = cached((api) => Scope.provide(HttpRouter.toHttpEffect(HttpApiSwagger.layer(api)), scope))
+  yield* table.add(HttpRouter.route("GET", "/openapi.json", spec), { access: "open" })
+  yield* table.add(HttpRouter.route("GET", "/docs", Effect.flatten(page)), { access: "open" })
+})
+
+/** The application's APIs come first. */
+const mergeApis = (apis: ReadonlyArray<HttpApi.Top>, machineName: string): HttpApi.Top =>
+  apis
+    .toReversed()
+    .flatMap(({ groups }) => Object.values(groups))
+    .reduce((merged, group) => merged.add(group), HttpApi.make("node") as unknown as HttpApi.Top)
+    .annotateMerge(
+      OpenApi.annotations({
+        title: machineName,
+        version: "1.0.0",
+        description: apis
+          .flatMap(({ annotations }) => Context.getOrUndefined(annotations, OpenApi.Description) ?? [])
+          .join(" "),
+        // With a list of security schemes, even an empty one, the page shows a login.
+        transform: (spec) => {
+          const { schemas, securitySchemes } = (spec as OpenApi.OpenAPISpec).components
+          return Object.keys(securitySchemes).length > 0 ? spec : { ...spec, components: { schemas } }
+        }
+      })
+    )

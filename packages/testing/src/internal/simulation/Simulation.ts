@@ -6,6 +6,10 @@
  * answer and agree. During the run the safety properties of the Raft paper are checked at each step, and replies are
  * compared between the nodes. At the end the clients' results are compared with the applied commands.
  */
+import type { NodeId } from "@effect-raft/core/Identity"
+import * as Membership from "@effect-raft/core/Membership"
+import type { Class } from "@effect-raft/core/StateMachine"
+import { type Channel, LogIndex, RaftTrace, Replica, type Tagged } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -14,18 +18,16 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
 import type * as Scope from "effect/Scope"
-import type { Class } from "@effect-raft/core/StateMachine"
-import { RaftTrace, type Tagged } from "@effect-raft/core/unstable"
-import * as Membership from "@effect-raft/core/Membership"
-import type { NodeId } from "@effect-raft/core/Identity"
+import * as Stream from "effect/Stream"
 import { type Nodes, NotReached } from "../cluster/Nodes.ts"
 import * as TestCluster from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import { StateDisk } from "../disk/StateDisk.ts"
 import { Violation } from "../invariants/Invariant.ts"
+import type { Internals } from "../invariants/MachineChecks.ts"
 import * as History from "../linearizability/History.ts"
-import { type LinkSettings, reliable } from "../network/LinkFaults.ts"
+import { type LinkSettings, makeRng, reliable } from "../network/LinkFaults.ts"
 import * as Clients from "./Clients.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DiskChecks from "./DiskChecks.ts"
@@ -35,9 +37,8 @@ import { NodeClock } from "./Nemesis.ts"
 import * as Oracle from "./Oracle.ts"
 import type * as Plan from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
-import * as Subscribers from "./Subscribers.ts"
 import * as VirtualRuntime from "./VirtualRuntime.ts"
-import type { Answer, Call, Read, Workload } from "./Workload.ts"
+import type { Answer, Call, Read, Streams, Workload } from "./Workload.ts"
 
 /** A property did not hold in a run. */
 export class Failed extends Error {
@@ -250,7 +251,7 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
       }
       const working = yield* Effect.forkChild(clients)
       const checkOthers = yield* alongside?.(cluster) ?? Effect.succeed(Effect.succeed(undefined))
-      const checkSubscribers = yield* Subscribers.start(machine.internals, workload, plan, cluster)
+      const checkSubscribers = yield* startSubscribers(machine.internals, workload, plan, cluster)
       yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults)], {
         concurrency: "unbounded"
       })
@@ -328,3 +329,42 @@ const recover = (cluster: Nodes, lostData: LostData) =>
 
 const failIf = (problem: string | undefined, property: string): Effect.Effect<void> =>
   problem === undefined ? Effect.void : Effect.die(new Failed(property, problem))
+
+/**
+ * Runs a workload's subscribers, and gives them the items that they should have received.
+ *
+ * Returns the check for the end of the run.
+ */
+const startSubscribers = <Methods>(
+  { machine, makeMethods }: Internals,
+  { subscribers }: Pick<Workload<never, never, Methods>, "subscribers">,
+  { seed }: Plan.Plan,
+  { appliedAt, local, nodeIds }: Pick<Nodes, "appliedAt" | "local" | "nodeIds">
+): Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope> => {
+  if (subscribers === undefined) return Effect.succeed(Effect.succeed(undefined))
+  const rng = makeRng(`${seed}/subscribers`)
+
+  const expected = (request: Uint8Array): ReadonlyArray<Uint8Array> => {
+    const replica = Replica.make(machine)
+    const items: Array<Uint8Array> = []
+    const subscription = replica.subscribe(request, () => undefined)
+    for (let index = LogIndex.plus(LogIndex.zero, 1); ; index = LogIndex.plus(index, 1)) {
+      for (let item = subscription.next(); item !== undefined; item = subscription.next()) items.push(item)
+      const entry = appliedAt(index)
+      if (entry === undefined) return items
+      replica.apply(entry)
+    }
+  }
+
+  const makeStreams = (subscribe: Channel["subscribe"]) =>
+    makeMethods({ propose: onlyStreams, query: onlyStreams, subscribe }) as Streams<Methods>
+  const at = (nodeId: NodeId) =>
+    makeStreams((options) => Stream.suspend(() => local(nodeId).channel.subscribe(options)))
+  const faultless = makeStreams(({ request }) =>
+    Stream.suspend(() => Stream.fromIterable(expected(request())))
+  )
+
+  return Effect.map(subscribers({ nodeIds, rng, at }), (check) => Effect.suspend(() => check(faultless)))
+}
+
+const onlyStreams = () => Effect.die(new Error("the subscribers of a simulation may only follow streams"))
