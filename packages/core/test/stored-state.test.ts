@@ -1,6 +1,6 @@
 /** The state of a store after very many batches. */
 import { describe, expect, it } from "vitest"
-import * as RaftStorage from "../src/RaftStorage.ts"
+import type * as RaftStorage from "../src/RaftStorage.ts"
 import { applyBatch, emptyState, lastIndexOf } from "../src/internal/ports/RaftStorage.ts"
 import type { EntryBlock } from "../src/internal/model/LogEntry.ts"
 import * as Build from "./rules/Build.ts"

@@ -9,7 +9,7 @@
 import { RoleOf } from "@effect-raft/core/CertificateRole"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { toMillis } from "@effect-raft/core/unstable"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import type * as Tls from "@effect-raft/transport-tcp/Tls"
 import { checkServer, makeCredentials } from "@effect-raft/transport-tcp/unstable"
 import * as NodeStream from "@effect/platform-node/NodeStream"
 import type * as Grpc from "@grpc/grpc-js"

@@ -25,7 +25,7 @@ import type { PutOptions, Store } from "./internal/Store.ts"
 
 export type { Change, Changes, Reset } from "./internal/Changes.ts"
 export type { CompareAndSetResult, PutOptions } from "./internal/Store.ts"
-export type { WatchOptions } from "./internal/WatchStreams.ts"
+export type { WatchOptions } from "./internal/Changes.ts"
 export type { Entry, Revision } from "./internal/store/Entry.ts"
 export type { Bounds, KeyRange } from "./internal/store/KeyRange.ts"
 

@@ -33,7 +33,7 @@ export { KvApi as api } from "./internal/http/KvApi.ts"
  * import { Layer } from "effect"
  * import { KvHttp } from "@effect-raft/kv"
  * import { Kv } from "@effect-raft/kv/Kv"
- * import type { KvMachine } from "@effect-raft/kv/KvMachine"
+ * import { KvMachine } from "@effect-raft/kv/KvMachine"
  * import { NodeRaft } from "@effect-raft/node"
  *
  * const members = { n1: "127.0.0.1:7001" }

@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Inspectable from "effect/Inspectable"
 import * as Option from "effect/Option"
 
-/** Unlike `RaftConfig.toMillis`, it allows zero and infinity. */
+/** Unlike the core's `toMillis`, it allows zero and infinity. */
 export const toDuration = (
   option: string,
   value: unknown

@@ -5,7 +5,7 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import * as Membership from "@effect-raft/core/Membership"
+import type * as Membership from "@effect-raft/core/Membership"
 import { isSameMembership } from "@effect-raft/core/unstable"
 import type { Any, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"

@@ -28,3 +28,14 @@ export interface Changes extends Schema.Schema.Type<typeof Changes> {}
 /** All entries of the range. They replace those that were received before. */
 export const Reset = Schema.TaggedStruct("Reset", { revision: StateRevision, entries: Schema.Array(Entry) })
 export interface Reset extends Schema.Schema.Type<typeof Reset> {}
+
+/** What a watch returns beside the changes. */
+export interface WatchOptions {
+  /** Adds the entry before each change, if the node still has it. Default: false. */
+  readonly previous?: boolean
+  /**
+   * Adds `Changes` without changes from time to time. They say that nothing has changed up to their revision, so that you can store it and
+   * continue there later. Default: false.
+   */
+  readonly progress?: boolean
+}

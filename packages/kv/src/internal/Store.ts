@@ -1,15 +1,14 @@
 /** The interface of the service `Kv`. */
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import type * as Duration from "effect/Duration"
-import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
+import type * as Effect from "effect/Effect"
+import type * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type * as KvError from "../KvError.ts"
 import type * as Lease from "../Lease.ts"
 import type * as Txn from "../Txn.ts"
-import type { Changes, Reset } from "./Changes.ts"
-import type { WatchOptions } from "./WatchStreams.ts"
+import type { Changes, Reset, WatchOptions } from "./Changes.ts"
 import type { Entry, Revision } from "./store/Entry.ts"
 import type * as KeyRange from "./store/KeyRange.ts"
 

@@ -10,23 +10,12 @@ import * as Errors from "./Errors.ts"
 import * as KvError from "../KvError.ts"
 import { type Entry, isStateRevision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
-import type { Changes, Reset } from "./Changes.ts"
+import type { Changes, Reset, WatchOptions } from "./Changes.ts"
 import * as WatchCodec from "./watch/WatchCodec.ts"
 
 type Machine = Pick<KvMachine["Service"], "Revision" | "Watch">
 
 const revisionOf = (machine: Machine) => Effect.mapError(machine.Revision(), Errors.ofRead)
-
-/** What a watch returns beside the changes. */
-export interface WatchOptions {
-  /** Adds the entry before each change, if the node still has it. Default: false. */
-  readonly previous?: boolean
-  /**
-   * Adds `Changes` without changes from time to time. They say that nothing has changed up to their revision, so that you can store it and
-   * continue there later. Default: false.
-   */
-  readonly progress?: boolean
-}
 
 /** The changes of a range after a revision; see `Kv.watch`. */
 export const watch = (

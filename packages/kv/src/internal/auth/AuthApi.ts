@@ -36,7 +36,7 @@ export interface Permission {
 export interface Credentials {
   readonly token?: string | undefined
   readonly user?: { readonly name: string; readonly password: Password } | undefined
-  /** The name in a verified certificate, as `Tls.toCaller` finds it. */
+  /** The name in a verified certificate, as the servers of a node find it. */
   readonly certificateName?: string | undefined
   /** The role that this certificate names. */
   readonly role?: Caller["role"]

@@ -4,7 +4,7 @@
 import { RoleOf } from "@effect-raft/core/CertificateRole"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { checkServer, makeCredentials } from "@effect-raft/transport-tcp/unstable"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import type * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

@@ -8,7 +8,7 @@
  * if necessary from other connections, which are closed: a client that loses its connection knows that the outcome is unknown.
  */
 import type { IncomingMessage } from "node:http"
-import { type Accepted, MemoryBudget } from "@effect-raft/transport-tcp/unstable"
+import type { Accepted, MemoryBudget } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"

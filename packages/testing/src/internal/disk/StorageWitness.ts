@@ -8,7 +8,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
-import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import type * as RaftStorage from "@effect-raft/core/RaftStorage"
 import { applyBatch, emptyState } from "@effect-raft/core/unstable"
 import type {
   LogStore,

@@ -16,7 +16,7 @@ import {
 } from "@effect-raft/core/unstable"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type * as LogIndex from "@effect-raft/core/LogEntry"
-import * as Membership from "@effect-raft/core/Membership"
+import type * as Membership from "@effect-raft/core/Membership"
 import type { Member } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import { type Invariant, Violation } from "./Invariant.ts"

@@ -13,7 +13,7 @@ import {
   type ResolvedConfig,
   Snapshotting
 } from "@effect-raft/core/unstable"
-import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import type * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"

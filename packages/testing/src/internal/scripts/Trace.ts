@@ -14,7 +14,7 @@ import {
   votingSets
 } from "@effect-raft/core/unstable"
 import type { EntryBlock, LogIndex, SnapshotMeta } from "@effect-raft/core/LogEntry"
-import * as Membership from "@effect-raft/core/Membership"
+import type * as Membership from "@effect-raft/core/Membership"
 import type { MembershipRejection } from "@effect-raft/core/Membership"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { Envelope, Observer } from "./PureCluster.ts"

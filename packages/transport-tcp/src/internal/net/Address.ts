@@ -45,10 +45,10 @@ export const lookup = (host: string): Effect.Effect<Addresses, DialFailed> =>
 const resolve = (host: string): Effect.Effect<Addresses, NodeJS.ErrnoException> => {
   const family = Net.isIP(host)
   if (family > 0) return Effect.succeed([{ address: host, family }])
-  const found = Effect.tryPromise({
-    try: () => calls.get(host) ?? call(host),
-    catch: (error) => error as NodeJS.ErrnoException
-  })
+  const found = Effect.mapError(
+    Effect.tryPromise(() => calls.get(host) ?? call(host)),
+    ({ cause }) => cause as NodeJS.ErrnoException
+  )
   const last = remembered.get(host)
   if (last === undefined) return found
   return found.pipe(
