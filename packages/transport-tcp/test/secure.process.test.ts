@@ -281,7 +281,7 @@ describe("an incomplete handshake", () => {
       yield* Effect.flatMap(dialRaw(one.address, hello()), ({ closed }) => closed)
       yield* TestClock.adjust(5000)
       yield* Effect.forEach(callers, ({ closed }) => closed)
-      yield* logged(one.lines, /Warn: Closed .*did not complete the handshake in 5000 ms/)
+      yield* logged(one.lines, /Warn: No TLS connection with .*did not complete the handshake in 5000 ms/)
     })
   )
 
