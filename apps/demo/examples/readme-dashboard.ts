@@ -11,4 +11,4 @@ const node = NodeRaft.layer(Counter, {
   directory: "data/dashboard",
   http: "127.0.0.1:7101"
 })
-NodeRuntime.runMain(NodeRaft.launch(Counter, Layer.provideMerge(Dashboard.layer, node)))
+NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(Dashboard.layer, node)))

@@ -17,4 +17,4 @@ const app = EtcdServer.layer({ listen: "127.0.0.1:2379" }).pipe(
   Layer.provide(Kv.layer),
   Layer.provideMerge(node)
 )
-NodeRuntime.runMain(NodeRaft.launch(KvMachine, app))
+NodeRuntime.runMain(NodeRaft.launch(app))

@@ -12,4 +12,4 @@ const node = NodeRaft.layer(Counter, {
   http: `127.0.0.1:${7100 + n}`, // status, metrics, membership, backups
   clients: `127.0.0.1:${7200 + n}`
 })
-NodeRuntime.runMain(NodeRaft.launch(Counter, node))
+NodeRuntime.runMain(NodeRaft.launch(node))

@@ -102,7 +102,7 @@ export type StartError = RaftNode.StartError | ConfigError
  * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
  * const cluster = RaftCluster.layer({ nodeId: "n1", members, directory: "data/n1", runner: "127.0.0.1:7301" })
  * const app = Singleton.make("greeter", Console.log("hello"))
- * NodeRuntime.runMain(NodeRaft.launch(ClusterMachine, Layer.provideMerge(app, cluster)))
+ * NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(app, cluster)))
  * ```
  *
  * @category layers
@@ -116,7 +116,10 @@ export const layer = <Http extends string | NodeHttp.Options = never>({
   sharding,
   ...node
 }: Options<Http>): Layer.Layer<
-  Services | RaftNode.Of<ClusterMachine> | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
+  | Services
+  | RaftNode.Of<ClusterMachine>
+  | RaftNode.RaftNode
+  | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
   StartError
 > =>
   Layer.provideMerge(

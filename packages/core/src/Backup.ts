@@ -7,5 +7,12 @@
  *
  * @since 0.1.0
  */
-export { type Backup, BackupError, BackupHeader, encode, open } from "./internal/backup/BackupFormat.ts"
+export {
+  type Backup,
+  BackupError,
+  BackupHeader,
+  encode,
+  open,
+  stateBytes
+} from "./internal/backup/BackupFormat.ts"
 export { load } from "./internal/machine/BackupCheck.ts"

@@ -5,8 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { RaftError } from "./RaftError.ts"
-import type { Of } from "./RaftNode.ts"
-import type { Class } from "./StateMachine.ts"
+import { RaftNode } from "./RaftNode.ts"
 
 /**
  * Runs `task` on the leader: once in each term, interrupted when this node is no longer the leader. It starts when a
@@ -14,7 +13,7 @@ import type { Class } from "./StateMachine.ts"
  *
  * A leader that was disconnected or suspended may not know yet that there is another one, so two nodes can run the task
  * for a moment. Therefore each term has a fencing token, which is higher than all before. Pass it on to everything that
- * the task changes: commands of the state machine take it as an option, and a token that is no longer valid makes them
+ * the task changes: commands of every state machine of the node take it as an option, and a token that is no longer valid makes them
  * fail with `StaleToken`; other systems should refuse a lower token than they have seen. A task that fails with
  * `StaleToken` has ended: `run` waits until this node is the leader again.
  *
@@ -31,7 +30,7 @@ import type { Class } from "./StateMachine.ts"
  *   commands: { Tick: { apply: (count) => ({ state: count + 1 }) } }
  * }) {}
  *
- * const ticking = Leadership.run(Ticks, (token) =>
+ * const ticking = Leadership.run((token) =>
  *   Ticks.use((ticks) => ticks.Tick({}, { token })).pipe(Effect.repeat(Schedule.spaced("1 second")))
  * )
  * ```
@@ -39,15 +38,11 @@ import type { Class } from "./StateMachine.ts"
  * @category functions
  * @since 0.1.0
  */
-export const run = <Self, Name extends string, State, Command, Methods, A, E, R>(
-  machine: Class<Self, Name, State, Command, Methods>,
+export const run = <A, E, R>(
   task: (token: number) => Effect.Effect<A, E, R>
-): Effect.Effect<never, E | RaftError, R | Of<Self>> =>
-  Effect.flatMap(machine.Node, (node) => {
-    const confirmed = Effect.retry(
-      node.read(() => undefined),
-      Schedule.spaced("100 millis")
-    )
+): Effect.Effect<never, E | RaftError, R | RaftNode> =>
+  RaftNode.use((node) => {
+    const confirmed = Effect.retry(node.catchUp, Schedule.spaced("100 millis"))
     return node.statusChanges.pipe(
       Stream.map(({ role, term }) => (role === "Leader" ? term : undefined)),
       Stream.changes,

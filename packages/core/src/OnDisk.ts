@@ -4,6 +4,7 @@
  * Such a state need not fit in memory, and it is the node's snapshot: the node commits it several times a second, each
  * time with its *position* in the log, and after a restart applies only the entries after that position. A copy is made
  * only for a follower that needs one, or for a backup. The log is what makes a command durable, so a commit needs no fsync.
+ * A node can have one such state machine, beside any number in memory.
  *
  * `OnDiskContract` of `@effect-raft/testing` checks an implementation.
  *
@@ -59,10 +60,11 @@ export interface Files<State> {
   /** Makes all commits so far durable, while commands continue. If it fails, the node stops. */
   readonly flush: Effect.Effect<void, StorageError>
   /**
-   * Makes a copy of a commit, the last one or a later one, while commands continue. The copy exists until the Scope
-   * closes. Called only after a commit or `install`, or with a `recovered` position. A failure affects only this copy.
+   * Makes a copy of the last commit, while commands continue. The node makes no commit until `onPinned` is run, so run it
+   * as soon as later commits no longer affect the copy. The copy exists until the Scope closes.
+   * Called only after a commit or `install`, or with a `recovered` position. A failure affects only this copy.
    */
-  readonly export: Effect.Effect<Copy, StorageError, Scope.Scope>
+  readonly export: (onPinned: Effect.Effect<void>) => Effect.Effect<Copy, StorageError, Scope.Scope>
   /**
    * Stores the bytes of a copy, or of the Structure's `snapshot`, durably as a commit with `position`. Meanwhile queries
    * see the current state, and there are no commands and no commits. The returned function replaces the state at once;

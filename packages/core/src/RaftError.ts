@@ -408,6 +408,25 @@ export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("Ve
 }
 
 /**
+ * The state machine does not exist in the cluster: it was added to the list of some nodes, but not yet of all, or it was removed.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class MachineNotActive extends Schema.TaggedError<MachineNotActive>()("MachineNotActive", {
+  machine: Schema.String,
+  isRemoved: Schema.Boolean,
+  /** The members that have not announced it to the leader. */
+  lacking: Schema.Array(NodeId)
+}) {
+  override get message() {
+    return this.isRemoved
+      ? `The state machine ${this.machine} was removed for good. Take it out of the list of each node`
+      : `The state machine ${this.machine} is created when every member has it in its list and is connected. Missing: ${this.lacking.join(", ")}`
+  }
+}
+
+/**
  * The node stopped because the group uses a version of the state machine that this binary does not support. The data
  * on disk is intact: start a newer binary.
  *
@@ -415,6 +434,7 @@ export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("Ve
  * @since 0.1.0
  */
 export class BinaryTooOld extends Schema.TaggedError<BinaryTooOld>()("BinaryTooOld", {
+  machine: Schema.String,
   /** Where the version changed, or the last index of the snapshot with this version. */
   index: LogIndex,
   version: Schema.Natural,
@@ -422,7 +442,7 @@ export class BinaryTooOld extends Schema.TaggedError<BinaryTooOld>()("BinaryTooO
   supported: Schema.Natural
 }) {
   override get message() {
-    return `The group runs version ${this.version} of the state machine (index ${this.index}), but this binary supports only versions up to ${this.supported}. Start a newer binary on this node; its data is intact`
+    return `The group runs version ${this.version} of ${this.machine} (index ${this.index}), but this binary supports only versions up to ${this.supported}. Start a newer binary on this node; its data is intact`
   }
 }
 
@@ -434,11 +454,12 @@ export class BinaryTooOld extends Schema.TaggedError<BinaryTooOld>()("BinaryTooO
  * @since 0.1.0
  */
 export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()("IncompatibleSchema", {
+  machine: Schema.String,
   version: Schema.Natural,
   detail: Schema.String
 }) {
   override get message() {
-    return `The Schemas of version ${this.version} of the state machine differ from those of the stored data: ${this.detail}. The data is intact. Undo the change, and make it in a new version that names this one as previous`
+    return `The Schemas of version ${this.version} of ${this.machine} differ from those of the stored data: ${this.detail}. The data is intact. Undo the change, and make it in a new version that names this one as previous`
   }
 }
 
@@ -510,6 +531,7 @@ export const RaftErrorReason = Schema.Union([
   AlreadyAcknowledged,
   StaleToken,
   VersionNotActive,
+  MachineNotActive,
   Compacted,
   ShuttingDown,
   StorageFailure,

@@ -1,11 +1,13 @@
 /**
  * The node that runs in this process: its status, its log, and what operators do with it.
  *
- * `yield* Counter.Node` returns it wherever `Counter.layer` or `NodeRaft.layer` is provided. Applications send commands
+ * `yield* RaftNode` returns it wherever `StateMachine.layer` or `NodeRaft.layer` is provided, and `yield* Counter.Node` the part
+ * that belongs to one state machine. Applications send commands
  * through the methods of `Counter` itself, which work the same in a node and in a remote client.
  *
  * @since 0.1.0
  */
+import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
@@ -18,14 +20,22 @@ import type { LogSummary } from "./internal/node/LogSummary.ts"
 import type { QueryOptions } from "./internal/machine/Definition.ts"
 import type { EntryId } from "./internal/model/LogEntry.ts"
 import type { Membership, MembershipChange } from "./internal/model/Membership.ts"
-import type { RaftStatus } from "./internal/model/RaftStatus.ts"
+import type { MachineStatus, RaftStatus, ScheduledItem } from "./internal/model/RaftStatus.ts"
 import type { Committed } from "./internal/node/CommittedCommands.ts"
-import type { RaftClientService } from "./internal/ports/RaftClientTransport.ts"
+import type { ClientListener, RaftClientService } from "./internal/ports/RaftClientTransport.ts"
 import type { StorageError } from "./internal/ports/RaftStorage.ts"
 import type { TransportError } from "./internal/ports/RaftTransport.ts"
+import type { Scheduler } from "./internal/schedule/Scheduler.ts"
 
 export type { LogSummary } from "./internal/node/LogSummary.ts"
-export { describeHealth, Health, RaftStatus, Role } from "./internal/model/RaftStatus.ts"
+export {
+  describeHealth,
+  Health,
+  MachineStatus,
+  RaftStatus,
+  Role,
+  ScheduledItem
+} from "./internal/model/RaftStatus.ts"
 export type { Committed } from "./internal/node/CommittedCommands.ts"
 
 /**
@@ -62,7 +72,7 @@ export interface Options {
   readonly preferredLeader?: string | undefined
   /** Timeouts and limits. */
   readonly config?: RaftConfig | undefined
-  /** Information for the peers of this node, such as the URL of its HTTP API. See {@link RaftNode.attributesOf}. */
+  /** Information for the peers of this node, such as the URL of its HTTP API. See `RaftNode.attributesOf`. */
   readonly attributes?: Readonly<Record<string, string>> | undefined
   /**
    * Whether a command is sent again after its reply was lost, and still applied once (thesis, section 6.3). Without it,
@@ -96,78 +106,148 @@ export interface Of<Self> {
 }
 
 /**
- * A node of any state machine, for code that operates nodes.
- *
- * @category models
- * @since 0.1.0
- */
-export type Any = Omit<RaftNode<unknown, unknown>, "submit">
-
-/**
- * One node of a group. A method whose arguments do not match their types fails with `InvalidArgument`.
+ * One node of a group, with all its state machines. A method whose arguments do not match their types fails with `InvalidArgument`.
  *
  * @example
  * ```ts
- * import { Console, Effect, Schema, Stream } from "effect"
- * import { StateMachine } from "@effect-raft/core"
- *
- * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
- *   state: Schema.Int,
- *   initial: 0,
- *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
- * }) {}
+ * import { Console, Effect, Stream } from "effect"
+ * import { RaftNode } from "@effect-raft/core/RaftNode"
  *
  * const logRoles = Effect.gen(function* () {
- *   const node = yield* Counter.Node
+ *   const node = yield* RaftNode
  *   yield* Stream.runForEach(node.statusChanges, ({ role, term }) => Console.log(role, term))
  * })
  * ```
  *
+ * @category services
+ * @since 0.1.0
+ */
+export class RaftNode extends Context.Service<
+  RaftNode,
+  {
+    readonly nodeId: string
+    readonly groupId: string
+    /** The names of its state machines, in the order of the list. */
+    readonly machineNames: ReadonlyArray<string>
+    /** The settings that code around a node must respect, with their defaults. */
+    readonly config: {
+      readonly electionTimeout: Duration.Duration
+      readonly requestTimeout: Duration.Duration
+      readonly maxCommandBytes: number
+    }
+
+    /** The current status. */
+    readonly status: Effect.Effect<RaftStatus>
+
+    /**
+     * The status now, after every change of role, term, leader or membership, and when a leadership transfer begins or
+     * ends. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
+     * ends, or fails like `failure`.
+     */
+    readonly statusChanges: Stream.Stream<RaftStatus, RaftError>
+
+    /** The range and the terms of this node's log. */
+    readonly log: Effect.Effect<LogSummary>
+
+    /** The `attributes` that a peer sent when it connected, or this node's own. Empty if they are not known. */
+    readonly attributesOf: (nodeId: string) => Readonly<Record<string, string>>
+
+    /** The address at which a node accepts remote clients, if it does and this node knows it. */
+    readonly clientAddressOf: (nodeId: string) => string | undefined
+
+    /** Waits until this node has applied all writes that were acknowledged on any node before the call (thesis, section 6.4). */
+    readonly catchUp: Effect.Effect<void, RaftError>
+
+    /**
+     * Fails with `AccessDenied` unless the `authorize` of every state machine lets this caller do everything. Linearizable by
+     * default. Succeeds at once if no machine has `authorize`.
+     */
+    readonly authorize: (caller: Caller, options?: QueryOptions) => Effect.Effect<void, RaftError>
+
+    /** Sets the function that identifies remote clients which log in. Without it, their credentials are ignored. */
+    readonly authenticateWith: NonNullable<ClientListener["authenticateWith"]>
+
+    /**
+     * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns the new one
+     * when it is committed. Fails with `NotLeader` on other nodes, with `MembershipRejected` if nothing was changed, and with
+     * `OutcomeUnknown` if the leader steps down or the request times out first; then `status` shows the membership.
+     *
+     * Interruption ends only the wait: the change may still complete.
+     */
+    readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
+
+    /**
+     * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
+     * 3.10). Commands wait meanwhile, for at most an election timeout; after that the call fails with `TransferFailed`.
+     * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
+     */
+    readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>
+
+    /**
+     * The commands and jobs that are scheduled, as far as this node has applied the log, the earliest first. `limit` is 100 by
+     * default, and at most 10,000. Only the leader knows the failed attempts of jobs.
+     */
+    readonly scheduled: (options?: {
+      readonly machine?: string | undefined
+      readonly limit?: number | undefined
+    }) => Effect.Effect<ReadonlyArray<ScheduledItem>, RaftError>
+
+    /**
+     * Removes an item from the schedule, and returns whether it was there. A job that has begun is not stopped, but is not
+     * repeated. Fails with `NotLeader` on other nodes, and with `InvalidArgument` for an item that is not `cancellable`.
+     */
+    readonly cancelScheduled: (id: string) => Effect.Effect<boolean, RaftError>
+
+    /**
+     * Deletes a state machine with its state and schedule, for good: its calls fail with `MachineNotActive`, and its name cannot
+     * be used again. Each node then takes a snapshot, after which it starts without the machine in its list. Fails with
+     * `NotLeader` on other nodes, and with `InvalidArgument` for the last machine.
+     */
+    readonly removeMachine: (name: string) => Effect.Effect<void, RaftError>
+
+    /**
+     * Takes a backup of all state machines at one index of the log, with all writes that were acknowledged before the call; see the module `Backup`. `bytes` can be run
+     * once, while the Scope is open.
+     *
+     * With states in memory the call is cheap, and memory use grows with later writes until `bytes` is consumed. A state
+     * on disk is copied first, which takes time and disk space. A `StorageError` affects only this backup.
+     */
+    readonly backup: Effect.Effect<
+      { readonly header: BackupHeader; readonly bytes: Stream.Stream<Uint8Array, StorageError> },
+      RaftError | StorageError,
+      Scope.Scope
+    >
+
+    /**
+     * Never succeeds. Fails when this node's state is more than four election timeouts old: with `NoLeader` if there is no
+     * contact with a leader, otherwise with `Lagging`. Also fails when the node stops. All streams of the state end with it;
+     * use `Stream.retry` to wait until the node has caught up.
+     */
+    readonly outdated: Effect.Effect<never, RaftError>
+
+    /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
+    readonly failure: Effect.Effect<never, RaftError>
+
+    /** What a listener of a `RaftClientTransport` calls to serve remote clients. */
+    readonly clientService: RaftClientService["Service"]
+  }
+>()("@effect-raft/core/RaftNode") {}
+
+/**
+ * One state machine in the node of this process: `yield* Counter.Node`.
+ *
  * @category models
  * @since 0.1.0
  */
-export interface RaftNode<State, Command> {
-  readonly nodeId: string
-  readonly groupId: string
-  /** The name that was given to `StateMachine.Service`. */
-  readonly machineName: string
-  /** The settings that code around a node must respect, with their defaults. */
-  readonly config: {
-    readonly electionTimeout: Duration.Duration
-    readonly requestTimeout: Duration.Duration
-    readonly maxCommandBytes: number
-  }
-
-  /** The current status. */
-  readonly status: Effect.Effect<RaftStatus>
-
-  /**
-   * The status now, after every change of role, term, leader or membership, and when a leadership transfer begins or
-   * ends. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
-   * ends, or fails like `failure`.
-   */
-  readonly statusChanges: Stream.Stream<RaftStatus, RaftError>
-
-  /** The range and the terms of this node's log. */
-  readonly log: Effect.Effect<LogSummary>
-
-  /** The `attributes` that a peer sent when it connected, or this node's own. Empty if they are not known. */
-  readonly attributesOf: (nodeId: string) => Readonly<Record<string, string>>
-
-  /** The address at which a node accepts remote clients, if it does and this node knows it. */
-  readonly clientAddressOf: (nodeId: string) => string | undefined
+export interface MachineNode<State, Command> {
+  /** Its version and its schedule, as of the entries that this node has applied. */
+  readonly status: Effect.Effect<MachineStatus>
 
   /**
    * Reads the state; linearizable by default. `f` runs synchronously on this node. It must not modify the state, nor keep
    * a mutable one. During a rolling upgrade, a state on disk still has the form of the version that the group runs.
    */
   readonly read: <A>(f: (state: State) => A, options?: QueryOptions) => Effect.Effect<A, RaftError>
-
-  /**
-   * Fails with `AccessDenied` unless the state machine's `authorize` lets this caller do everything. Linearizable by
-   * default. Succeeds at once if the machine has no `authorize`.
-   */
-  readonly authorize: (caller: Caller, options?: QueryOptions) => Effect.Effect<void, RaftError>
 
   /**
    * Appends a command to the leader's log and returns its position at once: `Start` in the MIT 6.824 labs. It may not be
@@ -178,50 +258,11 @@ export interface RaftNode<State, Command> {
 
   /**
    * The committed commands from a log index on, in order, and then each new one: `applyCh` in the labs. Fails with
-   * `Compacted` if the log no longer has the next one, and like `outdated`. A command whose Schemas have changed
+   * `Compacted` if the log no longer has the next one, and like `RaftNode.outdated`. A command whose Schemas have changed
    * since its version has that version in its tag, such as "Hold@0".
    */
   readonly committed: (options: { readonly from: number }) => Stream.Stream<Committed<Command>, RaftError>
 
-  /**
-   * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns the new one
-   * when it is committed. Fails with `NotLeader` on other nodes, with `MembershipRejected` if nothing was changed, and with
-   * `OutcomeUnknown` if the leader steps down or the request times out first; then `status` shows the membership.
-   *
-   * Interruption ends only the wait: the change may still complete.
-   */
-  readonly changeMembership: (change: MembershipChange) => Effect.Effect<Membership, RaftError>
-
-  /**
-   * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
-   * 3.10). Commands wait meanwhile, for at most an election timeout; after that the call fails with `TransferFailed`.
-   * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
-   */
-  readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, RaftError>
-
-  /**
-   * Takes a backup with all writes that were acknowledged before the call; see the module `Backup`. `bytes` can be run
-   * once, while the Scope is open.
-   *
-   * With a state in memory the call is cheap, and memory use grows with later writes until `bytes` is consumed. A state
-   * on disk is copied first, which takes time and disk space. A `StorageError` affects only this backup.
-   */
-  readonly backup: Effect.Effect<
-    { readonly header: BackupHeader; readonly bytes: Stream.Stream<Uint8Array, StorageError> },
-    RaftError | StorageError,
-    Scope.Scope
-  >
-
-  /**
-   * Never succeeds. Fails when this node's state is more than four election timeouts old: with `NoLeader` if there is no
-   * contact with a leader, otherwise with `Lagging`. Also fails when the node stops. All streams of the state end with it;
-   * use `Stream.retry` to wait until the node has caught up.
-   */
-  readonly outdated: Effect.Effect<never, RaftError>
-
-  /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
-  readonly failure: Effect.Effect<never, RaftError>
-
-  /** What a listener of a `RaftClientTransport` calls to serve remote clients. */
-  readonly clientService: RaftClientService["Service"]
+  /** @internal For `layerJobs`. */
+  readonly "~runJobs": Scheduler["runJobs"]
 }

@@ -2,7 +2,7 @@
  * A replicated state machine as an Effect service. Start with {@link Service}.
  *
  * Its methods are the same in a node of the cluster (`Counter.layer`), in a remote client (`Counter.layerClient`) and in
- * a test (`Counter.layerMemory`). `yield* Counter.Node` returns the `RaftNode` of this process.
+ * a test (`Counter.layerMemory`). A node can run several machines in one log: see {@link layer}.
  *
  * Every node applies the same commands in the same order, so a handler must be deterministic: no clock, no random
  * numbers, no I/O. Let the caller put random values into the payload; for the time use `meta.timestampMillis`.
@@ -12,6 +12,7 @@
 import type * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
+import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { Caller } from "./Caller.ts"
 import type { ClientOptions, InvalidOptions } from "./RaftConfig.ts"
@@ -35,6 +36,8 @@ export type {
   Consistency,
   Cursor,
   ErrorAt,
+  Items,
+  Jobs,
   Queries,
   QueryMethods,
   QueryOptions,
@@ -47,7 +50,7 @@ export type {
 } from "./internal/machine/Definition.ts"
 export type { Change } from "./internal/machine/StateReplay.ts"
 export { hasLeaseEnded, leaseRemainingMillis } from "./internal/model/ApplyMeta.ts"
-export type { ApplyMeta, LeaseTime } from "./internal/model/ApplyMeta.ts"
+export type { ApplyMeta, CommandMeta, LeaseTime, ScheduleOptions } from "./internal/model/ApplyMeta.ts"
 export { CommandDefect } from "./internal/model/Machine.ts"
 export { ofBytes as digestOf } from "./internal/model/StateDigest.ts"
 
@@ -80,32 +83,152 @@ export interface StateMethods<State, Command> {
  * @category models
  * @since 0.1.0
  */
-export interface Class<Self, Name extends string, State, Command, Methods> extends Context.ServiceClass<
+export interface Class<
   Self,
-  Name,
-  Methods
-> {
+  Name extends string,
+  State,
+  Command,
+  Methods,
+  Job = unknown
+> extends Context.ServiceClass<Self, Name, Methods> {
   /**
-   * Runs a node on the transport and storage that it is provided with. `NodeRaft.layer` provides TCP and files. When the
-   * layer's Scope closes, a leader hands over its leadership, and all pending calls are answered.
+   * A node with this machine alone; see {@link layer}.
    */
   readonly layer: (
     options: RaftNode.Options
-  ) => Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError, RaftTransport | RaftStorage>
+  ) => Layer.Layer<
+    Self | RaftNode.Of<Self> | RaftNode.RaftNode,
+    RaftNode.StartError,
+    RaftTransport | RaftStorage
+  >
   /** Connects to a cluster over the transport that it is provided with. `NodeRaft.layerClient` provides TCP. */
   readonly layerClient: (options: ClientOptions) => Layer.Layer<Self, InvalidOptions, RaftClientTransport>
   /**
-   * The state machine alone, without a cluster, for tests of code that uses it. Works with any clock. A call dies if its
-   * handler reads a clock, takes a random number, mutates the state or returns one that the Schema refuses.
+   * This machine alone in memory, for tests; see {@link layerMemory}.
    */
-  readonly layerMemory: Layer.Layer<Self>
-  /** The node of this process. Only `layer` provides it. */
-  readonly Node: Context.Service<RaftNode.Of<Self>, RaftNode.RaftNode<State, Command>>
+  readonly layerMemory: Layer.Layer<Self | RaftNode.Of<Self> | RaftNode.RaftNode>
+  /**
+   * Runs the jobs that commands have scheduled, while this node leads. Provide it on every node. A job is repeated until its
+   * handler succeeds, with a backoff from a second to a minute, and also if the leader fails before it has recorded the
+   * success. So pass `job.id` on as an idempotency key. A handler is interrupted when its node no longer leads.
+   *
+   * Jobs have no order. At most `concurrency` of each name run at a time; default: 16. Fails with `InvalidOptions` if a job
+   * has no handler.
+   */
+  readonly layerJobs: <const Handlers extends JobHandlers<Job>>(
+    handlers: Handlers & { readonly [K in Exclude<keyof Handlers, keyof JobHandlers<Job>>]: "no such job" },
+    options?: { readonly concurrency?: number | undefined }
+  ) => Layer.Layer<never, InvalidOptions, RaftNode.Of<Self> | JobServices<Handlers[keyof Handlers]>>
+  /** This machine in the node of this process. A remote client has none. */
+  readonly Node: Context.Service<RaftNode.Of<Self>, RaftNode.MachineNode<State, Command>>
   /** @internal For `@effect-raft/testing`; not covered by semantic versioning. */
   readonly internals: MachineLayers.Internals<Methods>
   /** Only for {@link StateOf} and {@link CommandOf}; absent at run time. */
-  readonly "~types": { readonly state: State; readonly command: Command; readonly methods: Methods }
+  readonly "~types": {
+    readonly state: State
+    readonly command: Command
+    readonly methods: Methods
+    readonly job: Job
+  }
 }
+
+type JobHandlers<Job> = {
+  readonly [J in Extract<Job, { readonly _tag: string }> as J["_tag"]]: (
+    payload: Omit<J, "_tag">,
+    job: {
+      /** The same in every attempt, on every node, and after a restore. No other job has it. */
+      readonly id: string
+      /** 1 for the first attempt of this leader. */
+      readonly attempt: number
+    }
+  ) => Effect.Effect<unknown, unknown, unknown>
+}
+
+type JobServices<Handler> = Handler extends (...args: never) => Effect.Effect<unknown, unknown, infer R>
+  ? Exclude<R, Scope.Scope>
+  : never
+
+/**
+ * The class of any state machine.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Any {
+  readonly key: string
+  readonly Identifier: unknown
+  readonly Service: unknown
+  readonly internals: MachineLayers.Internals<unknown>
+  readonly "~types": { readonly state: unknown; readonly command: unknown }
+}
+
+/**
+ * The state machines of a node: a list of classes, or one class.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Machines = Any | ReadonlyArray<Any>
+
+/**
+ * The classes in {@link Machines}, as a union.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Each<M extends Machines> = M extends ReadonlyArray<infer One extends Any> ? One : Extract<M, Any>
+
+/**
+ * What a node with these machines provides: each machine, its `Node`, and `RaftNode`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Services<M extends Machines> = WithNode<Each<M>["Identifier"]> | RaftNode.RaftNode
+
+type WithNode<Self> = Self extends unknown ? Self | RaftNode.Of<Self> : never
+
+/**
+ * Runs a node on the transport and storage that it is provided with. `NodeRaft.layer` provides TCP and files. When the
+ * layer's Scope closes, a leader hands over its leadership, and all pending calls are answered.
+ *
+ * The machines share the log, so one backup has all of them at the same index. Each has its own version, sessions and
+ * schedule; no command changes two of them. At most one keeps its state on disk. If one stops, the node stops.
+ *
+ * A machine that is added to the list of a running cluster is created when every member has it. A node does not start on data
+ * of a machine that its list lacks: remove that first, with `RaftNode.removeMachine`.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layer = <const M extends Machines>(
+  machines: M,
+  options: RaftNode.Options
+): Layer.Layer<Services<M>, RaftNode.StartError, RaftTransport | RaftStorage> =>
+  MachineLayers.layer(machines, options) as never
+
+/**
+ * A node without peers, files or ports, for tests of code that uses the machines. Timers, jobs and `Leadership.run` work, on
+ * any clock. A call dies if its handler reads a clock, takes a random number, mutates the state or returns one that the Schema
+ * rejects.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerMemory = <const M extends Machines>(machines: M): Layer.Layer<Services<M>> =>
+  MachineLayers.layerMemory(machines) as never
+
+/**
+ * Connects to some machines of a cluster, over the transport that it is provided with. `NodeRaft.layerClient` provides TCP.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerClient = <const M extends Machines>(
+  machines: M,
+  options: ClientOptions
+): Layer.Layer<Each<M>["Identifier"], InvalidOptions, RaftClientTransport> =>
+  MachineLayers.layerClient(machines, options) as never
 
 /**
  * The state of a state machine: `StateOf<typeof Counter>`.
@@ -128,7 +251,7 @@ export type CommandOf<Machine extends { readonly "~types": { readonly command: u
 /**
  * Defines a state machine by its state, commands and queries. Each of them becomes a typed method of the service.
  *
- * `name` appears in errors, metrics and backups. Clients and peers refuse a node with another one. Throws if two methods
+ * `name` appears in errors, metrics and backups. It must never change. Throws if two methods
  * have the same name, one is named `state` or `changes`, or `initial` does not match the Schema.
  *
  * Handlers are synchronous. If one returns a Promise, an Effect or anything but `{ state, success }` or `{ error }`, its
@@ -186,7 +309,10 @@ export const Service =
     SP,
     SA,
     const SO extends { readonly [K in keyof SO]: D.Cursor<D.SuccessAt<SA, K>> },
-    Previous extends D.Previous | undefined = undefined
+    Previous extends D.Previous | undefined = undefined,
+    CN extends string = never,
+    JN extends string = never,
+    JP = {}
   >(
     name: Name,
     definition: {
@@ -216,7 +342,9 @@ export const Service =
         ) => AccessDenied | undefined
       >
       /** Replicated through the log. `payload` is a `Schema.Struct` or its fields. `apply` returns the next `state` with the `success`, or an `error`. */
-      readonly commands: D.Commands<D.StateOf<S>, CP, CA, CE, CO>
+      readonly commands: D.Commands<D.StateOf<S>, CP, CA, CE, CO, CN, D.Items<JN, JP>>
+      /** Side effects that commands can start with `meta.schedule`. Each has only a `payload`; `layerJobs` has the handlers. */
+      readonly jobs?: D.Jobs<JN, JP>
       /** Answered from the state of one node, without a log entry. `read` returns the answer, or `{ error }`. */
       readonly queries?: D.Queries<D.StateOf<S>, QP, QA, QE, QO>
       /** For a Structure: items that one node sends to a subscriber as it applies commands, such as a watch. */
@@ -230,7 +358,8 @@ export const Service =
     D.CommandMethods<CO, CP, CA, CE> &
       D.QueryMethods<QO, QP, QA, QE> &
       D.StreamMethods<SO, SP, SA> &
-      (S extends D.PlainSchema ? StateMethods<D.StateOf<S>, D.CommandUnion<CO, CP>> : unknown)
+      (S extends D.PlainSchema ? StateMethods<D.StateOf<S>, D.CommandUnion<CO, CP>> : unknown),
+    D.Items<JN, JP>
   > =>
     // The code below works with schemas and does not know their types.
     MachineLayers.make(name, definition as unknown as AnyDefinition) as never

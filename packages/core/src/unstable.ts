@@ -23,7 +23,8 @@ export * as Snapshotting from "./internal/consensus/Snapshotting.ts"
 export * as Transition from "./internal/consensus/Transition.ts"
 export * as HandlerChecks from "./internal/machine/HandlerChecks.ts"
 export * as LocalNode from "./internal/machine/LocalNode.ts"
-export { connect } from "./internal/machine/MachineLayers.ts"
+export * as NodeServices from "./internal/machine/NodeServices.ts"
+export { type AnyClass, connect, toContext } from "./internal/machine/MachineLayers.ts"
 export * as RaftOptions from "./internal/machine/RaftOptions.ts"
 export * as MemoryStorage from "./internal/memory/MemoryStorage.ts"
 export * as MemoryTransport from "./internal/memory/MemoryTransport.ts"
@@ -70,6 +71,8 @@ export {
   type Shared as TimeSlices
 } from "./internal/model/TimeSlice.ts"
 export { RaftRules, type Rules } from "./internal/node/Node.ts"
+export { PriorityQueue } from "./internal/model/PriorityQueue.ts"
+export { Replicas } from "./internal/node/Replicas.ts"
 export * as Replica from "./internal/node/Replica.ts"
 export { encodeReply } from "./internal/node/Replica.ts"
 export {

@@ -105,8 +105,11 @@ export class EtcdServer extends Context.Service<
  */
 export const layer = (
   options: Options
-): Layer.Layer<EtcdServer, InvalidOptions | TransportError, Kv | KvMachine | RaftNode.Of<KvMachine>> =>
-  Layer.provide(Layer.effect(EtcdServer, make(options)), Auth.layer)
+): Layer.Layer<
+  EtcdServer,
+  InvalidOptions | TransportError,
+  Kv | KvMachine | RaftNode.Of<KvMachine> | RaftNode.RaftNode
+> => Layer.provide(Layer.effect(EtcdServer, make(options)), Auth.layer)
 
 const shutdownMillis = 2000
 

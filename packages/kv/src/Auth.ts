@@ -43,8 +43,12 @@ export { AuthError } from "./internal/auth/AuthError.ts"
  * @since 0.1.0
  */
 export class Auth extends Context.Service<Auth, AuthApi>()("effect-raft/kv/Auth") {
-  /** On a node of the store. The permissions hold without this layer too. */
-  static readonly layer: Layer.Layer<Auth, never, Kv | KvMachine | RaftNode.Of<KvMachine>> = Layer.fresh(
+  /** On a node of the store. It also lets native clients log in there. The permissions hold without this layer too. */
+  static readonly layer: Layer.Layer<
+    Auth,
+    never,
+    Kv | KvMachine | RaftNode.Of<KvMachine> | RaftNode.RaftNode
+  > = Layer.fresh(
     Layer.effect(
       Auth,
       Effect.suspend(() => AuthService.make())

@@ -9,6 +9,7 @@ import * as Leadership from "@effect-raft/core/Leadership"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { toBytes } from "@effect-raft/core/unstable"
 import type { Consistency } from "@effect-raft/core/StateMachine"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -86,7 +87,7 @@ export interface Options {
 export class Kv extends Context.Service<Kv, Store>()("effect-raft/kv/Kv") {
   /**
    * The store on top of `KvMachine`: a node, a remote client, or a test cluster. It is not memoized, so a process can use
-   * it for several clusters or groups.
+   * it for several clusters or groups. On a node it also logs warnings before the quota is reached.
    */
   static readonly layer: Layer.Layer<Kv, never, KvMachine> = Layer.fresh(
     Layer.effect(
@@ -111,20 +112,32 @@ export class Kv extends Context.Service<Kv, Store>()("effect-raft/kv/Kv") {
    * The store without a cluster and without a log, for tests of applications that use it. It is lost when the layer is
    * released. Leases expire by the time of the `Clock`. Values are limited as on a node with the default `maxCommandBytes`.
    */
-  static readonly layerMemory: Layer.Layer<Kv> = Layer.effect(
-    Kv,
-    Effect.suspend(() => make(1024 * 1024 - maxOverheadBytes))
-  ).pipe(Layer.provide(Layer.fresh(KvMachine.layerMemory)))
+  static readonly layerMemory: Layer.Layer<Kv> = Layer.provide(
+    // Without the warnings about the quota, whose timer would run for every second by which a test moves its clock.
+    Layer.effect(
+      Kv,
+      KvMachine.useSync((machine) => KvService.make(machine, 1024 * 1024 - maxOverheadBytes))
+    ),
+    Layer.fresh(KvMachine.layerMemory)
+  )
 }
 
-const ownNode = Effect.map(Effect.serviceOption(KvMachine.Node), Option.getOrUndefined)
+const ownNode = Effect.map(
+  Effect.zipWith(Effect.serviceOption(RaftNode), Effect.serviceOption(KvMachine.Node), (raft, machine) =>
+    Option.all({ raft, machine })
+  ),
+  Option.getOrUndefined
+)
 
-const make = (maxValueBytes: number | undefined): Effect.Effect<Kv["Service"], never, KvMachine> =>
-  Effect.zipWith(KvMachine, ownNode, (machine, node) => {
-    const byDefault =
-      node === undefined ? defaultMaxValueBytes : Math.max(0, node.config.maxCommandBytes - maxOverheadBytes)
-    return KvService.make(machine, maxValueBytes ?? byDefault)
-  })
+const make = Effect.fnUntraced(function* (maxValueBytes: number | undefined) {
+  const node = yield* ownNode
+  if (node !== undefined) yield* Effect.forkScoped(Quota.warn(node.machine))
+  const byDefault =
+    node === undefined
+      ? defaultMaxValueBytes
+      : Math.max(0, node.raft.config.maxCommandBytes - maxOverheadBytes)
+  return KvService.make(yield* KvMachine, maxValueBytes ?? byDefault)
+})
 
 const enforceQuota = Effect.fnUntraced(function* (bytes: number) {
   const node = yield* ownNode
@@ -132,8 +145,8 @@ const enforceQuota = Effect.fnUntraced(function* (bytes: number) {
     const detail = "only a node can set the quota; provide NodeRaft.layer(KvMachine, …), or omit the option"
     return yield* new InvalidOptions({ option: "quotaBytes", detail })
   }
-  yield* Leadership.run(KvMachine, () => Quota.enforce(node, bytes)).pipe(
-    Effect.provideService(KvMachine.Node, node),
+  yield* Leadership.run(() => Quota.enforce(node.machine, bytes)).pipe(
+    Effect.provideService(RaftNode, node.raft),
     // It fails only with the node, which logs why.
     Effect.ignore,
     Effect.forkScoped

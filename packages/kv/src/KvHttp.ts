@@ -44,11 +44,14 @@ export { KvApi as api } from "./internal/http/KvApi.ts"
  * @category layers
  * @since 0.1.0
  */
-export const layer: Layer.Layer<never, never, Kv | KvMachine | RaftNode.Of<KvMachine> | NodeHttp.NodeHttp> =
-  Layer.provide(NodeHttp.layerApi(KvApi), [
-    Authentication.layer,
-    KeyHandlers.layer,
-    RangeHandlers.layer,
-    Metrics.layerGauges
-    // Otherwise only the first of several nodes in a process would get the routes.
-  ]).pipe(Layer.provide(Auth.layer), Layer.fresh)
+export const layer: Layer.Layer<
+  never,
+  never,
+  Kv | KvMachine | RaftNode.Of<KvMachine> | RaftNode.RaftNode | NodeHttp.NodeHttp
+> = Layer.provide(NodeHttp.layerApi(KvApi), [
+  Authentication.layer,
+  KeyHandlers.layer,
+  RangeHandlers.layer,
+  Metrics.layerGauges
+  // Otherwise only the first of several nodes in a process would get the routes.
+]).pipe(Layer.provide(Auth.layer), Layer.fresh)

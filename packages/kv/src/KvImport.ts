@@ -6,6 +6,7 @@
  */
 import * as Backup from "@effect-raft/core/Backup"
 import { LogIndex } from "@effect-raft/core/LogEntry"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import * as Context from "effect/Context"
@@ -78,12 +79,14 @@ const backupOf = Effect.fnUntraced(function* (store: KvStore, revision: number) 
     Layer.provide([RaftStorage.layerMemory, RaftTransport.layerMemory]),
     Layer.fresh
   )
-  const node = Context.get(yield* Layer.build(layer), KvMachine.Node)
+  const context = yield* Layer.build(layer)
   store.current.revision = revision
   store.deletions.forgetUpTo(revision)
   // The node has no peer that could differ from it.
-  yield* node.read((state) => state.watches.restored(store, revision))
-  const { contents, header } = yield* Backup.open((yield* node.backup).bytes)
+  yield* Context.get(context, KvMachine.Node).read((state) => state.watches.restored(store, revision))
+  // It schedules the expiry of the leases. And a snapshot has only a machine that has had an entry.
+  yield* Context.get(context, KvMachine).LeaseExpire()
+  const { contents, header } = yield* Backup.open((yield* Context.get(context, RaftNode).backup).bytes)
   // A restore continues above this index.
   const lastIndex = LogIndex.make(Math.max(header.snapshot.lastIndex, revision))
   return Backup.encode({ ...header, isImport: true, snapshot: { ...header.snapshot, lastIndex } }, contents)

@@ -1,7 +1,6 @@
 /**
  * The state machine of the key-value store, an ordinary `StateMachine`. Run it with `NodeRaft.layer(KvMachine, …)` and
  * connect to it with `NodeRaft.layerClient(KvMachine, …)`; `Kv.layer` turns either into the service that applications use.
- * A node also expires leases while it is the leader.
  *
  * A revision is the log index of a write, so it identifies this write.
  *
@@ -12,7 +11,6 @@ import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as ByteSize from "effect/ByteSize"
 import * as Schema from "effect/Schema"
 import * as KvError from "./KvError.ts"
-import * as Maintenance from "./internal/Maintenance.ts"
 import * as AuthMethods from "./internal/auth/AuthMethods.ts"
 import * as Rules from "./internal/auth/Rules.ts"
 import * as KeyCodecs from "./internal/machine/KeyCodecs.ts"
@@ -143,7 +141,7 @@ const define = <Self>(historyBytes: number) =>
         error: KvError.LeaseNotFound,
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.revoke(state.store, lease, meta))
       },
-      /** Deletes expired leases with their keys. If these are too many, it has to be repeated. */
+      /** Deletes expired leases with their keys. The first lease schedules it, and it schedules itself while there are leases. */
       LeaseExpire: {
         apply: (state, _, meta) => {
           LeaseCommand.expire(state.store, meta)
@@ -190,9 +188,7 @@ const define = <Self>(historyBytes: number) =>
       Leases: {
         success: Schema.Array(LeaseId),
         read: (state) => Array.from(state.store.leases.all(), ({ id }) => id)
-      },
-      /** The milliseconds from the last command for leases until the next lease expires; `Infinity` without leases. */
-      NextExpiry: { success: Schema.Number, read: (state) => state.store.leases.remainingMillis() }
+      }
     },
     streams: {
       /** The items are encoded records, which all watches of a change share. */
@@ -224,7 +220,7 @@ const mebibyte = 1024 * 1024
  * @category services
  * @since 0.1.0
  */
-export class KvMachine extends Maintenance.addTo(define<KvMachine>(16 * mebibyte)) {
+export class KvMachine extends define<KvMachine>(16 * mebibyte) {
   /**
    * The same machine for a node that uses up to this much memory for recent changes, which serve watches and reads at an older
    * revision. Default: 16 MiB. Throws a `RangeError` above 1 GiB.
@@ -233,7 +229,7 @@ export class KvMachine extends Maintenance.addTo(define<KvMachine>(16 * mebibyte
     const bytes = ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))
     if (bytes > 1024 * mebibyte)
       throw new RangeError(`Invalid size of the history: expected 0 to 1 GiB, got ${bytes} bytes`)
-    return Maintenance.addTo(define<KvMachine>(bytes))
+    return define<KvMachine>(bytes)
   }
 }
 

@@ -104,7 +104,7 @@ const load = (options: Options & Security) =>
  * @since 0.1.0
  */
 export const layer = <R>(
-  node: Effect.Effect<RaftNode.Any, never, R>,
+  node: Effect.Effect<RaftNode.RaftNode["Service"], never, R>,
   options: Options & Security
 ): Layer.Layer<NodeHttp, InvalidOptions | TransportError, R> =>
   Layer.unwrap(

@@ -11,10 +11,10 @@ import {
   type RaftConfig
 } from "@effect-raft/core/RaftConfig"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as RaftNode from "@effect-raft/core/RaftNode"
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import { RaftTransport, type TransportError } from "@effect-raft/core/RaftTransport"
-import type { Class } from "@effect-raft/core/StateMachine"
+import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
@@ -23,6 +23,7 @@ import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import * as Predicate from "effect/Predicate"
 import * as Redacted from "effect/Redacted"
 import type * as NodeHttp from "./NodeHttp.ts"
 import * as ClientMemory from "./internal/ClientMemory.ts"
@@ -66,7 +67,7 @@ const refuse = (option: string, detail: string) =>
   Layer.effectContext<unknown, InvalidOptions, never>(Effect.fail(new InvalidOptions({ option, detail })))
 
 /**
- * Runs a node of the cluster. With `http`, it also provides the server to layers that add routes, such as
+ * Runs a node of the cluster, with one state machine or a list of them (see `StateMachine.layer`). With `http`, it also provides the server to layers that add routes, such as
  * `Dashboard.layer` and `NodeHttp.layerApi`.
  *
  * @example
@@ -84,37 +85,30 @@ const refuse = (option: string, detail: string) =>
  *
  * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
  * const node = NodeRaft.layer(Counter, { nodeId: "n1", members, directory: "data/n1", http: "127.0.0.1:7101" })
- * NodeRuntime.runMain(NodeRaft.launch(Counter, node))
+ * NodeRuntime.runMain(NodeRaft.launch(node))
  * ```
  *
  * @category layers
  * @since 0.1.0
  */
-export const layer = <
-  Self,
-  Name extends string,
-  State,
-  Command,
-  Methods,
-  Http extends string | NodeHttp.Options = never
->(
-  machine: Class<Self, Name, State, Command, Methods>,
+export const layer = <const M extends StateMachine.Machines, Http extends string | NodeHttp.Options = never>(
+  machines: M,
   all: Options<Http>
 ): Layer.Layer<
-  Self | RaftNode.Of<Self> | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
+  StateMachine.Services<M> | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
   RaftNode.StartError
 > => {
   const unknown = Object.keys(all).find((name) => !(name in schemas))
   if (unknown !== undefined)
     return refuse(unknown, `unknown option; expected one of: ${Object.keys(schemas).join(", ")}`)
   // Without `http`, the type `Http` is `never`.
-  return Layer.unwrap(Effect.map(OptionTypes.validate(schemas, all), () => assemble(machine, all))) as never
+  return Layer.unwrap(Effect.map(OptionTypes.validate(schemas, all), () => assemble(machines, all))) as never
 }
 
-const assemble = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>,
+const assemble = (
+  machines: StateMachine.Machines,
   { clients, directory, http, insecure, listen, mapTransport, tls, ...options }: Options
-): Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError> => {
+): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError> => {
   const address = listen ?? options.address ?? options.members?.[options.nodeId]
   if (address === undefined)
     return refuse("nodeId", `${options.nodeId} has no address: add it to the members, or set listen`)
@@ -124,9 +118,9 @@ const assemble = <Self, Name extends string, State, Command, Methods>(
       : options.config
   const nodeWith = (
     attributes: RaftNode.Options["attributes"]
-  ): Layer.Layer<Self | RaftNode.Of<Self>, RaftNode.StartError> =>
+  ): Layer.Layer<RaftNode.RaftNode, RaftNode.StartError> =>
     Layer.provide(
-      machine.layer({ ...options, config, attributes }),
+      StateMachine.layer(machines, { ...options, config, attributes }),
       layerServices({ clients, directory, insecure, listen: address, mapTransport, tls })
     )
   if (http === undefined) return nodeWith(options.attributes)
@@ -137,7 +131,7 @@ const assemble = <Self, Name extends string, State, Command, Methods>(
       // The server starts when the node has read its log, so a port that the system picks is not known in time.
       const { port } = settings.listen
       const node = nodeWith({ ...options.attributes, ...(port !== 0 && { http: settings.urlAt(port) }) })
-      const server = Layer.unwrap(Effect.map(machine.Node, (running) => serve.layer(settings, running)))
+      const server = Layer.unwrap(RaftNode.RaftNode.useSync((running) => serve.layer(settings, running)))
       return Layer.provideMerge(server, node)
     })
   )
@@ -183,19 +177,36 @@ export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {
   readonly user?: { readonly name: string; readonly password: string | Redacted.Redacted } | undefined
 }
 
+type Security = Pick<ClientOptions, "insecure" | "tls" | "user">
+
+interface Connectable<Self, Own> {
+  readonly layerClient: (options: Own) => Layer.Layer<Self, InvalidOptions, RaftClientTransport>
+}
+
 /**
- * Connects to a cluster from a process that is not a node. Takes the class of a state machine with {@link ClientOptions},
+ * Connects to a cluster from a process that is not a node. Takes the class of a state machine or a list of them with {@link ClientOptions},
  * or that of a `Groups.Service` with its options. `endpoints` are the nodes' addresses for `clients`.
  *
  * @category layers
  * @since 0.1.0
  */
-export const layerClient = <Self, Own>(
-  machine: { readonly layerClient: (options: Own) => Layer.Layer<Self, InvalidOptions, RaftClientTransport> },
-  { insecure = false, tls, user, ...options }: NoInfer<Own> & Pick<ClientOptions, "insecure" | "tls" | "user">
-): Layer.Layer<Self, InvalidOptions | CredentialsInvalid> =>
+export const layerClient: {
+  <const M extends ReadonlyArray<StateMachine.Any>>(
+    machines: M,
+    options: ClientOptions
+  ): Layer.Layer<M[number]["Identifier"], InvalidOptions | CredentialsInvalid>
+  <Self, Own>(
+    machine: Connectable<Self, Own>,
+    options: NoInfer<Own> & Security
+  ): Layer.Layer<Self, InvalidOptions | CredentialsInvalid>
+} = (
+  target: ReadonlyArray<StateMachine.Any> | Connectable<unknown, MachineClientOptions>,
+  { insecure = false, tls, user, ...options }: ClientOptions
+) =>
   Layer.provide(
-    machine.layerClient(options as Own),
+    Predicate.hasProperty(target, "layerClient")
+      ? target.layerClient(options)
+      : StateMachine.layerClient(target, options),
     Layer.unwrap(
       Effect.map(
         OptionTypes.validateClient({ insecure, tls, user }),
@@ -219,19 +230,18 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
  *
  * When it is interrupted, a leader first transfers its leadership, while its clients are still connected; under
  * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
- * for example of its disk, also during that shutdown, so that the process exits and can be restarted.
+ * for example of its disk or of any state machine, also during that shutdown, so that the process exits and can be restarted.
  *
  * @category running
  * @since 0.1.0
  */
-export const launch = <Self, Name extends string, State, Command, Methods, A, E, R>(
-  machine: Class<Self, Name, State, Command, Methods>,
-  app: Layer.Layer<A | RaftNode.Of<Self>, E, R>
+export const launch = <A, E, R>(
+  app: Layer.Layer<A | RaftNode.RaftNode, E, R>
 ): Effect.Effect<never, E | RaftError, R> =>
   Effect.suspend(() => {
-    let running: RaftNode.Any | undefined
+    let running: RaftNode.RaftNode["Service"] | undefined
     return Effect.gen(function* () {
-      const node = yield* machine.Node
+      const node = yield* RaftNode.RaftNode
       running = node
       // `node.failure` reports a failure.
       yield* Effect.forkChild(Effect.ignore(Launch.logLeadership(node.statusChanges)))

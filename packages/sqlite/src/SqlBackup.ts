@@ -7,12 +7,11 @@
  *
  * @since 0.1.0
  */
-import type { Backup, BackupError } from "@effect-raft/core/Backup"
+import { type Backup, type BackupError, stateBytes } from "@effect-raft/core/Backup"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import type { Digest } from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as Stream from "effect/Stream"
 import * as Copies from "./internal/files/Copies.ts"
 import * as Disk from "./internal/files/Disk.ts"
 import { ioFailed } from "./internal/files/FileErrors.ts"
@@ -55,22 +54,26 @@ export class NotADatabase extends Schema.TaggedError<NotADatabase>()("NotADataba
  * @since 0.1.0
  */
 export const toFile = <E>(
-  { contents, header }: Backup<E>,
+  backup: Backup<E>,
   path: string
 ): Effect.Effect<void, NotADatabase | StorageError | BackupError | E, Digest> =>
   Effect.gen(function* () {
+    // A state on disk comes last.
+    const machine = backup.header.snapshot.machines?.at(-1)?.name
+    if (machine === undefined)
+      return yield* new NotADatabase({ machine: "an unused cluster", detail: "it has no data" })
     yield* refuseOverwriting(path)
     // A name of its own, because another conversion may be running.
     const part = `${path}.${crypto.randomUUID().slice(0, 8)}.part`
     yield* Effect.addFinalizer(() => Disk.orWarn(Disk.remove(part)))
     yield* Copies.writeImage(
-      dropBytes(contents, header.snapshot.sessionBytes ?? 0),
+      stateBytes(backup, machine),
       part,
-      (detail) => new NotADatabase({ machine: header.machine, detail })
+      (detail) => new NotADatabase({ machine, detail })
     )
     yield* refuseOverwriting(path)
     yield* Disk.rename(part, path)
-    yield* Disk.sync(Disk.join(path, ".."))
+    return yield* Disk.sync(Disk.join(path, ".."))
   }).pipe(Effect.scoped)
 
 /** SQLite would apply the WAL or the journal of an earlier database of that name to the new one. */
@@ -80,10 +83,3 @@ const refuseOverwriting = (path: string) =>
     if (found === undefined) return Effect.void
     return Effect.fail(ioFailed("create", found, "it exists already; nothing was changed. Use another name"))
   })
-
-const dropBytes = <E, R>(bytes: Stream.Stream<Uint8Array, E, R>, count: number) =>
-  Stream.mapAccum(
-    bytes,
-    () => count,
-    (left, chunk) => [Math.max(0, left - chunk.byteLength), [chunk.subarray(left)]]
-  )

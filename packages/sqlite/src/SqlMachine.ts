@@ -41,8 +41,18 @@ export type ApplyResult<A, E> =
  * @since 0.1.0
  */
 export interface Version {
-  readonly "~types": { readonly state: ReadSql; readonly command: unknown; readonly methods: unknown }
+  readonly "~types": {
+    readonly state: ReadSql
+    readonly command: unknown
+    readonly methods: unknown
+    readonly job: unknown
+  }
 }
+
+/** The commands or jobs of the previous version that this one does not define again. */
+type Inherited<Previous, Kind extends "command" | "job", Names> = Previous extends Version
+  ? Exclude<Extract<Previous["~types"][Kind], { readonly _tag: string }>, { readonly _tag: Names }>
+  : never
 
 /**
  * The Schemas of the commands' errors, each with {@link ConstraintViolated}. The compiler infers it, and names it in
@@ -63,7 +73,7 @@ export type Errors<Out, E> = {
  * disk stops the node. A statement blocks the event loop until it ends; see {@link fullScans}.
  *
  * Once a cluster has data, change the schema, the commands or their handlers only in a new version. That names this class
- * as `previous`, has a `migration`, and keeps the commands, queries and `authorize` that it does not define again.
+ * as `previous`, has a `migration`, and keeps the commands, jobs, queries and `authorize` that it does not define again.
  *
  * `layer` fails with `InvalidOptions` if the version of Node is unsuitable, or a script fails on an empty database.
  *
@@ -112,7 +122,10 @@ export const Service =
         StateMachine.ErrorAt<QE, K>
       >
     } = {},
-    Previous extends Version | undefined = undefined
+    Previous extends Version | undefined = undefined,
+    CN extends string = never,
+    JN extends string = never,
+    JP = {}
   >(
     name: Name,
     definition: {
@@ -127,7 +140,17 @@ export const Service =
         ) => AccessDenied | undefined
       >
       /** Replicated through the log. `apply` returns nothing, `{ success }` or `{ error }`. */
-      readonly commands?: StateMachine.Commands<Sql, CP, CA, CE, CO>
+      readonly commands?: StateMachine.Commands<
+        Sql,
+        CP,
+        CA,
+        CE,
+        CO,
+        CN,
+        StateMachine.Items<JN, JP> | Inherited<Previous, "command", CN> | Inherited<Previous, "job", JN>
+      >
+      /** As in `StateMachine.Service`. */
+      readonly jobs?: StateMachine.Jobs<JN, JP>
       /** Answered from the database of one node, without a log entry. `read` returns the answer, or `{ error }`. */
       readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO>
     } & NoInfer<
@@ -151,7 +174,8 @@ export const Service =
         : never),
     StateMachine.CommandMethods<CO, CP, CA, Errors<CO, CE>> &
       StateMachine.QueryMethods<QO, QP, QA, QE> &
-      (Previous extends Version ? Omit<Previous["~types"]["methods"], keyof CO | keyof QO> : unknown)
+      (Previous extends Version ? Omit<Previous["~types"]["methods"], keyof CO | keyof QO> : unknown),
+    StateMachine.Items<JN, JP> | Inherited<Previous, "job", JN>
   > =>
     // The code below works with schemas and does not know their types.
     Machine.make(name, definition as unknown as Machine.Definition) as never

@@ -95,21 +95,21 @@ const copyCases = <State, R>(kit: Kit<State, R>) => {
         const files = yield* open(directory)
         yield* commit(files, 1, 3)
         add(files, 4, 5)
-        yield* expectCopy(yield* files.export, [3, 3])
+        yield* expectCopy(yield* files.export(Effect.void), [3, 3])
         yield* expectItems(files, 5, "after an export")
         if (!(files.sizeBytes() > 0)) return yield* violated(`sizeBytes is ${files.sizeBytes()}`)
       })),
     test("a recovered state can be copied before any commit", (directory) =>
       Effect.gen(function* () {
         yield* Effect.scoped(Effect.flatMap(open(directory), (files) => commit(files, 1, 3)))
-        yield* expectCopy(yield* (yield* open(directory)).export, [3, 3])
+        yield* expectCopy(yield* (yield* open(directory)).export(Effect.void), [3, 3])
       })),
     test("copies that are made while commands continue have one commit each", (directory) =>
       Effect.gen(function* () {
         const files = yield* open(directory)
         yield* commit(files, 1, 200)
         const exporting = yield* Effect.forkChild(
-          Effect.all([files.export, files.export], { concurrency: 2 })
+          Effect.all([files.export(Effect.void), files.export(Effect.void)], { concurrency: 2 })
         )
         let last = 200
         for (; last < 300; last += 2) {
@@ -123,11 +123,13 @@ const copyCases = <State, R>(kit: Kit<State, R>) => {
       Effect.gen(function* () {
         const files = yield* open(directory)
         yield* commit(files, 1, 50)
-        const copy = yield* files.export
+        const copy = yield* files.export(Effect.void)
         const bytes = yield* readAll(copy)
         yield* commit(files, 51, 60)
         yield* files.flush
-        yield* Effect.scoped(Effect.flatMap(files.export, (other) => expectCopy(other, [60, 60])))
+        yield* Effect.scoped(
+          Effect.flatMap(files.export(Effect.void), (other) => expectCopy(other, [60, 60]))
+        )
         for (const offset of [bytes.byteLength - 1, 0, bytes.byteLength >> 1, 1]) {
           const again = yield* readAll(copy, { offset, maxBytes: 1_001 })
           yield* expectEqual(again, bytes.subarray(offset), `the copy from byte ${offset}`)
@@ -168,7 +170,7 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
             if (files.state !== state)
               return yield* violated("the state is another object after an installation")
             yield* expectItems(files, 100, "after the switch")
-            yield* expectCopy(yield* files.export, [100, 100])
+            yield* expectCopy(yield* files.export(Effect.void), [100, 100])
             add(files, 101, 101)
           }).pipe(Effect.scoped)
           yield* expectReopened(directory, 100)
@@ -190,7 +192,7 @@ const installCases = <State, R>(kit: Kit<State, R>) => {
         yield* Effect.gen(function* () {
           const files = yield* open(directory)
           yield* commit(files, 1, 2)
-          const earlier = yield* files.export
+          const earlier = yield* files.export(Effect.void)
           for (const last of [10, 20]) {
             const replace = yield* files.install(chunksOf(yield* copyOf(last)), positionOf(last))
             replace()

@@ -56,7 +56,7 @@ const welcome: ServerHandshake = {
   clusterName: ClusterName.make("contract"),
   clusterId: ClusterId.make("c".repeat(32)),
   groupId: defaultGroup,
-  machineName: "contract/Machine",
+  machineNames: ["contract/First", "contract/Machine"],
   nodeId: NodeId.make("n1"),
   maxClientRequests: 1000,
   maxCommandBytes: 4 * 1024 * 1024,
@@ -79,7 +79,9 @@ const openNode = Effect.fnUntraced(function* (site: Site) {
   const endings = yield* Queue.unbounded<void>()
   const answerers: Array<(answer: ClientAnswer) => void> = []
   const scope = yield* Scope.fork(yield* Effect.scope)
-  const accept: RaftClientService["Service"]["accept"] = ({ answer }) => {
+  const accept: RaftClientService["Service"]["accept"] = ({ answer, machineName }) => {
+    if (machineName !== "contract/Machine")
+      throw new Error(`the listener has asked for ${machineName}, but the client for contract/Machine`)
     answerers.push(answer)
     const accepted: AcceptedConnection = {
       take: (batch) => void Queue.offerAllUnsafe(requests, batch),
@@ -112,7 +114,7 @@ const connect = Effect.fnUntraced(function* (
     clusterName: welcome.clusterName,
     clusterId: null,
     groupId: welcome.groupId,
-    machineName: welcome.machineName,
+    machineName: "contract/Machine",
     handler: {
       onAnswers: (batch) => void Queue.offerAllUnsafe(answers, batch),
       onLost: (detail) => void Queue.offerUnsafe(losses, detail)

@@ -7,7 +7,7 @@
  * @since 0.1.0
  */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
-import type { RaftNode, StartError } from "@effect-raft/core/RaftNode"
+import type { MachineNode, RaftNode, StartError } from "@effect-raft/core/RaftNode"
 import type { Class } from "@effect-raft/core/StateMachine"
 import { RaftOptions } from "@effect-raft/core/unstable"
 import type * as Duration from "effect/Duration"
@@ -82,7 +82,7 @@ export interface Cluster<State, Command, Methods> {
     nodeId: string
   ) => Other
   /** The `RaftNode` of a node's latest start. Its calls do not advance the time: pass them to `drive`. */
-  readonly node: (nodeId: string) => RaftNode<State, Command>
+  readonly node: (nodeId: string) => RaftNode["Service"] & Omit<MachineNode<State, Command>, "status">
   /** The state that a running node has now, which may be stale. */
   readonly stateOf: (nodeId: string) => State
 

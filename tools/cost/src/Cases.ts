@@ -1,4 +1,5 @@
 /** The workloads. To add one, add a line to `cases`, with a new `Subject` for another machine or protocol, and record again. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as EtcdServer from "@effect-raft/etcd/EtcdServer"
 import { Kv } from "@effect-raft/kv/Kv"
@@ -67,7 +68,7 @@ const valueBytes = 256
 // The key-value store
 
 const store: Subject<Kv["Service"]> = {
-  startNode: (options) => build(KvMachine.Node, NodeRaft.layer(KvMachine, options)),
+  startNode: (options) => build(RaftNode, NodeRaft.layer(KvMachine, options)),
   connect: (endpoints) =>
     build(
       Kv,
@@ -87,7 +88,7 @@ const get: Call<Kv["Service"]> = (kv, sequence) => kv.get(toKey(sequence))
 const etcd: Subject<EtcdCalls.Client> = {
   startNode: ({ clients, ...options }) =>
     build(
-      KvMachine.Node,
+      RaftNode,
       EtcdServer.layer({ listen: clients }).pipe(
         Layer.provide(Kv.layer),
         Layer.provideMerge(NodeRaft.layer(KvMachine, { ...options, exactlyOnce: false }))
@@ -125,7 +126,7 @@ class Shop extends StateMachine.Service<Shop>()("cost/Shop", {
 }) {}
 
 const shop: Subject<Shop["Service"]> = {
-  startNode: (options) => build(Shop.Node, NodeRaft.layer(Shop, options)),
+  startNode: (options) => build(RaftNode, NodeRaft.layer(Shop, options)),
   connect: (endpoints) => build(Shop, NodeRaft.layerClient(Shop, { endpoints, stallTimeout }))
 }
 
@@ -149,7 +150,7 @@ class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
 }) {}
 
 const pairs: Subject<Pairs["Service"]> = {
-  startNode: (options) => build(Pairs.Node, NodeRaft.layer(Pairs, options)),
+  startNode: (options) => build(RaftNode, NodeRaft.layer(Pairs, options)),
   connect: (endpoints) => build(Pairs, NodeRaft.layerClient(Pairs, { endpoints, stallTimeout }))
 }
 

@@ -12,7 +12,9 @@ import { join } from "node:path"
 /** `clients` is a free address, which the clients of a case get as an endpoint. */
 export type NodeOptions = NodeRaft.Options<never> & { readonly clients: string }
 
-export type StartNode = (options: NodeOptions) => Effect.Effect<RaftNode.Any, Error, Scope.Scope>
+export type StartNode = (
+  options: NodeOptions
+) => Effect.Effect<RaftNode.RaftNode["Service"], Error, Scope.Scope>
 
 const nodeIds = ["n1", "n2", "n3"]
 
@@ -38,7 +40,7 @@ export const start = Effect.fnUntraced(function* (startNode: StartNode) {
   return endpoints
 })
 
-const awaitLeadership = (node: RaftNode.Any) =>
+const awaitLeadership = (node: RaftNode.RaftNode["Service"]) =>
   node.statusChanges.pipe(
     Stream.filter(({ role }) => role === "Leader"),
     Stream.runHead,

@@ -25,6 +25,7 @@ const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
   MembershipRejected: "See `rejection`.",
   TransferFailed: "Check the status; retry.",
   StaleToken: "Stop the task.",
+  MachineNotActive: "Add the machine to the list of every node, or stop using it if it was removed.",
   VersionNotActive: "Finish the upgrade.",
   Compacted: "Read the current state.",
   StorageFailure: "Fix the disk; restart.",

@@ -3,7 +3,7 @@ import { Console, Cron, Effect, Layer, Schedule, Schema } from "effect"
 import { ClusterCron, ClusterSchema, Entity, MessageRetention } from "effect/cluster"
 import { Rpc } from "effect/rpc"
 import { Activity, Workflow } from "effect/workflow"
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { RaftCluster } from "@effect-raft/cluster"
 import { NodeRaft } from "@effect-raft/node"
 import { NodeRuntime } from "@effect/platform-node"
 
@@ -72,4 +72,4 @@ const cluster = RaftCluster.layer({
 })
 
 const app = Layer.mergeAll(CustomerLive, CustomerRetention, ReportLive, Reports)
-NodeRuntime.runMain(NodeRaft.launch(ClusterMachine, Layer.provideMerge(app, cluster)))
+NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(app, cluster)))

@@ -23,4 +23,4 @@ const node = NodeRaft.layer(Tally, {
   tls,
   ...start
 })
-NodeRuntime.runMain(NodeRaft.launch(Tally, Layer.provideMerge(Dashboard.layer, node)))
+NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(Dashboard.layer, node)))

@@ -20,5 +20,5 @@ if (nodeId === undefined) {
   ).pipe(Effect.andThen(Effect.log(`${nodeId} has bought tea`)), Effect.ignore({ log: "Warn" }))
   const trading = Layer.effectDiscard(Effect.forkScoped(Effect.repeat(trade, Schedule.spaced("2 seconds"))))
   const app = Layer.provideMerge(Layer.merge(trading, Dashboard.layer), node)
-  NodeRuntime.runMain(NodeRaft.launch(Inventory, app))
+  NodeRuntime.runMain(NodeRaft.launch(app))
 }

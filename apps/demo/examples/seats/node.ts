@@ -15,7 +15,7 @@ const node = NodeRaft.layer(Seats, {
 })
 
 const sweep = Seats.use((seats) => seats.Sweep()).pipe(Effect.ignore({ log: "Warn" }))
-const sweeper = Leadership.run(Seats, () => Effect.repeat(sweep, Schedule.spaced("1 minute")))
+const sweeper = Leadership.run(() => Effect.repeat(sweep, Schedule.spaced("1 minute")))
 
 const app = Layer.provideMerge(Layer.effectDiscard(Effect.forkScoped(sweeper)), node)
-NodeRuntime.runMain(NodeRaft.launch(Seats, app))
+NodeRuntime.runMain(NodeRaft.launch(app))

@@ -1,6 +1,6 @@
 /** One of the three processes: a node of the replicated state machine, and a runner of Effect's cluster. */
 import { Layer } from "effect"
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { RaftCluster } from "@effect-raft/cluster"
 import { Dashboard } from "@effect-raft/dashboard"
 import { NodeRaft } from "@effect-raft/node"
 import { NodeRuntime } from "@effect/platform-node"
@@ -22,4 +22,4 @@ const cluster = RaftCluster.layer({
   sharding: { shardLockExpiration: "6 seconds" }
 })
 const app = Layer.merge(Shop, Dashboard.layer).pipe(Layer.provideMerge(cluster))
-NodeRuntime.runMain(NodeRaft.launch(ClusterMachine, app))
+NodeRuntime.runMain(NodeRaft.launch(app))

@@ -138,10 +138,11 @@ export const toJson = Schema.encodeSync(Schema.fromJsonString(Schema.toCodecJson
 
 /** A report as text. */
 export const of = ({ contentsBytes, digest, file, header }: BackupReport): string => {
-  const { clusterName, groupId, machine, nodeId, snapshot, takenAtMillis } = header
+  const { clusterName, groupId, nodeId, snapshot, takenAtMillis } = header
+  const machines = (snapshot.machines ?? []).map(({ name }) => name).join(", ") || "none"
   return [
     `backup: ${file}, ${contentsBytes} bytes of data, all checksums correct`,
-    `of: cluster ${clusterName}, group ${groupId}, machine ${machine}`,
+    `of: cluster ${clusterName}, group ${groupId}, machines ${machines}`,
     `as of: index ${snapshot.lastIndex} of term ${snapshot.lastTerm}, taken by ${nodeId} on ${new Date(takenAtMillis).toISOString()}`,
     `members then: ${MembersText.of(snapshot.membership)}`,
     `sha-256: ${digest}`

@@ -42,7 +42,10 @@ export const makeTransport = (
     const own = status.members.find(({ id }) => id === status.nodeId)
     if (own === undefined) return yield* fail(`node ${status.nodeId} is not a member of a cluster`, false)
     if (own.clients === null)
-      return yield* fail(`node ${own.id} runs ${status.machine}, and has no address for native clients`, true)
+      return yield* fail(
+        `node ${own.id} runs ${status.machines.map(({ name }) => name).join(", ")}, and has no address for native clients`,
+        true
+      )
     clusterName = ClusterName.make(status.clusterName)
     return {
       address: own.clients,

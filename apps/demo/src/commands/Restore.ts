@@ -61,7 +61,7 @@ export const restore = Command.make(
       FileAdmin.restore({
         directory,
         owner,
-        meta: { ...header.snapshot, machine: header.machine, membership: Membership.ofVoters(members) },
+        meta: { ...header.snapshot, membership: Membership.ofVoters(members) },
         contents,
         isImport: header.isImport,
         continueAfter: Option.getOrUndefined(continueAfter)
@@ -74,19 +74,21 @@ export const restore = Command.make(
       )
     )
     const { lastIndex, lastTerm } = header.snapshot
+    const machines = (header.snapshot.machines ?? []).map(({ name }) => name)
+    const unknown = machines.filter((name) => !knownMachines.some(({ key }) => key === name))
     if (json)
       return yield* Console.log(JSON.stringify({ directory, owner, lastIndex, lastTerm, continuesAfter }))
     yield* Console.log(
       [
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
         `owner: node ${nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
-        ...(knownMachines.some(({ key }) => key === header.machine)
+        ...(unknown.length === 0
           ? []
           : [
-              `state: not loaded here, because only the application has ${header.machine}; its nodes check it`
+              `state: not loaded here, because only the application has ${unknown.join(", ")}; its nodes check it`
             ]),
         `revisions: continue after ${continuesAfter}`,
-        ...(header.machine === KvMachine.key
+        ...(machines.every((name) => name === KvMachine.key)
           ? [
               "next: restore the same file with the same --continue-after for every other --member, and start all of them:",
               `  effect-raft serve --cluster-name ${owner.clusterName} --node-id ${nodeId} --directory ${directory} ` +
@@ -96,7 +98,7 @@ export const restore = Command.make(
                   .join(" ")
             ]
           : [
-              `next: restore the same file with the same --continue-after for every other --member, and start the application with ${header.machine} on all of them`
+              `next: restore the same file with the same --continue-after for every other --member, and start the application with ${machines.join(", ")} on all of them`
             ])
       ].join("\n")
     )

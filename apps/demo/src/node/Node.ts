@@ -73,7 +73,7 @@ export const run = (options: NodeOptions) =>
   StopWatchdog.guard((onStopping) => {
     // Built last, and so released first.
     const ready = Layer.effectDiscard(Effect.acquireRelease(announce(options), () => onStopping))
-    return NodeRaft.launch(KvMachine, Layer.provideMerge(ready, makeLayer(options)))
+    return NodeRaft.launch(Layer.provideMerge(ready, makeLayer(options)))
   }).pipe(Effect.mapError(failureOf))
 
 const announce = (options: NodeOptions) =>

@@ -28,7 +28,7 @@ const elect = (cluster: JournalCluster) =>
   })
 
 const opened = (cluster: JournalCluster, at: NodeId) =>
-  cluster.drive(Session.send(cluster.local(at).channel, { _tag: "Open" }))
+  cluster.drive(Session.send(cluster.hosted(at).channel, { _tag: "Open" }))
 
 /** A command that acknowledges all earlier ones. */
 const commandRecord = (session: SessionId, sequence: number, text: string) =>
@@ -57,17 +57,17 @@ clusterTest("a command that is sent again after a lost reply is applied once", {
     const { session } = yield* opened(cluster, follower)
     const request = commandRecord(session, 1, "once")
     cluster.network.configureLink({ from: leader, to: follower }, { replyLoss: 1 })
-    const lost = yield* cluster.drive(Effect.flip(Session.send(cluster.local(follower).channel, request)))
+    const lost = yield* cluster.drive(Effect.flip(Session.send(cluster.hosted(follower).channel, request)))
     assert.strictEqual(lost.reason._tag, "OutcomeUnknown")
     cluster.network.heal()
-    const first = yield* cluster.drive(Session.send(cluster.local(leader).channel, request))
+    const first = yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
     assert.strictEqual(decodeCount(first.reply), 0)
     // Other nodes, under another leader, give the same answer, from the same place in the log.
     yield* cluster.kill(leader)
     const next = yield* cluster.awaitLeader()
     for (const nodeId of [next, follower]) {
       assert.deepStrictEqual(
-        placeAndReply(yield* cluster.drive(Session.send(cluster.local(nodeId).channel, request))),
+        placeAndReply(yield* cluster.drive(Session.send(cluster.hosted(nodeId).channel, request))),
         placeAndReply(first)
       )
     }
@@ -82,7 +82,9 @@ clusterTest(
     Effect.gen(function* () {
       const { leader, follower } = yield* elect(cluster)
       const scope = yield* Scope.make()
-      const session = yield* cluster.drive(Scope.provide(openSession(cluster.local(follower).channel), scope))
+      const session = yield* cluster.drive(
+        Scope.provide(openSession(cluster.hosted(follower).channel), scope)
+      )
       cluster.network.configureLink({ from: leader, to: follower }, { replyLoss: 1 })
       const call = yield* Effect.forkChild(session.append("a"), { startImmediately: true })
       yield* cluster.advance("700 millis")
@@ -94,7 +96,7 @@ clusterTest(
       assert.deepStrictEqual(yield* cluster.read(journal, follower), ["a", "b"])
       yield* cluster.drive(Scope.close(scope, Exit.void))
       const { id } = session
-      const again = Session.send(cluster.local(follower).channel, {
+      const again = Session.send(cluster.hosted(follower).channel, {
         _tag: "KeepAlive",
         session: id,
         acknowledgedBelow: 3
@@ -113,12 +115,12 @@ clusterTest(
       const { session, limits } = yield* opened(cluster, follower)
       assert.strictEqual(limits.timeoutMillis, 2_000)
       const propose = (sequence: number, command: string) =>
-        Session.send(cluster.local(follower).channel, commandRecord(session, sequence, command))
+        Session.send(cluster.hosted(follower).channel, commandRecord(session, sequence, command))
       yield* cluster.advance("1900 millis")
       yield* cluster.drive(propose(1, "in time"))
       yield* cluster.advance("1900 millis")
       yield* cluster.drive(
-        Session.send(cluster.local(leader).channel, { _tag: "KeepAlive", session, acknowledgedBelow: 2 })
+        Session.send(cluster.hosted(leader).channel, { _tag: "KeepAlive", session, acknowledgedBelow: 2 })
       )
       yield* cluster.advance("2100 millis")
       const error = yield* cluster.drive(Effect.flip(propose(2, "too late")))
@@ -134,7 +136,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { follower } = yield* elect(cluster)
-      const session = yield* cluster.drive(openSession(cluster.local(follower).channel))
+      const session = yield* cluster.drive(openSession(cluster.hosted(follower).channel))
       yield* cluster.advance("10 seconds")
       assert.strictEqual(yield* cluster.drive(session.append("still here")), 0)
       // Its messages are lost, while the log grows without it.
@@ -159,7 +161,7 @@ clusterTest(
         cluster.applied(follower).filter((entry) => {
           return entry.kind === "Session" && SessionRecord.decode(entry.payload)._tag === "Open"
         }).length
-      const propose = yield* makeProposer(cluster.local(follower).channel)
+      const propose = yield* makeProposer(cluster.hosted(follower).channel)
       assert.strictEqual(opened(), 0)
       yield* cluster.drive(Effect.all([propose("first"), propose("second")], { concurrency: "unbounded" }))
       assert.strictEqual(opened(), 1)
@@ -191,7 +193,7 @@ clusterTest(
       const { follower } = yield* elect(cluster)
       const { session } = yield* opened(cluster, follower)
       const request = commandRecord(session, 1, "kept")
-      const propose = (nodeId: NodeId) => cluster.drive(Session.send(cluster.local(nodeId).channel, request))
+      const propose = (nodeId: NodeId) => cluster.drive(Session.send(cluster.hosted(nodeId).channel, request))
       const first = yield* propose(follower)
       for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: `filler ${i}` })
       yield* settled(cluster)
@@ -216,7 +218,7 @@ clusterTest(
       const { session } = yield* opened(cluster, leader)
       cluster.network.isolate(follower)
       const request = commandRecord(session, 1, "kept")
-      const first = yield* cluster.drive(Session.send(cluster.local(leader).channel, request))
+      const first = yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
       for (let i = 0; i < 10; i++) yield* cluster.at(leader).Append({ text: `filler ${i}` })
       cluster.network.heal()
       yield* settled(cluster)
@@ -228,11 +230,11 @@ clusterTest(
       yield* cluster.kill(leader)
       yield* cluster.awaitLeader()
       assert.deepStrictEqual(
-        placeAndReply(yield* cluster.drive(Session.send(cluster.local(follower).channel, request))),
+        placeAndReply(yield* cluster.drive(Session.send(cluster.hosted(follower).channel, request))),
         placeAndReply(first)
       )
       assert.deepStrictEqual(
-        placeAndReply(yield* cluster.drive(Session.send(cluster.local(other).channel, request))),
+        placeAndReply(yield* cluster.drive(Session.send(cluster.hosted(other).channel, request))),
         placeAndReply(first)
       )
     })
@@ -247,11 +249,11 @@ clusterTest(
       const { session } = yield* opened(cluster, follower)
       yield* opened(cluster, follower)
       const error = yield* cluster.drive(
-        Effect.flip(Session.send(cluster.local(follower).channel, { _tag: "Open" }))
+        Effect.flip(Session.send(cluster.hosted(follower).channel, { _tag: "Open" }))
       )
       assert.deepInclude(error.reason, { _tag: "Overloaded", bound: "maxSessions", limit: 2 })
       assert.strictEqual(error.outcome, "none")
-      yield* cluster.drive(Session.send(cluster.local(follower).channel, { _tag: "Close", session }))
+      yield* cluster.drive(Session.send(cluster.hosted(follower).channel, { _tag: "Close", session }))
       yield* opened(cluster, follower)
       yield* cluster.advance("3 seconds")
       yield* opened(cluster, follower)
@@ -268,7 +270,7 @@ clusterTest(
       const { session } = yield* opened(cluster, leader)
       const request = commandRecord(session, 7, "s")
       yield* cluster.at(leader).Append({ text: "p" })
-      for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.local(leader).channel, request))
+      for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
       yield* cluster.at(leader).Append({ text: "q" })
       const seen = cluster
         .node(leader)
@@ -299,7 +301,7 @@ clusterTest(
       const { session } = yield* opened(cluster, leader)
       const request = commandRecord(session, 1, "s")
       yield* cluster.at(leader).Append({ text: "p" })
-      for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.local(leader).channel, request))
+      for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
       yield* cluster.until("there is a snapshot", () => cluster.state(leader).snapshot !== undefined)
       yield* cluster.restart(leader)
       yield* cluster.awaitLeader()

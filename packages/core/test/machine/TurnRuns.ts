@@ -86,7 +86,7 @@ const alongside =
           })
         // A node is restarted by the faults, and then its task too.
         yield* Effect.suspend(() =>
-          Leadership.run(Turns, task).pipe(Effect.provideService(Turns.Node, cluster.node(nodeId)))
+          Leadership.run(task).pipe(Effect.provideService(Turns.Node, cluster.node(nodeId)))
         ).pipe(Effect.exit, Effect.andThen(Effect.sleep(100)), Effect.forever, Effect.forkScoped)
 
         let after: number | undefined

@@ -14,7 +14,10 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   commands: { Add: { apply: (total) => ({ state: total + 1 }) } }
 }) {}
 
-type Call = (node: RaftNode.Any, counter: Counter["Service"]) => Effect.Effect<unknown, RaftError>
+type Call = (
+  node: RaftNode.RaftNode["Service"],
+  counter: Counter["Service"]
+) => Effect.Effect<unknown, RaftError>
 
 const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]> = [
   [

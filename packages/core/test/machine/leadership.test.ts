@@ -25,7 +25,7 @@ const node = {
 it.effect("a task that was replaced waits for the next term of this node; other errors end it", () =>
   Effect.gen(function* () {
     const tokens: Array<number> = []
-    const error = yield* Leadership.run(Bank, (token) => {
+    const error = yield* Leadership.run((token) => {
       tokens.push(token)
       // In term 3 the task uses the token of an earlier term, which is a mistake.
       return Effect.fail(staleToken(1))

@@ -6,7 +6,7 @@ import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import type { RaftNode } from "../../src/RaftNode.ts"
+import type { MachineNode } from "../../src/RaftNode.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
 import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
@@ -71,7 +71,7 @@ class V2 extends StateMachine.Service<V2>()("test/Versions", {
 
 const held = { maxMachineVersion: 0 }
 
-const versionOf = (node: Pick<RaftNode<unknown, unknown>, "status">) =>
+const versionOf = (node: Pick<MachineNode<unknown, unknown>, "status">) =>
   Effect.map(node.status, ({ machineVersion }) => machineVersion)
 
 describe("before the switch", () => {

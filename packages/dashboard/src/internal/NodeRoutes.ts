@@ -60,14 +60,14 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
 })
 
 /** A client that other clusters refuse, because the URL of a member may lead to one. */
-const ofOwnCluster = (raft: RaftNode.Any) =>
+const ofOwnCluster = (raft: RaftNode.RaftNode["Service"]) =>
   Effect.zipWith(HttpClient, raft.status, (client, { clusterId }) =>
     clusterId === null ? client : Endpoint.pinned(client, { clusterId })
   )
 
 /** This node, and the members whose URL it knows. */
 const sourcesOf = (
-  raft: RaftNode.Any,
+  raft: RaftNode.RaftNode["Service"],
   own: Stream.Stream<Report.Report>,
   ownUrl: string
 ): Effect.Effect<ReadonlyArray<Hub.Source>, never, HttpClient> =>
@@ -95,7 +95,7 @@ const operations: ReadonlyArray<string> = ["membership", "leadership"]
 /** An operation takes at most this time; the leader answers sooner. */
 const operationTimeout = "30 seconds"
 
-const atLeader = (raft: RaftNode.Any, { client, stopping, url: ownUrl }: Server) =>
+const atLeader = (raft: RaftNode.RaftNode["Service"], { client, stopping, url: ownUrl }: Server) =>
   Effect.gen(function* () {
     const request = yield* HttpServerRequest
     const { operation = "" } = yield* HttpRouter.params

@@ -7,7 +7,7 @@ import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type * as Membership from "@effect-raft/core/Membership"
 import { isSameMembership } from "@effect-raft/core/unstable"
-import type { Any, RaftStatus } from "@effect-raft/core/RaftNode"
+import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { Note } from "./Contract.ts"
@@ -85,7 +85,7 @@ const isSameElection = (one: Note, other: Note): one is Extract<Note, { _tag: "E
 
 const textOf = ({ atMillis: _, ...event }: Note): string => JSON.stringify(event)
 
-type Node = Pick<Any, "status" | "statusChanges">
+type Node = Pick<RaftNode["Service"], "status" | "statusChanges">
 
 /** Notes elections and changes of the members, as this node sees them. Ends with the node. */
 export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError> =>

@@ -36,7 +36,7 @@ export const reportsPath = "/reports"
 export const writeBoundsSeconds = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5]
 
 export interface Options {
-  readonly raft: RaftNode.Any
+  readonly raft: RaftNode.RaftNode["Service"]
   readonly notes: Notes
   readonly sent: () => Report["sent"]
   readonly server: NodeHttp.Server["Service"]
@@ -54,7 +54,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
     )
     return {
       clusterName: status.clusterName,
-      machine: raft.machineName,
+      machine: raft.machineNames.join(", "),
       clusterId: status.clusterId,
       atMillis: notes.nowMillis(),
       node: {

@@ -4,14 +4,14 @@
  * All nodes must refuse the same writes, so the quota is part of the replicated state. The setting of a node only says what that node
  * proposes while it is the leader.
  */
-import type { RaftNode } from "@effect-raft/core/RaftNode"
+import type { MachineNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import type { KvState } from "./machine/KvState.ts"
 import { headerBytes } from "./store/RecordFormat.ts"
 
-type Node = Pick<RaftNode<KvState, unknown>, "read">
+type Node = Pick<MachineNode<KvState, unknown>, "read">
 
 interface SetQuota {
   readonly _tag: "SetQuota"
@@ -27,7 +27,9 @@ const usageOf = (node: Node) => node.read((state) => state.usage(), { consistenc
  * may be a client of another cluster.
  */
 export const enforce = (
-  node: Node & Pick<RaftNode<KvState, unknown>, "committed"> & Pick<RaftNode<KvState, SetQuota>, "submit">,
+  node: Node &
+    Pick<MachineNode<KvState, unknown>, "committed"> &
+    Pick<MachineNode<KvState, SetQuota>, "submit">,
   bytes: number
 ): Effect.Effect<unknown> =>
   Effect.gen(function* () {

@@ -143,7 +143,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const attributesOf = (id: string): Record<string, string> =>
     id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}
 
-  const node: RaftNode.RaftNode<KvState, KvCommand> = {
+  const node: RaftNode.MachineNode<KvState, KvCommand> = {
     nodeId,
     groupId: defaultGroup,
     machineName: machine.name,

@@ -1,5 +1,5 @@
 /** `KvMachine` below its methods: one copy without a node, and its services on a node of a test. */
-import type { RaftNode } from "@effect-raft/core/RaftNode"
+import type { MachineNode } from "@effect-raft/core/RaftNode"
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as Effect from "effect/Effect"
@@ -47,7 +47,7 @@ export const make = (historyBytes?: number) => {
 export type KvCluster = ClusterOf<typeof KvMachine>
 
 /** What `KvMachine.layer` provides, from these parts. */
-export const layerWith = (methods: KvMachine["Service"], node: () => RaftNode<KvState, KvCommand>) =>
+export const layerWith = (methods: KvMachine["Service"], node: () => MachineNode<KvState, KvCommand>) =>
   Layer.provideMerge(
     Maintenance.layer(KvMachine),
     Layer.merge(Layer.succeed(KvMachine, methods), Layer.sync(KvMachine.Node, node))

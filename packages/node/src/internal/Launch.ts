@@ -2,7 +2,7 @@
  * What `NodeRaft.launch` does while the node runs, and when it stops.
  */
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type { Any, RaftStatus } from "@effect-raft/core/RaftNode"
+import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -43,7 +43,7 @@ export const handOver = <A, E>(
  * crash. The interrupted effect cannot change that code; only a listener of the process can.
  */
 export const afterStop = Effect.fnUntraced(function* (
-  node: Any | undefined
+  node: RaftNode["Service"] | undefined
 ): Effect.fn.Return<void, RaftError> {
   const failure = yield* Effect.forkChild(node?.failure ?? Effect.never, { startImmediately: true })
   yield* failure.pollUnsafe() ?? Effect.void

@@ -143,7 +143,7 @@ describe("an endpoint of the application", () => {
       const slow = Layer.effectDiscard(
         NodeHttp.Server.use(({ url }) => Effect.andThen(Deferred.succeed(listening, url), Effect.never))
       )
-      yield* Effect.forkScoped(NodeRaft.launch(Total, Layer.provideMerge(slow, Serving.layer())))
+      yield* Effect.forkScoped(NodeRaft.launch(Layer.provideMerge(slow, Serving.layer())))
       const url = yield* Deferred.await(listening)
       assert.strictEqual((yield* ask(`${url}/add`, add)).status, 503)
       assert.strictEqual((yield* ask(`${url}/livez`)).status, 200)

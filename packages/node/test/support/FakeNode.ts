@@ -71,7 +71,7 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
   const node = Effect.map(
     // The read waits for the election.
     Effect.tap(Total.Node, ({ read }) => Effect.orDie(read(() => undefined))),
-    (real): RaftNode.Any => ({
+    (real): RaftNode.RaftNode["Service"] => ({
       ...real,
       nodeId,
       status: Effect.map(real.status, (status) => ({

@@ -7,6 +7,6 @@ const options = JSON.parse(process.argv[3]!) as NodeRaft.Options
 
 NodeRuntime.runMain(
   process.argv[2] === "0"
-    ? NodeRaft.launch(SeatsV0, NodeRaft.layer(SeatsV0, options))
-    : NodeRaft.launch(Seats, NodeRaft.layer(Seats, options))
+    ? NodeRaft.launch(NodeRaft.layer(SeatsV0, options))
+    : NodeRaft.launch(NodeRaft.layer(Seats, options))
 )

@@ -54,7 +54,7 @@ describe("the files", () => {
   it.effect("can be read only by their owner, copies too", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(1)
-      yield* files.install(bytesOf(yield* files.export), Uint8Array.of(9))
+      yield* files.install(bytesOf(yield* files.export(Effect.void)), Uint8Array.of(9))
       assert.deepStrictEqual(namesIn(directory), [...filesOf(0), ...filesOf(1), "state.export-1"])
       for (const name of namesIn(directory)) {
         assert.strictEqual(NodeFs.statSync(NodePath.join(directory, name)).mode & 0o777, 0o600, name)
@@ -81,7 +81,7 @@ describe("the files", () => {
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(3)
       const replace = yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(1))
-      const exporting = yield* Effect.forkChild(files.export, { startImmediately: true })
+      const exporting = yield* Effect.forkChild(files.export(Effect.void), { startImmediately: true })
       replace()
       const copy = yield* Fiber.join(exporting)
       assert.deepStrictEqual(copy.position, Uint8Array.of(3))
@@ -156,7 +156,7 @@ describe("the files", () => {
       })
       const framesPerCommit = 10
       assert.isBelow(yield* largestFrames(), 3 * limits.checkpointFrames + 3 * framesPerCommit)
-      const exporting = yield* Effect.forkChild(files.export, { startImmediately: true })
+      const exporting = yield* Effect.forkChild(files.export(Effect.void), { startImmediately: true })
       assert.isBelow(
         yield* largestFrames(),
         limits.maxFramesDuringCopy + 4 * limits.checkpointFrames + 3 * framesPerCommit
@@ -175,7 +175,7 @@ describe("the live file and its copies", () => {
     () =>
       Effect.gen(function* () {
         const { directory, files } = yield* withRows(1)
-        yield* Effect.all([files.flush, Effect.scoped(files.export), files.rehearse(0, 1)])
+        yield* Effect.all([files.flush, Effect.scoped(files.export(Effect.void)), files.rehearse(0, 1)])
         // It needs the exclusive lock of the file, which a process that closes the last connection also takes to remove the WAL.
         const script = `new (require("node:sqlite").DatabaseSync)(process.argv[1]).exec("PRAGMA journal_mode = DELETE")`
         const { stderr } = NodeChildProcess.spawnSync(process.execPath, [
@@ -217,18 +217,18 @@ describe("a full disk", () => {
       const { directory, files } = yield* withRows(1)
       const full = Object.assign(NodeFs.statfsSync(directory), { bavail: 100 })
       const statfs = vi.spyOn(NodeFs.promises, "statfs").mockResolvedValueOnce(full)
-      const { message } = yield* Effect.flip(files.export)
+      const { message } = yield* Effect.flip(files.export(Effect.void))
       statfs.mockRestore()
       assert.include(message, "too full for a copy")
       yield* commitRow(files)
-      assert.deepStrictEqual((yield* files.export).position, Uint8Array.of(2))
+      assert.deepStrictEqual((yield* files.export(Effect.void)).position, Uint8Array.of(2))
     })
   )
 
   it.effect("an interrupted copy leaves no file", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(1)
-      const exporting = yield* Effect.forkChild(files.export)
+      const exporting = yield* Effect.forkChild(files.export(Effect.void))
       yield* Effect.promise(() =>
         vi.waitFor(() => assert.include(namesIn(directory), "state.export-1"), {
           interval: 1,

@@ -3,8 +3,8 @@
  * On SIGUSR2 it adds n3 at ADDRESS to the cluster.
  */
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
-import type { Class } from "@effect-raft/core/StateMachine"
+import * as RaftNode from "@effect-raft/core/RaftNode"
+import type * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Effect from "effect/Effect"
@@ -29,7 +29,7 @@ const mapTransport = (transport: RaftTransport["Service"]): RaftTransport["Servi
     }))
 })
 
-const figures = Effect.fnUntraced(function* (node: RaftNode.Any) {
+const figures = Effect.fnUntraced(function* (node: RaftNode.RaftNode["Service"]) {
   const { appliedIndex, role, term } = yield* node.status
   const metrics = yield* Metric.snapshot
   const count = (name: string) =>
@@ -51,11 +51,9 @@ const figures = Effect.fnUntraced(function* (node: RaftNode.Any) {
   }
 })
 
-export const run = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>
-) =>
+export const run = (machine: StateMachine.Any) =>
   Effect.gen(function* () {
-    const node = yield* machine.Node
+    const node = yield* RaftNode.RaftNode
     const runSync = Effect.runSyncWith(yield* Effect.context())
     process.on("message", () => process.send?.(runSync(figures(node))))
     const admit = node.changeMembership({ _tag: "AddLearner", ...newcomer, autoPromote: true })

@@ -6,5 +6,5 @@ import { NodeRuntime } from "@effect/platform-node"
 import { nodeId, nodeOptions } from "../nodeOptions.ts"
 import { Flags } from "./Flags.ts"
 
-const program = Leadership.run(Flags, (token) => Console.log(`${nodeId} is the leader, token ${token}`))
+const program = Leadership.run((token) => Console.log(`${nodeId} is the leader, token ${token}`))
 NodeRuntime.runMain(Effect.provide(program, NodeRaft.layer(Flags, nodeOptions("flags"))))

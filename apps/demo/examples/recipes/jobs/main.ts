@@ -20,7 +20,7 @@ const work = Effect.gen(function* () {
 
 const everyFiveSeconds = Cron.parseUnsafe("*/5 * * * * *")
 
-const schedule = Leadership.run(Jobs, (token) =>
+const schedule = Leadership.run((token) =>
   Effect.gen(function* () {
     yield* Console.log(`${nodeId} is the leader, token ${token}`)
     const jobs = yield* Jobs

@@ -6,7 +6,7 @@ import { NodeRuntime } from "@effect/platform-node"
 import { nodeId, nodeOptions } from "../nodeOptions.ts"
 import { Ticks } from "./Ticks.ts"
 
-const program = Leadership.run(Ticks, (token) =>
+const program = Leadership.run((token) =>
   Effect.gen(function* () {
     const ticks = yield* Ticks
     for (let turn = (yield* ticks.state()) + 1; ; turn++) {

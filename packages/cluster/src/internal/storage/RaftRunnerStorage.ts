@@ -4,6 +4,7 @@
  * Locks expire after the runner's `shardLockExpiration`, by the time of the log. Wall clocks do not matter. Of two processes with the
  * same `runnerAddress`, the first one has the locks. The other one logs `AddressTaken`, and takes over when the first one has left.
  */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { Runner } from "effect/cluster/Runner"
 import * as RunnerStorage from "effect/cluster/RunnerStorage"
@@ -18,7 +19,10 @@ import { expirationMillis, LocalRunner } from "./LocalRunner.ts"
 const make = Effect.gen(function* () {
   const cluster = yield* ClusterMachine
   const runner = yield* LocalRunner
-  const node = yield* Effect.serviceOption(ClusterMachine.Node)
+  const node = Option.andThen(
+    yield* Effect.serviceOption(ClusterMachine.Node),
+    yield* Effect.serviceOption(RaftNode)
+  )
   const { renewedMillis } = runner
   const { call } = runner.shutdown
   // Effect's shutdown waits until these have succeeded. If the runner gives up, its locks and its registration expire instead.

@@ -32,6 +32,8 @@ import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import { SnapshotMeta } from "../model/Snapshot.ts"
+import { maxTableBytes } from "../schedule/ScheduleTable.ts"
+import * as Sections from "../snapshots/Sections.ts"
 
 /** The next digest of the chain. */
 const chain = (before: Uint8Array, ...parts: ReadonlyArray<Uint8Array>) =>
@@ -132,6 +134,30 @@ export const open = <E, R>(
     }
   })
 
+/**
+ * The bytes of one machine's state in a backup, in the format of its Structure's `snapshot`; empty if the backup lacks that
+ * machine. Reads and verifies all of `contents`.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const stateBytes = <E>({ contents, header }: Backup<E>, machine: string): Backup<E>["contents"] =>
+  Stream.suspend(() => {
+    const sections = header.snapshot.machines ?? []
+    const wanted = sections.findIndex(({ name }) => name === machine)
+    let tableBytes = (sections[wanted]?.sessionBytes ?? 0) + (sections[wanted]?.scheduleBytes ?? 0)
+    const found: Array<Uint8Array> = []
+    const splitter = new Sections.Splitter(Math.max(1, sections.length), (position, bytes) => {
+      if (position !== wanted) return
+      found.push(bytes.subarray(tableBytes))
+      tableBytes = Math.max(0, tableBytes - bytes.byteLength)
+    })
+    return Stream.flatMap(contents, (chunk) => {
+      splitter.add(chunk)
+      return Stream.fromArray(found.splice(0))
+    })
+  })
+
 const readHeader = Effect.fnUntraced(function* <E>(source: Source<E>) {
   const prefix = yield* Effect.catchReason(source.take(prefixBytes), "BackupError", "CutOff", () =>
     Effect.succeed(noBytes)
@@ -170,10 +196,18 @@ const checkRanges = ({ snapshot, takenAtMillis }: BackupHeader): string | undefi
     ["lastTimestampMillis", snapshot.lastTimestampMillis, maxMillis],
     ["termStartMillis", snapshot.termStartMillis, snapshot.lastTimestampMillis],
     ["uptimeMillis", snapshot.uptimeMillis ?? 0, maxMillis],
-    ["sessionBytes", snapshot.sessionBytes ?? 0, maxSessionBytes]
+    ...(snapshot.machines ?? []).flatMap(({ scheduleBytes, sessionBytes }) => [
+      ["sessionBytes", sessionBytes, maxSessionBytes] as const,
+      ["scheduleBytes", scheduleBytes, maxTableBytes] as const
+    ]),
+    ...(snapshot.removed ?? []).map(
+      ({ index }) => ["the index of a removal", index, snapshot.lastIndex] as const
+    )
   ] as const
   for (const [name, value, max] of ranges)
     if (value < 0 || value > max) return `${name} in its header is ${value}, expected 0 to ${max}`
+  const names = [...(snapshot.machines ?? []), ...(snapshot.removed ?? [])].map(({ name }) => name)
+  if (new Set(names).size < names.length) return "its header names a state machine twice"
   return snapshot.onDiskBytes === undefined ? undefined : "its header says that the state is in other files"
 }
 
@@ -306,13 +340,11 @@ export const BackupHeader = Schema.Struct({
   groupId: GroupId,
   /** The node that created it. */
   nodeId: NodeId,
-  /** The name of the state machine. Only a binary with the same one can restore the backup. */
-  machine: Schema.String,
   /** The node's clock when the backup was created, in milliseconds since the epoch. */
   takenAtMillis: Schema.Finite,
   /** The data was copied from another system, whose last revision is the last index. */
   isImport: Schema.optionalKey(Schema.Boolean),
-  /** The last index that the backup covers, and the membership there. */
+  /** The last index that the backup covers, the membership there, and its state machines, which a node needs to restore it. */
   snapshot: SnapshotMeta
 })
 export type BackupHeader = typeof BackupHeader.Type

@@ -7,7 +7,6 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { CommandFailed, NotLeader, OutcomeUnknown, type RaftErrorReason } from "../../RaftError.ts"
-import type { ProposalKind } from "../model/LogEntry.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply, RaftMessage } from "../model/RaftMessage.ts"
 import * as Spans from "../model/Spans.ts"
@@ -17,7 +16,7 @@ import { PendingCalls } from "./PendingCalls.ts"
 import type { Applied, ForwardingNode, Proposal, ProposingNode } from "./Proposals.ts"
 
 /** Encodes a reply, or returns why it cannot be encoded. */
-type EncodeReply = (kind: ProposalKind, applied: Applied) => Uint8Array | CommandFailed
+type EncodeReply = (proposal: Proposal, applied: Applied) => Uint8Array | CommandFailed
 
 export interface Forwarder {
   /**
@@ -71,13 +70,17 @@ export const make = (options: {
   const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
   let hasStopped = false
 
-  const forward: Forwarder["forward"] = Effect.fnUntraced(function* (leader, term, { kind, payload }) {
+  const forward: Forwarder["forward"] = Effect.fnUntraced(function* (
+    leader,
+    term,
+    { kind, machine, payload }
+  ) {
     const outcome = yield* Deferred.make<ForwardOutcome, OutcomeUnknown>()
     // The caller may have been preempted since it looked at the node. Nothing would end its call now.
     if (hasStopped) return notAccepted
     // Registered first, because with a transport in memory the reply may arrive before `send` returns.
     const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
-    const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, payload }
+    const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, machine, payload }
     const traceParent = Spans.toTraceParent(Spans.current())
     const isSent = options.send(leader, traceParent === undefined ? message : { ...message, traceParent })
     // A message that was dropped before it was sent certainly had no effect.
@@ -94,7 +97,7 @@ export const make = (options: {
   }
 
   const onRequest = (from: NodeId, message: ForwardProposal): void => {
-    const { kind, payload, requestId, term } = message
+    const { kind, machine, payload, requestId, term } = message
     const reply = (outcome: ForwardOutcome): boolean =>
       options.send(from, { _tag: "ForwardReply", term: options.currentTerm(), requestId, outcome })
     const resolve = (outcome: ForwardOutcome): void => {
@@ -106,11 +109,11 @@ export const make = (options: {
     // A refused command must stay refused. The sender may have become a member when a copy of the message arrives, so
     // the membership is checked after the command was recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(notAccepted)
-    const checked = options.check({ kind, payload })
+    const checked = options.check({ kind, machine, payload })
     if ("_tag" in checked) return resolve({ _tag: "Failed", reason: checked })
     return options.runFork(
       Effect.match(options.propose(checked, Spans.fromTraceParent(message.traceParent)), {
-        onSuccess: (applied) => resolve(outcomeOf(kind, applied, options.encodeReply)),
+        onSuccess: (applied) => resolve(toOutcome(checked, applied, options.encodeReply)),
         onFailure: (reason) => resolve({ _tag: "Failed", reason: reasonForSender(reason) })
       })
     )
@@ -139,8 +142,8 @@ export const make = (options: {
   }
 }
 
-const outcomeOf = (kind: ProposalKind, applied: Applied, encode: EncodeReply): ForwardOutcome => {
-  const bytes = encode(kind, applied)
+const toOutcome = (proposal: Proposal, applied: Applied, encode: EncodeReply): ForwardOutcome => {
+  const bytes = encode(proposal, applied)
   return bytes instanceof CommandFailed
     ? { _tag: "Failed", reason: bytes }
     : { _tag: "Applied", index: applied.index, term: applied.term, reply: bytes }

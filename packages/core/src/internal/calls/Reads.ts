@@ -4,7 +4,6 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { NoLeader, type RaftErrorReason } from "../../RaftError.ts"
-import type { History } from "../model/History.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import { atLeader, type ObservedNode } from "./AtLeader.ts"
 import { PendingCalls } from "./PendingCalls.ts"
@@ -18,18 +17,14 @@ export interface ReadingNode extends ObservedNode {
   /** Waits until the applied state is recent enough for a linearizable read. */
   readonly confirmRead: (options: Options) => Effect.Effect<void, RaftErrorReason>
   /**
-   * Calls `f` with the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
+   * Calls `f`, which reads the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
    * the node has stopped.
    */
-  readonly readApplied: <A>(f: (view: History) => A) => Effect.Effect<A, RaftErrorReason>
+  readonly readApplied: <A>(f: () => A) => Effect.Effect<A, RaftErrorReason>
 }
 
-/** Calls `f` with the state when the read is confirmed. */
-export const read = <A>(
-  node: ReadingNode,
-  f: (view: History) => A,
-  options: Options
-): Effect.Effect<A, RaftErrorReason> =>
+/** Calls `f` when the read is confirmed. */
+export const read = <A>(node: ReadingNode, f: () => A, options: Options): Effect.Effect<A, RaftErrorReason> =>
   Effect.suspend(() => {
     const beganMillis = node.nowMillis()
     const { requestTimeoutMillis } = node.state().config

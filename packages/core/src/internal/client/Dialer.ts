@@ -56,7 +56,7 @@ export const make = (settings: Settings) => {
       return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
     }
     const clusterId = MutableRef.updateAndGet(settings.clusterId, (id) => id ?? handshake.clusterId)
-    const detail = checkHello({ ...handshake, clusterId }, handshake)
+    const detail = checkHello({ ...handshake, clusterId, machineName }, handshake)
     return detail === undefined
       ? Effect.void
       : Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: true }))

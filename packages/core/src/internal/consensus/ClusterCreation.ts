@@ -40,18 +40,8 @@ const refuseForNow = (detail: string): Refusal => ({ detail, isTemporary: true }
 
 /** Why two nodes must not connect, or `undefined` if they may. Both nodes get the same result. */
 export const checkPeer = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
-  if (one.introduction.machineName !== other.introduction.machineName)
-    return refuse(
-      `node ${one.nodeId} runs the state machine ${one.introduction.machineName}, but node ${other.nodeId} runs ${other.introduction.machineName}. Start all members of a group with the same state machine, or check their groupId and addresses`
-    )
-  const theirs = other.introduction.signatureHashes ?? []
-  const version = (one.introduction.signatureHashes ?? []).findIndex(
-    (hash, at) => hash !== (theirs[at] ?? hash)
-  )
-  if (version !== -1)
-    return refuse(
-      `node ${one.nodeId} and node ${other.nodeId} have different Schemas for version ${version} of the state machine. Start the changed node with the previous binary, and make the change in a new version`
-    )
+  const mismatch = checkMachines(one, other)
+  if (mismatch !== undefined) return mismatch
   if (one.introduction.cluster === null && other.introduction.cluster === null)
     return checkBootstrap(one, other)
   if (one.introduction.cluster === null) return toMember(one, other)
@@ -63,6 +53,30 @@ export const checkPeer = (one: PeerIdentity, other: PeerIdentity): Refusal | und
       ? `${clusters}. Check the addresses of the members. To move a node to another cluster, start it with join on an empty directory`
       : `${clusters}, and neither cluster is created yet, because a directory was replaced meanwhile. Nothing was written: empty the directories of all members and start them again`
   )
+}
+
+/** The lists may differ while a machine is added or removed, but not when the cluster is created. */
+const checkMachines = (one: PeerIdentity, other: PeerIdentity): Refusal | undefined => {
+  const [ours, theirs] = [one.introduction.machines, other.introduction.machines]
+  const common = ours.flatMap((machine) =>
+    theirs.filter(({ name }) => name === machine.name).map((same) => [machine, same] as const)
+  )
+  const isBootstrap = [one, other].every(
+    ({ introduction }) => introduction.cluster === null && introduction.bootstrapMembers.length > 0
+  )
+  const names = (machines: typeof ours) => machines.map(({ name }) => name).join(", ")
+  if (common.length === 0 || (isBootstrap && common.length < Math.max(ours.length, theirs.length)))
+    return refuse(
+      `node ${one.nodeId} runs the state machine ${names(ours)}, but node ${other.nodeId} runs ${names(theirs)}. Start all members of a group with the same state machines, or check their groupId and addresses`
+    )
+  for (const [{ name, signatureHashes }, same] of common) {
+    const version = signatureHashes.findIndex((hash, at) => hash !== (same.signatureHashes[at] ?? hash))
+    if (version !== -1)
+      return refuse(
+        `node ${one.nodeId} and node ${other.nodeId} have different Schemas for version ${version} of ${name}. Start the changed node with the previous binary, and make the change in a new version`
+      )
+  }
+  return undefined
 }
 
 /**

@@ -30,9 +30,12 @@ export interface Snapshots {
 /** The last index that can be removed from the log. */
 export const lastToDrop = (state: NodeState, snapshots: Snapshots, context: Readings): LogIndex.LogIndex =>
   LogIndex.max(
-    state.log.base.index,
+    LogIndex.max(state.log.base.index, lastRemoval(snapshots.snapshot)),
     LogIndex.min(lastToCover(state, snapshots.snapshot, context), lastHeldByPeers(state, snapshots, context))
   )
+
+/** A peer may lack a state machine that was removed, so it must get the snapshot instead of that machine's entries. */
+const lastRemoval = ({ removed }: SnapshotMeta): LogIndex.LogIndex => removed?.at(-1)?.index ?? LogIndex.zero
 
 /** The last index that can be removed, considering only the snapshot. */
 const lastToCover = (

@@ -28,7 +28,7 @@ import * as Lease from "./Lease.ts"
  */
 export const atStart = (state: NodeState, context: Readings): NodeState =>
   isQuorum(state, new Set([state.self])) &&
-  state.commitIndex > 0 &&
+  (state.commitIndex > 0 || state.config.campaignAtStart) &&
   state.commitIndex >= Configurations.latest(state.configurations).index &&
   !Lease.hasPromisedNotToVote(state, context)
     ? startsElectionBy(state, context.nowMillis)

@@ -64,7 +64,9 @@ const compact = (state: NodeState, index: LogIndex.LogIndex, emit: Emit): NodeSt
 /** Whether a correct leader can have sent this chunk. */
 export const isPossible = ({ data, offset, sizeBytes, snapshot, term }: InstallSnapshot): boolean =>
   offset + data.byteLength <= sizeBytes &&
-  (snapshot.sessionBytes ?? 0) <= sizeBytes &&
+  (snapshot.machines ?? []).every(
+    ({ scheduleBytes, sessionBytes }) => sessionBytes + scheduleBytes <= sizeBytes
+  ) &&
   snapshot.lastTerm <= term &&
   snapshot.membership.voters.length > 0
 

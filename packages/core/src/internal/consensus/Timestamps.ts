@@ -16,7 +16,7 @@ import type { LogTime, NodeState, Readings } from "./NodeState.ts"
 import * as RaftLog from "./RaftLog.ts"
 
 const slowest = 1 / 2
-const fastest = 11 / 10
+export const fastest = 11 / 10
 
 /** The log's time when a leader's term begins. */
 export const atTermStart = (state: NodeState, { nowMillis, wallMillis }: Readings): LogTime => ({

@@ -11,13 +11,13 @@ import { type Backup, BackupError, Unloadable } from "../backup/BackupFormat.ts"
 import type { Machine } from "../model/Machine.ts"
 import * as Signature from "../model/Signature.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
-import * as Replica from "../node/Replica.ts"
+import { Replicas } from "../node/Replicas.ts"
 import { compile } from "./Compiler.ts"
 
 /**
  * Reads the contents of a backup to their end and loads them as a node would, so it needs as much memory as a node.
- * Returns their size in bytes. `machines` are classes of state machines: the state is loaded if one of them has the
- * name in the header, and otherwise only the sessions are. Fails with `BackupError` if a node could not start from it.
+ * Returns their size in bytes. `machines` are classes of state machines: a state is loaded if one of them has its
+ * name, and otherwise only its sessions and its schedule are. Fails with `BackupError` if a node could not start from it.
  *
  * @category functions
  * @since 0.1.0
@@ -26,8 +26,8 @@ export const load = Effect.fnUntraced(function* <E>(
   { contents, header }: Backup<E>,
   machines: ReadonlyArray<{ readonly key: string }>
 ): Effect.fn.Return<number, BackupError | E, Digest> {
-  const known = machines.find(({ key }) => key === header.machine) as MachineClass | undefined
-  const restoration = yield* attempt(() => beginRestore(known?.internals.machine, header.snapshot))
+  const known = (machines as unknown as ReadonlyArray<MachineClass>).map(({ internals }) => internals.machine)
+  const restoration = yield* attempt(() => beginRestore(known, header.snapshot))
   let bytes = 0
   yield* Stream.runForEach(contents, (chunk) =>
     attempt(() => {
@@ -44,18 +44,21 @@ interface MachineClass {
   readonly internals: { readonly machine: Machine }
 }
 
-const beginRestore = (machine: Machine | undefined, meta: SnapshotMeta) => {
-  const { machineVersion = 0, signatureHash } = meta
-  const expected = machine?.signatures().map(Signature.hashOf)[machineVersion]
-  if (expected !== undefined && signatureHash !== undefined && signatureHash !== expected)
-    throw new Error(`it was written with other Schemas for version ${machineVersion} of the state machine`)
-  return Replica.make(machine ?? ignoreState(machineVersion)).restore(meta)
+const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
+  const machines = (meta.machines ?? []).map(({ name, signatureHash, version }) => {
+    const machine = known.find((each) => each.name === name)
+    const expected = machine?.signatures().map(Signature.hashOf)[version] ?? signatureHash
+    if (signatureHash !== expected)
+      throw new Error(`it was written with other Schemas for version ${version} of ${name}`)
+    return machine ?? ignoreState(name, version)
+  })
+  return new Replicas(machines).restore(meta)
 }
 
 /** Stands in for a state machine that the caller does not have. */
-const ignoreState = (version: number): Machine => {
+const ignoreState = (name: string, version: number): Machine => {
   const restore = () => ({ add: constVoid, finish: constVoid })
-  const { machine } = compile("unknown", {
+  const { machine } = compile(name, {
     state: Schema.Null,
     initial: null,
     commands: { None: { apply: (state) => ({ state }) } }

@@ -8,15 +8,23 @@
  * version, that one gets the bytes, so the node does exactly what the earlier binary does.
  */
 import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import { fromReason, VersionNotActive } from "../../RaftError.ts"
+import * as MachineId from "../model/MachineId.ts"
 import * as SchemaSignature from "./SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
-import { CommandDefect, type CommandResult, type Tagged } from "../model/Machine.ts"
+import {
+  CommandDefect,
+  type CommandResult,
+  lastHandler,
+  type Machine,
+  type Tagged
+} from "../model/Machine.ts"
 import type * as Signature from "../model/Signature.ts"
 import * as Authorization from "./Authorization.ts"
 import * as Codecs from "./Codecs.ts"
-import { type AnyDefinition, type Implementation, stateQuery } from "./Implementation.ts"
+import { type AnyDefinition, type AnySchemas, type Implementation, stateQuery } from "./Implementation.ts"
 import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
 import type { StateAt } from "../model/History.ts"
 import * as Instance from "./Instance.ts"
@@ -25,27 +33,35 @@ import * as RemoteStreams from "./RemoteStreams.ts"
 import * as Results from "./Results.ts"
 import * as StateCodec from "./StateCodec.ts"
 
-const lastHandler: { name: string | undefined } = { name: undefined }
-
 export const compile = (name: string, unchecked: AnyDefinition): Implementation => {
   checkDefinition(name, unchecked)
   const definition = Results.checked(name, unchecked)
-  const { commands, migrate, queries = {}, streams = {} } = definition
+  const { commands, jobs = {}, migrate, queries = {}, streams = {} } = definition
   const previous = definition.previous?.internals.implementation
   const version = previous === undefined ? 0 : previous.version + 1
   const variants = {
     command: Variants.next(previous?.variants.command, version, commands),
+    job: Variants.next(previous?.variants.job, version, jobs),
     query: Variants.next(previous?.variants.query, version, { ...queries, [stateQuery]: {} }),
     stream: Variants.next(previous?.variants.stream, version, streams)
   }
   const codecs = {
     command: Codecs.ofMethods(name, "command", version, variants.command),
+    job: Codecs.ofMethods(name, "job", version, variants.job),
     query: Codecs.ofMethods(name, "query", version, variants.query),
     stream: Codecs.ofMethods(name, "stream", version, variants.stream)
   }
   const replies = new Map(Array.from(variants.command, ([tag, { schemas }]) => [tag, Codecs.ofExit(schemas)]))
   const answers = new Map(
     [...variants.query, ...variants.stream].map(([tag, { schemas }]) => [tag, Codecs.ofAnswer(schemas)])
+  )
+
+  const validators = new Map(
+    Object.entries<AnySchemas>({ ...commands, ...jobs }).map(([tag, schemas]) => {
+      // Compiled at first use, because most commands are never scheduled.
+      const schema = Schema.suspend(() => Schema.toType(Codecs.payloadOf(schemas)))
+      return [tag, (payload: unknown) => Schema.decodeUnknownResult(schema)(payload)]
+    })
   )
 
   const at: Implementation["at"] = (asked) => {
@@ -108,6 +124,7 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
       caller && Authorization.checkAccess(implementation, { state, version }, caller, () => method)
     if (denial !== undefined)
       return { state, result: { tag, version, isError: true, value: fromReason(denial) } }
+    lastHandler.machine = name
     lastHandler.name = handler
     const outcome = withoutStackTraces(() => commands[handler]!.apply(state, payload, meta))
     return outcome.error === undefined
@@ -130,6 +147,7 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
       throw new VersionNotActive({ needed: version, current: active.version })
     const { _tag: handler, ...payload } = current("query", asked)
     const state = stateOf(given)
+    lastHandler.machine = name
     lastHandler.name = handler
     return answers.get(asked._tag)!.encode(queries[handler]!.read(state, payload))
   }
@@ -142,12 +160,37 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
     const { encode } = answers.get(asked._tag)!
     return {
       next: () => {
+        lastHandler.machine = name
         lastHandler.name = handler
         const item = cursor.next()
         return item === undefined ? undefined : encode(item)
       },
       close: () => cursor.close()
     }
+  }
+
+  /** Unlike a method, it adds no constructor defaults, because those may differ between nodes. */
+  const encodeItem: Machine["encodeItem"] = (active, tag, payload) => {
+    if (active < version) return at(active).machine.encodeItem(active, tag, payload)
+    const validate = validators.get(tag)
+    if (validate === undefined)
+      throw new Error(
+        `${name} has no such command or job; expected one of: ${[...validators.keys()].join(", ")}`
+      )
+    const valid = validate(payload)
+    if (Result.isFailure(valid)) throw new Error(formatIssue(valid.failure.issue))
+    const isJob = Object.hasOwn(jobs, tag)
+    const codec = isJob ? codecs.job : codecs.command
+    const bytes = codec.encode({ ...valid.success, _tag: tag })
+    // Every node would stop at a command that it cannot decode.
+    codec.decode(bytes)
+    return { isJob, bytes }
+  }
+
+  const decodeItem: Machine["decodeItem"] = (active, isJob, bytes) => {
+    if (active < version) return at(active).machine.decodeItem(active, isJob, bytes)
+    const kind = isJob ? "job" : "command"
+    return current(kind, codecs[kind].decode(bytes))
   }
 
   let signatures: ReadonlyArray<Signature.Signature> | undefined
@@ -186,6 +229,7 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
     },
     machine: {
       name,
+      id: MachineId.fromName(name),
       version,
       signatures: () => (signatures ??= [...(previous?.machine.signatures() ?? []), toSignature(definition)]),
       command: codecs.command,
@@ -194,7 +238,10 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
         Codecs.isNewer(command) ? command.since : (variants.command.get(command._tag)?.since ?? 0),
       query: codecs.query,
       encodeReply,
-      lastHandler,
+      encodeItem,
+      decodeItem,
+      nameItem: (isJob, bytes) => Codecs.nameIn(variants[isJob ? "job" : "command"], bytes),
+      validate: Instance.isSchema(definition.state) ? undefined : definition.state.validate,
       guard: Authorization.makeGuard(definition, () => implementation),
       hasAuthorize: definition.authorize !== undefined,
       ask: (history, bytes, caller) => {
@@ -216,10 +263,11 @@ export const compile = (name: string, unchecked: AnyDefinition): Implementation 
 const onDiskOf = ({ state }: AnyDefinition) => (Instance.isSchema(state) ? undefined : state.onDisk)
 
 /** Queries and streams are not replicated, so they may change within a version. */
-const toSignature = ({ commands, state }: AnyDefinition): Signature.Signature =>
-  Object.entries(commands).reduce(
-    (signature, [tag, schemas]) => Object.assign(signature, Variants.toSignature(`commands.${tag}`, schemas)),
-    Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
+const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.Signature =>
+  Object.assign(
+    Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" },
+    ...Object.entries(commands).map(([tag, schemas]) => Variants.toSignature(`commands.${tag}`, schemas)),
+    ...Object.entries(jobs).map(([tag, schemas]) => Variants.toSignature(`jobs.${tag}`, schemas))
   )
 
 /** V8 has this property; elsewhere it has no effect. */

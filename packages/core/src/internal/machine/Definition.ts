@@ -8,7 +8,7 @@ import type * as Stream from "effect/Stream"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import type { OnDisk } from "../../OnDisk.ts"
 import type { RaftError } from "../../RaftError.ts"
-import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { ApplyMeta, CommandMeta } from "../model/ApplyMeta.ts"
 import type { Restoration, SnapshotOrigin } from "../model/Machine.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 
@@ -50,6 +50,8 @@ export interface Structure<State> {
    * node whose data was written with another one fails to start with `IncompatibleSchema`.
    */
   readonly signature?: string
+  /** Runs before a node starts. If it throws, for example because a library is missing, the node fails with `InvalidOptions`. */
+  readonly validate?: () => void
 }
 
 /**
@@ -170,15 +172,44 @@ type FieldsOf<Result> = Result extends { readonly state: infer State } ? keyof S
 /**
  * The `commands` of a definition, for a constructor that wraps `Service`, as that of `@effect-raft/sqlite` does. Handlers
  * get a `State`. The compiler infers the other parameters, each a record by the names of
- * the commands: the payloads, the Schemas of successes and errors, and what the handlers return.
+ * the commands: the payloads, the Schemas of successes and errors, what the handlers return, and the names
+ * themselves. `Item` is what the handlers can schedule besides these commands.
  *
  * @category models
  * @since 0.1.0
  */
-export type Commands<State, P, A, E, Out> = Payloads<P> &
+export type Commands<
+  State,
+  P,
+  A,
+  E,
+  Out,
+  Names extends string,
+  Item extends { readonly _tag: string }
+> = Record<Names, unknown> &
+  Payloads<P> &
   Successes<A> &
   Errors<E> &
-  Appliers<State, P, A, Out>
+  Appliers<State, P, A, Out, NoInfer<CommandMeta<Items<Names, P> | Item>>>
+
+/**
+ * The same for its `jobs`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Jobs<Names extends string, P> = Record<Names, unknown> & Payloads<P>
+
+/**
+ * Each of these commands or jobs as a value with its payload. The compiler infers names and payloads before it checks any handler,
+ * so a command can schedule itself.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type Items<Names extends string, P> = {
+  readonly [K in Names]: Simplify<{ readonly _tag: K } & Payload<At<P, K>>>
+}[Names]
 
 /**
  * The same for its `queries`.
@@ -209,12 +240,12 @@ export type Payloads<P> = {
 }
 export type Successes<A> = { readonly [K in keyof A]: { readonly success?: A[K] & PlainSchema } }
 type Errors<E> = { readonly [K in keyof E]: { readonly error?: E[K] & PlainSchema } }
-type Appliers<State, P, A, Out> = {
+type Appliers<State, P, A, Out, Meta> = {
   readonly [K in keyof Out]: {
     readonly codecs?: CodecsAt<P, A, K>
     /** The role that a client's certificate needs for this command. Default: `writer`. */
     readonly role?: CertificateRole
-    readonly apply: (state: State, payload: Payload<At<P, K>>, meta: ApplyMeta) => Out[K]
+    readonly apply: (state: State, payload: Payload<At<P, K>>, meta: Meta) => Out[K]
   }
 }
 type Readers<State, P, A, Out> = {

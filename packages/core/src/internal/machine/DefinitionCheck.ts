@@ -16,6 +16,7 @@ const definitionKeys = [
   "migrate",
   "authorize",
   "commands",
+  "jobs",
   "queries",
   "streams"
 ]
@@ -65,7 +66,7 @@ const checkMethod = (where: string, schemas: AnySchemas): void => {
 
 /** Throws an error that names the first mistake and its fix. */
 export const checkDefinition = (name: string, definition: AnyDefinition): void => {
-  const { commands, migrate, previous, queries, state, streams } = definition
+  const { commands, jobs, migrate, previous, queries, state, streams } = definition
   checkKeys(name, definition, definitionKeys)
   if (previous !== undefined && previous.internals === undefined)
     throw new Error(`${name}: previous must be the class of the previous version`)
@@ -84,7 +85,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     throw new Error(
       `${name}: a Structure with onDisk needs a digest, because its snapshot may not fit in memory`
     )
-  const methods = [commands, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
+  const methods = [commands, jobs, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
     checkMethod(`${name}: "${tag}"`, schemas)
     if (reservedNames.includes(tag))
@@ -92,10 +93,12 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
         `${name}: every machine has a method "${tag}"; use another name for the command or query`
       )
     if (methods.filter(([other]) => other === tag).length > 1)
-      throw new Error(`${name}: "${tag}" names more than one command, query or stream; use two names`)
+      throw new Error(`${name}: "${tag}" names more than one command, job, query or stream; use two names`)
     if ("_tag" in Codecs.payloadOf(schemas).fields)
       throw new Error(`${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it`)
   }
+  for (const [tag, job] of Object.entries(jobs ?? {}))
+    checkKeys(`${name}: the job "${tag}", whose handler belongs in layerJobs,`, job, ["payload"])
   for (const kind of ["commands", "queries", "streams"] as const)
     for (const [tag, method] of Object.entries<AnySchemas>(definition[kind] ?? {}))
       checkFunction(`${name}: "${tag}"`, method, handlerNames[kind])

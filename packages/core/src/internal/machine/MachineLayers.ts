@@ -1,27 +1,30 @@
-/**
- * The services of a `StateMachine` class: its methods over the channel of a node, of a remote client and in memory, and its
- * `RaftNode`.
- */
+/** The layers of state machines: in a node, in a node in memory, and in a remote client. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import { identity } from "effect/Function"
 import * as Layer from "effect/Layer"
+import * as Predicate from "effect/Predicate"
+import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
-import type { ClientOptions } from "../../RaftConfig.ts"
+import { type ClientOptions, InvalidOptions } from "../../RaftConfig.ts"
 import { decodeOption } from "../model/Options.ts"
-import type * as RaftNode from "../../RaftNode.ts"
+import * as RaftNode from "../../RaftNode.ts"
 import type { Channel } from "../calls/Channel.ts"
 import * as RemoteChannel from "../client/RemoteChannel.ts"
 import type { Machine, Tagged } from "../model/Machine.ts"
 import { toNumbers } from "../model/Settings.ts"
+import type { JobHandler } from "../schedule/Scheduler.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import * as Session from "../sessions/Session.ts"
 import * as Authorization from "./Authorization.ts"
 import type { AnyDefinition, AnySchemas, Implementation } from "./Implementation.ts"
 import { compile } from "./Compiler.ts"
 import * as LocalNode from "./LocalNode.ts"
-import * as Memory from "./Memory.ts"
+import * as MemoryNode from "./MemoryNode.ts"
 import * as Methods from "./Methods.ts"
+import * as NodeServices from "./NodeServices.ts"
 import * as RaftOptions from "./RaftOptions.ts"
+import { describe } from "./Results.ts"
 
 /** What the testing kit needs of a class. */
 export interface Internals<Methods> {
@@ -42,56 +45,146 @@ export const connect = (
     Authorization.around(implementation, channel, session)
   )
 
+/** A class without its types. */
+export interface AnyClass extends Context.Service<object, object> {
+  readonly Node: Context.Service<RaftNode.Of<unknown>, RaftNode.MachineNode<unknown, Tagged>>
+  readonly internals: Internals<object>
+}
+
+/** A class alone is the list of one. */
+export const toList = (machines: unknown): Effect.Effect<ReadonlyArray<AnyClass>, InvalidOptions> => {
+  const list: ReadonlyArray<unknown> = Array.isArray(machines) ? machines : [machines]
+  const wrong = list.findIndex((each) => !Predicate.hasProperty(each, "internals"))
+  if (wrong === -1) return Effect.succeed(list as ReadonlyArray<AnyClass>)
+  const detail = `expected the class of a state machine or a list of them, got ${describe(list[wrong])}`
+  return Effect.fail(new InvalidOptions({ option: "machines", detail }))
+}
+
+/** The services of a running node. `wrap` gets the channel of each machine. */
+export const toContext = Effect.fnUntraced(function* (
+  classes: ReadonlyArray<AnyClass>,
+  node: LocalNode.LocalNode,
+  options: Pick<RaftNode.Options, "exactlyOnce">,
+  wrap: (channel: Channel) => Channel = identity
+) {
+  const implementations = classes.map(({ internals }) => internals.implementation)
+  let context: Context.Context<never> = Context.make(
+    RaftNode.RaftNode,
+    NodeServices.toRaftNode(implementations, node)
+  )
+  for (const each of classes) {
+    const { implementation, makeMethods } = each.internals
+    const machine = node.machines.get(implementation.machine.name)!
+    context = context.pipe(
+      Context.add(each, makeMethods(wrap(yield* connect(implementation, machine.channel, options)))),
+      Context.add(each.Node, NodeServices.toMachineNode(implementation, machine))
+    )
+  }
+  return context
+})
+
+export const layer = (machines: unknown, { config, ...options }: RaftNode.Options) =>
+  Layer.effectContext(
+    Effect.gen(function* () {
+      const classes = yield* toList(machines)
+      const node = yield* LocalNode.start(
+        classes.map(({ internals }) => internals.machine),
+        { ...options, config: yield* RaftOptions.toConfig(config) }
+      )
+      return yield* toContext(classes, node, options)
+    })
+  )
+
+export const layerMemory = (machines: unknown) =>
+  Layer.effectContext(
+    Effect.gen(function* () {
+      const classes = yield* toList(machines)
+      const { node, wrap } = yield* MemoryNode.start(classes.map(({ internals }) => internals.implementation))
+      return yield* toContext(classes, node, { exactlyOnce: false }, wrap)
+    }).pipe(Effect.orDie)
+  )
+
+/** Each machine has its own connections and its own session. */
+export const layerClient = (machines: unknown, { exactlyOnce, ...options }: ClientOptions) =>
+  Layer.effectContext(
+    Effect.gen(function* () {
+      yield* decodeOption("exactlyOnce", RaftOptions.schemas.exactlyOnce, exactlyOnce)
+      const settings: RemoteChannel.Options = {
+        endpoints: [],
+        ...(yield* toNumbers(options, RemoteChannel.optionNames))
+      }
+      const { timeoutMillis = RemoteChannel.defaultTimeoutMillis } = settings
+      let context = Context.empty()
+      for (const each of yield* toList(machines)) {
+        const { machine, makeMethods } = each.internals
+        const channel = yield* RemoteChannel.make(machine.name, settings)
+        context = Context.add(
+          context,
+          each,
+          makeMethods(yield* Session.make(channel, { exactlyOnce, timeoutMillis }))
+        )
+      }
+      return context
+    })
+  )
+
+const Concurrency = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 10_000 }))
+const defaultConcurrency = 16
+
+/** The nodes whose jobs are being run. Two runners would each start every job. */
+const withJobs = new WeakSet<object>()
+
+const layerJobs = (
+  { internals, Node }: AnyClass,
+  handlers: Readonly<Record<string, JobHandler>>,
+  options?: { readonly concurrency?: number }
+) =>
+  Layer.effectDiscard(
+    Effect.gen(function* () {
+      const { definition, machine } = internals.implementation
+      const invalid = (detail: string) => new InvalidOptions({ option: `${machine.name}.layerJobs`, detail })
+      const names = Object.keys(definition.jobs ?? {})
+      const missing = names.find((name) => typeof handlers?.[name] !== "function")
+      if (missing !== undefined)
+        return yield* invalid(`the job ${missing} has no handler; add a function that returns an Effect`)
+      const unknown = Object.keys(handlers ?? {}).find((name) => !names.includes(name))
+      if (unknown !== undefined)
+        return yield* invalid(`there is no job ${unknown}; expected one of: ${names.join(", ")}`)
+      const concurrency = yield* decodeOption(
+        "concurrency",
+        Concurrency,
+        options?.concurrency ?? defaultConcurrency
+      )
+      const node = yield* Node
+      if (withJobs.has(node)) return yield* invalid("this node runs the jobs already; provide the layer once")
+      yield* Effect.acquireRelease(
+        Effect.sync(() => withJobs.add(node)),
+        () => Effect.sync(() => withJobs.delete(node))
+      )
+      return yield* Effect.forkScoped(node["~runJobs"](handlers ?? {}, concurrency))
+    })
+  )
+
 /** The key of a state machine's service, with the static members of its class. */
 export const make = (name: string, definition: AnyDefinition) => {
   const implementation = compile(name, definition)
-  const { machine } = implementation
-  const Key = Context.Service<object, object>(name)
-  const Node = Context.Service<RaftNode.Of<unknown>, RaftNode.RaftNode<unknown, Tagged>>(`${name}/Node`)
-  const makeMethods = (channel: Channel) => Methods.make(implementation, channel)
-
-  const layer = ({ config, ...options }: RaftNode.Options) =>
-    Layer.effectContext(
-      Effect.gen(function* () {
-        const node = yield* LocalNode.start(machine, {
-          ...options,
-          config: yield* RaftOptions.toConfig(config)
-        })
-        const channel = yield* connect(implementation, node.channel, options)
-        return Context.make(Key, makeMethods(channel)).pipe(
-          Context.add(Node, LocalNode.toRaftNode(implementation, node))
-        )
-      })
-    )
-
-  const layerClient = ({ exactlyOnce, ...options }: ClientOptions) =>
-    Layer.effect(
-      Key,
-      Effect.gen(function* () {
-        yield* decodeOption("exactlyOnce", RaftOptions.schemas.exactlyOnce, exactlyOnce)
-        const settings: RemoteChannel.Options = {
-          endpoints: [],
-          ...(yield* toNumbers(options, RemoteChannel.optionNames))
-        }
-        const { timeoutMillis = RemoteChannel.defaultTimeoutMillis } = settings
-        const channel = yield* RemoteChannel.make(name, settings)
-        return makeMethods(yield* Session.make(channel, { exactlyOnce, timeoutMillis }))
-      })
-    )
-
-  const internals: Internals<unknown> = {
-    machine,
-    implementation,
-    makeMethods,
-    commands: definition.commands,
-    schemas: { ...definition.commands, ...definition.queries }
-  }
-
-  return Object.assign(Key, {
-    layer,
-    layerClient,
-    layerMemory: Layer.effect(Key, Effect.map(Memory.make(implementation), makeMethods)),
-    Node,
-    internals
+  const self: AnyClass = Object.assign(Context.Service<object, object>(name), {
+    Node: Context.Service<RaftNode.Of<unknown>, RaftNode.MachineNode<unknown, Tagged>>(`${name}/Node`),
+    internals: {
+      machine: implementation.machine,
+      implementation,
+      makeMethods: (channel: Channel) => Methods.make(implementation, channel),
+      commands: definition.commands,
+      schemas: { ...definition.commands, ...definition.queries }
+    }
+  })
+  return Object.assign(self, {
+    layer: (options: RaftNode.Options) => layer(self, options),
+    layerClient: (options: ClientOptions) => layerClient(self, options),
+    layerMemory: layerMemory(self),
+    layerJobs: (
+      handlers: Readonly<Record<string, JobHandler>>,
+      options?: { readonly concurrency?: number }
+    ) => layerJobs(self, handlers, options)
   })
 }

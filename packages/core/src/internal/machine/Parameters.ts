@@ -38,13 +38,21 @@ const Caller = Schema.Struct({
 })
 
 export const parameters = {
-  // RaftNode
+  // RaftNode and MachineNode
   read: Schema.Struct({ f: Callback, ...query.fields }),
   authorize: Schema.Struct({ caller: Caller, ...query.fields }),
   submit: Schema.Struct({ command: Schema.ObjectKeyword }),
   committed: Schema.Struct({ options: Schema.Struct({ from: LogIndex }) }),
   changeMembership: Schema.Struct({ change: MembershipChange }),
   transferLeadership: Schema.Struct({ options: options({ to: Schema.optional(NodeId) }) }),
+  scheduled: Schema.Struct({
+    options: options({
+      machine: Schema.optional(Schema.String),
+      limit: Schema.optional(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 10_000 })))
+    })
+  }),
+  cancelScheduled: Schema.Struct({ id: Schema.String.check(Schema.isMaxLength(100)) }),
+  removeMachine: Schema.Struct({ name: Schema.String }),
 
   // The methods of a state machine
   command,

@@ -5,7 +5,9 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { InvalidOptions } from "../../RaftConfig.ts"
 import { decodeOption } from "../model/Options.ts"
+import { messageOf } from "../../RaftError.ts"
 import type * as RaftNode from "../../RaftNode.ts"
+import type { Machine } from "../model/Machine.ts"
 import { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { type Membership, none, ofVoters } from "../model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
@@ -32,7 +34,7 @@ export const schemas = {
 } satisfies Record<keyof RaftNode.Options, Schema.Top>
 
 /** The validated options, as `Wiring` needs them. */
-export type Checked = Omit<Node.Options, "machine">
+export type Checked = Omit<Node.Options, "machines">
 
 /** A snapshot of a state on disk is only an fsync, but a follower that the log no longer reaches needs a whole copy. */
 const defaultsOnDisk = {
@@ -40,6 +42,33 @@ const defaultsOnDisk = {
   snapshotTrailingEntries: 250_000,
   snapshotTrailingBytes: 32 * 1024 * 1024
 }
+
+/** Validates the list of a node's state machines. */
+export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArray<Machine>) {
+  const invalid = (detail: string) => new InvalidOptions({ option: "machines", detail })
+  if (machines.length === 0 || machines.length > maxMachines)
+    return yield* invalid(`expected 1 to ${maxMachines} state machines, got ${machines.length}`)
+  for (const [at, { id, name, validate }] of machines.entries()) {
+    const other = machines.slice(0, at).find((earlier) => earlier.id === id)?.name
+    if (other === name) return yield* invalid(`${name} is in the list twice; list only its newest version`)
+    if (other !== undefined)
+      return yield* invalid(`the names ${other} and ${name} have the same hash; rename one`)
+    yield* Effect.try({
+      try: () => validate?.(),
+      // Its stack would show only the library.
+      catch: (cause) =>
+        Object.assign(new InvalidOptions({ option: name, detail: messageOf(cause) }), { stack: "" })
+    })
+  }
+  const onDisk = machines.filter((machine) => machine.onDisk !== undefined).map(({ name }) => name)
+  if (onDisk.length > 1)
+    return yield* invalid(
+      `${onDisk.join(" and ")} keep their states on disk, but only one machine of a node can. Put their tables into one`
+    )
+})
+
+/** Handshakes and the metadata of snapshots name all of them, and have a limited size. */
+const maxMachines = 32
 
 /** The settings that are options in `RaftConfig`. */
 export const configNames: ReadonlyArray<keyof typeof ResolvedConfig.fields> = [

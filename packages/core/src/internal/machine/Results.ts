@@ -253,10 +253,11 @@ const returningState = <Args extends Array<unknown>>(
 
 /** A wrong snapshot would be found only when it is restored, after the log that it replaces was deleted. */
 const checkedStructure = (name: string, structure: Structure<unknown>): Structure<unknown> => {
-  const { onDisk, signature } = structure
+  const { onDisk, signature, validate } = structure
   return {
     ...(onDisk && { onDisk }),
     ...(signature !== undefined && { signature }),
+    ...(validate && { validate }),
     snapshot: (state) => {
       const where = `the snapshot of ${name}`
       const chunks: unknown = structure.snapshot(state)

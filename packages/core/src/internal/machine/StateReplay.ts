@@ -2,6 +2,7 @@
  * The state of a machine outside of its node: in another place of this process, or in a remote client. The commands are
  * applied to a copy of the state, as on every node. `changes` of a state machine uses it.
  */
+import { constVoid } from "effect/Function"
 import * as Result from "effect/Result"
 import type { Update, Position, StateAt } from "../model/History.ts"
 import type { Tagged } from "../model/Machine.ts"
@@ -19,6 +20,9 @@ export interface Change<State, Command> {
    */
   readonly command?: Command
 }
+
+/** Only the nodes keep a schedule. */
+const withoutSchedule = { schedule: constVoid, cancel: constVoid }
 
 export class StateReplay {
   private readonly implementation: Implementation
@@ -52,7 +56,7 @@ export class StateReplay {
       this.current = {
         index,
         version,
-        state: active.apply(active.stateOf(this.current!), applied, meta).state
+        state: active.apply(active.stateOf(this.current!), applied, { ...meta, ...withoutSchedule }).state
       }
       const command =
         version === latest ? applied : Result.getOrUndefined(Result.try(() => machine.command.decode(bytes)))

@@ -76,6 +76,7 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
       const answers = yield* Queue.unbounded<ClientAnswer>()
       let isOpen = true
       const accepted = clientService.accept({
+        machineName: options.machineName,
         answer: (answer) => {
           if (isOpen) Queue.offerUnsafe(answers, answer)
         }

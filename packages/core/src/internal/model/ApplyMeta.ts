@@ -1,4 +1,5 @@
 /** The context in which a command is applied, and the expiry of leases by its clock. */
+import type * as Duration from "effect/Duration"
 import type { LogIndex } from "./LogIndex.ts"
 import type { Term } from "./Term.ts"
 
@@ -27,6 +28,53 @@ export interface ApplyMeta {
 
   /** The version of the state machine that the group runs: 0 for the first, and one more for each `previous`. */
   readonly machineVersion: number
+}
+
+/** The part of {@link ApplyMeta} that all machines of a node share. */
+export type LogClock = Omit<ApplyMeta, "machineVersion">
+
+/**
+ * The third argument of `meta.schedule`.
+ *
+ * @category options
+ * @since 0.1.0
+ */
+export interface ScheduleOptions {
+  /**
+   * The delay after `meta.timestampMillis`, up to 1,000 years. The item never runs earlier by the log's time. What has become
+   * due during an outage runs as soon as there is a leader. Default: none.
+   */
+  readonly after?: Duration.Input | undefined
+  /** Names the item for `meta.cancel`, and replaces the item that has this key. At most 1,024 characters. */
+  readonly key?: string | undefined
+  /** `false` keeps operators from cancelling an item without which the machine would not work. Default: true. */
+  readonly cancellable?: boolean | undefined
+}
+
+/**
+ * The third argument of `apply`. `Item` has the names and payloads of the machine's commands and jobs.
+ *
+ * `schedule` and `cancel` count only if the command succeeds. They throw if an argument is invalid, a payload is larger than
+ * 64 KiB, or the machine's schedule has reached 8 MiB; the command then fails with `CommandFailed`. So the handler of a
+ * Structure calls them before it changes anything.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface CommandMeta<
+  Item extends { readonly _tag: string } = { readonly _tag: string }
+> extends ApplyMeta {
+  /**
+   * Schedules a command of this machine, which runs exactly once and without a caller, or a job, which runs at least once (see
+   * `layerJobs`). A scheduled command that fails is logged, and not repeated.
+   */
+  readonly schedule: <const Name extends Item["_tag"]>(
+    name: Name,
+    payload: NoInfer<Omit<Extract<Item, { readonly _tag: Name }>, "_tag">>,
+    options?: ScheduleOptions
+  ) => void
+  /** Removes the item with this key, if there is one. A job that has begun is not stopped. */
+  readonly cancel: (key: string) => void
 }
 
 /** How long after the start of a term no lease expires, so that clients can find the new leader and renew. */

@@ -55,8 +55,12 @@ export const StoredIdentity = Schema.Struct({
   storeId: StoreId,
   /** `null` while the node belongs to no cluster. */
   cluster: Schema.NullOr(StoredCluster),
-  /** The Schemas of each version of the state machine with which the node last ran. */
-  signatures: Schema.optionalKey(Schema.Array(Signature))
+  /** Each state machine with which the node has run, and the Schemas of its versions. */
+  machines: Schema.optionalKey(
+    Schema.Array(Schema.Struct({ name: Schema.String, signatures: Schema.Array(Signature) }))
+  ),
+  /** The state machines with which a bootstrap member has created its cluster; empty for a node that has joined. */
+  bootstrapMachines: Schema.optionalKey(Schema.Array(Schema.String))
 })
 export type StoredIdentity = typeof StoredIdentity.Type
 
@@ -67,10 +71,10 @@ export const Introduction = Schema.Struct({
   runId: Schema.Natural,
   /** Where this process is reached, for messages. */
   location: Schema.String,
-  /** The name of the state machine that this node runs. */
-  machineName: Schema.String,
-  /** A hash of the Schemas of each of its versions. */
-  signatureHashes: Schema.optionalKey(Schema.Array(Schema.Natural)),
+  /** The state machines that this node has, each with a hash of the Schemas of each of its versions. */
+  machines: Schema.Array(
+    Schema.Struct({ name: Schema.String, signatureHashes: Schema.Array(Schema.Natural) })
+  ),
   cluster: Schema.NullOr(Schema.Struct({ id: ClusterId, isCreated: Schema.Boolean })),
   /** The bootstrap members that this node expects, sorted by id; empty if it joins an existing cluster. */
   bootstrapMembers: Schema.Array(NodeId),

@@ -10,8 +10,8 @@
  * | offset | bytes | what |
  * | --- | --- | --- |
  * | 0 | 4 | length of the payload in bytes |
- * | 4 | 1 | kind: 0 no-op, 1 command, 2 configuration, 3 session, 4 upgrade |
- * | 5 | 3 | zero |
+ * | 4 | 1 | kind: 0 no-op, 1 command, 2 configuration, 3 session, 4 upgrade, 5 schedule |
+ * | 5 | 3 | the id of its state machine; 0 for a no-op or a configuration |
  * | 8 | 8 | term (float64) |
  * | 16 | 8 | timestamp by the leader, in milliseconds since the epoch (float64) |
  * | 24 | … | payload |
@@ -19,14 +19,22 @@
 import * as Schema from "effect/Schema"
 import { ByteSlab } from "./ByteSlab.ts"
 import * as LogIndex from "./LogIndex.ts"
+import type { MachineId } from "./MachineId.ts"
 import type { Term } from "./Term.ts"
 
 /**
  * The purpose of an entry: nothing (the first entry of a term), a command of the state machine, a membership, a
- * client's session (see `sessions/SessionRecord`), or another version of the state machine (see
- * `node/MachineUpgrade`).
+ * client's session (see `sessions/SessionRecord`), another version of the state machine (see
+ * `node/MachineUpgrade`), or an item of its schedule that ends (see `schedule/ScheduleEntry`).
  */
-export const EntryKind = Schema.Literals(["NoOp", "Command", "Configuration", "Session", "Upgrade"])
+export const EntryKind = Schema.Literals([
+  "NoOp",
+  "Command",
+  "Configuration",
+  "Session",
+  "Upgrade",
+  "Schedule"
+])
 export type EntryKind = typeof EntryKind.Type
 
 /** The kinds of entries that clients can propose. */
@@ -47,6 +55,8 @@ export interface EntryId {
 /** An entry that is not in a log yet, and so has no {@link EntryId}. */
 export interface NewEntry {
   readonly kind: EntryKind
+  /** A hash of the name of the state machine that applies it, in 24 bits. Default: 0, for none. */
+  readonly machine?: MachineId
   readonly payload: Uint8Array
 }
 
@@ -58,6 +68,7 @@ export interface NewEntry {
  * @since 0.1.0
  */
 export interface LogEntry extends EntryId, NewEntry {
+  readonly machine: MachineId
   /** The log's time when the leader appended the entry, in milliseconds since the epoch. */
   readonly timestampMillis: number
 }
@@ -84,8 +95,8 @@ export interface EntryBlock {
 /** The length of an entry without its payload. */
 export const entryHeaderBytes = 24
 
-const kindCodes = { NoOp: 0, Command: 1, Configuration: 2, Session: 3, Upgrade: 4 } as const
-const kindsByCode: ReadonlyArray<EntryKind> = ["NoOp", "Command", "Configuration", "Session", "Upgrade"]
+const kindCodes = { NoOp: 0, Command: 1, Configuration: 2, Session: 3, Upgrade: 4, Schedule: 5 } as const
+const kindsByCode: ReadonlyArray<EntryKind> = EntryKind.literals
 
 /** The length of an encoded entry with this payload. */
 export const encodedBytes = (payloadBytes: number): number => entryHeaderBytes + payloadBytes
@@ -111,11 +122,11 @@ export const encodeBlock = (
   const offsets = new Array<number>(entries.length)
   let at = 0
   for (let position = 0; position < entries.length; position++) {
-    const { kind, payload } = entries[position]!
+    const { kind, machine = 0, payload } = entries[position]!
     const start = bytes.byteOffset + at
     offsets[position] = at
     view.setUint32(start, payload.byteLength, true)
-    view.setUint32(start + 4, kindCodes[kind], true)
+    view.setUint32(start + 4, kindCodes[kind] + 256 * machine, true)
     view.setFloat64(start + 8, options.term, true)
     view.setFloat64(start + 16, options.timestampMillis, true)
     bytes.set(payload, at + entryHeaderBytes)
@@ -193,7 +204,7 @@ const cutOff = (bytesThere: number): string =>
   bytesThere < entryHeaderBytes ? "the entry header is incomplete" : "the payload is incomplete"
 
 const headerProblem = (view: DataView, at: number, lastTerm: number): string | undefined => {
-  const kind = view.getUint32(at + 4, true)
+  const kind = view.getUint8(at + 4)
   if (kind >= kindsByCode.length) return `unknown kind of entry: ${kind}. A newer binary may know it`
   const term = view.getFloat64(at + 8, true)
   if (!Number.isSafeInteger(term) || term < 1) return `invalid term ${term}`
@@ -246,10 +257,12 @@ const readEntry = (block: EntryBlock, position: number): LogEntry => {
   const view = viewOf(block.bytes)
   const payloadStart = startOf(block, position) + entryHeaderBytes
   const start = block.bytes.byteOffset + startOf(block, position)
+  const kindAndMachine = view.getUint32(start + 4, true)
   return {
     index: LogIndex.plus(block.firstIndex, position),
     term: view.getFloat64(start + 8, true) as Term,
-    kind: kindsByCode[view.getUint32(start + 4, true)]!,
+    kind: kindsByCode[kindAndMachine & 0xff]!,
+    machine: kindAndMachine >>> 8,
     timestampMillis: view.getFloat64(start + 16, true),
     payload: block.bytes.subarray(payloadStart, payloadStart + view.getUint32(start, true))
   }

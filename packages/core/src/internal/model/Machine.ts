@@ -9,6 +9,7 @@ import type { RaftErrorReason } from "../../RaftError.ts"
 import type { ApplyMeta } from "./ApplyMeta.ts"
 import type { History } from "./History.ts"
 import type { LogIndex } from "./LogIndex.ts"
+import type { MachineId } from "./MachineId.ts"
 import type { Signature } from "./Signature.ts"
 import type * as StateDigest from "./StateDigest.ts"
 
@@ -143,11 +144,11 @@ export const restoreFrom = (
 /** A state machine: its name, the codecs of its commands and replies, and how to create a copy. */
 export interface Machine {
   /**
-   * The name in errors, metrics and files. Clients and members compare it when they connect, and refuse another one, so
-   * it must not change while binaries with the old name run. A cluster whose members were all stopped can be started
-   * with a new name, and keeps its data.
+   * The name in errors, metrics, snapshots and handshakes. It must never change.
    */
   readonly name: string
+  /** Stands for the name in log entries. */
+  readonly id: MachineId
   /** `encode` does not check that the bytes can be decoded. The node does, before they reach the log. */
   readonly command: BinaryCodec<Tagged>
   readonly query: BinaryCodec<Tagged>
@@ -175,8 +176,18 @@ export interface Machine {
   readonly make: () => Instance
   /** The files in which a node with a directory keeps the state. Its copy then gets that state through `adopt`. */
   readonly onDisk?: OnDisk<unknown> | undefined
-  /** The machine writes the name of each handler here before it calls it, for the warning about a slow one. */
-  readonly lastHandler: { name: string | undefined }
+  /** Throws if this process cannot run the machine. A node calls it before it starts. */
+  readonly validate?: (() => void) | undefined
+  /** Encodes a command or job of this version for the schedule. Throws if there is none of that name, or the payload is invalid. */
+  readonly encodeItem: (
+    version: number,
+    name: string,
+    payload: unknown
+  ) => { readonly isJob: boolean; readonly bytes: Uint8Array }
+  /** Decodes an item for the handlers of this version. Throws if they do not accept it. */
+  readonly decodeItem: (version: number, isJob: boolean, bytes: Uint8Array) => Tagged
+  /** The name of an item's command or job. */
+  readonly nameItem: (isJob: boolean, bytes: Uint8Array) => string
   /** Answers an encoded query; throws if it is invalid. */
   readonly ask: (history: History, query: Uint8Array, caller?: Caller) => Uint8Array
   /** Absent if every client may do everything: there is no `authorize`, and no command needs a `role`. */
@@ -187,6 +198,9 @@ export interface Machine {
    */
   readonly hasAuthorize: boolean
 }
+
+/** A machine writes the names of itself and of each handler here before it calls that, for the warning about a slow one. */
+export const lastHandler: { machine: string; name: string | undefined } = { machine: "", name: undefined }
 
 /** The call that `authorize` gets when a client opens, renews or closes a session. */
 export const sessionCall = { _tag: "~Session" } as const

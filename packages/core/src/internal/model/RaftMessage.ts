@@ -26,6 +26,7 @@ import { Configuration } from "./Membership.ts"
 import { SnapshotId, SnapshotMeta } from "./Snapshot.ts"
 import { TraceParent } from "./Spans.ts"
 import { Term } from "./Term.ts"
+import { MachineId } from "./MachineId.ts"
 
 /** The JSON form of a block. The other fields follow from the bytes. */
 const JsonBlock = Schema.Struct({ firstIndex: LogIndex, bytes: Schema.Uint8Array })
@@ -198,6 +199,7 @@ export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
   /** The sender's id of the command. */
   requestId: Schema.Natural,
   kind: LogEntry.ProposalKind,
+  machine: MachineId,
   /** The encoded command or session record. */
   payload: Schema.Uint8Array,
   /** The caller's span as a W3C `traceparent`, if there is one. */

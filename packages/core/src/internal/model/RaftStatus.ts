@@ -53,6 +53,47 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
   }
 }
 
+/** A command or job in the schedule of a state machine. */
+export const ScheduledItem = Schema.Struct({
+  /** For a job, the `id` that its handler gets. */
+  id: Schema.String,
+  machine: Schema.String,
+  name: Schema.String,
+  kind: Schema.Literals(["Command", "Job"]),
+  key: Schema.NullOr(Schema.String),
+  /** In milliseconds since the epoch. */
+  dueMillis: Schema.Finite,
+  cancellable: Schema.Boolean,
+  /** The failed attempts of a job, and the message of the last one. Only the leader knows them, and only for its own term. */
+  attempts: Schema.Natural,
+  lastError: Schema.NullOr(Schema.String)
+})
+export type ScheduledItem = typeof ScheduledItem.Type
+
+export const ScheduleStatus = Schema.Struct({
+  count: Schema.Natural,
+  /** Of at most 8 MiB. */
+  bytes: Schema.Natural,
+  /** For how long `oldestOverdue` has been due by this node's clock; 0 if nothing is. It grows if nobody runs the jobs. */
+  overdueMillis: Schema.Natural,
+  oldestOverdue: Schema.NullOr(ScheduledItem),
+  /** The jobs whose last attempt has failed, and the one with the most attempts. Only the leader knows them. */
+  failingJobs: Schema.Natural,
+  mostFailed: Schema.NullOr(ScheduledItem)
+})
+export type ScheduleStatus = typeof ScheduleStatus.Type
+
+/** A state machine on one node. */
+export const MachineStatus = Schema.Struct({
+  name: Schema.String,
+  /** `Waiting`: it was added to this node's list, and is created when every member has it. */
+  state: Schema.Literals(["Active", "Waiting", "Removed"]),
+  /** The version that the group runs. Commands that older binaries cannot decode are accepted only when it is high enough. */
+  version: Schema.Natural,
+  schedule: ScheduleStatus
+})
+export type MachineStatus = typeof MachineStatus.Type
+
 /** The status of a node. */
 export const RaftStatus = Schema.Struct({
   clusterName: ClusterName,
@@ -69,11 +110,8 @@ export const RaftStatus = Schema.Struct({
   leader: Schema.NullOr(NodeId),
   commitIndex: LogIndex,
   appliedIndex: LogIndex,
-  /**
-   * The group's current version of the state machine, as of the entries that this node has applied. Commands that older
-   * binaries cannot decode may be proposed only when it is high enough.
-   */
-  machineVersion: Schema.Natural,
+  /** The state machines in this node's list, as of the entries that it has applied. */
+  machines: Schema.Array(MachineStatus),
   lastIndex: LogIndex,
   health: Health,
   /** The latest membership in the log, which is in effect whether it is committed or not. */

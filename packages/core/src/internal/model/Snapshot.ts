@@ -3,6 +3,7 @@
  * there.
  */
 import * as Schema from "effect/Schema"
+import type { LogClock } from "./ApplyMeta.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership } from "./Membership.ts"
 import { Term } from "./Term.ts"
@@ -12,6 +13,28 @@ import { Term } from "./Term.ts"
  * 1 to 100 letters, digits, dots, dashes or underscores.
  */
 export const SnapshotId = Schema.String.check(Schema.isPattern(/^[A-Za-z0-9._-]{1,100}$/))
+
+/** One state machine in a snapshot. Its bytes are the sessions, the schedule, and then the state. */
+export const Section = Schema.Struct({
+  name: Schema.String,
+  version: Schema.Natural,
+  /** The hash of that version's Schemas, so that a backup is not read with other ones. */
+  signatureHash: Schema.Natural,
+  sessionBytes: Schema.Natural,
+  scheduleBytes: Schema.Natural
+})
+export type Section = typeof Section.Type
+
+/** The section of a mark, whose machine has its sessions and schedule in its files. */
+export const withoutTables = (section: Section): Section => ({
+  ...section,
+  sessionBytes: 0,
+  scheduleBytes: 0
+})
+
+/** A state machine, and the index of the entry that has removed it. */
+export const RemovedMachine = Schema.Struct({ name: Schema.String, index: LogIndex })
+export type RemovedMachine = typeof RemovedMachine.Type
 
 /**
  * What a snapshot covers, and the membership as of its last entry (paper, section 7).
@@ -33,23 +56,28 @@ export const SnapshotMeta = Schema.Struct({
   uptimeMillis: Schema.optionalKey(Schema.Finite),
   /** The membership as of that entry. */
   membership: Membership,
+  /** The state machines in the order of their bytes (see `snapshots/Sections`). One that has had no entry is absent. */
+  machines: Schema.optionalKey(Schema.Array(Section)),
+  /** The machines that were removed, so that none is created again. */
+  removed: Schema.optionalKey(Schema.Array(RemovedMachine)),
   /**
-   * The number of bytes at the beginning that contain the clients' sessions (see `sessions/SessionTable`). The state
-   * machine's bytes follow. Absent if there are no sessions.
+   * Only for a mark: a snapshot whose last section is empty, because that machine's files are durable at least up to
+   * `lastIndex`. The size of those files.
    */
-  sessionBytes: Schema.optionalKey(Schema.Natural),
-  /** The state machine's version as of that entry (see `node/MachineUpgrade`). Absent for version 0. */
-  machineVersion: Schema.optionalKey(Schema.Natural),
-  /** The hash of that version's Schemas, so that a backup is not read with other ones. */
-  signatureHash: Schema.optionalKey(Schema.Natural),
-  /** For a snapshot that was restored from a backup: the name of its state machine. A node of another one refuses it. */
-  machine: Schema.optionalKey(Schema.String),
-  /** Only for a mark, an empty snapshot that says how far a state on disk is durable: the size of that state. */
   onDiskBytes: Schema.optionalKey(Schema.Natural)
 })
 export type SnapshotMeta = typeof SnapshotMeta.Type
 
-/** A snapshot of the state machine. Later commands do not change it, even if it is consumed later. */
+/** What the state machines contribute to a snapshot. Later entries do not change it. */
+export interface ReplicasSnapshot {
+  /** Of the last entry. */
+  readonly clock: LogClock
+  readonly machines: ReadonlyArray<Section>
+  readonly removed: ReadonlyArray<RemovedMachine>
+  readonly chunks: Iterable<Uint8Array>
+}
+
+/** A snapshot of the state machines. Later commands do not change it, even if it is consumed later. */
 export interface MachineSnapshot {
   readonly meta: SnapshotMeta
   /** The bytes of the state, which are encoded while they are consumed. */

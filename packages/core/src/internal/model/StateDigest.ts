@@ -35,3 +35,16 @@ export const ofChunks = (chunks: Iterable<Uint8Array>): Steps => {
     return undefined
   }
 }
+
+/** The digest of several parts, which are computed one after the other. */
+export const combine = (parts: ReadonlyArray<Steps>): Steps => {
+  let [done, digest] = [0, 0]
+  return () => {
+    const part = parts[done]?.()
+    if (part !== undefined) {
+      digest = ofBytes(new TextEncoder().encode(`${part}`), digest)
+      done += 1
+    }
+    return done === parts.length ? digest : undefined
+  }
+}

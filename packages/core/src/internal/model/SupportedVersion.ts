@@ -1,23 +1,25 @@
-/** How a node tells its peers the highest version of the state machine that it supports. */
+/** How a node tells its peers which state machines it has, and the highest version of each that it supports. */
 import type { Machine } from "./Machine.ts"
 import type { ResolvedConfig } from "./ResolvedConfig.ts"
 
-/** The transport attribute that contains the highest version that a node supports. */
-const attribute = "machineVersion"
+type Versioned = Pick<Machine, "id" | "version">
 
-/** The attributes by which a node announces the highest version that it supports. */
-export const toAttributes = (machine: Versioned, config: ResolvedConfig): Record<string, string> => {
-  const version = highest(machine, config)
-  return version === 0 ? {} : { [attribute]: `${version}` }
-}
-
-type Versioned = Pick<Machine, "version">
+/** The transport attribute. Its value lists `id:version`, separated by commas. */
+const attribute = "machines"
 
 export const highest = ({ version }: Versioned, config: ResolvedConfig): number =>
   Math.min(version, config.maxMachineVersion)
 
-/** The version in a peer's attributes; 0 while it has not connected. */
-export const fromAttributes = (attributes: Readonly<Record<string, string>>): number => {
-  const version = Number(attributes[attribute] ?? "0")
-  return Number.isSafeInteger(version) && version >= 0 ? version : 0
+export const toAttributes = (
+  machines: ReadonlyArray<Versioned>,
+  config: ResolvedConfig
+): Record<string, string> => ({
+  [attribute]: machines.map((machine) => `${machine.id}:${highest(machine, config)}`).join()
+})
+
+/** The version that a peer announces; -1 if it lacks the machine, or has not connected. */
+export const fromAttributes = (attributes: Readonly<Record<string, string>>, { id }: Versioned): number => {
+  const found = attributes[attribute]?.split(",").find((each) => each.startsWith(`${id}:`))
+  const version = Number(found?.split(":")[1])
+  return Number.isSafeInteger(version) && version >= 0 ? version : -1
 }

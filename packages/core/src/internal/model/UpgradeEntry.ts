@@ -1,7 +1,10 @@
 /**
- * The payload of an `Upgrade` entry: the new version of the state machine as a little-endian float64.
+ * The payload of an `Upgrade` entry: the new version of its state machine as a little-endian float64. The first entry of a
+ * machine creates it, so an upgrade to the current version does only that. The version -1 removes the machine.
  */
 import * as Schema from "effect/Schema"
+
+export const removed = -1
 
 export const toPayload = (version: number): Uint8Array => {
   const bytes = new Uint8Array(8)
@@ -21,7 +24,7 @@ class MalformedUpgrade extends Schema.TaggedError<MalformedUpgrade>()("Malformed
 /** Decodes {@link toPayload}; throws {@link MalformedUpgrade}. */
 export const fromPayload = (payload: Uint8Array): number => {
   const bytes = payload.byteLength
-  const version = bytes === 8 ? new DataView(payload.buffer, payload.byteOffset).getFloat64(0, true) : -1
-  if (!Number.isSafeInteger(version) || version < 0) throw new MalformedUpgrade({ bytes })
+  const version = bytes === 8 ? new DataView(payload.buffer, payload.byteOffset).getFloat64(0, true) : NaN
+  if (!Number.isSafeInteger(version) || version < removed) throw new MalformedUpgrade({ bytes })
   return version
 }

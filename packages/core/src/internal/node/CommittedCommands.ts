@@ -12,7 +12,9 @@ import * as RaftLog from "../consensus/RaftLog.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
+import type { MachineId } from "../model/MachineId.ts"
 import type { SessionId } from "../model/SessionId.ts"
+import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { RunningNode } from "./RunningNode.ts"
 
@@ -30,7 +32,10 @@ const pullSize = 512
 /** The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was compacted. */
 export const from = <Command>(
   node: Pick<RunningNode, "appliedBeyond" | "appliedIndex" | "tookEffect" | "restoredIndex" | "state">,
-  decodeCommand: (payload: Uint8Array) => Command,
+  {
+    command: { decode: decodeCommand },
+    id
+  }: { readonly id: MachineId; readonly command: { readonly decode: (bytes: Uint8Array) => Command } },
   first: LogIndex.LogIndex
 ): Stream.Stream<Committed<Command>, RaftError> =>
   Stream.unfold(
@@ -46,11 +51,11 @@ export const from = <Command>(
       const commands: Array<Committed<Command>> = []
       for (const block of RaftLog.blocksBetween(log, next, last)) {
         for (const entry of LogEntry.entries(block)) {
-          const command = commandOf(entry, decodeCommand)
+          const command = entry.machine === id ? toCommitted(entry, decodeCommand) : undefined
           if (command === undefined) continue
           const restored = node.restoredIndex()
-          // A snapshot contains the final state of the sessions, but not which earlier entries were retries.
-          if (command.session !== undefined && entry.index <= restored) {
+          // A snapshot contains the final state of the sessions and the schedule, but not which earlier entries were repetitions.
+          if (entry.kind !== "Command" && entry.index <= restored) {
             if (commands.length > 0) return [commands, entry.index] as const
             return yield* fromReason(
               new Compacted({ requested: entry.index, firstHeld: LogIndex.plus(restored, 1) })
@@ -64,12 +69,14 @@ export const from = <Command>(
   ).pipe(Stream.flattenIterable)
 
 /** The command of an entry, copied out of the log's memory; `undefined` if the entry has none. */
-const commandOf = <Command>(
+const toCommitted = <Command>(
   { index, kind, payload, term, timestampMillis }: LogEntry.LogEntry,
   decodeCommand: (payload: Uint8Array) => Command
 ): Committed<Command> | undefined => {
-  if (kind === "Command")
-    return { index, term, timestampMillis, command: decodeCommand(new Uint8Array(payload)) }
+  const bytes =
+    kind === "Command" ? payload : kind === "Schedule" ? ScheduleEntry.decode(payload).command : undefined
+  if (bytes !== undefined)
+    return { index, term, timestampMillis, command: decodeCommand(new Uint8Array(bytes)) }
   const record = kind === "Session" ? SessionRecord.decode(payload) : undefined
   if (record?._tag !== "Command") return undefined
   const session = { ...record.session, sequence: record.sequence }

@@ -1,14 +1,18 @@
 /**
- * The snapshots of a node whose state is on disk (see snapshots/DiskState): commits, marks and copies.
+ * The snapshots of a node that has a state on disk (see snapshots/DiskState): commits, marks and copies.
  */
+import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import type { Copy } from "../../OnDisk.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { MachineSnapshot } from "../model/Snapshot.ts"
+import type { MachineSnapshot, ReplicasSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
-import type { DiskState } from "../snapshots/DiskState.ts"
-import * as Position from "../snapshots/Position.ts"
+import { bytesOf, type DiskState } from "../snapshots/DiskState.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Applier } from "./Applier.ts"
 import type { Node } from "./Node.ts"
@@ -16,23 +20,25 @@ import type { Node } from "./Node.ts"
 /** A commit writes every changed page, so one for each batch would cost more than the commands. */
 const commitMillis = 100
 
-/** Each commit also stores all sessions. Above this size commits become rarer, so that they write at most 2.5 MB/s. */
-const sessionBytesPerCommit = 256 * 1024
+/** Each commit also stores all sessions and the schedule. Above this size commits become rarer, so that they write at most 2.5 MB/s. */
+const tableBytesPerCommit = 256 * 1024
 
 /** While a copy is sent, the log may grow to this multiple of `snapshotTrailingBytes`. */
 const heldLogFactor = 4
 
 export interface DiskSnapshots {
-  /** Takes a snapshot by making the state durable. */
+  /** Makes the state on disk durable, and then writes the snapshot of the others. */
   readonly store: Pick<SnapshotStore, "writer">
-  /** A copy of the applied state, or of a later one. */
-  readonly copy: Effect.Effect<SnapshotReader, StorageError, Scope.Scope>
-  /** The same for a peer, which then needs the entries after it. */
+  /** All machines after one entry, the last applied or a later one. */
+  readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
+  /** The same for a peer, which then needs the entries after it. It may ask for any offset, so the other machines are encoded first. */
   readonly copyForPeer: Effect.Effect<SnapshotReader, StorageError, Scope.Scope>
   /** Whether the log must not be compacted now, because a peer would need the next copy as soon as it has this one. */
   readonly isLogHeld: () => boolean
   /** Why the migration to this version fails on a copy of the state; `undefined` if it succeeds. */
   readonly rehearse: (to: number) => Effect.Effect<string | undefined, StorageError>
+  /** More of the log may be durable. */
+  readonly onTurn: () => void
   /** Commits the state while it changes. Fails when any commit or flush has failed. */
   readonly run: Effect.Effect<never, StorageError>
 }
@@ -41,51 +47,109 @@ export const make = (
   node: Node,
   disk: DiskState,
   applier: Applier,
-  capture: () => MachineSnapshot
+  describe: (snapshot: Omit<ReplicasSnapshot, "chunks">) => SnapshotMeta
 ): DiskSnapshots => {
+  const { replicas } = applier
+  const replica = replicas.onDisk!
   let copiesForPeers = 0
+  const persisted = Latch.makeUnsafe(false)
+  /** Held for a commit, and from the commit of a copy until later ones no longer affect that copy. */
+  const committing = Semaphore.makeUnsafe(1)
+  /** The files make one copy at a time, and commits must not be held while it waits for another. */
+  const copying = Semaphore.makeUnsafe(1)
 
-  const commit = disk.commit(() => {
-    const { log, lastEntry } = applier.currentState()
-    // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer known.
-    const isKnown =
-      lastEntry.index >= log.base.index && Snapshotter.hasMembershipAt(node.state().configurations, lastEntry)
-    return isKnown && lastEntry.index > disk.index ? Position.ofSnapshot(capture()) : undefined
+  /**
+   * An entry is applied when a quorum has it, which may be before this node's own fsync. If the files were committed beyond
+   * the durable log, a power failure would leave no entries with which the other machines could reach their position.
+   */
+  const awaitDurableLog: Effect.Effect<void> = Effect.suspend(() => {
+    if (node.state().durability.durableIndex >= applier.appliedIndex()) return Effect.void
+    persisted.closeUnsafe()
+    return Effect.andThen(persisted.await, awaitDurableLog)
   })
 
+  const position = () => {
+    const { configurations, log } = node.state()
+    const index = applier.appliedIndex()
+    // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer known.
+    const isKnown = index >= log.base.index && Snapshotter.hasMembershipAt(configurations, index)
+    return isKnown && index > disk.index ? replicas.position(describe) : undefined
+  }
+
+  /** Runs `then` before the next entry is applied. */
+  const commitThen = <A>(then: () => A) =>
+    disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(position)), Effect.map(then)))
+  const commit = committing.withPermit(commitThen(() => undefined))
+
   const commitLater = Effect.gen(function* () {
-    yield* applier.appliedBeyond(LogIndex.LogIndex.make(disk.index))
-    const sessionBytes = disk.position?.sessions.byteLength ?? 0
-    yield* Effect.sleep(commitMillis * Math.max(1, sessionBytes / sessionBytesPerCommit))
+    yield* applier.appliedBeyond(replica.lifecycle() === "Absent" ? applier.appliedIndex() : disk.index)
+    const tableBytes = disk.position?.tables.byteLength ?? 0
+    yield* Effect.sleep(commitMillis * Math.max(1, tableBytes / tableBytesPerCommit))
     yield* commit
   })
 
-  const copy = Effect.andThen(
-    commit,
-    disk.copy((index) => Snapshotter.idOf(node.owner.nodeId, index, node.randomNumber()))
-  )
+  /** The machines in memory and the files at the same index. */
+  const cut = Effect.gen(function* () {
+    // After a restart the others first catch up with the files.
+    const first = Math.max(1, disk.index, node.state().log.base.index)
+    yield* applier.appliedBeyond(first - 1)
+    let isHeld = false
+    const release = Effect.suspend(() =>
+      isHeld ? ((isHeld = false), Effect.asVoid(committing.release(1))) : Effect.void
+    )
+    return yield* Effect.gen(function* () {
+      yield* Effect.uninterruptibleMask((restore) =>
+        Effect.map(restore(committing.take(1)), () => (isHeld = true))
+      )
+      const taken = yield* commitThen(replicas.snapshot)
+      const snapshot: MachineSnapshot = { meta: describe(taken), chunks: taken.chunks }
+      const hasFiles = taken.machines.at(-1)?.name === replica.machine.name
+      return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }
+    }).pipe(Effect.ensuring(release))
+  }).pipe((effect) => copying.withPermit(effect))
 
-  return {
-    store: {
-      writer: ({ meta }) =>
-        Effect.succeed({
-          offset: () => 0,
-          write: () => Effect.void,
-          commit: Effect.andThen(commit, disk.mark(meta))
-        })
-    },
-    copy,
-    copyForPeer: Effect.acquireRelease(
+  const copyForPeer = Effect.gen(function* () {
+    yield* Effect.acquireRelease(
       Effect.sync(() => copiesForPeers++),
       () => Effect.sync(() => copiesForPeers--)
-    ).pipe(Effect.andThen(copy)),
+    )
+    const { files, snapshot } = yield* cut
+    return toReader(snapshot.meta, yield* Stream.runCollect(Snapshotter.toStream(snapshot).chunks), files)
+  })
+
+  return {
+    store: { writer: ({ meta }) => Effect.andThen(commit, disk.markWriter(meta)) },
+    backup: Effect.map(cut, ({ files, snapshot }) => ({
+      meta: snapshot.meta,
+      chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
+    })),
+    copyForPeer,
     isLogHeld: () => {
       if (copiesForPeers === 0) return false
       const { config, log } = node.state()
       const logBytes = RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), log.lastIndex)
       return logBytes < heldLogFactor * config.snapshotTrailingBytes
     },
-    rehearse: (to) => Effect.andThen(commit, () => disk.files.rehearse(applier.version(), to)),
+    rehearse: (to) =>
+      copying.withPermit(Effect.andThen(commit, () => disk.files.rehearse(replica.version(), to))),
+    onTurn: () => void persisted.openUnsafe(),
     run: Effect.raceFirst(Effect.forever(commitLater), disk.failure)
+  }
+}
+
+type Files = Pick<Copy, "read" | "sizeBytes">
+
+const noFiles: Files = { sizeBytes: 0, read: () => Effect.succeed(new Uint8Array()) }
+
+/** The chunks, followed by the copy of the files. */
+const toReader = (meta: SnapshotMeta, chunks: ReadonlyArray<Uint8Array>, files: Files): SnapshotReader => {
+  const head = Bytes.concat(chunks)
+  return {
+    meta,
+    sizeBytes: head.byteLength + files.sizeBytes,
+    read: (offset, maxBytes) =>
+      offset < head.byteLength || files.sizeBytes === 0
+        ? Effect.succeed(head.subarray(offset, offset + maxBytes))
+        : files.read(offset - head.byteLength, maxBytes)
   }
 }

@@ -7,16 +7,17 @@
  */
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import * as Configurations from "../consensus/Configurations.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import type { Machine } from "../model/Machine.ts"
 import * as Membership from "../model/Membership.ts"
+import type { ReplicasSnapshot } from "../model/Snapshot.ts"
 import type { LogStore } from "../ports/RaftStorage.ts"
 import type { DiskState } from "../snapshots/DiskState.ts"
-import * as Position from "../snapshots/Position.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
-import * as Replica from "./Replica.ts"
+import { Replicas } from "./Replicas.ts"
 
 /**
  * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it continues.
@@ -24,11 +25,10 @@ import * as Replica from "./Replica.ts"
  */
 export const complete = Effect.fnUntraced(function* (
   { recovered, snapshots }: LogStore,
-  machine: Machine,
+  machines: ReadonlyArray<Machine>,
   disk: DiskState | undefined
 ) {
-  const { blocks } = recovered
-  const snapshot = disk === undefined ? recovered.snapshot : disk.position?.meta
+  const { blocks, snapshot } = recovered
   const block = blocks.at(-1)
   const last = block && LogEntry.entryAt(block, LogEntry.lastIndex(block))
   const recovery = last?.kind === "Configuration" ? Membership.recoveryFromPayload(last.payload) : undefined
@@ -38,38 +38,31 @@ export const complete = Effect.fnUntraced(function* (
 
   const attempt = <A>(index: LogEntry.LogEntry["index"], use: () => A) =>
     Effect.try({ try: use, catch: (cause) => SnapshotRestorer.failure(index, cause) })
-  const replica = Replica.make(machine, disk?.files)
+  const replicas = yield* attempt(last.index, () => new Replicas(machines, disk))
   if (snapshot !== undefined)
-    yield* Replica.makeRestorer(replica, snapshots, disk).restore(snapshot.lastIndex, () => {})
+    yield* SnapshotRestorer.make(replicas, snapshots, disk).restore(snapshot.lastIndex, constVoid)
   for (const each of blocks)
     for (const entry of LogEntry.entries(each))
-      if (entry.index > snapshotIndex) yield* attempt(entry.index, () => replica.apply(entry))
+      if (entry.index > snapshotIndex) yield* attempt(entry.index, () => replicas.apply(entry))
 
-  const taken = yield* attempt(last.index, replica.snapshot)
   const configurations = Configurations.beginning({
     index: last.index,
     membership: Membership.fromPayload(last.payload)
   })
-  const meta = Snapshotter.makeMeta(
-    recovery.by,
-    0,
-    configurations,
-    { ...last, index: recovery.continuesAfter },
-    taken
-  )
-  if (disk === undefined) {
-    const writer = yield* snapshots.writer({ meta, purpose: "Take" })
-    const chunks = taken.chunks[Symbol.iterator]()
-    while (true) {
-      const chunk = yield* attempt(last.index, () => chunks.next())
-      if (chunk.done === true) break
-      yield* writer.write(chunk.value)
-    }
-    yield* writer.commit
-  } else {
-    yield* disk.commit(() => Position.ofSnapshot({ meta, chunks: taken.chunks }))
-    yield* disk.mark(meta)
+  const clock = { ...replicas.clock, index: recovery.continuesAfter }
+  const describe = (taken: Omit<ReplicasSnapshot, "chunks" | "clock">) =>
+    Snapshotter.makeMeta(recovery.by, 0, configurations, { ...taken, clock })
+  const taken = yield* attempt(last.index, replicas.snapshotWithoutDisk)
+  const meta = describe(taken)
+  if (disk !== undefined) yield* disk.commit(() => replicas.position(describe))
+  const writer = yield* disk?.markWriter(meta) ?? snapshots.writer({ meta, purpose: "Take" })
+  const chunks = taken.chunks[Symbol.iterator]()
+  while (true) {
+    const chunk = yield* attempt(last.index, () => chunks.next())
+    if (chunk.done === true) break
+    yield* writer.write(chunk.value)
   }
+  yield* writer.commit
   yield* Effect.logWarning(
     `This node was recovered as a cluster of one on ${DateTime.formatIso(DateTime.makeUnsafe(recovery.atMillis))}. ` +
       `Its log ended at index ${last.index}, and continues after ${meta.lastIndex}`

@@ -57,8 +57,7 @@ export interface Options {
   readonly runId: number
   /** Where this process is reached, for messages. */
   readonly location: string
-  readonly machineName: string
-  readonly signatureHashes?: ReadonlyArray<number> | undefined
+  readonly machines: Introduction["machines"]
   /** The initial membership of a new cluster. */
   readonly membership: Membership.Membership
   /** The address of this node, if it was configured. */
@@ -168,8 +167,7 @@ const introductionTo = (options: Options, { identity, newcomers }: Known, peer: 
     storeId: identity.storeId,
     runId: options.runId,
     location: options.location,
-    machineName: options.machineName,
-    ...(options.signatureHashes && { signatureHashes: options.signatureHashes }),
+    machines: options.machines,
     cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
     bootstrapMembers: ClusterCreation.bootstrapIds(options.membership),
     restoredFrom: identity.cluster?.isCreated === true ? null : originOf(state.snapshot),
@@ -302,9 +300,12 @@ const relationOf = (state: NodeState, peer: NodeId): Introduction["peerIs"] => {
   return Membership.isMember(state.membership, peer) ? "Learner" : "Unknown"
 }
 
-const describe = (missing: ReadonlyArray<NodeId>, checkHello: (peer: NodeId) => string | undefined): string =>
+const describe = (
+  missing: ReadonlyArray<NodeId>,
+  refusalFrom: (peer: NodeId) => string | undefined
+): string =>
   "The cluster is created when all bootstrap members have answered; missing: " +
-  missing.map((nodeId) => `${nodeId} (${checkHello(nodeId) ?? "not connected"})`).join(", ")
+  missing.map((nodeId) => `${nodeId} (${refusalFrom(nodeId) ?? "not connected"})`).join(", ")
 
 /** With the index, because members can be restored from one backup to different indexes. */
 const originOf = (snapshot: SnapshotMeta | undefined): string | null =>

@@ -32,7 +32,7 @@ import type { Supervisor } from "./Supervisor.ts"
 
 /** The options of a node. The caller has checked all ids. */
 export interface Options {
-  readonly machine: Machine
+  readonly machines: ReadonlyArray<Machine>
   readonly clusterName: ClusterName
   readonly groupId: GroupId
   readonly nodeId: NodeId
@@ -81,7 +81,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
 
   const owner = { clusterName, groupId, nodeId }
   const { actions, disk, bootstrapMembers, identity, state, store } = yield* Recovery.recover({
-    machine: options.machine,
+    machines: options.machines,
     owner,
     config,
     preferredLeader: options.preferredLeader,
@@ -104,7 +104,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     owner,
     config,
     store,
-    /** Absent if the state is in memory. */
+    /** Absent if all states are in memory. */
     disk,
     /** What the node found in its store when it started. */
     recovered: { identity, bootstrapMembers, snapshotIndex, term: state.currentTerm },
@@ -113,6 +113,8 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     rules: yield* RaftRules,
     /** The monotonic clock, in milliseconds. */
     nowMillis,
+    /** The wall clock, in milliseconds since the epoch. */
+    wallMillis: () => clock.currentTimeMillisUnsafe(),
     takeReadings,
     /** A random number, so that no earlier run of the node has used it. */
     randomNumber,

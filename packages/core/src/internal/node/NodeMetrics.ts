@@ -12,6 +12,7 @@ import * as NodeState from "../consensus/NodeState.ts"
 import type { GroupId, NodeId } from "../model/NodeId.ts"
 import { type AnnouncedStatus, Role } from "../model/RaftStatus.ts"
 import type { Term } from "../model/Term.ts"
+import type { HostedMachine } from "./HostedMachine.ts"
 import * as PeerDirectory from "./PeerDirectory.ts"
 import type { RunningNode } from "./RunningNode.ts"
 
@@ -55,6 +56,7 @@ export interface Sources {
 /** Registers the metrics until the Scope closes. */
 export const register = Effect.fnUntraced(function* (
   node: RunningNode,
+  machines: ReadonlyArray<HostedMachine>,
   { connected, initialTerm, proposals, snapshotBytes }: Sources
 ) {
   const context = yield* Effect.context()
@@ -108,7 +110,18 @@ export const register = Effect.fnUntraced(function* (
       modify: constVoid
     }),
     gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds),
-    gauge(RaftMetrics.snapshotBytes, snapshotBytes)
+    gauge(RaftMetrics.snapshotBytes, snapshotBytes),
+    ...machines.flatMap(({ machine, replica, status }) => {
+      const ofMachine = (metric: Metric.Gauge<number>, read: () => number) =>
+        gauge(Metric.withAttributes(metric, { machine: machine.name }), read)
+      return [
+        ofMachine(RaftMetrics.machineVersion, replica.version),
+        ofMachine(RaftMetrics.scheduledItems, () => replica.schedule.size),
+        ofMachine(RaftMetrics.scheduleBytes, () => replica.schedule.bytes),
+        ofMachine(RaftMetrics.scheduleOverdueSeconds, () => status().schedule.overdueMillis / 1000),
+        ofMachine(RaftMetrics.failingJobs, () => status().schedule.failingJobs)
+      ]
+    })
   ]
   yield* Effect.addFinalizer(() =>
     Effect.sync(() => {

@@ -41,9 +41,9 @@ export interface Peers {
 
 /** Connects until the Scope closes. */
 export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
-  const { address, attributes, machine, nodeId } = options
+  const { address, attributes, machines, nodeId } = options
   const { mailbox, supervisor, tracer } = node
-  const engine = machine.onDisk?.engine
+  const engine = machines.find(({ onDisk }) => onDisk !== undefined)?.onDisk?.engine
   const inbox = yield* Queue.dropping<Received | PeerLost>(node.config.maxQueuedMessages)
   const dropped = yield* DroppedMessages.make(node.nowMillis)
   const catchUpLog = CatchUpLog.make(node.nowMillis)
@@ -65,8 +65,10 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     identity: node.recovered.identity,
     runId: node.runId,
     location: [address ?? "an unknown address", ...Object.values(attributes)].join(", ").slice(0, 100),
-    machineName: machine.name,
-    signatureHashes: machine.signatures().map(Signature.hashOf),
+    machines: machines.map(({ name, signatures }) => ({
+      name,
+      signatureHashes: signatures().map(Signature.hashOf)
+    })),
     membership: node.recovered.bootstrapMembers,
     address,
     state: node.state,
@@ -105,7 +107,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     ...node.owner,
     attributes: {
       ...attributes,
-      ...SupportedVersion.toAttributes(machine, node.config),
+      ...SupportedVersion.toAttributes(machines, node.config),
       ...EngineCheck.attributesOf(engine)
     },
     peers: directory.peers(),

@@ -11,7 +11,7 @@ import * as SessionRecord from "../sessions/SessionRecord.ts"
 
 /** Uses the tracer with which the node is provided. */
 export const make = (node: {
-  readonly machine: string
+  readonly nameOf: (entry: NewEntry) => string
   readonly groupId: GroupId
   readonly nodeId: NodeId
 }) =>
@@ -25,7 +25,7 @@ export const make = (node: {
               Effect.annotateCurrentSpan({ "raft.index": index, "raft.term": term })
             ),
             Effect.withSpan(
-              Spans.nameOf(node.machine, isCommand(entry) ? "apply" : "session"),
+              Spans.nameOf(node.nameOf(entry), isCommand(entry) ? "apply" : "session"),
               { parent, kind: "server", attributes },
               { captureStackTrace: false }
             ),

@@ -2,18 +2,20 @@
  * Recovers a node's state from its store at startup.
  */
 import * as Effect from "effect/Effect"
-import { InvalidOptions } from "../../RaftConfig.ts"
+import * as Schema from "effect/Schema"
 import type { Action } from "../consensus/Action.ts"
 import * as ClusterCreation from "../consensus/ClusterCreation.ts"
 import * as FirstElection from "../consensus/FirstElection.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
 import * as ClusterIdentity from "../model/ClusterIdentity.ts"
+import * as LogEntry from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
 import type { Machine } from "../model/Machine.ts"
 import { type Membership, allMembers } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
-import type { Signature } from "../model/Signature.ts"
+import type { SnapshotMeta } from "../model/Snapshot.ts"
 import {
   isUsed,
   type StoreOwner,
@@ -27,7 +29,7 @@ import * as ForcedRecovery from "./ForcedRecovery.ts"
 import * as SchemaCheck from "./SchemaCheck.ts"
 
 export interface Options {
-  readonly machine: Machine
+  readonly machines: ReadonlyArray<Machine>
   readonly owner: StoreOwner
   readonly config: ResolvedConfig
   readonly preferredLeader?: NodeId | undefined
@@ -44,18 +46,42 @@ export interface Options {
 const loadIdentity = Effect.fnUntraced(function* (
   store: LogStore,
   bootstrapMembers: Membership,
-  self: NodeId,
-  signatures: ReadonlyArray<Signature>
+  { machines, membership, owner: { nodeId: self } }: Options
 ) {
   const stored = store.recovered.identity ?? (yield* ClusterIdentity.newStore)
   const creation = { self, identity: stored, membership: bootstrapMembers, introductions: new Map() }
   const cluster = stored.cluster ?? ClusterCreation.next(creation) ?? null
-  const changed = SchemaCheck.toStore(stored.signatures, signatures)
-  const identity = { ...stored, cluster, ...(changed && { signatures: changed }) }
-  if (store.recovered.identity === undefined || cluster !== stored.cluster || changed !== undefined)
-    yield* store.saveIdentity(identity)
+  const names = membership.voters.length === 0 ? [] : machines.map(({ name }) => name)
+  // Until there is data, the node may be started with any other machines.
+  const known: Partial<typeof stored> = SchemaCheck.hasData(store.recovered) ? stored : {}
+  const identity = {
+    ...stored,
+    cluster,
+    machines: SchemaCheck.toStore(known.machines ?? [], machines),
+    bootstrapMachines: known.bootstrapMachines ?? names
+  }
+  if (!isSameIdentity(store.recovered.identity, identity)) yield* store.saveIdentity(identity)
   return identity
 })
+
+const isSameIdentity = Schema.toEquivalence(Schema.UndefinedOr(ClusterIdentity.StoredIdentity))
+
+/** The other machines reach the position of the files through the log, so it must have that very entry. */
+const checkPosition = (
+  store: LogStore,
+  { lastIndex, lastTerm }: SnapshotMeta,
+  snapshot: SnapshotMeta | undefined
+) => {
+  const block = store.recovered.blocks.find(
+    (each) => each.firstIndex <= lastIndex && lastIndex <= LogEntry.lastIndex(each)
+  )
+  if (lastIndex <= (snapshot?.lastIndex ?? 0) || (block && LogEntry.termAt(block, lastIndex)) === lastTerm)
+    return Effect.void
+  const detail = `the files of the state end with the entry at index ${lastIndex} of term ${lastTerm}, which the log lacks`
+  return Effect.fail(
+    new StorageError({ reason: new DamagedStore({ location: store.directory!, offset: 0, detail }) })
+  )
+}
 
 /** Without an identity, a store with a log could join any cluster. */
 const withoutIdentity = (nodeId: NodeId) =>
@@ -95,21 +121,17 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   for (const note of store.recovered.notes) yield* Effect.logWarning(note)
 
   const { base, blocks, committed, hardState } = store.recovered
-  const restored = store.recovered.snapshot?.machine
-  if (restored !== undefined && restored !== options.machine.name) {
-    const detail =
-      `the store of node ${owner.nodeId} was restored from a backup of the state machine ${restored}, but this node runs ` +
-      `${options.machine.name}. Start the application that made the backup, or restore another one`
-    return yield* new InvalidOptions({ option: "directory", detail })
-  }
-  const signatures = options.machine.signatures()
+  const { machines } = options
   if (store.recovered.identity === undefined && isUsed(store.recovered))
     return yield* withoutIdentity(owner.nodeId)
-  const disk = yield* DiskState.open(store, options.machine.onDisk)
-  const versionOnDisk = disk && (disk.position?.meta.machineVersion ?? 0)
-  const incompatible = SchemaCheck.check(store.recovered, signatures, versionOnDisk)
+  const lacking = SchemaCheck.checkNames(store.recovered, machines)
+  if (lacking !== undefined) return yield* lacking
+  const disk = yield* DiskState.open(store, machines)
+  const versionOnDisk = disk && (disk.position?.meta.machines?.[0]?.version ?? 0)
+  const incompatible = SchemaCheck.check(store.recovered, machines, versionOnDisk)
   if (incompatible !== undefined) return yield* incompatible
-  const snapshot = yield* ForcedRecovery.complete(store, options.machine, disk)
+  const snapshot = yield* ForcedRecovery.complete(store, machines, disk)
+  if (disk?.position !== undefined) yield* checkPosition(store, disk.position.meta, snapshot)
   const firstRequestId = newRequestId()
   const readings = takeReadings()
   const initial = NodeState.initial({
@@ -120,14 +142,15 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
     hardState,
     base,
     blocks,
-    committed,
+    // The files are committed only up to entries that are committed, which the log may not have recorded yet.
+    committed: LogIndex.max(committed, disk?.position?.meta.lastIndex ?? LogIndex.zero),
     snapshot,
     firstRequestId,
     readings,
     hasCluster: false
   })
   const bootstrapMembers = initial.membership
-  const identity = yield* loadIdentity(store, bootstrapMembers, owner.nodeId, signatures)
+  const identity = yield* loadIdentity(store, bootstrapMembers, options)
   if (disk !== undefined) disk.storeId = identity.storeId
   const actions: Array<Action> = []
   const emit = (action: Action) => void actions.push(action)

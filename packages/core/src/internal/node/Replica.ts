@@ -1,14 +1,17 @@
 /**
- * The replicated state of a node: the state machine, its version, and the clients' sessions, which decide whether a
- * command from a session is applied.
+ * The replicated state of one state machine on a node: its instance, its version, its schedule, and the sessions of its
+ * clients, which decide whether a command from a session is applied.
+ *
+ * Sessions belong to a machine, not to the log. Their limits depend on the sizes of replies, and a node that replays the
+ * log past a state on disk lacks those.
  */
 import { constVoid } from "effect/Function"
 import { BinaryTooOld, CommandFailed, messageOf } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
-import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { History } from "../model/History.ts"
 import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
-import * as LogIndex from "../model/LogIndex.ts"
+import type { LogIndex } from "../model/LogIndex.ts"
 import {
   CommandDefect,
   type CommandResult,
@@ -20,91 +23,104 @@ import {
   type Tagged
 } from "../model/Machine.ts"
 import * as Signature from "../model/Signature.ts"
-import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { Section } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
-import * as Term from "../model/Term.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
-import type { SnapshotStore } from "../ports/RaftStorage.ts"
+import { Planner } from "../schedule/Planner.ts"
+import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
+import { payloadOf, ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionAnswer } from "../sessions/SessionRecord.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
-import type { DiskState } from "../snapshots/DiskState.ts"
-import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
-import type { ReplicaSnapshot } from "../snapshots/Snapshotter.ts"
 
 /**
  * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
  * process has used up its stack or memory, or runs an older binary.
  */
 export interface Replica {
-  /**
-   * Applies the next entry. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for a
-   * session's entry, and `undefined` for all others. `decoded` is the entry's command, if the newest version has decoded it.
-   */
-  readonly apply: (entry: LogEntry, decoded?: Tagged) => unknown
-  readonly view: () => History
-  readonly subscribe: Subscribe
+  readonly machine: Machine
+  readonly schedule: ScheduleTable
+  /** "Absent" until the first entry of this machine is applied. */
+  readonly lifecycle: () => "Absent" | "Present" | "Removed"
   /** The state machine's current version. */
   readonly version: () => number
-  /** What an `Upgrade` entry at `index` does. */
-  readonly upgrade: (index: LogIndex.LogIndex, to: number) => void
-  readonly snapshot: () => ReplicaSnapshot
-  /** Captures the current state, including the sessions, and returns steps that compute its digest. */
+  /** Called for every entry of the log, with the clock of the one before it. */
+  readonly advance: (from: LogClock, to: LogClock) => void
+  /**
+   * Applies an entry of this machine. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for
+   * a session's entry, `true` if it has removed an item of the schedule, and otherwise `undefined`. `decoded` is the entry's command, if the newest version has decoded it.
+   */
+  readonly apply: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => unknown
+  readonly view: () => History
+  readonly subscribe: Subscribe
+  /** What an `Upgrade` entry does. */
+  readonly upgrade: (clock: LogClock, to: number) => void
+  /** Throws if that version could not run an item of the schedule. */
+  readonly checkSchedule: (version: number) => void
+  /** Drops the state, the sessions and the schedule. */
+  readonly remove: () => void
+  /** Later entries do not change it. The chunks are the sessions, the schedule, and the state unless that is on disk. */
+  readonly snapshot: () => { readonly section: Section; readonly chunks: Iterable<Uint8Array> }
+  /** Captures the current state with its sessions and schedule, and returns steps that compute its digest. */
   readonly digest: () => StateDigest.Steps
-  /** Begins to replace the whole state with a snapshot. Its chunks may have any size. */
-  readonly restore: (meta: SnapshotMeta) => Restoration
+  /** Begins to replace everything with a snapshot that was taken after `index`. Its chunks may have any size. */
+  readonly restore: (section: Section, index: LogIndex) => Restoration
 }
 
-/** With `files` the state is theirs, and the snapshots that are taken and restored contain only the sessions. */
+/** With `files` the state is theirs, and is neither in the snapshots that are taken, nor read from those that are restored. */
 export const make = (machine: Machine, files?: { readonly state: unknown }): Replica => {
-  const instance = files === undefined ? machine.make() : overFiles(machine.make(), files.state)
+  let instance = files === undefined ? machine.make() : overFiles(machine.make(), files.state)
   const sessions = new SessionTable()
+  const schedule = new ScheduleTable()
+  const planner = new Planner(machine, schedule)
   const supported = machine.version
   let version = 0
-  /** Of the last entry, so that the next one shows whether a new term begins. */
-  let last: ApplyMeta = {
-    index: LogIndex.zero,
-    term: Term.zero,
-    timestampMillis: 0,
-    termStartMillis: 0,
-    uptimeMillis: 0,
-    machineVersion: 0
-  }
+  let lifecycle: ReturnType<Replica["lifecycle"]> = "Absent"
 
-  const toApplyMeta = ({ index, term, timestampMillis }: LogEntry): ApplyMeta => ({
+  const toMeta = ({
+    index,
+    term,
+    termStartMillis,
+    timestampMillis,
+    uptimeMillis
+  }: LogClock): CommandMeta => ({
     index,
     term,
     timestampMillis,
-    termStartMillis: term === last.term ? last.termStartMillis : timestampMillis,
-    uptimeMillis: last.uptimeMillis + (term === last.term ? timestampMillis - last.timestampMillis : 0),
-    machineVersion: version
+    termStartMillis,
+    uptimeMillis,
+    machineVersion: version,
+    schedule: planner.schedule,
+    cancel: planner.cancel
   })
 
-  const upgrade = (index: LogIndex.LogIndex, to: number): void => {
+  const upgrade = (clock: LogClock, to: number): void => {
     if (to <= version) return
-    if (to > supported) throw new BinaryTooOld({ index, version: to, supported })
-    instance.upgrade(version, to, last)
+    if (to > supported)
+      throw new BinaryTooOld({ machine: machine.name, index: clock.index, version: to, supported })
+    instance.upgrade(version, to, { ...clock, machineVersion: version })
     version = to
   }
-
-  const decode = (bytes: Uint8Array): Tagged =>
-    machine.decodeAt ? machine.decodeAt(version, bytes) : machine.command.decode(bytes)
 
   const applyCommand = (
     bytes: Uint8Array,
     meta: ApplyMeta,
     decoded: Tagged | undefined
   ): CommandResult | CommandFailed => {
+    planner.begin(meta)
     try {
-      const command = decoded !== undefined && version === supported ? decoded : decode(bytes)
-      return instance.apply(command, meta, bytes)
+      const command =
+        decoded !== undefined && version === supported
+          ? decoded
+          : (machine.decodeAt?.(version, bytes) ?? machine.command.decode(bytes))
+      const result = instance.apply(command, meta, bytes)
+      planner.end(!result.isError)
+      return result
     } catch (cause) {
+      const isApplied = cause instanceof MissingReply
+      planner.end(isApplied)
       if (!(cause instanceof CommandDefect)) throw cause
-      return new CommandFailed({
-        index: meta.index,
-        isApplied: cause instanceof MissingReply,
-        detail: messageOf(cause)
-      })
+      return new CommandFailed({ index: meta.index, isApplied, detail: messageOf(cause) })
     }
   }
 
@@ -114,89 +130,135 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
       return reply instanceof CommandFailed ? reply : encodeReply(machine, meta.index, reply)
     })
 
+  /** The item may be gone: it was fired, cancelled or replaced since the leader has proposed this entry. */
+  const applyScheduled = (
+    payload: Uint8Array,
+    meta: ApplyMeta
+  ): CommandResult | CommandFailed | true | undefined => {
+    const { command, id } = ScheduleEntry.decode(payload)
+    const item = schedule.get(id)
+    // The leader only estimates the timestamp of its entry. If that is too early, it proposes another one.
+    if (item === undefined || (command !== undefined && meta.timestampMillis < item.dueMillis))
+      return undefined
+    schedule.remove(item)
+    return command === undefined ? true : applyCommand(command, meta, undefined)
+  }
+
+  const removed = () => `the state machine ${machine.name} was removed`
+
   return {
-    apply: (entry, decoded) => {
-      const meta = toApplyMeta(entry)
-      sessions.passTime(last, meta)
-      last = meta
-      instance.onEntry(entry.index)
-      switch (entry.kind) {
+    machine,
+    schedule,
+    lifecycle: () => lifecycle,
+    version: () => version,
+    advance: (from, to) => {
+      sessions.passTime(from, to)
+      instance.onEntry(to.index)
+    },
+    apply: ({ index, kind, payload }, clock, decoded) => {
+      // The entry was admitted before the removal was applied.
+      if (lifecycle === "Removed")
+        return kind === "Command" || kind === "Session"
+          ? new CommandFailed({ index, isApplied: false, detail: removed() })
+          : undefined
+      lifecycle = "Present"
+      switch (kind) {
         case "Command":
-          return applyCommand(entry.payload, meta, decoded)
+          return applyCommand(payload, toMeta(clock), decoded)
         case "Session":
-          return applyRecord(entry.payload, meta, decoded)
+          return applyRecord(payload, toMeta(clock), decoded)
+        case "Schedule":
+          return applyScheduled(payload, toMeta(clock))
         case "Upgrade":
-          return upgrade(entry.index, UpgradeEntry.fromPayload(entry.payload))
+          return upgrade(clock, UpgradeEntry.fromPayload(payload))
         case "Configuration":
         case "NoOp":
           return undefined
       }
     },
-    view: instance.view,
-    subscribe: instance.subscribe,
-    version: () => version,
-    upgrade,
-    snapshot: () => {
-      const section = sessions.toSection()
-      const chunks = instance.snapshot()
+    view: () => instance.view(),
+    subscribe: (request, onReady) => {
+      const subscription = instance.subscribe(request, onReady)
       return {
-        termStartMillis: last.termStartMillis,
-        uptimeMillis: last.uptimeMillis,
-        sessionBytes: section?.byteLength ?? 0,
-        machineVersion: version,
-        signatureHash: machine.signatures().map(Signature.hashOf)[version],
-        chunks: section === undefined ? chunks : prepend(section, chunks)
+        next: () => {
+          if (lifecycle === "Removed") throw new Error(removed())
+          return subscription.next()
+        },
+        close: () => subscription.close()
       }
     },
-    digest: () => {
-      const ofSessions = StateDigest.ofBytes(sessions.toSection() ?? new Uint8Array())
-      const steps = instance.digest()
-      return () => {
-        const digest = steps()
-        return digest === undefined ? undefined : (digest + ofSessions) % Number.MAX_SAFE_INTEGER
+    upgrade,
+    checkSchedule: (to) => {
+      for (const item of schedule.all()) {
+        try {
+          machine.decodeItem(to, item.isJob, payloadOf(item))
+        } catch (cause) {
+          throw new Error(
+            `the scheduled item ${item.id} could not run: ${messageOf(cause)}. Keep its command or job, or cancel it`,
+            { cause }
+          )
+        }
       }
     },
-    restore: (meta) => {
-      const { lastIndex, machineVersion: to = 0, sessionBytes = 0 } = meta
-      if (to > supported) throw new BinaryTooOld({ index: lastIndex, version: to, supported })
-      const section = new Uint8Array(sessionBytes)
-      let sectionFill = 0
-      const restoration = instance.restore({ index: lastIndex, version: to })
+    remove: () => {
+      if (lifecycle === "Removed") return
+      lifecycle = "Removed"
+      sessions.restore(undefined)
+      schedule.restore(new Uint8Array())
+      const { state } = instance.view()
+      // Wakes those who follow the state, so that they fail.
+      instance.view().upgrade(state, version)
+      if (files === undefined) instance = machine.make()
+    },
+    snapshot: () => {
+      const tables = [sessions.toSection() ?? new Uint8Array(), schedule.toSection()] as const
+      return {
+        section: {
+          name: machine.name,
+          version,
+          signatureHash: Signature.hashOf(machine.signatures()[version]!),
+          sessionBytes: tables[0].byteLength,
+          scheduleBytes: tables[1].byteLength
+        },
+        chunks: prepend(
+          tables.filter(({ byteLength }) => byteLength > 0),
+          instance.snapshot()
+        )
+      }
+    },
+    digest: () =>
+      StateDigest.combine([
+        StateDigest.ofChunks([sessions.toSection() ?? new Uint8Array(), ...toChunks(schedule.toSection())]),
+        instance.digest()
+      ]),
+    restore: ({ scheduleBytes, sessionBytes, version: to }, index) => {
+      if (to > supported) throw new BinaryTooOld({ machine: machine.name, index, version: to, supported })
+      const tables = new Uint8Array(sessionBytes + scheduleBytes)
+      let filled = 0
+      const restoration = instance.restore({ index, version: to })
       return {
         add: (chunk) => {
-          const taken = Math.min(sessionBytes - sectionFill, chunk.byteLength)
-          section.set(chunk.subarray(0, taken), sectionFill)
-          sectionFill += taken
+          const taken = Math.min(tables.byteLength - filled, chunk.byteLength)
+          tables.set(chunk.subarray(0, taken), filled)
+          filled += taken
           if (taken < chunk.byteLength) restoration.add(chunk.subarray(taken))
         },
         step: restoration.step,
         finish: () => {
-          if (sectionFill < sessionBytes)
+          if (filled < tables.byteLength)
             throw new RangeError(
-              `the snapshot has ${sectionFill} bytes, but its metadata says that the sessions have ${sessionBytes}`
+              `the snapshot has ${filled} bytes of ${machine.name}, but its metadata says that the sessions and the schedule have ${tables.byteLength}`
             )
-          sessions.restore(sessionBytes === 0 ? undefined : section)
+          sessions.restore(sessionBytes === 0 ? undefined : tables.subarray(0, sessionBytes))
+          schedule.restore(tables.slice(sessionBytes))
           restoration.finish()
           version = to
-          last = {
-            index: lastIndex,
-            term: meta.lastTerm,
-            timestampMillis: meta.lastTimestampMillis,
-            termStartMillis: meta.termStartMillis,
-            uptimeMillis: meta.uptimeMillis ?? 0,
-            machineVersion: to
-          }
+          lifecycle = "Present"
         }
       }
     }
   }
 }
-
-/** What restores the replica from the store's snapshots. */
-export const makeRestorer = ({ restore }: Replica, snapshots: SnapshotStore, disk: DiskState | undefined) =>
-  disk === undefined
-    ? SnapshotRestorer.make(restore, snapshots)
-    : SnapshotRestorer.forDisk(restore, snapshots, disk)
 
 const overFiles = (instance: Instance, state: unknown): Instance => {
   instance.adopt(state, { index: 0, version: 0 })
@@ -210,7 +272,7 @@ const overFiles = (instance: Instance, state: unknown): Instance => {
 /** Encodes a reply. If it does not match its schema, only the call fails, not the node. */
 export const encodeReply = (
   machine: Machine,
-  index: LogIndex.LogIndex,
+  index: LogIndex,
   result: CommandResult
 ): Uint8Array | CommandFailed => {
   try {
@@ -234,9 +296,17 @@ export const encodeApplied = (
     ? SessionRecord.answerCodec.encode(reply as SessionAnswer)
     : encodeReply(machine, index, reply as CommandResult)
 
-const prepend = <A>(first: A, others: Iterable<A>): Iterable<A> => ({
+const prepend = <A>(first: ReadonlyArray<A>, others: Iterable<A>): Iterable<A> => ({
   *[Symbol.iterator]() {
-    yield first
+    yield* first
     yield* others
   }
 })
+
+/** What one step of a digest hashes. */
+const digestStepBytes = 256 * 1024
+
+const toChunks = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>
+  Array.from({ length: Math.ceil(bytes.byteLength / digestStepBytes) }, (_, at) =>
+    bytes.subarray(at * digestStepBytes, (at + 1) * digestStepBytes)
+  )

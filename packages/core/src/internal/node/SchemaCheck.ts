@@ -1,30 +1,106 @@
 /**
- * Refuses, at startup, a state machine whose Schemas were changed without a new version. It would fail on old entries,
- * or compute other digests than its peers. The store's identity has the signatures with which the node last ran.
+ * Checks at startup that the stored data belongs to the node's state machines. A machine whose Schemas were changed without a
+ * new version would fail on old entries, or compute other digests than its peers. A machine that is missing would be left out
+ * of the next snapshot. The store's identity has the signatures with which the node last ran.
  */
+import { InvalidOptions } from "../../RaftConfig.ts"
 import { IncompatibleSchema } from "../../RaftError.ts"
+import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import * as LogEntry from "../model/LogEntry.ts"
+import type { Machine } from "../model/Machine.ts"
+import * as MachineId from "../model/MachineId.ts"
 import * as Signature from "../model/Signature.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { isUsed, type RecoveredState } from "../ports/RaftStorage.ts"
+
+export const hasData = (recovered: RecoveredState): boolean =>
+  recovered.snapshot !== undefined || isUsed(recovered)
+
+/** Whether the list has every machine of which there is data. */
+export const checkNames = (
+  recovered: RecoveredState,
+  machines: ReadonlyArray<Machine>
+): InvalidOptions | undefined => {
+  const missing = Array.from(storedVersions(recovered).keys()).filter(
+    (id) => !machines.some((machine) => machine.id === id)
+  )
+  return missing.length === 0
+    ? undefined
+    : new InvalidOptions({ option: "directory", detail: describeMissing(recovered, missing, machines) })
+}
+
+/** `versionOnDisk` is that of the files, if a machine has them. */
+export const check = (
+  recovered: RecoveredState,
+  machines: ReadonlyArray<Machine>,
+  versionOnDisk: number | undefined
+): IncompatibleSchema | undefined => {
+  const stored = storedVersions(recovered)
+  for (const machine of machines) {
+    const version = stored.get(machine.id)
+    const found =
+      version === undefined
+        ? undefined
+        : checkSchemas(recovered, machine, version, (machine.onDisk && versionOnDisk) ?? Infinity)
+    if (found !== undefined) return found
+  }
+  return undefined
+}
+
+/** The highest version of each machine that the data has. Entries before the snapshot are not applied again. */
+const storedVersions = (recovered: RecoveredState) => {
+  const { blocks, identity, snapshot } = recovered
+  const versions = new Map<MachineId.MachineId, number>()
+  if (!hasData(recovered)) return versions
+  for (const name of identity?.bootstrapMachines ?? []) versions.set(MachineId.fromName(name), 0)
+  for (const { name, version } of snapshot?.machines ?? []) versions.set(MachineId.fromName(name), version)
+  for (const block of blocks)
+    for (const { index, kind, machine, payload } of LogEntry.entries(block)) {
+      if (machine === 0 || index <= (snapshot?.lastIndex ?? 0)) continue
+      const version = kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0
+      versions.set(machine, Math.max(version, versions.get(machine) ?? 0))
+    }
+  for (const { name } of snapshot?.removed ?? []) versions.delete(MachineId.fromName(name))
+  return versions
+}
+
+const describeMissing = (
+  { identity, snapshot }: RecoveredState,
+  missing: ReadonlyArray<MachineId.MachineId>,
+  machines: ReadonlyArray<Machine>
+): string => {
+  const known = [...(identity?.machines ?? []), ...(snapshot?.machines ?? [])].map(({ name }) => name)
+  const names = missing.map(
+    (id) => known.find((name) => MachineId.fromName(name) === id) ?? `with the id ${id}`
+  )
+  return (
+    `it has data of the state machine ${names.join(", ")}, but this node runs ${machines.map(({ name }) => name).join(", ")}. ` +
+    "The data is intact. Use another directory, or add the machine to the node's list. To delete a machine for good, start " +
+    "with it, and run effect-raft machine remove NAME"
+  )
+}
 
 /**
  * A version that the stored data has not reached may still change, for example after a rollback. The signature of a state on
  * disk is its migration, which may change until the files have that version: if it fails in the log, only a corrected one
  * gets the nodes past that entry.
  */
-export const check = (
-  recovered: RecoveredState,
-  signatures: ReadonlyArray<Signature.Signature>,
-  versionOnDisk = Infinity
+const checkSchemas = (
+  { identity, snapshot }: RecoveredState,
+  { name, signatures }: Machine,
+  highestVersion: number,
+  versionOnDisk: number
 ): IncompatibleSchema | undefined => {
-  const { identity, snapshot } = recovered
-  if (snapshot === undefined && !isUsed(recovered)) return undefined
-  for (const [version, signature] of signatures.entries()) {
-    const stored = identity?.signatures?.[version] ?? signature
+  const stored = identity?.machines?.find((each) => each.name === name)?.signatures
+  for (const [version, signature] of signatures()
+    .slice(0, highestVersion + 1)
+    .entries()) {
     const ignored = version > versionOnDisk ? { state: "" } : {}
-    const found = Signature.difference({ ...stored, ...ignored }, { ...signature, ...ignored })
-    if (found === undefined || version > highestVersionIn(recovered)) continue
+    const found = Signature.difference(
+      { ...(stored?.[version] ?? signature), ...ignored },
+      { ...signature, ...ignored }
+    )
+    if (found === undefined) continue
     const { after, before, path } = found
     const detail =
       before === undefined
@@ -32,33 +108,27 @@ export const check = (
         : after === undefined
           ? `${path} was removed`
           : `${path} was ${before}, and is now ${after}`
-    return new IncompatibleSchema({ version, detail })
+    return new IncompatibleSchema({ machine: name, version, detail })
   }
   // A store that was restored from a backup has only the snapshot.
-  const version = snapshot?.machineVersion ?? 0
-  const signature = signatures[version]
-  return signature !== undefined &&
-    snapshot?.signatureHash !== undefined &&
-    snapshot.signatureHash !== Signature.hashOf(signature)
-    ? new IncompatibleSchema({ version, detail: "the snapshot or backup was written with other ones" })
-    : undefined
+  const section = snapshot?.machines?.find((each) => each.name === name)
+  const signature = section && signatures()[section.version]
+  return signature === undefined || section!.signatureHash === Signature.hashOf(signature)
+    ? undefined
+    : new IncompatibleSchema({
+        machine: name,
+        version: section!.version,
+        detail: "the snapshot or backup was written with other ones"
+      })
 }
 
-/** The signatures to store, or `undefined` if they are stored. Those of versions that this binary lacks are kept. */
+/** The signatures to store. Those of machines and versions that this binary lacks are kept. */
 export const toStore = (
-  stored: ReadonlyArray<Signature.Signature> = [],
-  signatures: ReadonlyArray<Signature.Signature>
-) =>
-  signatures.every(
-    (signature, version) => Signature.difference(stored[version] ?? {}, signature) === undefined
-  )
-    ? undefined
-    : [...signatures, ...stored.slice(signatures.length)]
-
-const highestVersionIn = ({ blocks, snapshot }: RecoveredState): number => {
-  let version = snapshot?.machineVersion ?? 0
-  for (const block of blocks)
-    for (const { kind, payload } of LogEntry.entries(block))
-      if (kind === "Upgrade") version = Math.max(version, UpgradeEntry.fromPayload(payload))
-  return version
+  stored: NonNullable<StoredIdentity["machines"]>,
+  machines: ReadonlyArray<Machine>
+): NonNullable<StoredIdentity["machines"]> => {
+  const byName = new Map(stored.map(({ name, signatures }) => [name, signatures]))
+  for (const { name, signatures } of machines)
+    byName.set(name, [...signatures(), ...(byName.get(name) ?? []).slice(signatures().length)])
+  return Array.from(byName, ([name, signatures]) => ({ name, signatures }))
 }

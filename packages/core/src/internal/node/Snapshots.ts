@@ -3,11 +3,9 @@
  */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import * as BackupSource from "../backup/BackupSource.ts"
 import * as Snapshotting from "../consensus/Snapshotting.ts"
-import type { MachineSnapshot } from "../model/Snapshot.ts"
+import type { MachineSnapshot, ReplicasSnapshot } from "../model/Snapshot.ts"
 import type { StorageError } from "../ports/RaftStorage.ts"
-import { bytesOf } from "../snapshots/DiskState.ts"
 import * as SnapshotReceiver from "../snapshots/SnapshotReceiver.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Applier } from "./Applier.ts"
@@ -23,11 +21,9 @@ export interface Snapshots {
   readonly onApplied: () => void
   /** The state was restored from a snapshot of this size. */
   readonly onRestored: (sizeBytes: number) => void
-  /** The applied state as a snapshot in memory. */
-  readonly capture: () => MachineSnapshot
   /** The applied state, or a later one, for a backup. */
-  readonly backup: Effect.Effect<BackupSource.BackupSource, StorageError, Scope.Scope>
-  /** Absent if the state is in memory. */
+  readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
+  /** Absent if all states are in memory. */
   readonly onDisk: DiskSnapshots.DiskSnapshots | undefined
   /** The size of the newest snapshot on disk. */
   readonly sizeBytes: () => number
@@ -35,33 +31,28 @@ export interface Snapshots {
 
 export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier) {
   const { disk, mailbox, store, supervisor } = node
-  const describe = (lastEntry: Snapshotter.AppliedEntry, snapshot: Snapshotter.ReplicaSnapshot) =>
-    Snapshotter.makeMeta(
-      node.owner.nodeId,
-      node.randomNumber(),
-      node.state().configurations,
-      lastEntry,
-      snapshot
-    )
+  const { replicas } = applier
+  const describe = (snapshot: Omit<ReplicasSnapshot, "chunks">) =>
+    Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), node.state().configurations, snapshot)
   const capture = (): MachineSnapshot => {
-    const state = applier.currentState()
-    const snapshot = state.snapshot()
-    return { meta: describe(state.lastEntry, snapshot), chunks: snapshot.chunks }
+    const snapshot = replicas.snapshotWithoutDisk()
+    return { meta: describe(snapshot), chunks: snapshot.chunks }
   }
-  const onDisk = disk && DiskSnapshots.make(node, disk, applier, capture)
+  const onDisk = disk && DiskSnapshots.make(node, disk, applier, describe)
   const snapshotter = yield* Snapshotter.make({
     config: node.config,
     store: onDisk?.store ?? store.snapshots,
-    sizeBytes: disk?.files.sizeBytes,
+    onDiskBytes: disk?.files.sizeBytes,
     nowMillis: node.nowMillis,
     lastIndex: node.recovered.snapshotIndex,
-    describe: disk ? (lastEntry, snapshot) => disk.markOf(describe(lastEntry, snapshot)) : describe,
     onTaken: mailbox.post
   })
   const offerState = (consider: (state: Snapshotter.AppliedState) => void) => (): void => {
     if (onDisk?.isLogHeld() === true) return
-    const state = applier.currentState()
-    if (Snapshotter.hasMembershipAt(node.state().configurations, state.lastEntry)) consider(state)
+    const { configurations, log } = node.state()
+    const index = applier.appliedIndex()
+    if (Snapshotter.hasMembershipAt(configurations, index))
+      consider({ log, index, removalIndex: replicas.removed.at(-1)?.index ?? 0, snapshot: capture })
   }
   const receiver = yield* SnapshotReceiver.make({
     store: store.snapshots,
@@ -81,6 +72,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
 
   const snapshots: Snapshots = {
     onTurn: ({ actions }) => {
+      onDisk?.onTurn()
       for (const action of actions) {
         if (action._tag === "KeepSnapshotChunk") receiver.keep(action)
         else if (action._tag === "RestoreMachine") snapshotter.startAfter(action.snapshot.lastIndex)
@@ -88,12 +80,8 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
     },
     onApplied: offerState(snapshotter.consider),
     onRestored: snapshotter.restored,
-    capture,
     onDisk,
-    backup:
-      onDisk === undefined
-        ? Effect.sync(() => BackupSource.fromMemory(capture()))
-        : Effect.map(onDisk.copy, (copy) => ({ meta: copy.meta, chunks: bytesOf(copy, 0, copy.sizeBytes) })),
+    backup: onDisk?.backup ?? Effect.sync(() => Snapshotter.toStream(capture())),
     sizeBytes: snapshotter.sizeBytes
   }
   return snapshots

@@ -135,6 +135,8 @@ export type Capacity = "Now" | "Later" | Overloaded
  * @since 0.1.0
  */
 export interface AcceptOptions {
+  /** The state machine that the client has asked for: one of the handshake's `machineNames`. */
+  readonly machineName: string
   /**
    * Called before each query is answered. After "Later", the listener must call {@link AcceptedConnection.resume}.
    * Default: always "Now".
@@ -210,6 +212,8 @@ export interface ClientListener {
   ) => void
 }
 
+export const noListener: ClientListener = { address: null, serve: () => Effect.void }
+
 /**
  * The listener that serves a node. Without one, it has no remote clients.
  *
@@ -217,7 +221,7 @@ export interface ClientListener {
  * @since 0.1.0
  */
 export const RaftClientListener = Context.Reference<ClientListener>("@effect-raft/core/RaftClientListener", {
-  defaultValue: () => ({ address: null, serve: () => Effect.void })
+  defaultValue: () => noListener
 })
 
 /*
@@ -405,8 +409,8 @@ export interface ServerHandshake {
   /** The id of the cluster; `null` while the node belongs to none. */
   readonly clusterId: ClusterId | null
   readonly groupId: GroupId
-  /** The name of the state machine that the group runs. */
-  readonly machineName: string
+  /** The state machines that the node runs. A connection is for one of them. */
+  readonly machineNames: ReadonlyArray<string>
   readonly nodeId: NodeId
   /** The largest number of pending requests on one connection. Further ones fail with `Overloaded`. */
   readonly maxClientRequests: number
@@ -423,17 +427,17 @@ export interface ServerHandshake {
  * @since 0.1.0
  */
 export const checkHello = (
-  wanted: Pick<ServerHandshake, "clusterId" | "clusterName" | "groupId" | "machineName">,
-  { clusterId, clusterName, groupId, machineName, nodeId }: ServerHandshake
+  wanted: Pick<ConnectOptions, "clusterId" | "clusterName" | "groupId" | "machineName">,
+  { clusterId, clusterName, groupId, machineNames, nodeId }: ServerHandshake
 ): string | undefined => {
   if (wanted.clusterName !== clusterName)
     return `node ${nodeId} belongs to cluster ${clusterName}, but the client expects cluster ${wanted.clusterName}`
   if (wanted.clusterId !== null && clusterId !== null && wanted.clusterId !== clusterId)
     return `node ${nodeId} belongs to cluster ${clusterId}, but the client expects cluster ${wanted.clusterId}. Check the endpoints. If the cluster was restored, recovered or replaced, restart the client`
   if (wanted.groupId !== groupId) return describeOtherGroup(wanted.groupId, nodeId, groupId)
-  return wanted.machineName === machineName
+  return machineNames.includes(wanted.machineName)
     ? undefined
-    : `group ${groupId} of node ${nodeId} runs the state machine ${machineName}, but the client expects ${wanted.machineName}. Set the client's groupId to a group that runs ${wanted.machineName}, or check the endpoints`
+    : `group ${groupId} of node ${nodeId} runs the state machine ${machineNames.join(", ")}, but the client expects ${wanted.machineName}. Set the client's groupId to a group that runs ${wanted.machineName}, or check the endpoints`
 }
 
 const describeOtherGroup = (wanted: string, nodeId: string, served: string): string => {

@@ -27,7 +27,7 @@ import {
   type RaftErrorReason,
   ShuttingDown
 } from "../../RaftError.ts"
-import type { Subscription } from "../model/Machine.ts"
+import type { Subscribe, Subscription } from "../model/Machine.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 
@@ -40,11 +40,13 @@ const connectionTurnBytes = 16 * 1024
 /** How often the state machine is asked for an item that it has not announced, so that it can report its progress. */
 const pollIntervalMillis = 10_000
 
-type Node = Pick<RunningNode, "failure" | "fork" | "health" | "nowMillis" | "stopped" | "subscribe">
+type Node = Pick<RunningNode, "failure" | "fork" | "health" | "nowMillis" | "stopped">
+
+type Client = Omit<AcceptOptions, "machineName">
 
 /** The streams of all remote clients of a node. */
 export interface ClientStreams {
-  readonly accept: (client: AcceptOptions) => ConnectionStreams
+  readonly accept: (client: Client, subscribe: Subscribe) => ConnectionStreams
 }
 
 /** Serves streams until the Scope closes or the node stops. Then all streams end with the reason. */
@@ -83,7 +85,6 @@ export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientSt
     })
 
     const owner: StreamsOwner = {
-      node,
       maxClientStreams,
       refusal: () => node.stopped() ?? (isClosed ? new ShuttingDown() : node.health.whyOutdated()),
       onReady: (connection) => void Queue.offerUnsafe(ready, connection),
@@ -113,11 +114,10 @@ export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientSt
       hasStreams.await.pipe(Effect.andThen(Effect.sleep(everyMillis)), Effect.andThen(task), Effect.forever)
     yield* node.fork("clientStreamsIfOutdated", whileThereAreStreams(electionTimeoutMillis, endIfOutdated))
     yield* node.fork("clientStreamsPoll", whileThereAreStreams(pollIntervalMillis, poll))
-    return { accept: (client) => new ConnectionStreams(owner, client) }
+    return { accept: (client, subscribe) => new ConnectionStreams(owner, client, subscribe) }
   })
 
 interface StreamsOwner {
-  readonly node: Node
   readonly maxClientStreams: number
   /** Why no stream can be opened now. */
   readonly refusal: () => RaftErrorReason | undefined
@@ -131,13 +131,15 @@ interface StreamsOwner {
 /** The streams of one connection. */
 export class ConnectionStreams {
   private readonly owner: StreamsOwner
-  private readonly client: AcceptOptions
+  private readonly client: Client
+  private readonly openSubscription: Subscribe
   private readonly streams = new Map<number, ServedStream>()
   /** Streams that may have an item to send. */
   private ready: Array<ServedStream> = []
   private isQueued = false
 
-  constructor(owner: StreamsOwner, client: AcceptOptions) {
+  constructor(owner: StreamsOwner, client: Client, subscribe: Subscribe) {
+    this.openSubscription = subscribe
     this.owner = owner
     this.client = client
   }
@@ -170,9 +172,8 @@ export class ConnectionStreams {
   }
 
   private open(stream: ServedStream, request: Uint8Array): RaftErrorReason | undefined {
-    const { subscribe } = this.owner.node
     try {
-      stream.subscription = subscribe(request, stream.onReady)
+      stream.subscription = this.openSubscription(request, stream.onReady)
       return undefined
     } catch (cause) {
       return reasonOf(cause)

@@ -9,13 +9,12 @@ import * as Stream from "effect/Stream"
 import type { Caller } from "../../Caller.ts"
 import { invalidQuery, type LocalState, type ReadOptions, tryEager } from "../calls/Channel.ts"
 import * as Proposals from "../calls/Proposals.ts"
-import * as Reads from "../calls/Reads.ts"
 import type { ProposalKind } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
-import type { Machine } from "../model/Machine.ts"
+import type { Machine, Subscribe } from "../model/Machine.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { encodeApplied } from "../node/Replica.ts"
-import type { RunningNode } from "../node/RunningNode.ts"
+import type { HostedMachine } from "../node/HostedMachine.ts"
 import { creditOf } from "../ports/RaftClientTransport.ts"
 import { fromReason, type RaftError } from "../../RaftError.ts"
 import type { NodeChannel } from "../sessions/Session.ts"
@@ -32,25 +31,24 @@ export interface LocalChannel extends NodeChannel {
   readonly local: () => LocalState
 }
 
-export const make = (node: RunningNode, streams: ClientStreams): LocalChannel => {
-  const { config, machine, owner } = node
+export const make = (hosted: HostedMachine, streams: ClientStreams): LocalChannel => {
+  const { machine, node, replica } = hosted
+  const { config, owner } = node
   const local: LocalState = {
     read: (f, { consistency } = {}) =>
       Effect.mapError(
-        consistency === "stale"
-          ? node.readApplied(f)
-          : Reads.read(node, f, { mayUseLease: consistency === "lease" }),
+        hosted.read(f, consistency === "stale" ? undefined : { mayUseLease: consistency === "lease" }),
         fromReason
       ),
-    view: node.view,
+    view: replica.view,
     outdated: node.untilOutdated
   }
   return {
-    propose: (command) => Effect.map(proposeCommand(node, command), ({ reply }) => reply),
+    propose: (command) => Effect.map(proposeCommand(hosted, command), ({ reply }) => reply),
     proposeRecord: (record) =>
       Effect.mapBoth(
         propose(
-          node,
+          hosted,
           "Session",
           SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
         ),
@@ -65,16 +63,18 @@ export const make = (node: RunningNode, streams: ClientStreams): LocalChannel =>
     query: makeQuery(machine, local, config),
     subscribe: ({ request }) =>
       Stream.unwrap(
-        Effect.map(Effect.try({ try: request, catch: invalidQuery }), (bytes) => subscribe(streams, bytes))
+        Effect.map(Effect.try({ try: request, catch: invalidQuery }), (bytes) =>
+          subscribe(streams, replica.subscribe, bytes)
+        )
       ),
     local: () => local,
     attributes: () => ({ "raft.group": owner.groupId, "raft.node": owner.nodeId })
   }
 }
 
-const propose = (node: RunningNode, kind: ProposalKind, payload: Uint8Array) =>
+const propose = ({ machine, node }: HostedMachine, kind: ProposalKind, payload: Uint8Array) =>
   Effect.suspend(() => {
-    const checked = node.check({ kind, payload })
+    const checked = node.check({ kind, machine: machine.id, payload })
     return "_tag" in checked ? Effect.fail(checked) : Proposals.propose(node, checked)
   })
 
@@ -83,14 +83,16 @@ const propose = (node: RunningNode, kind: ProposalKind, payload: Uint8Array) =>
  * one is encoded too, so that a reply that violates its Schema fails the call on every node.
  */
 export const proposeCommand = (
-  node: RunningNode,
+  hosted: HostedMachine,
   command: Uint8Array
 ): Effect.Effect<{ readonly index: LogIndex; readonly reply: Uint8Array }, RaftError> =>
-  Effect.matchEffect(propose(node, "Command", command), {
+  Effect.matchEffect(propose(hosted, "Command", command), {
     onFailure: (reason) => Effect.fail(fromReason(reason)),
     onSuccess: (applied) => {
       const reply =
-        applied.reply instanceof Uint8Array ? applied.reply : encodeApplied(node.machine, "Command", applied)
+        applied.reply instanceof Uint8Array
+          ? applied.reply
+          : encodeApplied(hosted.machine, "Command", applied)
       return reply instanceof Uint8Array
         ? Effect.succeed({ index: applied.index, reply })
         : Effect.fail(fromReason(reply))
@@ -98,7 +100,7 @@ export const proposeCommand = (
   })
 
 /** Answers queries from a state in this process, with the size limit that a remote client has. */
-export const makeQuery =
+const makeQuery =
   (machine: Machine, { read }: LocalState, { maxCommandBytes }: ResolvedConfig): LocalChannel["query"] =>
   (query, options, caller) =>
     query.byteLength > maxCommandBytes
@@ -117,19 +119,26 @@ const windowBytes = 64 * 1024
 /** Each has a connection of its own, so the number of streams is not limited. */
 const id = 1
 
-const subscribe = (streams: ClientStreams, request: Uint8Array): Stream.Stream<Uint8Array, RaftError> =>
+const subscribe = (
+  streams: ClientStreams,
+  open: Subscribe,
+  request: Uint8Array
+): Stream.Stream<Uint8Array, RaftError> =>
   Stream.suspend(() => {
     let connection: ConnectionStreams
     return Stream.callback<Uint8Array, RaftError>((queue) =>
       Effect.acquireRelease(
         Effect.sync(() => {
-          connection = streams.accept({
-            answer: (answer) => {
-              if (answer._tag === "Item") Queue.offerUnsafe(queue, answer.bytes)
-              else if (answer._tag === "End")
-                Queue.failCauseUnsafe(queue, Cause.fail(fromReason(answer.reason)))
-            }
-          })
+          connection = streams.accept(
+            {
+              answer: (answer) => {
+                if (answer._tag === "Item") Queue.offerUnsafe(queue, answer.bytes)
+                else if (answer._tag === "End")
+                  Queue.failCauseUnsafe(queue, Cause.fail(fromReason(answer.reason)))
+              }
+            },
+            open
+          )
           connection.take({ _tag: "Subscribe", id, creditBytes: windowBytes, request })
         }),
         () => Effect.sync(() => connection.closeAll())

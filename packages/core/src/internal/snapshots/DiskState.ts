@@ -1,26 +1,30 @@
 /**
- * A state on disk (see the module `OnDisk`), which is the node's snapshot.
+ * The files of the one state machine that keeps its state on disk (see the module `OnDisk`). They are its snapshot.
  *
- * The store keeps only a *mark*: an empty snapshot that says how far the state is durable. So the log is compacted as for
- * any other state, and lost files of the state are noticed. A leader's snapshot or a restored backup is an ordinary
- * snapshot in the store until it is installed, so a crash during the installation only repeats it.
+ * The store keeps only a *mark*: a snapshot of the other machines, which also says that the files are durable up to its
+ * index. So the log is compacted as for any other state, and lost files are noticed. A leader's snapshot or a restored backup
+ * is an ordinary snapshot in the store until it is installed, so a crash during the installation only repeats it.
  */
 import * as Bytes from "effect/Bytes"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import type { Files, OnDisk } from "../../OnDisk.ts"
+import type { Copy, Files } from "../../OnDisk.ts"
+import { InvalidOptions } from "../../RaftConfig.ts"
 import { messageOf } from "../../RaftError.ts"
 import type { StoreId } from "../model/ClusterIdentity.ts"
-import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { Machine } from "../model/Machine.ts"
+import { type SnapshotMeta, withoutTables } from "../model/Snapshot.ts"
 import {
   DamagedStore,
   IoFailed,
   type LogStore,
   type SnapshotReader,
   type SnapshotStore,
+  type SnapshotWriter,
   StorageError
 } from "../ports/RaftStorage.ts"
 import * as Position from "./Position.ts"
@@ -30,6 +34,8 @@ const readBytes = 512 * 1024
 
 export class DiskState {
   readonly files: Files<unknown>
+  /** The name of its state machine. */
+  readonly machine: string
   /** Of the last commit; `undefined` for the initial state. */
   position: Position.Position | undefined
   /** Each commit names the store. A new one gets its id after this is opened, and before the first commit. */
@@ -44,7 +50,14 @@ export class DiskState {
   /** The state may be partially updated, so it must not be committed. */
   private isBroken = false
 
-  constructor(files: Files<unknown>, snapshots: SnapshotStore, directory: string, storeId?: StoreId) {
+  constructor(
+    machine: string,
+    files: Files<unknown>,
+    snapshots: SnapshotStore,
+    directory: string,
+    storeId?: StoreId
+  ) {
+    this.machine = machine
     this.files = files
     this.snapshots = snapshots
     this.directory = directory
@@ -67,88 +80,90 @@ export class DiskState {
     return this.changing.withPermit(Effect.onError(effect, () => Effect.sync(() => (this.isBroken = true))))
   }
 
-  /** Commits the state with the position that `current` returns, if it returns one. */
+  /** Runs `effect` while no entry is applied. */
+  betweenEntries<A, E>(effect: Effect.Effect<A, E>): Effect.Effect<A, E> {
+    return this.changing.withPermit(effect)
+  }
+
+  /** Commits the state with the position that `current` returns, if it returns one. Run it {@link betweenEntries}. */
   commit(current: () => Position.Position | undefined): Effect.Effect<void, StorageError> {
-    return this.changing.withPermit(
-      Effect.suspend(() => {
-        if (this.isBroken) return Effect.fail(this.ioFailed("commit", "the state machine has failed"))
-        const position = current()
-        if (position === undefined) return Effect.void
-        return Effect.try({
-          try: () => {
-            this.files.commit(Position.codec.encode({ ...position, storeId: this.storeId! }))
-            this.position = position
-          },
-          catch: (cause) => this.ioFailed("commit", cause)
-        }).pipe(Effect.andThen(this.files.afterCommit), Effect.tapError(this.stop))
-      })
-    )
-  }
-
-  /** Makes the commits durable, and then says so in the store. Does nothing if they do not reach to `meta`. */
-  mark(meta: SnapshotMeta): Effect.Effect<void, StorageError> {
-    return this.marking.withPermit(
-      Effect.suspend(() =>
-        this.index < meta.lastIndex
-          ? Effect.void
-          : Effect.andThen(Effect.tapError(this.files.flush, this.stop), this.writeMark(meta))
-      )
-    )
-  }
-
-  /**
-   * Replaces the state with a snapshot of the store. `replace` must call its first argument, which switches the state, so
-   * that it can do more in the same step.
-   */
-  install<E>(
-    reader: SnapshotReader,
-    replace: (switchState: () => void, position: Position.Position) => Effect.Effect<void, E>
-  ): Effect.Effect<void, E | StorageError> {
-    const { meta, sizeBytes } = reader
-    const { sessionBytes = 0 } = meta
-    return Effect.gen({ self: this }, function* () {
-      const sessions = Bytes.concat(yield* Stream.runCollect(bytesOf(reader, 0, sessionBytes)))
-      const position = { meta, sessions }
-      const bytes = bytesOf(reader, sessionBytes, sizeBytes)
-      const switchState = yield* this.files.install(
-        bytes,
-        Position.codec.encode({ ...position, storeId: this.storeId! })
-      )
-      yield* replace(switchState, position)
-      this.position = position
-      // This removes the snapshot, which is as large as the state.
-      yield* this.writeMark(meta)
-    }).pipe((install) => this.marking.withPermit(install))
-  }
-
-  /** A copy of the last commit as a snapshot. `idAt` must return a new id, because two copies may have other bytes. */
-  copy(idAt: (index: number) => string) {
-    return Effect.gen({ self: this }, function* () {
-      if (this.position === undefined) return yield* this.ioFailed("copy", "the node has no state yet")
-      const copy = yield* this.files.export
-      const { meta, sessions } = Position.codec.decode(copy.position)
-      const reader: SnapshotReader = {
-        meta: { ...meta, id: idAt(meta.lastIndex) },
-        sizeBytes: sessions.byteLength + copy.sizeBytes,
-        read: (offset, maxBytes) =>
-          offset < sessions.byteLength || copy.sizeBytes === 0
-            ? Effect.succeed(sessions.subarray(offset, offset + maxBytes))
-            : copy.read(offset - sessions.byteLength, maxBytes)
-      }
-      return reader
+    return Effect.suspend(() => {
+      if (this.isBroken) return Effect.fail(this.ioFailed("commit", "the state machine has failed"))
+      const position = current()
+      if (position === undefined) return Effect.void
+      return Effect.try({
+        try: () => {
+          this.files.commit(this.encode(position))
+          this.position = position
+        },
+        catch: (cause) => this.ioFailed("commit", cause)
+      }).pipe(Effect.andThen(this.files.afterCommit), Effect.tapError(this.stop))
     })
   }
 
-  /** The metadata of a mark at `meta`. */
-  markOf({ sessionBytes: _, ...meta }: SnapshotMeta): SnapshotMeta {
-    return { ...meta, onDiskBytes: Math.ceil(this.files.sizeBytes()) }
+  /** Makes the commits durable, and begins a snapshot that says so, if it has this machine. */
+  markWriter(meta: SnapshotMeta): Effect.Effect<SnapshotWriter, StorageError, Scope.Scope> {
+    return Effect.gen({ self: this }, function* () {
+      yield* Effect.acquireRelease(this.marking.take(1), () => this.marking.release(1), {
+        interruptible: true
+      })
+      if (!isIn(meta, this.machine)) return yield* this.snapshots.writer({ meta, purpose: "Take" })
+      // The commit was left out because a leader's snapshot is about to replace the state. That one is newer anyway.
+      if (this.index < meta.lastIndex)
+        return { offset: () => 0, write: () => Effect.void, commit: Effect.void }
+      yield* Effect.tapError(this.files.flush, this.stop)
+      return yield* this.openMark(meta)
+    })
   }
 
-  private writeMark(meta: SnapshotMeta): Effect.Effect<void, StorageError> {
-    return this.snapshots.writer({ meta: this.markOf(meta), purpose: "Take" }).pipe(
-      Effect.flatMap((writer) => writer.commit),
-      Effect.scoped
-    )
+  /**
+   * Replaces the state with the last section of a snapshot of the store, which begins at `offset`. `replace` must call its
+   * argument, which switches the state, so that it can do more in the same step.
+   */
+  install<E>(
+    reader: SnapshotReader,
+    offset: number,
+    replace: (switchState: () => void) => Effect.Effect<void, E>
+  ): Effect.Effect<void, E | StorageError> {
+    const { meta, sizeBytes } = reader
+    const { machines = [], removed: _, ...rest } = meta
+    const section = machines.at(-1)!
+    const stateOffset = offset + section.sessionBytes + section.scheduleBytes
+    return Effect.gen({ self: this }, function* () {
+      const tables = Bytes.concat(yield* Stream.runCollect(bytesOf(reader, offset, stateOffset)))
+      const position = { meta: { ...rest, machines: [section] }, tables }
+      yield* replace(
+        yield* this.files.install(bytesOf(reader, stateOffset, sizeBytes), this.encode(position))
+      )
+      this.position = position
+      // This removes the snapshot, which is as large as the state.
+      const mark = yield* this.openMark({ ...meta, machines: machines.with(-1, withoutTables(section)) })
+      yield* Stream.runForEach(bytesOf(reader, 0, offset), mark.write)
+      yield* mark.commit
+    }).pipe(Effect.scoped, (install) => this.marking.withPermit(install))
+  }
+
+  /** A copy of the last commit, which is that at `index`. No other may follow until `onPinned` runs. */
+  export(index: number, onPinned: Effect.Effect<void>): Effect.Effect<Copy, StorageError, Scope.Scope> {
+    const replaced = () => this.ioFailed("copy", "a leader's snapshot is replacing the state")
+    return this.index === index
+      ? Effect.filterOrFail(
+          this.files.export(onPinned),
+          ({ position }) => Position.codec.decode(position).meta.lastIndex === index,
+          replaced
+        )
+      : Effect.fail(replaced())
+  }
+
+  private encode(position: Position.Position): Uint8Array {
+    return Position.codec.encode({ ...position, storeId: this.storeId! })
+  }
+
+  private openMark(meta: SnapshotMeta) {
+    return this.snapshots.writer({
+      meta: { ...meta, onDiskBytes: Math.ceil(this.files.sizeBytes()) },
+      purpose: "Take"
+    })
   }
 
   private readonly stop = (error: StorageError) => {
@@ -164,7 +179,7 @@ export class DiskState {
 }
 
 /** The bytes of a snapshot from `start` up to `end`. */
-export const bytesOf = (reader: SnapshotReader, start: number, end: number) =>
+export const bytesOf = (reader: Pick<SnapshotReader, "read">, start: number, end: number) =>
   Stream.paginate(start, (offset) =>
     offset >= end
       ? Effect.succeed([[], Option.none<number>()] as const)
@@ -174,32 +189,33 @@ export const bytesOf = (reader: SnapshotReader, start: number, end: number) =>
         )
   )
 
-/**
- * Opens the state until the Scope closes, and brings it and the store's newest snapshot to the same index. Returns
- * `undefined` if the state is in memory.
- */
+const isIn = ({ machines = [] }: SnapshotMeta, name: string): boolean =>
+  machines.some((each) => each.name === name)
+
+/** Opens the files until the Scope closes. Returns `undefined` if all states are in memory. */
 export const open = Effect.fnUntraced(function* (
   { directory, recovered: { identity, snapshot }, snapshots }: LogStore,
-  onDisk: OnDisk<unknown> | undefined
+  machines: ReadonlyArray<Pick<Machine, "name" | "onDisk">>
 ) {
-  if (directory === undefined || onDisk === undefined) return undefined
+  const machine = machines.find(({ onDisk }) => onDisk !== undefined)
+  if (directory === undefined || machine === undefined) return undefined
   const damaged = (detail: string) =>
     new StorageError({ reason: new DamagedStore({ location: directory, offset: 0, detail }) })
-  const files = yield* onDisk.open(directory)
+  const files = yield* machine.onDisk!.open(directory)
   const disk = yield* Effect.try({
-    try: () => new DiskState(files, snapshots, directory, identity?.storeId),
+    try: () => new DiskState(machine.name, files, snapshots, directory, identity?.storeId),
     catch: (cause) => damaged(`the files of the state have an invalid position: ${messageOf(cause)}`)
   })
-  const stored = snapshot?.lastIndex ?? 0
-  if (disk.index >= stored) {
-    const isMarked = disk.index === stored && snapshot?.onDiskBytes !== undefined
-    if (disk.position !== undefined && !isMarked) yield* disk.mark(disk.position.meta)
-    return disk
+  const owner = disk.position?.meta.machines?.[0]?.name ?? machine.name
+  if (owner !== machine.name) {
+    const detail =
+      `it has the files of the state machine ${owner}, but this node runs ${machine.name}. Use another directory. ` +
+      `If ${owner} was removed from the cluster, delete the files in ${directory} whose names begin with "state"`
+    return yield* new InvalidOptions({ option: "directory", detail })
   }
-  if (snapshot?.onDiskBytes !== undefined)
+  if (snapshot?.onDiskBytes !== undefined && isIn(snapshot, machine.name) && disk.index < snapshot.lastIndex)
     return yield* damaged(
-      `the files of the state are missing or too old: they end at index ${disk.index}, but were durable up to ${stored}`
+      `the files of the state are missing or too old: they end at index ${disk.index}, but were durable up to ${snapshot.lastIndex}`
     )
-  yield* Effect.scoped(Effect.flatMap(snapshots.reader, (reader) => disk.install(reader!, Effect.sync)))
   return disk
 })

@@ -11,10 +11,9 @@ import { constVoid } from "effect/Function"
 import { MachineFailure, messageOf, BinaryTooOld } from "../../RaftError.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
-import type { Restoration } from "../model/Machine.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { Replicas, SnapshotRestoration } from "../node/Replicas.ts"
 import type { DiskState } from "./DiskState.ts"
-import type { Position } from "./Position.ts"
 
 /** A chunk of a leader's snapshot. Each one begins where the previous one ended. */
 export interface ReceivedChunk {
@@ -42,13 +41,14 @@ export interface SnapshotRestorer {
 
 export interface Restored {
   readonly meta: SnapshotMeta
+  /** Without a state on disk. */
   readonly sizeBytes: number
 }
 
 /** A state that is being restored. */
 interface Prepared {
   readonly meta: SnapshotMeta
-  readonly restoration: Restoration
+  readonly restoration: SnapshotRestoration
   /** The number of bytes that were added. */
   bytes: number
 }
@@ -56,14 +56,14 @@ interface Prepared {
 /** The number of bytes that are read from a snapshot at once. */
 const readBytes = 512 * 1024
 
-/** `beginRestore` begins to replace the state machine's state with a snapshot. */
 export const make = (
-  beginRestore: (meta: SnapshotMeta) => Restoration,
-  snapshots: SnapshotStore
+  replicas: Pick<Replicas, "replacesFiles" | "restore">,
+  snapshots: SnapshotStore,
+  disk?: DiskState
 ): SnapshotRestorer => {
   let arriving: Prepared | undefined
 
-  const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: beginRestore(meta), bytes: 0 })
+  const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: replicas.restore(meta), bytes: 0 })
 
   const take = ({ data, offset, snapshot }: ReceivedChunk): Prepared | undefined => {
     const isNext = arriving?.meta.id === snapshot.id && arriving.bytes === offset
@@ -75,11 +75,20 @@ export const make = (
   const read = Effect.fnUntraced(function* (reader: SnapshotReader) {
     const { meta, sizeBytes } = reader
     const prepared = yield* attempt(meta, () => prepare(meta))
-    while (prepared.bytes < sizeBytes) {
+    const last = meta.machines?.at(-1)
+    // The files read the bytes of their state themselves.
+    const end = () =>
+      disk === undefined || last?.name !== disk.machine
+        ? sizeBytes
+        : Math.min(
+            sizeBytes,
+            (prepared.restoration.lastOffset() ?? Infinity) + last.sessionBytes + last.scheduleBytes
+          )
+    while (prepared.bytes < end()) {
       const chunk = yield* reader.read(prepared.bytes, readBytes)
       yield* attempt(meta, () => add(prepared, chunk))
       while (yield* attempt(meta, () => step(prepared))) yield* Effect.yieldNow
-      if (prepared.bytes < sizeBytes) yield* Effect.yieldNow
+      if (prepared.bytes < end()) yield* Effect.yieldNow
     }
     return prepared
   })
@@ -94,10 +103,17 @@ export const make = (
     const arrived = hasArrived ? arriving : undefined
     arriving = undefined
     const prepared = arrived ?? (yield* read(reader))
-    return yield* attempt(meta, () => {
-      prepared.restoration.finish()
-      onReplaced({ meta, sizeBytes })
-    })
+    const offset = prepared.restoration.lastOffset()
+    const replace = (switchFiles: () => void, storedBytes = sizeBytes) =>
+      attempt(meta, () => {
+        switchFiles()
+        prepared.restoration.finish()
+        onReplaced({ meta, sizeBytes: storedBytes })
+      })
+    // Without the offset the snapshot is incomplete, which `finish` reports.
+    yield* disk !== undefined && offset !== undefined && replicas.replacesFiles(meta)
+      ? disk.install(reader, offset, (switchFiles) => replace(switchFiles, offset))
+      : replace(constVoid)
   }, Effect.scoped)
 
   const orForget = <A>(use: () => A): A | undefined => {
@@ -126,31 +142,6 @@ export const make = (
     }
   }
 }
-
-/** The same for a state on disk. When the node starts, its files already have the state, and only the sessions are read. */
-export const forDisk = (
-  beginRestore: (meta: SnapshotMeta) => Restoration,
-  snapshots: SnapshotStore,
-  disk: DiskState
-): SnapshotRestorer => ({
-  addChunk: constVoid,
-  decodeAdded: Effect.void,
-  forget: constVoid,
-  restore: Effect.fnUntraced(function* (index, onReplaced) {
-    const reader = disk.index < index ? yield* openCovering(snapshots, index) : undefined
-    const { meta } = reader ?? disk.position!
-    // First, so that a binary that is too old for the snapshot leaves the files as they are.
-    const restoration = yield* attempt(meta, () => beginRestore(meta))
-    const replace = (switchState: () => void, { sessions }: Position) =>
-      attempt(meta, () => {
-        switchState()
-        restoration.add(sessions)
-        restoration.finish()
-        onReplaced({ meta, sizeBytes: disk.files.sizeBytes() })
-      })
-    yield* reader === undefined ? replace(constVoid, disk.position!) : disk.install(reader, replace)
-  }, Effect.scoped)
-})
 
 const openCovering = (snapshots: SnapshotStore, index: LogIndex.LogIndex) =>
   Effect.filterOrFail(

@@ -8,17 +8,17 @@
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
+import * as Stream from "effect/Stream"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { messageOf } from "../../RaftError.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
-import type { SnapshotStore } from "../ports/RaftStorage.ts"
+import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import * as Configurations from "../consensus/Configurations.ts"
 import type { SnapshotTaken } from "../consensus/Event.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
-import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { MachineSnapshot, ReplicasSnapshot, SnapshotMeta } from "../model/Snapshot.ts"
 import * as FailedSnapshots from "./FailedSnapshots.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 
@@ -40,22 +40,14 @@ const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number =>
 const bytesUntilDueWhenIdle = (config: ResolvedConfig, snapshotBytes: number): number =>
   Math.min(bytesUntilDue(config, snapshotBytes), Math.max(config.snapshotAtLeastBytes, snapshotBytes / 2))
 
-/** Index, term and timestamp of an applied entry. */
-export interface AppliedEntry extends EntryId {
-  readonly timestampMillis: number
-}
-
-/** The state machine's state after the entry `lastEntry`. */
+/** The state machines after the entry at `index`. */
 export interface AppliedState {
   readonly log: RaftLog.RaftLog
-  readonly lastEntry: AppliedEntry
+  readonly index: LogIndex.LogIndex
+  /** The index of the last removal of a machine, or 0. A binary without that machine starts only from a later snapshot. */
+  readonly removalIndex: number
   /** Captures the current state. */
-  readonly snapshot: () => ReplicaSnapshot
-}
-
-interface Taken {
-  readonly meta: SnapshotMeta
-  readonly chunks: Iterable<Uint8Array>
+  readonly snapshot: () => MachineSnapshot
 }
 
 export interface Snapshotter {
@@ -80,34 +72,30 @@ export const make = (options: {
   readonly nowMillis: () => number
   /** The last index of the newest snapshot on disk. */
   readonly lastIndex: LogIndex.LogIndex
-  /** The metadata for a snapshot of the current state. */
-  readonly describe: (lastEntry: AppliedEntry, snapshot: ReplicaSnapshot) => SnapshotMeta
   readonly onTaken: (event: SnapshotTaken) => void
-  /** The size of a state on disk, whose snapshots are empty. */
-  readonly sizeBytes?: (() => number) | undefined
+  /** The size of a state on disk, which its snapshots omit. */
+  readonly onDiskBytes?: (() => number) | undefined
 }): Effect.Effect<Snapshotter> =>
   Effect.gen(function* () {
     const { config, store } = options
-    const inbox = yield* Queue.dropping<Taken>(1)
+    const inbox = yield* Queue.dropping<MachineSnapshot>(1)
     const failures = FailedSnapshots.make("Take")
     let lastIndex = options.lastIndex
     /** The size of the newest snapshot. */
     let snapshotBytes = 0
-    const sizeBytes = options.sizeBytes ?? (() => snapshotBytes)
+    const sizeBytes = () => snapshotBytes + (options.onDiskBytes?.() ?? 0)
     let isBusy = false
 
-    const isDue = ({ log, lastEntry: { index } }: AppliedState, dueBytes: number): boolean =>
+    const isDue = ({ index, log, removalIndex }: AppliedState, dueBytes: number): boolean =>
+      removalIndex > lastIndex ||
       index - lastIndex >= config.snapshotEveryEntries ||
       RaftLog.bytesBetween(log, LogIndex.plus(lastIndex, 1), index) >= dueBytes
 
     const consider = (state: AppliedState, dueBytes: number): void => {
       if (isBusy || !isDue(state, dueBytes)) return
-      const { log, lastEntry } = state
       // The entry is no longer in the log, because a leader's snapshot has been installed and will replace this state.
-      if (lastEntry.index <= log.base.index) return
-      const snapshot = state.snapshot()
-      const taken = { meta: options.describe(lastEntry, snapshot), chunks: snapshot.chunks }
-      isBusy = Queue.offerUnsafe(inbox, taken)
+      if (state.index <= state.log.base.index) return
+      isBusy = Queue.offerUnsafe(inbox, state.snapshot())
     }
 
     /**
@@ -115,7 +103,7 @@ export const make = (options: {
      * until a major collection, which would be every snapshot since then.
      */
     const write = Effect.fnUntraced(
-      function* ({ meta, chunks }: Taken) {
+      function* ({ meta, chunks }: MachineSnapshot) {
         const writer = yield* store.writer({ meta, purpose: "Take" })
         let written = 0
         let beganMillis = options.nowMillis()
@@ -215,47 +203,46 @@ export const runIdle = ({ applier, onIdle, snapshotter }: Options): Effect.Effec
   })
 
 /**
- * Whether this node knows the members at `lastEntry`. A node that joined later may have the log from its beginning,
+ * Whether this node knows the members at `index`. A node that joined later may have the log from its beginning,
  * where no configuration names the bootstrap members.
  */
 export const hasMembershipAt = (
   configurations: Configurations.Configurations,
-  { index }: AppliedEntry
+  index: LogIndex.LogIndex
 ): boolean => Configurations.at(configurations, index).voters.length > 0
-
-/** The id of a snapshot, which `number` makes unique. */
-export const idOf = (nodeId: NodeId, index: number, number: number): string =>
-  `${nodeId}-${index}-${number.toString(36)}`
 
 /** The metadata of a snapshot. */
 export const makeMeta = (
   nodeId: NodeId,
   number: number,
   configurations: Configurations.Configurations,
-  { index, term, timestampMillis }: AppliedEntry,
-  { machineVersion, sessionBytes, signatureHash, termStartMillis, uptimeMillis }: ReplicaSnapshot
+  { clock, machines, removed }: Omit<ReplicasSnapshot, "chunks">
 ): SnapshotMeta => ({
-  id: idOf(nodeId, index, number),
-  lastIndex: index,
-  lastTerm: term,
-  lastTimestampMillis: timestampMillis,
-  termStartMillis,
-  ...(uptimeMillis === 0 ? undefined : { uptimeMillis }),
-  membership: Configurations.at(configurations, index),
-  ...(sessionBytes === 0 ? undefined : { sessionBytes }),
-  ...(machineVersion === 0 ? undefined : { machineVersion }),
-  ...(signatureHash === undefined ? undefined : { signatureHash })
+  id: `${nodeId}-${clock.index}-${number.toString(36)}`,
+  lastIndex: clock.index,
+  lastTerm: clock.term,
+  lastTimestampMillis: clock.timestampMillis,
+  termStartMillis: clock.termStartMillis,
+  ...(clock.uptimeMillis === 0 ? undefined : { uptimeMillis: clock.uptimeMillis }),
+  membership: Configurations.at(configurations, clock.index),
+  machines,
+  ...(removed.length === 0 ? undefined : { removed })
 })
 
-/** A snapshot of the state machine and the sessions, which later entries do not change. */
-export interface ReplicaSnapshot {
-  /** The timestamp of the first entry of the last entry's term. */
-  readonly termStartMillis: number
-  /** The clock for leases at the last entry. */
-  readonly uptimeMillis: number
-  /** The number of bytes at the beginning that contain the sessions. */
-  readonly sessionBytes: number
-  readonly machineVersion: number
-  readonly signatureHash?: number | undefined
-  readonly chunks: Iterable<Uint8Array>
+/** A snapshot whose chunks can be read once, while the Scope that made it is open. */
+export interface SnapshotStream {
+  readonly meta: SnapshotMeta
+  readonly chunks: Stream.Stream<Uint8Array, StorageError>
 }
+
+/** One chunk at a time, because all of them together are as large as the state, and take long to encode. */
+export const toStream = ({ chunks, meta }: MachineSnapshot): SnapshotStream => ({
+  meta,
+  chunks: Stream.transformPull(Stream.fromIterable(chunks, { chunkSize: 1 }), (pull) =>
+    Effect.succeed(
+      Effect.flatMap(Effect.timed(pull), ([took, chunk]) =>
+        Effect.as(TimeSlice.restAfter(Duration.toMillis(took)), chunk)
+      )
+    )
+  )
+})

@@ -129,3 +129,25 @@ export const stateDifferences = Metric.counter("raft_state_differences_total", {
   description: "Members with another state than this node at the same index",
   incremental: true
 })
+
+// The following have the attribute `machine`.
+
+export const machineVersion = Metric.gauge("raft_machine_version", {
+  description: "Version of the state machine that the group runs"
+})
+
+export const scheduledItems = Metric.gauge("raft_scheduled_items", {
+  description: "Commands and jobs in the schedule of the state machine"
+})
+
+export const scheduleBytes = Metric.gauge("raft_schedule_bytes", {
+  description: "Size of the schedule; at 8 MiB, commands that schedule more fail"
+})
+
+export const scheduleOverdueSeconds = Metric.gauge("raft_schedule_overdue_seconds", {
+  description: "Time since the oldest item of the schedule became due; 0 if none is due"
+})
+
+export const failingJobs = Metric.gauge("raft_failing_jobs", {
+  description: "Jobs whose last attempt has failed; only the leader knows them"
+})

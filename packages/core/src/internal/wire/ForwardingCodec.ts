@@ -21,14 +21,15 @@ const reasonFromJson = Schema.decodeUnknownOption(ReasonJson)
 // --- proposal -----------------------------------------------------------------------------------------
 
 export const proposalBytes = ({ payload, traceParent }: ForwardProposal): number =>
-  13 + payload.byteLength + (traceParent === undefined ? 0 : textBytes(traceParent))
+  16 + payload.byteLength + (traceParent === undefined ? 0 : textBytes(traceParent))
 
 export const encodeProposal = (
   writer: Writer,
-  { kind, payload, requestId, traceParent }: ForwardProposal
+  { kind, machine, payload, requestId, traceParent }: ForwardProposal
 ): void => {
   writer.natural(requestId)
   writer.byte(proposalCodes[kind] + (traceParent === undefined ? 0 : withTraceParent))
+  for (const shift of [0, 8, 16]) writer.byte((machine >> shift) & 0xff)
   if (traceParent !== undefined) writer.text(traceParent)
   writer.bytestring(payload)
 }
@@ -39,9 +40,10 @@ export const decodeProposal = (reader: Reader): Omit<ForwardProposal, "_tag" | "
   if (code >= 2 * withTraceParent)
     throw new MalformedMessage({ detail: `a forwarded command of unknown kind ${code}` })
   const kind: ProposalKind = code % withTraceParent === proposalCodes.Session ? "Session" : "Command"
+  const machine = reader.byte() | (reader.byte() << 8) | (reader.byte() << 16)
   return code < withTraceParent
-    ? { requestId, kind, payload: reader.bytestring() }
-    : { requestId, kind, traceParent: reader.text(), payload: reader.bytestring() }
+    ? { requestId, kind, machine, payload: reader.bytestring() }
+    : { requestId, kind, machine, traceParent: reader.text(), payload: reader.bytestring() }
 }
 
 // --- reply ---------------------------------------------------------------------------------------------

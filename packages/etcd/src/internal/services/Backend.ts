@@ -1,4 +1,5 @@
 /** What the services need of their node: the header of a response, whether there is a leader, and the store's errors in etcd's words. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { KvError } from "@effect-raft/kv/KvError"
 import { KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
@@ -23,7 +24,8 @@ const checkMillis = 500
 const largestBytes = 1536 * 1024
 
 export const make = Effect.gen(function* () {
-  const node = yield* KvMachine.Node
+  const node = yield* RaftNode
+  const machine = yield* KvMachine.Node
   const memberId = idOf(node.nodeId)
   let known = { clusterId: 0n, term: 0 }
   const note = ({ clusterId, term }: Effect.Success<typeof node.status>) => {
@@ -56,7 +58,7 @@ export const make = Effect.gen(function* () {
     raft_term: known.term
   })
   const read = <A>(f: (state: KvState) => A, consistency: "stale" | "linearizable") =>
-    Effect.mapError(node.read(f, { consistency }), ofRaft)
+    Effect.mapError(machine.read(f, { consistency }), ofRaft)
   const localHeader = read(({ revision }) => header(revision), "stale")
   const latestHeader = read(({ revision }) => header(revision), "linearizable")
   const usage = read((state) => state.usage(), "stale")

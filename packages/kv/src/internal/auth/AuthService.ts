@@ -1,6 +1,7 @@
 /** The service `Auth`, made of the node and the methods of its state machine. */
 import * as Caller from "@effect-raft/core/Caller"
 import type { AccessDenied, RaftError } from "@effect-raft/core/RaftError"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { AuthApi, Password } from "./AuthApi.ts"
@@ -15,6 +16,7 @@ import { AuthError, roleNotFound, userNotFound } from "./AuthError.ts"
 import { isName, maxNameBytes } from "./AuthState.ts"
 import * as Identities from "./Identities.ts"
 import * as Rules from "./Rules.ts"
+import * as Logins from "./Logins.ts"
 
 const stale = { consistency: "stale" } as const
 
@@ -23,6 +25,8 @@ const maxStores = 1024
 
 export const make = Effect.fnUntraced(function* () {
   const node = yield* KvMachine.Node
+  const raft = yield* RaftNode
+  yield* Logins.accept(node)
   const machine = yield* KvMachine
   const { maxValueBytes } = yield* Kv
   const Secrets = yield* Effect.promise(() => import("./Secrets.ts"))
@@ -77,7 +81,7 @@ export const make = Effect.fnUntraced(function* () {
     return yield* change({ _tag, user, password: text === "" ? null : yield* Secrets.hash(text) })
   })
 
-  const requireRoot = (caller: Caller.Caller) => ask(node.authorize(caller))
+  const requireRoot = (caller: Caller.Caller) => ask(raft.authorize(caller))
 
   return {
     ...Identities.make(node, Secrets),

@@ -3,7 +3,7 @@
  * epoch again. What it refuses is confirmed with the leader, because the node may be behind.
  */
 import type { Caller } from "@effect-raft/core/Caller"
-import type { RaftNode } from "@effect-raft/core/RaftNode"
+import type { MachineNode } from "@effect-raft/core/RaftNode"
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -30,7 +30,7 @@ const maxExtended = 100_000
 const wrongPassword = "wrong user or password"
 
 export const make = (
-  node: Pick<RaftNode<KvState, never>, "read">,
+  node: Pick<MachineNode<KvState, never>, "read">,
   Secrets: typeof SecretsModule
 ): Pick<AuthApi, "authenticate" | "identify"> => {
   const read = (consistency: Consistency) =>

@@ -1,7 +1,6 @@
 /** Identifies clients by the value of an `Authorization` header, which HTTP requests and native handshakes both carry. */
 import type { Caller } from "@effect-raft/core/Caller"
-import { RaftClientListener } from "@effect-raft/core/RaftClientTransport"
-import type { RaftNode } from "@effect-raft/core/RaftNode"
+import { type MachineNode, RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import type { Credentials } from "./AuthApi.ts"
 import type { KvState } from "../machine/KvState.ts"
@@ -20,13 +19,13 @@ export const parseAuthorization = (authorization: string): Credentials => {
  * Lets native clients log in at this node. A client with wrong credentials is connected too, so that its calls fail at once
  * with `AccessDenied`, and it does not try them on every node.
  */
-export const accept = Effect.fnUntraced(function* (node: Pick<RaftNode<KvState, never>, "read">) {
-  const listener = yield* RaftClientListener
+export const accept = Effect.fnUntraced(function* (node: Pick<MachineNode<KvState, never>, "read">) {
+  const raft = yield* RaftNode
   // A node without such clients does not load `node:crypto`.
   const identities = yield* Effect.cached(
     Effect.uninterruptible(Effect.promise(async () => Identities.make(node, await import("./Secrets.ts"))))
   )
-  listener?.authenticateWith?.(({ address, authorization, owner }) =>
+  raft.authenticateWith(({ address, authorization, owner }) =>
     identities.pipe(
       Effect.flatMap(({ identify }) =>
         identify({ ...parseAuthorization(authorization), address, role: owner.role })

@@ -1,6 +1,7 @@
 /**
  * The handlers of `/kv/{key}`. Bodies are read as bytes, whatever their content type is, up to the largest value allowed.
  */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -26,7 +27,7 @@ export const layer = HttpApiBuilder.group(
   Effect.fnUntraced(function* (handlers) {
     const kv = yield* Kv
     const node = yield* KvMachine.Node
-    const { nodeId } = node
+    const { nodeId } = yield* RaftNode
     const trackGet = Metrics.track(nodeId, "get")
     return handlers
       .handle("get", ({ headers, params, query }) =>

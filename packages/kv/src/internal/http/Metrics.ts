@@ -2,6 +2,7 @@
  * The metrics of the key-value store: number, results and duration of operations over HTTP, and the size of the store. Every
  * series has the node's name, because a process can have several nodes. `RaftMetrics` has those of the node.
  */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -65,7 +66,8 @@ export const layerGauges = Layer.effectDiscard(
   Effect.gen(function* () {
     const node = yield* KvMachine.Node
     const server = yield* NodeHttp.Server
-    const sample = node.read((state) => recordStore(node.nodeId, state), { consistency: "stale" })
+    const { nodeId } = yield* RaftNode
+    const sample = node.read((state) => recordStore(nodeId, state), { consistency: "stale" })
     yield* server.onScrape(Effect.ignore(Effect.flatten(sample)))
   })
 )

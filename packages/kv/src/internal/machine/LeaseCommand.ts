@@ -1,5 +1,10 @@
 /** The commands for leases. Each one also advances the time by which leases expire. */
-import { type ApplyMeta, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/StateMachine"
+import {
+  type ApplyMeta,
+  type CommandMeta,
+  leaseRemainingMillis,
+  type LeaseTime
+} from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
 import { Key } from "../store/Entry.ts"
@@ -22,14 +27,31 @@ const leasesAt = ({ leases }: KvStore, meta: ApplyMeta): Leases => {
   return leases
 }
 
+type Meta = CommandMeta<{ readonly _tag: "LeaseExpire" }>
+
+/** The log's time can be slower than the clock of leases. */
+const minDelayMillis = 20
+
+/**
+ * While there are leases, `LeaseExpire` runs when the next one is due, and at least once a second. A term counts only up to its
+ * last entry, so otherwise the time of an idle cluster would be lost with each election. And a lease that is granted meanwhile
+ * is not due before the next run.
+ */
+const scheduleExpiry = (meta: Meta, remainingMillis: number): void => {
+  // With 0, more leases have expired than one command removes.
+  const after = remainingMillis === 0 ? 0 : Math.min(Math.max(remainingMillis, minDelayMillis), minTtlMillis)
+  meta.schedule("LeaseExpire", {}, { after, key: "leases", cancellable: false })
+}
+
 export const Grant = Schema.Struct({ ttlMillis: TtlMillis, id: Schema.optionalKey(LeaseId) })
 
 /** Returns the id. */
-export const grant = (store: KvStore, { id: chosen, ttlMillis }: typeof Grant.Type, meta: ApplyMeta) => {
+export const grant = (store: KvStore, { id: chosen, ttlMillis }: typeof Grant.Type, meta: Meta) => {
   const leases = leasesAt(store, meta)
   const id = chosen ?? leases.generateId(meta.index)
   if (id !== undefined && leases.get(id) !== undefined) return new KvError.LeaseExists({ lease: id })
   if (id === undefined || leases.size === maxLeases) return new KvError.TooManyLeases()
+  if (leases.size === 0) scheduleExpiry(meta, minTtlMillis)
   leases.grant(id, ttlMillis, meta.uptimeMillis)
   return id
 }
@@ -45,8 +67,9 @@ export const revoke = (store: KvStore, id: LeaseId, meta: ApplyMeta) => {
   return undefined
 }
 
-export const expire = (store: KvStore, meta: ApplyMeta): void => {
+export const expire = (store: KvStore, meta: Meta): void => {
   for (const lease of leasesAt(store, meta).ended(meta)) store.endLease(lease, meta.index)
+  if (store.leases.size > 0) scheduleExpiry(meta, store.leases.remainingMillis())
 }
 
 export const get = (store: KvStore, id: LeaseId, meta: ApplyMeta) => {

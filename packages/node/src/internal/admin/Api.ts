@@ -55,10 +55,8 @@ export const Status = Schema.Struct({
   appliedIndex: Schema.Natural,
   lastIndex: Schema.Natural,
   health: RaftNode.Health,
-  /** The name of the state machine. */
-  machine: Schema.String,
-  /** The version of the state machine that the cluster runs. It rises when all nodes have a newer release. */
-  machineVersion: Schema.Natural,
+  /** The state machines, each with its version and its schedule. */
+  machines: Schema.Array(RaftNode.MachineStatus),
   members: Schema.Array(Member)
 }).annotate({ identifier: "Status" })
 export type Status = typeof Status.Type

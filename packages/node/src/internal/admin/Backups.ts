@@ -46,7 +46,7 @@ interface Reading {
   takenMillis: number
 }
 
-export const make = (node: Pick<RaftNode.Any, "backup">): Backups => {
+export const make = (node: Pick<RaftNode.RaftNode["Service"], "backup">): Backups => {
   let reading: Reading | undefined
 
   const claim = Effect.suspend(() => {

@@ -14,7 +14,7 @@ import * as Backups from "./Backups.ts"
 import { toMembers, urlOf } from "./Members.ts"
 
 export interface Options {
-  readonly node: RaftNode.Any
+  readonly node: RaftNode.RaftNode["Service"]
   /** This node's URL. */
   readonly url: () => string
   /** Samples the application's gauges. */
@@ -37,7 +37,7 @@ const layerNode = ({ node, scrape, url }: Options) =>
       const backups = Backups.make(node)
       const running = Effect.suspend(() => (failure === undefined ? Effect.void : Effect.fail(failure)))
       // A linearizable read waits until this node has applied everything that is committed now. Without a leader it fails.
-      const caughtUp = node.read(() => undefined)
+      const caughtUp = node.catchUp
       const healthy = Effect.filterOrFail(node.status, ({ health }) => health.state === "Healthy")
 
       return handlers.handleAll({
@@ -46,7 +46,6 @@ const layerNode = ({ node, scrape, url }: Options) =>
         status: () =>
           Effect.map(node.status, (status) => ({
             ...status,
-            machine: node.machineName,
             members: toMembers(node, url(), status)
           })),
         health: () =>

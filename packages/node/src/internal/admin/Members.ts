@@ -14,7 +14,7 @@ import type { Member } from "./Api.ts"
  * @since 0.1.0
  */
 export const toMembers = (
-  node: RaftNode.Any,
+  node: RaftNode.RaftNode["Service"],
   url: string,
   { membership, refusals }: Pick<RaftNode.RaftStatus, "membership" | "refusals">
 ): ReadonlyArray<Member> => {
@@ -39,7 +39,7 @@ export const toMembers = (
 }
 
 /** The URL of a node's HTTP API; `null` if unknown. */
-export const urlOf = (node: RaftNode.Any, ownUrl: string, id: string): string | null => {
+export const urlOf = (node: RaftNode.RaftNode["Service"], ownUrl: string, id: string): string | null => {
   if (id === node.nodeId) return ownUrl
   return node.attributesOf(id)["http"] ?? null
 }

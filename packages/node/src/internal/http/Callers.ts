@@ -29,7 +29,7 @@ export type Admit = <E, R>(
 ) => Effect.Effect<Response, E, R>
 
 export interface Options {
-  readonly node: RaftNode.Any
+  readonly node: RaftNode.RaftNode["Service"]
   readonly roleOf: CertificateRole.RoleOf
   readonly authenticator: () => Authenticator | undefined
   readonly isStarting: () => boolean

@@ -34,7 +34,7 @@ import { type Authenticator, Node, Server } from "./Service.ts"
 import type { Settings } from "./Settings.ts"
 
 /** A server with the admin API of a node. */
-export const layer = (settings: Settings, node: RaftNode.Any) =>
+export const layer = (settings: Settings, node: RaftNode.RaftNode["Service"]) =>
   Layer.effectContext(
     Effect.gen(function* () {
       const site = yield* adminSite(settings, node)
@@ -58,7 +58,7 @@ export const layerServer = (settings: Settings) =>
 type Listening = Pick<Server["Service"], "url" | "port" | "stopping">
 
 /** Made before the server listens, so that the first request finds these routes. */
-const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNode.Any) {
+const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNode.RaftNode["Service"]) {
   const site = yield* makeSite(settings, node)
   const { scrape, table } = site
   const badRequests = yield* Layer.build(ApiError.layerBadRequests)
@@ -68,7 +68,7 @@ const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNod
     Layer.provide(Handlers.layer(options), Layer.succeedContext(badRequests))
   )
   yield* Effect.provideContext(addApi(table)(AdminApi.api), handlers)
-  yield* addDocs(table, node.machineName)
+  yield* addDocs(table, node.machineNames.join(", "))
   const open = (listening: Listening) => {
     url = listening.url
     return badRequests.pipe(Context.add(Server, site.serverAt(listening)), Context.add(Node, node))
@@ -100,7 +100,7 @@ const addApi =
     })
 
 /** The routes of one node, with the checks of their requests. */
-const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNode.Any) {
+const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNode.RaftNode["Service"]) {
   const table = yield* RouteTable.make
   const samples = new Set<Effect.Effect<void>>()
   const scrape = Effect.suspend(() => Effect.all(samples, { discard: true }))
@@ -155,7 +155,7 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: RaftNod
  * it has any effect.
  */
 const checkClusterHeader = <E, R>(
-  node: RaftNode.Any,
+  node: RaftNode.RaftNode["Service"],
   handle: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>
 ) => {
   // It never changes once the node has one.

@@ -78,7 +78,9 @@ export class Server extends Context.Service<
  * @category services
  * @since 0.1.0
  */
-export class Node extends Context.Service<Node, RaftNode.Any>()("@effect-raft/node/NodeHttp/Node") {}
+export class Node extends Context.Service<Node, RaftNode.RaftNode["Service"]>()(
+  "@effect-raft/node/NodeHttp/Node"
+) {}
 
 /**
  * Reserves memory for a large response before the handler builds it, and returns false if the server has none left. The

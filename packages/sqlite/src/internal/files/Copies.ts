@@ -20,11 +20,17 @@ export const checkSpace = Effect.fnUntraced(function* (directory: string, sizeBy
 })
 
 /** Copies the last commit of `source`, and returns its position. Meanwhile the WAL of `source` cannot be reset. */
-export const copyLastCommit = Effect.fnUntraced(function* (source: string, target: string) {
+export const copyLastCommit = Effect.fnUntraced(function* (
+  source: string,
+  target: string,
+  onPinned: Effect.Effect<void> = Effect.void
+) {
   yield* Disk.create(target)
   const thread = yield* Thread.open(source)
   yield* thread.exec("BEGIN")
   const position = Position.ofRow(yield* thread.get(Position.read))
+  // The first read has begun the transaction.
+  yield* onPinned
   yield* thread.copy(target)
   return position
 }, Effect.scoped)

@@ -111,9 +111,11 @@ const open = Effect.fnUntraced(function* (
       (path) => Disk.orWarn(Disk.removeDatabase(path))
     )
 
-  const copyTo = (path: string) =>
+  const copyTo = (path: string, onPinned?: Effect.Effect<void>) =>
     copying.withPermit(
-      Effect.suspend(() => Effect.andThen(Copies.checkSpace(directory, sizeBytes), current.copyTo(path)))
+      Effect.suspend(() =>
+        Effect.andThen(Copies.checkSpace(directory, sizeBytes), current.copyTo(path, onPinned))
+      )
     )
 
   const promote = Effect.fnUntraced(function* (received: string) {
@@ -153,12 +155,12 @@ const open = Effect.fnUntraced(function* (
     },
     afterCommit: Effect.suspend(() => current.boundWal(() => database.begin())),
     flush: Effect.suspend(() => current.flush),
-    export: Effect.gen(function* () {
+    export: Effect.fnUntraced(function* (onPinned) {
       // After a failure the space is needed at once, not when the caller's Scope closes.
       const scope = yield* Scope.fork(yield* Effect.scope)
       return yield* Effect.gen(function* () {
         const path = yield* temporary("export")
-        const position = yield* copyTo(path)
+        const position = yield* copyTo(path, onPinned)
         if (position === undefined) return yield* ioFailed("copy", current.path, "nothing is committed yet")
         return yield* Copies.serve(path, position)
       }).pipe(

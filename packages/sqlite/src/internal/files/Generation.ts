@@ -76,10 +76,10 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
     sizeBytes: () => pragma("page_count", "page_count") * pageBytes,
     flush: wal.sync,
     /** One at a time. */
-    copyTo: (target: string) =>
+    copyTo: (target: string, onPinned?: Effect.Effect<void>) =>
       Effect.acquireUseRelease(
         notCopying.close,
-        () => Copies.copyLastCommit(path, target),
+        () => Copies.copyLastCommit(path, target, onPinned),
         () => notCopying.open
       )
   }

@@ -1,17 +1,14 @@
 /** Turns the definition of a `SqlMachine` into that of a `StateMachine`. */
 import type { Caller } from "@effect-raft/core/Caller"
-import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { AccessDenied, messageOf } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import { type Database, inMemory, maxStatements, type Outcome } from "./Database.ts"
 import * as Scans from "./Scans.ts"
 import { ConstraintViolated, type ReadSql, type Sql } from "./Sql.ts"
-import * as Sqlite from "./Sqlite.ts"
 import * as Structure from "./Structure.ts"
 
 type Authorize = (sql: ReadSql, caller: Caller, call?: object) => AccessDenied | undefined
@@ -33,18 +30,19 @@ export interface Definition {
   readonly migration?: string
   readonly authorize?: Authorize | undefined
   readonly commands?: Readonly<Record<string, Command>>
+  readonly jobs?: Readonly<Record<string, object>>
   readonly queries?: Readonly<Record<string, Query>>
 }
 
 /** A version, with what it has inherited. */
-interface Version extends Required<Pick<Definition, "authorize" | "commands" | "queries">> {
+interface Version extends Required<Pick<Definition, "authorize" | "commands" | "jobs" | "queries">> {
   /** The first schema, and then the migration to each later version. */
   readonly scripts: ReadonlyArray<string>
   /** The statements that have run in this process, with the names of their handlers. */
   readonly statements: Map<string, string>
 }
 
-const definitionKeys = ["schema", "previous", "migration", "authorize", "commands", "queries"]
+const definitionKeys = ["schema", "previous", "migration", "authorize", "commands", "jobs", "queries"]
 
 const versionKey = "~effect-raft/sqlite/Version"
 
@@ -75,6 +73,7 @@ export const make = (name: string, definition: Definition): object => {
     scripts: [...(before?.scripts ?? []), script],
     authorize: definition.authorize ?? before?.authorize,
     commands: { ...before?.commands, ...definition.commands },
+    jobs: { ...before?.jobs, ...definition.jobs },
     queries: { ...before?.queries, ...definition.queries },
     statements: new Map()
   }
@@ -116,6 +115,7 @@ export const make = (name: string, definition: Definition): object => {
         }
       }
     }),
+    jobs: version.jobs,
     queries: Record.map(version.queries, (query, tag) => {
       const record = recorder(tag)
       return {
@@ -125,18 +125,7 @@ export const make = (name: string, definition: Definition): object => {
     })
   } as never)
 
-  const check = Effect.try({
-    try: () => checkScripts(version.scripts),
-    // Its stack would show only this package.
-    catch: (cause) =>
-      Object.assign(new InvalidOptions({ option: name, detail: messageOf(cause) }), { stack: "" })
-  })
-  const { layer, layerMemory } = machine
-  return Object.assign(machine, {
-    [versionKey]: version,
-    layer: (options: Parameters<typeof layer>[0]) => Layer.unwrap(Effect.as(check, layer(options))),
-    layerMemory: Layer.unwrap(Effect.as(Effect.orDie(check), layerMemory))
-  })
+  return Object.assign(machine, { [versionKey]: version })
 }
 
 /** What is not a Schema is left for the core to report. */
@@ -146,21 +135,6 @@ const withConstraints = (error: Schema.Top | undefined) =>
     : Schema.isSchema(error)
       ? Schema.Union([ConstraintViolated, error])
       : error
-
-/** Runs all scripts on an empty database, so that a mistake in one is found before it is in the log. */
-const checkScripts = (scripts: ReadonlyArray<string>): void => {
-  Sqlite.load()
-  const database = inMemory([])
-  for (const [version, script] of scripts.entries()) {
-    try {
-      database.migrate(script)
-    } catch (cause) {
-      const what = version === 0 ? "the schema" : `the migration to version ${version}`
-      throw new Error(`${what} is invalid: ${messageOf(cause)}`, { cause })
-    }
-  }
-  database.db.close()
-}
 
 /** The core cannot tell a fault of the disk, which stops the node, from a statement that fails, which denies access. */
 const failingClosed =

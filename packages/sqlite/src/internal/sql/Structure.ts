@@ -1,14 +1,17 @@
 /** A database as the state of a `StateMachine`. */
+import { messageOf } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as CopyFormat from "../files/CopyFormat.ts"
 import * as Files from "../files/Files.ts"
 import { type Database, inMemory } from "./Database.ts"
 import * as Digest from "./Digest.ts"
+import * as Sqlite from "./Sqlite.ts"
 
 /** `scripts` has the first schema, and then the migration to each later version. */
 export const make = (scripts: ReadonlyArray<string>): StateMachine.Structure<Database> => ({
   onDisk: Files.onDisk(scripts),
   signature: `${scripts.length === 1 ? "the schema" : "the migration"} with the hash ${StateMachine.digestOf(new TextEncoder().encode(scripts.at(-1)))}`,
+  validate: () => checkScripts(scripts),
   snapshot: (database) => CopyFormat.wrap(imageOf(database)),
   restore: () => {
     const chunks: Array<Uint8Array> = []
@@ -22,6 +25,21 @@ export const make = (scripts: ReadonlyArray<string>): StateMachine.Structure<Dat
     return () => digest
   }
 })
+
+/** Runs all scripts on an empty database, so that a mistake in one is found before it is in the log. */
+const checkScripts = (scripts: ReadonlyArray<string>): void => {
+  Sqlite.load()
+  const database = inMemory([])
+  for (const [version, script] of scripts.entries()) {
+    try {
+      database.migrate(script)
+    } catch (cause) {
+      const what = version === 0 ? "the schema" : `the migration to version ${version}`
+      throw new Error(`${what} is invalid: ${messageOf(cause)}`, { cause })
+    }
+  }
+  database.db.close()
+}
 
 /** Bytes 18 and 19 of a SQLite file are 2 if it has a WAL, which a database in memory cannot have. */
 const imageOf = (database: Database): Uint8Array => {

@@ -11,11 +11,11 @@ import {
   connect,
   isMember,
   type LocalChannel,
-  LocalNode,
+  NodeServices,
   NodeState
 } from "@effect-raft/core/unstable"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type { RaftNode } from "@effect-raft/core/RaftNode"
+import type { MachineNode, RaftNode } from "@effect-raft/core/RaftNode"
 import type { Internals } from "../invariants/MachineChecks.ts"
 import type { Nodes, NotReached } from "./Nodes.ts"
 
@@ -38,8 +38,8 @@ export interface ClusterMethods<State, Command, Methods> {
   readonly channel: (nodeId: NodeId) => Channel
   /** The methods through one node as an application has them, with a session that is closed with the Scope. */
   readonly connect: (nodeId: NodeId) => Effect.Effect<Methods, never, Scope.Scope>
-  /** The service `Bank.Node` of a node's latest run. Its calls do not advance the time. */
-  readonly node: (nodeId: NodeId) => RaftNode<State, Command>
+  /** The services `RaftNode` and `Bank.Node` of a node's latest run. Its calls do not advance the time. */
+  readonly node: (nodeId: NodeId) => RaftNode["Service"] & Omit<MachineNode<State, Command>, "status">
   /** Reads at `at`, or at any running node, and advances the time until the read ends. */
   readonly read: <A>(f: (state: State) => A, at?: NodeId) => Effect.Effect<A, RaftError | NotReached>
   /** The state that one node has now. */
@@ -75,7 +75,7 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   const connectTo = (select: () => NodeId, exactlyOnce: boolean) =>
     connect(
       implementation,
-      delegate(() => cluster.local(select()).channel),
+      delegate(() => cluster.hosted(select()).channel),
       { exactlyOnce }
     )
   const open = Effect.fnUntraced(function* (select: () => NodeId, exactlyOnce: boolean) {
@@ -89,8 +89,13 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   const each = new Map<NodeId, typeof any>()
   for (const nodeId of nodeIds) each.set(nodeId, yield* open(() => nodeId, false))
   const channel = (nodeId: NodeId) => each.get(nodeId)!.channel
-  const node = (nodeId: NodeId) =>
-    LocalNode.toRaftNode(implementation, cluster.local(nodeId)) as unknown as RaftNode<State, Command>
+  const node = (nodeId: NodeId) => ({
+    ...(NodeServices.toMachineNode(implementation, cluster.hosted(nodeId)) as unknown as MachineNode<
+      State,
+      Command
+    >),
+    ...NodeServices.toRaftNode([implementation], cluster.local(nodeId))
+  })
 
   return {
     client: client.driven,

@@ -17,8 +17,8 @@ import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import type { NodeId } from "@effect-raft/core/Identity"
 
 export interface Options {
-  /** The version of the state machine that a node uses from its next start. */
-  readonly machineOf: (nodeId: NodeId) => Machine
+  /** The state machines that a node has from its next start. */
+  readonly machinesOf: (nodeId: NodeId) => ReadonlyArray<Machine>
   readonly nodeIds: ReadonlyArray<NodeId>
   /** Called at each start. */
   readonly optionsOf: (nodeId: NodeId) => RaftOptions.Options
@@ -39,7 +39,7 @@ export interface NodeLives {
 }
 
 export const make = (options: Options): NodeLives => {
-  const { clockOf, environment, nodeIds, optionsOf, machineOf, seed } = options
+  const { clockOf, environment, nodeIds, optionsOf, machinesOf, seed } = options
   const running = new Map<NodeId, Scope.Closeable>()
   const starting = new Set<NodeId>()
   const starts = new Map<NodeId, number>()
@@ -58,7 +58,7 @@ export const make = (options: Options): NodeLives => {
       const count = (starts.get(nodeId) ?? 0) + 1
       starts.set(nodeId, count)
       const nodeScope = yield* Scope.make()
-      const node = Layer.effect(Handle, LocalNode.start(machineOf(nodeId), optionsOf(nodeId)))
+      const node = Layer.effect(Handle, LocalNode.start(machinesOf(nodeId), optionsOf(nodeId)))
       const context = yield* Layer.buildWithScope(
         Layer.fresh(Layer.provide(node, environment)),
         nodeScope

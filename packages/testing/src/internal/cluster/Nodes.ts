@@ -48,6 +48,8 @@ export interface Nodes {
   readonly isRunning: (nodeId: NodeId) => boolean
   /** A node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
   readonly local: (nodeId: NodeId) => LocalNode.LocalNode
+  /** The first state machine of that run. */
+  readonly hosted: (nodeId: NodeId) => LocalNode.LocalMachine
   /** The state of a node after its last turn. */
   readonly state: (nodeId: NodeId) => NodeState.NodeState
 

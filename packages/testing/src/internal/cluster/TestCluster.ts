@@ -181,11 +181,11 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     }
 
     const { close, handleOf, isRunning, isStarting, start } = NodeLives.make({
-      machineOf: (nodeId) => {
+      machinesOf: (nodeId) => {
         const running = versionOf(nodeId).internals.machine
         const checked =
           checks === undefined ? running : { ...running, make: () => checks.around(running.make(), nodeId) }
-        return states === undefined ? checked : StatesOnDisk.machine(checked, states)
+        return [states === undefined ? checked : StatesOnDisk.machine(checked, states)]
       },
       nodeIds,
       optionsOf: (nodeId) => ({
@@ -222,6 +222,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       })
 
     const local = (nodeId: NodeId) => handleOf(nodeId) ?? neverStarted(nodeId)
+    const hosted = (nodeId: NodeId) => local(nodeId).machines.values().next().value!
     const state = (nodeId: NodeId) => observer.stateOf(nodeId) ?? neverStarted(nodeId)
 
     // --- time -------------------------------------------------------------------------------------
@@ -337,6 +338,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       isUp: (nodeId) => isRunning(nodeId) || isStarting(nodeId),
       isRunning,
       local,
+      hosted,
       state,
       advance: (duration) => Effect.andThen(advance(duration), check),
       drive,

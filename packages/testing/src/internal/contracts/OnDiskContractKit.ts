@@ -100,7 +100,7 @@ export const makeKit = <State, R>(options: ContractOptions<State, R>) => {
     copyOf: Effect.fnUntraced(function* (last: number) {
       const files = yield* open(yield* options.directory)
       yield* commit(files, 1, last)
-      return yield* readAll(yield* files.export)
+      return yield* readAll(yield* files.export(Effect.void))
     }, Effect.scoped),
 
     snapshotOf: (last: number) =>

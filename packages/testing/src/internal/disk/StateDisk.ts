@@ -270,10 +270,14 @@ const filesOf = <State>(
         onEvent("statesFlushed")
       }).pipe(Effect.tapError(() => Effect.sync(() => (session.hasFlushFailed = true))))
     }),
-    export: Effect.gen(function* () {
-      const first = yield* lastCommit("export")
-      yield* directory.wait(1_500)
-      const copied = yield* attempt("export", () => (rng.happens(0.5) ? first : last!), directory.flakiness)
+    export: Effect.fnUntraced(function* (onPinned) {
+      yield* lastCommit("export")
+      // A commit in this time would be in the copy.
+      yield* directory.wait(300)
+      const pinned = last!
+      yield* onPinned
+      yield* directory.wait(1_200)
+      const copied = yield* attempt("export", () => pinned, directory.flakiness)
       onEvent("statesCopied")
       let isOpen = true
       yield* Effect.addFinalizer(() => Effect.sync(() => (isOpen = false)))

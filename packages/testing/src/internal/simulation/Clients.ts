@@ -49,14 +49,14 @@ const runClient = <State, Command>(options: Options<State, Command>, client: num
     let node = rng.oneOf(cluster.nodeIds)
     const session = SessionClients.makeClient(() => {
       if (rng.happens(0.4)) node = rng.oneOf(cluster.nodeIds)
-      return cluster.local(node).channel
+      return cluster.hosted(node).channel
     }, options.counters)
     const { decodeReply, machine, stateOf } = options.internals.implementation
     const consistency = plan.config.leaseReads === true ? "lease" : "linearizable"
     const send = (request: Command | Read<State>): Effect.Effect<Answer, RaftError> => {
-      const { channel, running } = cluster.local(node)
+      const hosted = cluster.hosted(node)
       if (isRead(request))
-        return channel.local().read(
+        return hosted.channel.local().read(
           ({ current }) => ({
             value: (request as Read<State>)(stateOf(current) as State),
             isError: false,
@@ -67,7 +67,7 @@ const runClient = <State, Command>(options: Options<State, Command>, client: num
       const command = request as Tagged
       const encoded = Effect.try({ try: () => machine.command.encode(command), catch: invalidCommand })
       const applied = Effect.flatMapEager(encoded, (bytes) =>
-        plan.sessions === null ? LocalChannel.proposeCommand(running, bytes) : session.propose(bytes)
+        plan.sessions === null ? LocalChannel.proposeCommand(hosted, bytes) : session.propose(bytes)
       )
       return Effect.map(applied, ({ index, reply }) => ({ ...decodeReply(command._tag, reply), index }))
     }

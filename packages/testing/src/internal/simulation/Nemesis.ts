@@ -14,7 +14,7 @@ import type { LostData } from "./LostData.ts"
 import * as Outsider from "./Outsider.ts"
 import type { Fault, ScheduledFault, Victim } from "./Plan.ts"
 
-type Operated = Pick<RaftNode.Any, "changeMembership" | "transferLeadership">
+type Operated = Pick<RaftNode.RaftNode["Service"], "changeMembership" | "transferLeadership">
 
 /** What the faults can affect. */
 export interface Target {

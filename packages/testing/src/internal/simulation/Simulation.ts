@@ -9,7 +9,7 @@
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { Class } from "@effect-raft/core/StateMachine"
-import { type Channel, LogIndex, RaftTrace, Replica, type Tagged } from "@effect-raft/core/unstable"
+import { type Channel, LogIndex, RaftTrace, Replicas, type Tagged } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -339,27 +339,27 @@ const startSubscribers = <Methods>(
   { machine, makeMethods }: Internals,
   { subscribers }: Pick<Workload<never, never, Methods>, "subscribers">,
   { seed }: Plan.Plan,
-  { appliedAt, local, nodeIds }: Pick<Nodes, "appliedAt" | "local" | "nodeIds">
+  { appliedAt, hosted, nodeIds }: Pick<Nodes, "appliedAt" | "hosted" | "nodeIds">
 ): Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope> => {
   if (subscribers === undefined) return Effect.succeed(Effect.succeed(undefined))
   const rng = makeRng(`${seed}/subscribers`)
 
   const expected = (request: Uint8Array): ReadonlyArray<Uint8Array> => {
-    const replica = Replica.make(machine)
+    const replicas = new Replicas([machine])
     const items: Array<Uint8Array> = []
-    const subscription = replica.subscribe(request, () => undefined)
+    const subscription = replicas.all[0]!.subscribe(request, () => undefined)
     for (let index = LogIndex.plus(LogIndex.zero, 1); ; index = LogIndex.plus(index, 1)) {
       for (let item = subscription.next(); item !== undefined; item = subscription.next()) items.push(item)
       const entry = appliedAt(index)
       if (entry === undefined) return items
-      replica.apply(entry)
+      replicas.apply(entry)
     }
   }
 
   const makeStreams = (subscribe: Channel["subscribe"]) =>
     makeMethods({ propose: onlyStreams, query: onlyStreams, subscribe }) as Streams<Methods>
   const at = (nodeId: NodeId) =>
-    makeStreams((options) => Stream.suspend(() => local(nodeId).channel.subscribe(options)))
+    makeStreams((options) => Stream.suspend(() => hosted(nodeId).channel.subscribe(options)))
   const faultless = makeStreams(({ request }) =>
     Stream.suspend(() => Stream.fromIterable(expected(request())))
   )

@@ -28,15 +28,14 @@ const protocol = Preamble.clientProtocol
 export const identity = {
   clusterName: ClusterName,
   clusterId: Schema.NullOr(ClusterId),
-  groupId: GroupId,
-  machineName: Schema.String
+  groupId: GroupId
 }
 
 /** What the client expects. `clusterId` is the cluster to which it was connected before. `authorization` is as the HTTP header. */
 export const Hello = SchemaFrame.make(
   frameTypes,
   "Hello",
-  Schema.Struct({ ...identity, authorization: Schema.optionalKey(Schema.String) })
+  Schema.Struct({ ...identity, machineName: Schema.String, authorization: Schema.optionalKey(Schema.String) })
 )
 export type Hello = SchemaFrame.Value<typeof Hello>
 
@@ -46,6 +45,7 @@ export const Welcome = SchemaFrame.make(
   "Welcome",
   Schema.Struct({
     ...identity,
+    machineNames: Schema.Array(Schema.String),
     nodeId: NodeId,
     maxClientRequests: Schema.Natural,
     maxCommandBytes: Schema.Natural,
@@ -119,6 +119,7 @@ export const answerHello = Effect.fnUntraced(function* (
     connection,
     handshake,
     service,
+    machineName: hello.machineName,
     caller,
     isLoginIgnored: authorization !== undefined && caller === owner
   }

@@ -42,6 +42,11 @@ export class PriorityQueue<A> {
     return first
   }
 
+  /** In no order. */
+  values(): ReadonlyArray<A> {
+    return this.heap
+  }
+
   /** Keeps only these values. */
   replace(values: Iterable<A>): void {
     this.heap = Array.from(values).toSorted(this.order)

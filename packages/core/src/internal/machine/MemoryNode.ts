@@ -1,0 +1,71 @@
+/**
+ * The node behind `layerMemory`: a cluster of one on the storage and transport in memory. It leads at once and has timeouts of
+ * a day, so it needs no time to pass, and works with any clock.
+ */
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Metric from "effect/Metric"
+import type { Channel } from "../calls/Channel.ts"
+import * as MemoryStorage from "../memory/MemoryStorage.ts"
+import * as MemoryTransport from "../memory/MemoryTransport.ts"
+import { until } from "../model/Condition.ts"
+import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import { noListener, RaftClientListener } from "../ports/RaftClientTransport.ts"
+import * as HandlerChecks from "./HandlerChecks.ts"
+import type { Implementation } from "./Implementation.ts"
+import * as LocalNode from "./LocalNode.ts"
+
+const dayMillis = 86_400_000
+
+const config = {
+  campaignAtStart: true,
+  electionTimeoutMillis: 2 * dayMillis,
+  heartbeatIntervalMillis: dayMillis,
+  requestTimeoutMillis: dayMillis,
+  sessionTimeoutMillis: dayMillis,
+  consistencyCheckIntervalMillis: Number.MAX_SAFE_INTEGER
+}
+
+/** Returns when all machines run their newest version. `wrap` makes a command die if a handler has broken a rule. */
+export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray<Implementation>) {
+  const violations: Array<string> = []
+  const onViolation = (message: string) => void violations.push(message)
+  const report = Effect.suspend(() =>
+    violations.length === 0 ? Effect.void : Effect.die(new Error(violations.splice(0)[0]))
+  )
+  const machines = implementations.map(({ isImmutable, machine }) => ({
+    ...machine,
+    make: () => HandlerChecks.around(machine.make(), { machineName: machine.name, isImmutable, onViolation })
+  }))
+  const ports = yield* Layer.build(Layer.fresh(Layer.merge(MemoryStorage.layer, MemoryTransport.layer)))
+  const node = yield* LocalNode.start(machines, {
+    nodeId: "memory",
+    members: { memory: "memory" },
+    config
+  }).pipe(
+    Effect.provide(ports),
+    // Several of these nodes may run in a process, also beside a real one.
+    Effect.provideService(RaftClientListener, noListener),
+    Effect.provideService(Metric.MetricRegistry, new Map())
+  )
+  const { running } = node
+  yield* until(running.status, ({ role }) => role === "Leader")
+  yield* running.confirmRead({ mayUseLease: false })
+  for (const { id, version } of machines)
+    if (version > 0) {
+      const upgrade = running.propose({
+        kind: "Upgrade",
+        machine: id,
+        payload: UpgradeEntry.toPayload(version)
+      })
+      // After a migration has stopped the node, its failure says why.
+      yield* Effect.catchTag(upgrade, "OutcomeUnknown", () => running.failure)
+    }
+  yield* report
+  const wrap = (channel: Channel): Channel => ({
+    ...channel,
+    propose: (command, options) =>
+      Effect.flatMap(Effect.exit(channel.propose(command, options)), (exit) => Effect.andThen(report, exit))
+  })
+  return { node, wrap }
+})

@@ -1,0 +1,196 @@
+/**
+ * The public interfaces of a node in this process: `RaftNode`, and the `Node` of each state machine. They validate all
+ * arguments, because a turn trusts its mail.
+ */
+import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Digest from "effect/crypto/Digest"
+import { constVoid } from "effect/Function"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import * as Backup from "../../Backup.ts"
+import { invalidCommand, tryEager } from "../calls/Channel.ts"
+import * as CallerHeader from "../model/CallerHeader.ts"
+import { fromReason, InvalidArgument, NotLeader, type RaftError } from "../../RaftError.ts"
+import type { MachineNode, RaftNode } from "../../RaftNode.ts"
+import * as LogSummary from "../node/LogSummary.ts"
+import * as Authorization from "./Authorization.ts"
+import type { Implementation } from "./Implementation.ts"
+import { validate } from "./Parameters.ts"
+import type { Tagged } from "../model/Machine.ts"
+import type { AnnouncedStatus, RaftStatus } from "../model/RaftStatus.ts"
+import * as CommittedCommands from "../node/CommittedCommands.ts"
+import * as Node from "../node/Node.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import * as ClientService from "../server/ClientService.ts"
+import type { LocalMachine, LocalNode } from "./LocalNode.ts"
+import * as NodeState from "../consensus/NodeState.ts"
+import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import * as Scheduler from "../schedule/Scheduler.ts"
+import * as Reads from "../calls/Reads.ts"
+
+/** A reader that is slow misses changes, but never the latest one. */
+const statusChanges = (node: RunningNode): Stream.Stream<AnnouncedStatus, RaftError> =>
+  SubscriptionRef.changes(node.status).pipe(
+    Stream.takeUntil(({ role }) => role === "Shutdown"),
+    Stream.buffer({ capacity: 1, strategy: "sliding" }),
+    Stream.onEnd(Effect.suspend(() => (node.stopped()?._tag === "ShuttingDown" ? Effect.void : node.failure)))
+  )
+
+const invalid = (method: string, detail: string) => fromReason(new InvalidArgument({ method, detail }))
+
+const defaultListLimit = 100
+
+/** `implementations` are those of the node's machines. */
+export const toRaftNode = (
+  implementations: ReadonlyArray<Implementation>,
+  { attributes, clientService, listener, machines, running: node }: LocalNode
+): RaftNode["Service"] => {
+  const { config, owner } = node
+  const all = Array.from(machines.values())
+  const present = () => all.filter(({ replica }) => replica.lifecycle() !== "Removed")
+
+  const toStatus = (announced: AnnouncedStatus): RaftStatus => ({
+    ...announced,
+    ...owner,
+    clusterId: node.clusterId(),
+    missingBootstrapMembers: node.missingBootstrapMembers(),
+    refusals: node.refusals(),
+    commitIndex: node.state().commitIndex,
+    appliedIndex: node.appliedIndex(),
+    machines: all.map(({ status }) => status()),
+    lastIndex: node.state().log.lastIndex,
+    health: node.health.current()
+  })
+  const attributesOf = (nodeId: string) => (nodeId === owner.nodeId ? attributes : node.attributesOf(nodeId))
+  const confirmRead = Effect.mapError(Reads.read(node, constVoid, { mayUseLease: false }), fromReason)
+  /** An operator's change must see the entries of earlier leaders. */
+  const asLeader = Effect.suspend(() =>
+    node.state().role._tag === "Leader"
+      ? confirmRead
+      : Effect.fail(fromReason(node.stopped() ?? new NotLeader({ leader: NodeState.leaderOf(node.state()) })))
+  )
+  const named = (method: string, name: string) => {
+    const found = machines.get(name)
+    return found === undefined
+      ? Effect.fail(
+          invalid(
+            method,
+            `this node has no state machine ${name.slice(0, 200)}; expected one of: ${[...machines.keys()].join(", ")}`
+          )
+        )
+      : Effect.succeed(found)
+  }
+
+  return {
+    nodeId: owner.nodeId,
+    groupId: owner.groupId,
+    machineNames: Array.from(machines.keys()),
+    config: {
+      electionTimeout: Duration.millis(config.electionTimeoutMillis),
+      requestTimeout: Duration.millis(config.requestTimeoutMillis),
+      maxCommandBytes: config.maxCommandBytes
+    },
+    status: Effect.sync(() => toStatus(Node.statusOf(node.state(), node.stopped() !== undefined))),
+    statusChanges: Stream.map(statusChanges(node), toStatus),
+    log: Effect.sync(() => LogSummary.of(node.state())),
+    attributesOf,
+    clientAddressOf: (nodeId) => attributesOf(nodeId)[ClientService.clientAttribute],
+    catchUp: confirmRead,
+    authorize: Effect.fnUntraced(function* (given, givenOptions) {
+      const { caller, options } = yield* validate("authorize", { caller: given, options: givenOptions })
+      if (!CallerHeader.isChecked(caller)) return
+      for (const implementation of implementations) {
+        const machine = machines.get(implementation.machine.name)!
+        if (implementation.machine.hasAuthorize && present().includes(machine))
+          yield* Authorization.readAs(implementation, machine.channel.local(), caller)(constVoid, options)
+      }
+    }),
+    authenticateWith: (authenticate) => listener.authenticateWith?.(authenticate),
+    changeMembership: (change) =>
+      Effect.flatMapEager(validate("changeMembership", { change }), (valid) =>
+        Effect.mapError(node.changeMembership(valid.change), fromReason)
+      ),
+    transferLeadership: (options) =>
+      Effect.flatMapEager(validate("transferLeadership", { options }), (valid) =>
+        Effect.mapError(node.transferLeadership(valid.options?.to ?? null), fromReason)
+      ),
+    scheduled: Effect.fnUntraced(function* (given) {
+      const { limit = defaultListLimit, machine } =
+        (yield* validate("scheduled", { options: given })).options ?? {}
+      const selected = machine === undefined ? all : [yield* named("scheduled", machine)]
+      return selected
+        .flatMap(({ scheduled }) => scheduled(limit))
+        .sort((a, b) => a.dueMillis - b.dueMillis)
+        .slice(0, limit)
+    }),
+    cancelScheduled: Effect.fnUntraced(function* (given) {
+      const { id } = yield* validate("cancelScheduled", { id: given })
+      yield* asLeader
+      const found = all.find(({ replica }) => replica.schedule.get(id) !== undefined)
+      if (found === undefined) return false
+      if (!found.replica.schedule.get(id)!.isCancellable)
+        return yield* invalid(
+          "cancelScheduled",
+          `${found.machine.name} needs the item ${id}, so it cannot be cancelled`
+        )
+      const { reply } = yield* Effect.mapError(node.propose(Scheduler.toEntry(found.machine, id)), fromReason)
+      return reply === true
+    }),
+    removeMachine: Effect.fnUntraced(function* (given) {
+      const found = yield* named("removeMachine", (yield* validate("removeMachine", { name: given })).name)
+      yield* asLeader
+      if (!present().includes(found)) return
+      const { id, name } = found.machine
+      if (present().length === 1)
+        return yield* invalid("removeMachine", `${name} is the only state machine of the cluster`)
+      const payload = UpgradeEntry.toPayload(UpgradeEntry.removed)
+      yield* Effect.mapError(node.propose({ kind: "Upgrade", machine: id, payload }), fromReason)
+    }),
+    backup: Effect.gen(function* () {
+      yield* confirmRead
+      const { meta, chunks } = yield* node.backup
+      const header = { ...owner, takenAtMillis: yield* Clock.currentTimeMillis, snapshot: meta }
+      return { header, bytes: Stream.provide(Backup.encode(header, chunks), Digest.layerWebCrypto) }
+    }),
+    outdated: node.untilOutdated,
+    failure: node.failure,
+    clientService
+  }
+}
+
+export const toMachineNode = (
+  { machine, stateOf }: Implementation,
+  { channel, node, scheduler, status }: LocalMachine
+): MachineNode<unknown, Tagged> => {
+  const local = channel.local()
+  const submit = (payload: Uint8Array) => {
+    const checked = node.check({ kind: "Command", machine: machine.id, payload })
+    return Effect.mapBoth(
+      "_tag" in checked ? Effect.fail(checked) : node.propose(checked, undefined, "Appended"),
+      { onFailure: fromReason, onSuccess: ({ index, term }) => ({ index, term }) }
+    )
+  }
+  return {
+    status: Effect.sync(status),
+    read: (f, options) =>
+      Effect.flatMapEager(validate("read", { f, options }), (valid) =>
+        local.read((history) => f(stateOf(history.current)), valid.options)
+      ),
+    submit: (command) =>
+      Effect.flatMap(validate("submit", { command }), () =>
+        Effect.flatMapEager(
+          tryEager(() => machine.command.encode(command), invalidCommand),
+          submit
+        )
+      ),
+    committed: (options) =>
+      Stream.unwrap(
+        Effect.map(validate("committed", { options }), (valid) =>
+          CommittedCommands.from(node, machine, valid.options.from)
+        )
+      ),
+    "~runJobs": scheduler.runJobs
+  }
+}

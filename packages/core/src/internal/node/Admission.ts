@@ -1,0 +1,39 @@
+/**
+ * Decides when the entries of a state machine may enter the log. A member that lacks the machine would stop at the first
+ * one, so a machine that is added to a running cluster waits until every member announces it. The machines with which the
+ * cluster was created do not wait: all bootstrap members have them, and one of those may be down.
+ */
+import * as NodeState from "../consensus/NodeState.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import * as SupportedVersion from "../model/SupportedVersion.ts"
+import type { Replica } from "./Replica.ts"
+
+export interface Admission {
+  /** Whether the machine still has to be created by the leader. */
+  readonly isWaiting: (replica: Replica) => boolean
+  /** The highest version that all members support; -1 if one lacks the machine, or has not connected. */
+  readonly commonVersion: (machine: Machine) => number
+  /** The members for which that is so. */
+  readonly lacking: (machine: Machine) => ReadonlyArray<NodeId>
+}
+
+export const make = (options: {
+  readonly bootstrapMachines: ReadonlyArray<string>
+  readonly state: () => NodeState.NodeState
+  readonly attributesOf: (peer: NodeId) => Readonly<Record<string, string>>
+}): Admission => {
+  const { attributesOf, bootstrapMachines, state } = options
+  const versionOf = (peer: NodeId, machine: Machine) =>
+    SupportedVersion.fromAttributes(attributesOf(peer), machine)
+  return {
+    isWaiting: ({ lifecycle, machine }) =>
+      lifecycle() === "Absent" && !bootstrapMachines.includes(machine.name),
+    commonVersion: (machine) =>
+      Math.min(
+        SupportedVersion.highest(machine, state().config),
+        ...NodeState.peersOf(state()).map((peer) => versionOf(peer, machine))
+      ),
+    lacking: (machine) => NodeState.peersOf(state()).filter((peer) => versionOf(peer, machine) < 0)
+  }
+}

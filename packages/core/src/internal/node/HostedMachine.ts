@@ -1,0 +1,53 @@
+/** One state machine of a running node, for the modules that serve its callers. */
+import * as Effect from "effect/Effect"
+import { MachineNotActive, type RaftErrorReason } from "../../RaftError.ts"
+import * as Reads from "../calls/Reads.ts"
+import type { History } from "../model/History.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { MachineStatus, ScheduledItem } from "../model/RaftStatus.ts"
+import * as Scheduler from "../schedule/Scheduler.ts"
+import * as ScheduleReport from "../schedule/ScheduleReport.ts"
+import type { Replica } from "./Replica.ts"
+import type { RunningNode } from "./RunningNode.ts"
+
+export interface HostedMachine {
+  readonly node: RunningNode
+  readonly machine: Machine
+  readonly replica: Replica
+  readonly scheduler: Scheduler.Scheduler
+  /** Calls `f` with the state: after a quorum round or under a lease, or without `options` with whatever is applied. */
+  readonly read: <A>(f: (history: History) => A, options?: Reads.Options) => Effect.Effect<A, RaftErrorReason>
+  readonly status: () => MachineStatus
+  /** The first items of its schedule. */
+  readonly scheduled: (limit: number) => ReadonlyArray<ScheduledItem>
+}
+
+export const make = (node: RunningNode, replica: Replica): HostedMachine => {
+  const { lifecycle, machine, schedule: table, view } = replica
+  const scheduler = Scheduler.make(node, machine, table)
+  const sources = { machine, table, failureOf: scheduler.failureOf }
+  return {
+    node,
+    machine,
+    replica,
+    scheduler,
+    read: (f, options) => {
+      let isRemoved = false
+      const read = () => ((isRemoved = lifecycle() === "Removed") ? undefined : f(view()))
+      return Effect.flatMap(
+        options === undefined ? node.readApplied(read) : Reads.read(node, read, options),
+        (result) =>
+          isRemoved
+            ? Effect.fail(new MachineNotActive({ machine: machine.name, isRemoved, lacking: [] }))
+            : Effect.succeed(result!)
+      )
+    },
+    status: () => ({
+      name: machine.name,
+      state: lifecycle() === "Removed" ? "Removed" : node.admission.isWaiting(replica) ? "Waiting" : "Active",
+      version: replica.version(),
+      schedule: ScheduleReport.status(sources, node.wallMillis())
+    }),
+    scheduled: (limit) => ScheduleReport.list(sources, limit)
+  }
+}

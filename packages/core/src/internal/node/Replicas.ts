@@ -1,0 +1,184 @@
+/**
+ * The state machines of a node. They share the log and its clock, and nothing else: each entry belongs to one of them.
+ *
+ * At most one keeps its state on disk, and commits it with its own position. After a restart it may be ahead of the others,
+ * which begin at the stored snapshot. So it ignores all entries and snapshots up to that position.
+ */
+import * as Bytes from "effect/Bytes"
+import { constVoid } from "effect/Function"
+import type { LogClock } from "../model/ApplyMeta.ts"
+import type { LogEntry } from "../model/LogEntry.ts"
+import * as LogIndex from "../model/LogIndex.ts"
+import type { Machine, Restoration, Tagged } from "../model/Machine.ts"
+import * as MachineId from "../model/MachineId.ts"
+import {
+  type RemovedMachine,
+  type ReplicasSnapshot,
+  type SnapshotMeta,
+  withoutTables
+} from "../model/Snapshot.ts"
+import * as StateDigest from "../model/StateDigest.ts"
+import * as Term from "../model/Term.ts"
+import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import type { Position } from "../snapshots/Position.ts"
+import * as Sections from "../snapshots/Sections.ts"
+import * as Replica from "./Replica.ts"
+
+/** The open files of the machine that has `onDisk`. */
+export interface OpenFiles {
+  readonly files: { readonly state: unknown }
+  readonly position: Position | undefined
+}
+
+export interface SnapshotRestoration extends Restoration {
+  /** The offset of the last machine's section, once the chunks have reached it. */
+  readonly lastOffset: () => number | undefined
+}
+
+export class Replicas {
+  /** In the order of their sections in a snapshot. */
+  readonly all: ReadonlyArray<Replica.Replica>
+  /** The one whose state is in files. */
+  readonly onDisk: Replica.Replica | undefined
+  private readonly byId: ReadonlyMap<MachineId.MachineId, Replica.Replica>
+  /** The index of the position with which the files were opened. */
+  private readonly recoveredIndex: number
+  /** The machines that were removed, in that order. This binary may not have them any more. */
+  removed: ReadonlyArray<RemovedMachine> = []
+  /** The number of `Upgrade` entries that were applied. */
+  upgrades = 0
+  /** Of the last entry, so that the next one shows whether a new term begins. */
+  clock: LogClock = {
+    index: LogIndex.zero,
+    term: Term.zero,
+    timestampMillis: 0,
+    termStartMillis: 0,
+    uptimeMillis: 0
+  }
+
+  constructor(machines: ReadonlyArray<Machine>, disk?: OpenFiles) {
+    this.all = machines
+      .toSorted((a, b) => Number(a.onDisk !== undefined) - Number(b.onDisk !== undefined) || a.id - b.id)
+      .map((machine) => Replica.make(machine, machine.onDisk && disk?.files))
+    this.byId = new Map(this.all.map((replica) => [replica.machine.id, replica]))
+    this.onDisk = disk && this.all.at(-1)
+    this.recoveredIndex = disk?.position?.meta.lastIndex ?? 0
+    if (disk?.position === undefined) return
+    const { meta, tables } = disk.position
+    const restoration = this.onDisk!.restore(meta.machines![0]!, meta.lastIndex)
+    restoration.add(tables)
+    restoration.finish()
+  }
+
+  get(id: MachineId.MachineId): Replica.Replica | undefined {
+    return this.byId.get(id)
+  }
+
+  /** Applies the next entry, and returns what its replica returns. */
+  apply(entry: LogEntry, decoded?: Tagged): unknown {
+    const { index, term, timestampMillis } = entry
+    const before = this.clock
+    const isSameTerm = term === before.term
+    const clock = (this.clock = {
+      index,
+      term,
+      timestampMillis,
+      termStartMillis: isSameTerm ? before.termStartMillis : timestampMillis,
+      uptimeMillis: before.uptimeMillis + (isSameTerm ? timestampMillis - before.timestampMillis : 0)
+    })
+    const skipped = index <= this.recoveredIndex ? this.onDisk : undefined
+    for (const replica of this.all) if (replica !== skipped) replica.advance(before, clock)
+    if (entry.machine === 0) return undefined
+
+    const replica = this.byId.get(entry.machine)
+    if (replica === undefined) {
+      if (this.removed.some(({ name }) => MachineId.fromName(name) === entry.machine)) return undefined
+      throw new Error(lacking("a state machine"))
+    }
+    if (entry.kind === "Upgrade") this.upgrades += 1
+    if (entry.kind === "Upgrade" && UpgradeEntry.fromPayload(entry.payload) === UpgradeEntry.removed) {
+      const { name } = replica.machine
+      if (!this.removed.some((each) => each.name === name)) this.removed = [...this.removed, { name, index }]
+      return replica.remove()
+    }
+    return replica === skipped ? undefined : replica.apply(entry, clock, decoded)
+  }
+
+  private present(): ReadonlyArray<Replica.Replica> {
+    return this.all.filter((replica) => replica.lifecycle() === "Present")
+  }
+
+  /** All machines after the last entry. Of the one on disk it has the sessions and the schedule, which end the chunks. */
+  readonly snapshot = (): ReplicasSnapshot => this.join(this.present().map((replica) => replica.snapshot()))
+
+  /** The same for the node's own store. It leaves the section of the machine on disk empty, because the files have it. */
+  readonly snapshotWithoutDisk = (): ReplicasSnapshot =>
+    this.join(
+      this.present().map((replica) => {
+        const part = replica.snapshot()
+        return replica === this.onDisk ? { section: withoutTables(part.section), chunks: [] } : part
+      })
+    )
+
+  private join(parts: ReadonlyArray<ReturnType<Replica.Replica["snapshot"]>>): ReplicasSnapshot {
+    return {
+      clock: this.clock,
+      machines: parts.map(({ section }) => section),
+      removed: this.removed,
+      chunks: Sections.join(parts.map(({ chunks }) => chunks))
+    }
+  }
+
+  /** What the files store with a commit after the last entry; `undefined` while their machine has had no entry. */
+  position(describe: (snapshot: Omit<ReplicasSnapshot, "chunks">) => SnapshotMeta): Position | undefined {
+    if (this.onDisk === undefined || this.onDisk.lifecycle() === "Absent") return undefined
+    const { chunks, section } = this.onDisk.snapshot()
+    const meta = describe({ clock: this.clock, machines: [section], removed: [] })
+    return { meta, tables: Bytes.concat(Array.from(chunks)) }
+  }
+
+  readonly digest = (): StateDigest.Steps => StateDigest.combine(this.present().map(({ digest }) => digest()))
+
+  /** Whether the snapshot replaces the state in the files. */
+  replacesFiles({ lastIndex, machines = [] }: SnapshotMeta): boolean {
+    return lastIndex > this.recoveredIndex && machines.some(({ name }) => name === this.onDisk?.machine.name)
+  }
+
+  /** Begins to replace all machines with a snapshot. Its chunks may have any size. */
+  readonly restore = (meta: SnapshotMeta): SnapshotRestoration => {
+    const { lastIndex, machines = [], removed = [] } = meta
+    const parts = machines.map((section): Restoration => {
+      const replica = this.byId.get(MachineId.fromName(section.name))
+      if (replica === undefined) throw new Error(lacking(`the state machine ${section.name}`))
+      if (replica === this.onDisk && section !== machines.at(-1))
+        throw new Error(
+          `the snapshot has ${section.name} as a state in memory, but this binary keeps it on disk`
+        )
+      return replica === this.onDisk && lastIndex <= this.recoveredIndex
+        ? { add: constVoid, finish: constVoid }
+        : replica.restore(section, lastIndex)
+    })
+    const splitter = new Sections.Splitter(parts.length, (position, bytes) => parts[position]!.add(bytes))
+    return {
+      add: (chunk) => splitter.add(chunk),
+      step: () => parts.some((part) => part.step?.() === true),
+      lastOffset: () => splitter.lastOffset,
+      finish: () => {
+        splitter.finish()
+        for (const part of parts) part.finish()
+        for (const { name } of removed) this.byId.get(MachineId.fromName(name))?.remove()
+        this.removed = removed
+        this.clock = {
+          index: lastIndex,
+          term: meta.lastTerm,
+          timestampMillis: meta.lastTimestampMillis,
+          termStartMillis: meta.termStartMillis,
+          uptimeMillis: meta.uptimeMillis ?? 0
+        }
+      }
+    }
+  }
+}
+
+const lacking = (what: string): string =>
+  `the cluster runs ${what} that this binary lacks. The data is intact: add that machine to the list of this node`

@@ -1,0 +1,126 @@
+/**
+ * Implements `meta.schedule` and `meta.cancel`. It collects the calls of one handler, and changes the table only if the
+ * command succeeds.
+ */
+import * as Duration from "effect/Duration"
+import * as Formatter from "effect/Formatter"
+import * as Option from "effect/Option"
+import { messageOf } from "../../RaftError.ts"
+import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
+import { CommandDefect, type Machine } from "../model/Machine.ts"
+import { type Item, makeItem, maxTableBytes, type ScheduleTable } from "./ScheduleTable.ts"
+
+/** A command that is due goes into a log entry, which must fit into a message whatever `maxCommandBytes` is. */
+const maxItemBytes = 64 * 1024
+const maxKeyLength = 1024
+/** A thousand years. A due time stays a valid date. */
+const maxDelayMillis = 1000 * 366 * 86_400_000
+
+export class Planner {
+  private readonly machine: Pick<Machine, "encodeItem">
+  private readonly table: ScheduleTable
+  /** The command whose handler runs. */
+  private meta: ApplyMeta | undefined
+  /** Its new items, and the keys that it has cancelled, in the order of the calls. */
+  private steps: Array<Item | string> = []
+  /** The size of the item that each of its keys has after these steps. */
+  private readonly bytesByKey = new Map<string, number>()
+  private addedBytes = 0
+
+  constructor(machine: Pick<Machine, "encodeItem">, table: ScheduleTable) {
+    this.machine = machine
+    this.table = table
+  }
+
+  begin(meta: ApplyMeta): void {
+    this.meta = meta
+  }
+
+  end(hasSucceeded: boolean): void {
+    this.meta = undefined
+    if (this.steps.length === 0) return
+    const { steps, table } = this
+    this.steps = []
+    this.bytesByKey.clear()
+    this.addedBytes = 0
+    if (!hasSucceeded) return
+    for (const step of steps) {
+      if (typeof step === "string") table.remove(table.withKey(step))
+      else table.add(step)
+    }
+  }
+
+  readonly schedule = (name: string, payload: object, options?: ScheduleOptions): void => {
+    const { index, machineVersion, timestampMillis } = this.running("schedule")
+    try {
+      const { after = 0, cancellable = true, key, ...unknown } = options ?? {}
+      for (const option in unknown)
+        throw new Error(`unknown option ${option}; expected after, key or cancellable`)
+      if (typeof cancellable !== "boolean") throw new Error("cancellable must be true or false")
+      if (key !== undefined) validateKey(key)
+      const { bytes, isJob } = this.machine.encodeItem(machineVersion, name, payload)
+      if (bytes.byteLength > maxItemBytes)
+        throw new Error(
+          `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`
+        )
+      // With the time, because a restored cluster may reuse an index.
+      const id = [timestampMillis, index, this.steps.length].map((part) => part.toString(36)).join("-")
+      const dueMillis = timestampMillis + toDelayMillis(after)
+      this.add(makeItem({ id, dueMillis, key, isJob, isCancellable: cancellable }, bytes))
+    } catch (cause) {
+      throw new CommandDefect(`cannot schedule ${Formatter.format(name)}: ${messageOf(cause)}`)
+    }
+  }
+
+  readonly cancel = (key: string): void => {
+    this.running("cancel")
+    try {
+      validateKey(key)
+    } catch (cause) {
+      throw new CommandDefect(`cannot cancel: ${messageOf(cause)}`)
+    }
+    this.addedBytes -= this.bytesOfKey(key)
+    this.bytesByKey.set(key, 0)
+    this.steps.push(key)
+  }
+
+  private running(method: string): ApplyMeta {
+    if (this.meta !== undefined) return this.meta
+    throw new Error(
+      `meta.${method} was called after its handler had returned. Call it synchronously in apply`
+    )
+  }
+
+  private bytesOfKey(key: string): number {
+    return this.bytesByKey.get(key) ?? this.table.withKey(key)?.record.byteLength ?? 0
+  }
+
+  private add(item: Item): void {
+    const { key, record } = item
+    const addedBytes = this.addedBytes + record.byteLength - (key === undefined ? 0 : this.bytesOfKey(key))
+    if (this.table.bytes + addedBytes > maxTableBytes)
+      throw new Error(
+        `the schedule is full: its ${this.table.size} items take ${this.table.bytes} of ${maxTableBytes} bytes. ` +
+          "Check that jobs are run and succeed, or cancel items"
+      )
+    this.addedBytes = addedBytes
+    if (key !== undefined) this.bytesByKey.set(key, record.byteLength)
+    this.steps.push(item)
+  }
+}
+
+/** UTF-8 cannot store a lone surrogate, so a restored node would have another key. */
+const validateKey = (key: unknown): void => {
+  if (typeof key !== "string" || key.length > maxKeyLength || !key.isWellFormed())
+    throw new Error(`the key must be a well-formed string of at most ${maxKeyLength} characters`)
+}
+
+const toDelayMillis = (after: Duration.Input): number => {
+  // `Duration` turns NaN into zero.
+  const duration = Number.isNaN(after) ? undefined : Option.getOrUndefined(Duration.fromInput(after))
+  const millis = duration === undefined ? NaN : Duration.toMillis(duration)
+  if (millis >= 0 && millis <= maxDelayMillis) return Math.ceil(millis)
+  throw new Error(
+    `after is ${Formatter.format(after)}; expected a duration from 0 to 1,000 years, such as "10 minutes" or a number of milliseconds`
+  )
+}

@@ -1,0 +1,51 @@
+/** Describes a machine's schedule for its status, its metrics and operators. */
+import type { Machine } from "../model/Machine.ts"
+import type { ScheduledItem, ScheduleStatus } from "../model/RaftStatus.ts"
+import type { Scheduler } from "./Scheduler.ts"
+import { type Item, payloadOf, type ScheduleTable } from "./ScheduleTable.ts"
+
+export interface Sources {
+  readonly machine: Machine
+  readonly table: ScheduleTable
+  readonly failureOf: Scheduler["failureOf"]
+}
+
+const describe = ({ failureOf, machine }: Sources, item: Item): ScheduledItem => ({
+  id: item.id,
+  machine: machine.name,
+  name: machine.nameItem(item.isJob, payloadOf(item)),
+  kind: item.isJob ? "Job" : "Command",
+  key: item.key ?? null,
+  dueMillis: item.dueMillis,
+  cancellable: item.isCancellable,
+  attempts: failureOf(item)?.attempts ?? 0,
+  lastError: failureOf(item)?.lastError ?? null
+})
+
+/** `wallMillis` stands for the log's time, which only the leader knows. */
+export const status = (sources: Sources, wallMillis: number): ScheduleStatus => {
+  const { failureOf, table } = sources
+  let [oldest, worst]: Array<Item | undefined> = []
+  let [failing, mostAttempts] = [0, 0]
+  for (const item of table.all()) {
+    if (item.dueMillis < (oldest?.dueMillis ?? wallMillis)) oldest = item
+    const attempts = item.isJob ? (failureOf(item)?.attempts ?? 0) : 0
+    if (attempts > 0) failing += 1
+    if (attempts > mostAttempts) [worst, mostAttempts] = [item, attempts]
+  }
+  return {
+    count: table.size,
+    bytes: table.bytes,
+    overdueMillis: oldest === undefined ? 0 : Math.ceil(wallMillis - oldest.dueMillis),
+    oldestOverdue: oldest === undefined ? null : describe(sources, oldest),
+    failingJobs: failing,
+    mostFailed: worst === undefined ? null : describe(sources, worst)
+  }
+}
+
+/** The first items by their due time. */
+export const list = (sources: Sources, limit: number): ReadonlyArray<ScheduledItem> =>
+  Array.from(sources.table.all())
+    .sort((a, b) => a.dueMillis - b.dueMillis)
+    .slice(0, limit)
+    .map((item) => describe(sources, item))

@@ -1,0 +1,161 @@
+/**
+ * Fires the schedule of one state machine while this node leads.
+ *
+ * For a command that is due, the leader proposes an entry that removes the item and applies the command. A second such
+ * entry, for example by the next leader, finds no item, so the command runs exactly once. For a job the leader first runs the
+ * handler, and proposes the removal when that has succeeded. A leader may fail in between, so a job runs at least once.
+ */
+import * as Cause from "effect/Cause"
+import * as Deferred from "effect/Deferred"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as FiberSet from "effect/FiberSet"
+import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import * as SubscriptionRef from "effect/SubscriptionRef"
+import { messageOf } from "../../RaftError.ts"
+import * as Timestamps from "../consensus/Timestamps.ts"
+import type { NewEntry } from "../model/LogEntry.ts"
+import type { Machine } from "../model/Machine.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import * as DueQueue from "./DueQueue.ts"
+import * as ScheduleEntry from "./ScheduleEntry.ts"
+import { type Item, payloadOf, type ScheduleTable } from "./ScheduleTable.ts"
+
+export type SchedulingNode = Pick<
+  RunningNode,
+  "confirmRead" | "nowMillis" | "propose" | "proposeAll" | "state" | "status" | "wallMillis"
+>
+
+/** A job's handler. It is interrupted when this node no longer leads. */
+export type JobHandler = (
+  payload: object,
+  job: { readonly id: string; readonly attempt: number }
+) => Effect.Effect<unknown, unknown, Scope.Scope>
+
+/** The attempts of a job that this leader has seen fail. */
+export interface JobFailure {
+  readonly attempts: number
+  readonly lastError: string
+}
+
+export interface Scheduler {
+  /** Fires the commands. Until the table has its first item, it only waits. */
+  readonly runCommands: Effect.Effect<void>
+  /** Runs the jobs, at most `concurrency` of each name at a time. */
+  readonly runJobs: (
+    handlers: Readonly<Record<string, JobHandler>>,
+    concurrency: number
+  ) => Effect.Effect<void>
+  readonly failureOf: (item: Item) => JobFailure | undefined
+}
+
+/** The commands that are proposed together. The next ones wait until these are applied, which leaves room for clients. */
+const batchSize = 128
+/** After a proposal has failed, for example during a leadership transfer. */
+const retryMillis = 100
+const initialBackoffMillis = 1_000
+const maxBackoffMillis = 60_000
+const maxErrorLength = 500
+
+export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTable): Scheduler => {
+  let failures = new WeakMap<Item, JobFailure>()
+
+  const logMillis = (): number => {
+    const { role } = node.state()
+    if (role._tag !== "Leader") return -Infinity
+    const readings = { nowMillis: node.nowMillis(), wallMillis: node.wallMillis(), jitter: 0 }
+    return Math.floor(Timestamps.next(role.logTime, readings).logMillis)
+  }
+
+  const firstItem = Effect.suspend(() => {
+    if (table.size > 0) return Effect.void
+    const added = Deferred.makeUnsafe<void>()
+    const stop = table.onAdded(() => Deferred.doneUnsafe(added, Effect.void))
+    return Deferred.await(added).pipe(Effect.ensuring(Effect.sync(stop)), Effect.andThen(Effect.yieldNow))
+  })
+
+  /** The read makes sure that the table has the removals of earlier leaders, so that no job is repeated needlessly. */
+  const whileLeading = (task: Effect.Effect<never>): Effect.Effect<void> => {
+    const confirmed = Effect.retry(node.confirmRead({ mayUseLease: false }), Schedule.spaced(retryMillis))
+    const terms = SubscriptionRef.changes(node.status).pipe(
+      Stream.map(({ role, term }) => (role === "Leader" ? term : undefined)),
+      Stream.changes,
+      Stream.switchMap((term) =>
+        term === undefined ? Stream.never : Stream.fromEffect(Effect.andThen(Effect.orDie(confirmed), task))
+      )
+    )
+    return Effect.andThen(firstItem, Stream.runDrain(terms))
+  }
+
+  const fireCommands = Effect.gen(function* () {
+    const queue = yield* DueQueue.make(table, logMillis, ({ isJob }) => !isJob)
+    while (true) {
+      const items = yield* queue.take(batchSize)
+      const entries = items.map((item) => toEntry(machine, item.id, payloadOf(item)))
+      let hasFailed = false
+      yield* node.proposeAll(entries, (_, outcome) => void (hasFailed ||= Exit.isFailure(outcome)))
+      const left = items.filter((item) => table.get(item.id) === item)
+      for (const item of left) queue.retry(item, 1)
+      if (hasFailed && left.length > 0) yield* Effect.sleep(retryMillis)
+    }
+  }).pipe(Effect.scoped)
+
+  const onFailure = (queue: DueQueue.DueQueue, name: string, item: Item, cause: Cause.Cause<unknown>) => {
+    const attempts = (failures.get(item)?.attempts ?? 0) + 1
+    const lastError = messageOf(Cause.squash(cause)).slice(0, maxErrorLength)
+    const backoffMillis = Math.min(maxBackoffMillis, initialBackoffMillis * 2 ** (attempts - 1))
+    failures.set(item, { attempts, lastError })
+    queue.retry(item, backoffMillis)
+    return Effect.logWarning(
+      `${machine.name}: attempt ${attempts} of the job ${name} (${item.id}) has failed, and the next is in ${backoffMillis / 1000} s: ${lastError}`
+    )
+  }
+
+  const runNamed = Effect.fnUntraced(function* (name: string, handler: JobHandler, concurrency: number) {
+    const accepts = (item: Item) => item.isJob && machine.nameItem(true, payloadOf(item)) === name
+    const queue = yield* DueQueue.make(table, logMillis, accepts)
+    const permits = yield* Semaphore.make(concurrency)
+    const fibers = yield* FiberSet.make()
+    const attempt = (item: Item) =>
+      Effect.suspend(() => {
+        const { _tag, ...payload } = machine.decodeItem(machine.version, true, payloadOf(item))
+        return Effect.scoped(
+          handler(payload, { id: item.id, attempt: (failures.get(item)?.attempts ?? 0) + 1 })
+        )
+      })
+    const remove = ({ id }: Item) =>
+      Effect.orDie(Effect.retry(node.propose(toEntry(machine, id)), Schedule.spaced(retryMillis)))
+    while (true) {
+      // The permit first, so that a job that is cancelled while it waits does not begin.
+      yield* permits.take(1)
+      const item = (yield* queue.take(1))[0]!
+      const run = Effect.matchCauseEffect(attempt(item), {
+        onSuccess: () => remove(item),
+        onFailure: (cause) => onFailure(queue, name, item, cause)
+      })
+      yield* FiberSet.run(fibers, Effect.ensuring(run, permits.release(1)))
+    }
+  }, Effect.scoped)
+
+  return {
+    runCommands: whileLeading(fireCommands),
+    runJobs: (handlers, concurrency) =>
+      whileLeading(
+        Effect.forEach(Object.entries(handlers), ([name, handler]) => runNamed(name, handler, concurrency), {
+          concurrency: "unbounded",
+          discard: true
+        }).pipe(Effect.andThen(Effect.never), Effect.ensuring(Effect.sync(() => (failures = new WeakMap()))))
+      ),
+    failureOf: (item) => failures.get(item)
+  }
+}
+
+/** The entry that fires a command, or without one, removes the item. */
+export const toEntry = (machine: Pick<Machine, "id">, id: string, command?: Uint8Array): NewEntry => ({
+  kind: "Schedule",
+  machine: machine.id,
+  payload: ScheduleEntry.encode({ id, command })
+})
