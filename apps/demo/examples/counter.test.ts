@@ -8,9 +8,9 @@ it.effect("the majority continues without its leader", () =>
     const cluster = yield* RaftTest.make(Counter, { size: 3 })
     const leader = yield* cluster.awaitLeader()
     yield* cluster.isolate(leader)
-    assert.strictEqual(yield* cluster.client.Increment({ by: 2 }), 2)
-    assert.strictEqual(cluster.stateOf(leader), 0)
+    assert.strictEqual(yield* cluster.client(Counter).Increment({ by: 2 }), 2)
+    assert.strictEqual(cluster.stateOf(Counter, leader), 0)
     yield* cluster.heal
-    yield* cluster.until("it has caught up", () => cluster.stateOf(leader) === 2)
+    yield* cluster.until("it has caught up", () => cluster.stateOf(Counter, leader) === 2)
   })
 )

@@ -310,9 +310,11 @@ describe("13 Start and applyCh", () => {
       yield* cluster.isolate(deposed)
       // The second command gets the index at which the next leader puts its first, after its no-op.
       const lost = yield* cluster.drive(
-        Effect.forEach(["a", "b"], (command) => Start.start([cluster.node(deposed)], command))
+        Effect.forEach(["a", "b"], (command) =>
+          Start.start([cluster.machineNode(Start.Register, deposed)], command)
+        )
       )
-      const leader = cluster.node(yield* cluster.awaitLeader({ among: others }))
+      const leader = cluster.machineNode(Start.Register, yield* cluster.awaitLeader({ among: others }))
       const kept = yield* cluster.drive(Start.start([leader], "c"))
       assert.strictEqual(kept.index, lost[1]!.index)
       const outcomes = Effect.forEach([...lost, kept], (started) => Start.isCommitted(leader, started))

@@ -7,7 +7,7 @@ import { Jobs, LeaseLost } from "../examples/recipes/jobs/Jobs.ts"
 it.effect("a job belongs to its worker until the lease has ended, then to the next one", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Jobs, { size: 3, seed: "jobs" })
-    const jobs = cluster.client
+    const jobs = cluster.client(Jobs)
     yield* jobs.Enqueue({ task: "mail" })
     const { attempt, id, task } = (yield* jobs.Claim())!
     assert.deepStrictEqual([task, attempt], ["mail", 1])
@@ -28,7 +28,7 @@ it.effect("a job belongs to its worker until the lease has ended, then to the ne
 
 it.effect("a job of the schedule is added once, also if two leaders enqueue it", () =>
   Effect.gen(function* () {
-    const { client: jobs } = yield* RaftTest.make(Jobs, { size: 3, seed: "schedule" })
+    const jobs = (yield* RaftTest.make(Jobs, { size: 3, seed: "schedule" })).client(Jobs)
     for (const scheduledMillis of [5000, 10_000, 5000, 10_000])
       yield* jobs.Enqueue({ task: "report", scheduledMillis })
     yield* jobs.Enqueue({ task: "mail" })

@@ -75,6 +75,7 @@ export { PriorityQueue } from "./internal/model/PriorityQueue.ts"
 export { Replicas } from "./internal/node/Replicas.ts"
 export * as Replica from "./internal/node/Replica.ts"
 export { encodeReply } from "./internal/node/Replica.ts"
+export * as ScheduleEntry from "./internal/schedule/ScheduleEntry.ts"
 export {
   isProposalRequest,
   isStreamRequest,

@@ -1,5 +1,5 @@
 /** What an operator does to the directory of a node between two starts. */
-import { RaftTransport } from "@effect-raft/core"
+import { RaftNode, RaftTransport } from "@effect-raft/core"
 import { FileAdmin, FileStorage } from "@effect-raft/storage-file"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -106,11 +106,11 @@ describe.concurrent("a node with a directory", () => {
       const deploy = (migration: string) => {
         class Next extends SqlMachine.Service<Next>()("test/Notes", { previous: Notes, migration }) {}
         const migrated = Effect.repeat(FileAdmin.inspect(directory), {
-          until: ({ snapshots }) => snapshots.at(-1)?.meta?.machineVersion === 1,
+          until: ({ snapshots }) => snapshots.at(-1)?.meta?.machines?.[0]?.version === 1,
           schedule: Schedule.spaced(10)
         })
         const node = Next.layer({ ...alone, config: { snapshotEveryEntries: 1 } })
-        return Effect.flatMap(Next.Node, ({ failure }) => Effect.raceFirst(migrated, failure)).pipe(
+        return Effect.flatMap(RaftNode.RaftNode, ({ failure }) => Effect.raceFirst(migrated, failure)).pipe(
           Effect.provide(Layer.provide(node, nodeIn(directory)))
         )
       }

@@ -1,24 +1,28 @@
 /**
- * Tests a state machine in a whole cluster in memory: real nodes, a simulated network and disks, and virtual time.
+ * Tests state machines, and the application around them, in a whole cluster in memory: real nodes, a simulated network and disks, and virtual time.
  *
- * {@link make} starts a cluster for a particular situation, such as a partition. {@link simulate} runs the machine under
+ * {@link make} starts a cluster for a particular situation, such as a partition. {@link simulate} runs the machines under
  * random faults. Both check the safety properties of the Raft paper (figure 3) at each step of each node.
  *
  * @since 0.1.0
  */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import type { MachineNode, RaftNode, StartError } from "@effect-raft/core/RaftNode"
-import type { Class } from "@effect-raft/core/StateMachine"
+import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
 import { RaftOptions } from "@effect-raft/core/unstable"
+import type * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import type { Fate, FaultyDisk, LinkSettings } from "./Faults.ts"
 import * as TestCluster from "./internal/cluster/TestCluster.ts"
 import type { NotReached } from "./internal/cluster/Nodes.ts"
+import type { Invariant } from "./internal/invariants/MachineChecks.ts"
 import * as LinkFaults from "./internal/network/LinkFaults.ts"
 
 export { NotReached } from "./internal/cluster/Nodes.ts"
+export type { Invariant } from "./internal/invariants/MachineChecks.ts"
 export {
   addToSummary,
   emptySummary,
@@ -38,7 +42,7 @@ export type { Answer, Call, Read, Streams, Turn, Workload } from "./internal/sim
  * @category models
  * @since 0.1.0
  */
-export interface Options<Machine, State> {
+export interface Options<M extends Machines, A = never, E = never, R = never> {
   /** The number of members, with the ids n1, n2, … Default: 3. */
   readonly size?: number | undefined
   /** The number of further nodes, which wait to be added at the address `memory:<id>`. Default: 0. */
@@ -53,48 +57,60 @@ export interface Options<Machine, State> {
   readonly disk?: FaultyDisk | undefined
   /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
   readonly trace?: boolean | undefined
-  /** Checked on every node after every command. The test fails if it returns `false` or throws. */
-  readonly invariant?: ((state: State) => boolean | void) | undefined
-  /** An earlier version of the state machine, which the nodes run until {@link Cluster.deploy}. */
-  readonly startWith?: Machine | undefined
+  /** Conditions on the states: `[RaftTest.invariant(Bank, (accounts) => …)]`. */
+  readonly invariants?: ReadonlyArray<Invariant> | undefined
+  /** Earlier versions of the machines, or only some of them, which the nodes run until {@link Cluster.deploy}. */
+  readonly startWith?: Versions<M> | undefined
+  /**
+   * The application that runs inside each node, such as `Shop.layerJobs(…)`. It is built anew at each start, with that node's
+   * machines, their `Node`s and `RaftNode`. Its other requirements come from the caller of `make`, and all nodes share them.
+   */
+  readonly app?: Layer.Layer<A, E, R> | undefined
 }
 
 /**
- * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, in `stop` and `restart`, and in
- * `awaitLeader`, `until`, `drive` and `advance`. A node id that the cluster does not have is a defect.
+ * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, while a node stops or builds its `app`, and in
+ * `awaitLeader`, `until`, `drive` and `advance`. A node id or a machine that the cluster does not have is a defect.
  *
  * @category models
  * @since 0.1.0
  */
-export interface Cluster<State, Command, Methods> {
+export interface Cluster<M extends Machines, A = never, E = never> {
   readonly nodeIds: ReadonlyArray<string>
 
   /**
-   * The service of the state machine, as `yield* Counter` returns it, through a running node that knows the leader. Its
+   * The service of a state machine, as `yield* Counter` returns it, through a running node that knows the leader. Its
    * commands are retried and applied exactly once.
    */
-  readonly client: Methods
+  readonly client: <One extends Each<M>>(machine: One) => One["Service"]
   /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
-  readonly at: (nodeId: string) => Methods
+  readonly at: <One extends Each<M>>(machine: One, nodeId: string) => One["Service"]
   /** Like `at`, for a remote client that has this version of the state machine, such as one that was not upgraded yet. */
-  readonly remote: <Other>(
-    machine: Pick<Class<unknown, string, unknown, unknown, Other>, "internals">,
-    nodeId: string
-  ) => Other
+  readonly remote: <One extends Version<M>>(machine: One, nodeId: string) => One["Service"]
   /** The `RaftNode` of a node's latest start. Its calls do not advance the time: pass them to `drive`. */
-  readonly node: (nodeId: string) => RaftNode["Service"] & Omit<MachineNode<State, Command>, "status">
+  readonly node: (nodeId: string) => RaftNode["Service"]
+  /** Likewise, what `yield* Counter.Node` returns in that node. */
+  readonly machineNode: <One extends Each<M>>(
+    machine: One,
+    nodeId: string
+  ) => MachineNode<StateOf<One>, CommandOf<One>>
   /** The state that a running node has now, which may be stale. */
-  readonly stateOf: (nodeId: string) => State
+  readonly stateOf: <One extends Each<M>>(machine: One, nodeId: string) => StateOf<One>
+  /** The services of `app` in a running node, and those that it was built with, for `Effect.provide`. Use them with `drive`. */
+  readonly app: (nodeId: string) => Context.Context<A | Services<M>>
 
-  /** Starts a stopped node with the contents of its disk. */
-  readonly start: (nodeId: string) => Effect.Effect<void, StartError>
-  /** Stops a node gracefully. A leader transfers its leadership first. */
+  /** Starts a stopped node with the contents of its disk. If a majority runs, it waits until `app` is built, and fails with its error. */
+  readonly start: (nodeId: string) => Effect.Effect<void, StartError | E>
+  /** Stops a node gracefully: `app` closes first, and then a leader transfers its leadership. */
   readonly stop: (nodeId: string) => Effect.Effect<void>
   /** `stop`, and then `start`. */
-  readonly restart: (nodeId: string) => Effect.Effect<void, StartError>
-  /** Restarts a node with another version of the state machine, as in a rolling upgrade or a rollback. */
-  readonly deploy: (nodeId: string, machine: Version) => Effect.Effect<void, StartError>
-  /** A power failure: writes that were not fsynced are lost, unless `fate` is "Kept". */
+  readonly restart: (nodeId: string) => Effect.Effect<void, StartError | E>
+  /** Restarts a node with other versions of the machines, or only some of them, as in a rolling upgrade or a rollback. */
+  readonly deploy: (nodeId: string, machines: Versions<M>) => Effect.Effect<void, StartError | E>
+  /**
+   * A power failure: writes that were not fsynced are lost, unless `fate` is "Kept". The timers of `app` stop. Its finalizers
+   * run when the node is dead, and nothing waits for them.
+   */
   readonly kill: (nodeId: string, fate?: Fate) => Effect.Effect<void>
   /** Like `kill`, and the disk is empty at the next `start`. */
   readonly wipe: (nodeId: string) => Effect.Effect<void>
@@ -141,10 +157,24 @@ export interface Cluster<State, Command, Methods> {
   readonly trace: () => ReadonlyArray<string>
 }
 
-type Version<Name extends string = string> = Pick<
-  Class<unknown, Name, unknown, unknown, unknown>,
-  "internals" | "key"
->
+/** Any version of one of the machines. */
+type Version<M extends Machines> = Any & { readonly key: Each<M>["key"] }
+
+type Versions<M extends Machines> = Version<M> | ReadonlyArray<Version<M>>
+
+/**
+ * A condition that is checked on every node after every command of this machine. The test fails if it returns `false` or throws.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const invariant = <M extends Any>(
+  machine: M,
+  holds: (state: StateOf<M>) => boolean | void
+): Invariant => ({
+  machine,
+  holds
+})
 
 interface Within {
   /** The call fails with `NotReached` after this much virtual time. Default: 10 seconds. */
@@ -152,8 +182,8 @@ interface Within {
 }
 
 /**
- * Starts a cluster that runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. The current call
- * dies, with the seed and the last events, if a safety property or the `invariant` is violated, if two nodes differ, or if
+ * Starts a cluster with one machine or a list of them, which runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. The current call
+ * dies, with the seed and the last events, if a safety property or an invariant is violated, if two nodes differ, or if
  * a handler reads a clock, takes a random number, mutates the state or returns one that its Schema refuses. When the scope
  * closes, the states of all nodes are compared.
  *
@@ -174,8 +204,8 @@ interface Within {
  *   Effect.gen(function* () {
  *     const cluster = yield* RaftTest.make(Counter)
  *     yield* cluster.isolate(yield* cluster.awaitLeader())
- *     yield* cluster.client.Add({ by: 1 })
- *     assert.strictEqual(yield* cluster.client.state(), 1)
+ *     yield* cluster.client(Counter).Add({ by: 1 })
+ *     assert.strictEqual(yield* cluster.client(Counter).state(), 1)
  *   })
  * )
  * ```
@@ -183,16 +213,17 @@ interface Within {
  * @category constructors
  * @since 0.1.0
  */
-export const make = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>,
-  options: Options<Version<NoInfer<Name>>, NoInfer<State>> = {}
-): Effect.Effect<Cluster<State, Command, Methods>, StartError, Scope.Scope> =>
+export const make = <const M extends Machines, A = never, E = never, R = never>(
+  machines: M,
+  options: Options<NoInfer<M>, A, E, R> = {}
+): Effect.Effect<Cluster<M, A, E>, StartError | E, Scope.Scope | Exclude<R, Services<M>>> =>
   Effect.gen(function* () {
-    const { disk, invariant, seed = "1", size = 3, spares = 0, startWith = machine, trace = true } = options
-    const deployed = new Map<string, Version>()
+    const { disk, invariants, seed = "1", size = 3, spares = 0, startWith = machines, trace = true } = options
+    const deployed = new Map<string, Machines>()
     const config = yield* RaftOptions.toConfig(options.config)
     const settings = {
-      checks: { invariant, mustNotThrow: false },
+      app: options.app as TestCluster.Options["app"],
+      checks: { invariants, mustNotThrow: false },
       size,
       spares,
       seed,
@@ -201,11 +232,13 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       network: LinkFaults.resolve(options.network ?? {})
     }
     const cluster = yield* TestCluster.make(
-      machine,
+      machines as never,
       disk === undefined ? settings : { ...settings, disk },
       (nodeId) => deployed.get(nodeId) ?? startWith
     )
     const { network, nodeIds } = cluster
+    const awaitApps = cluster.awaitApps as Effect.Effect<void, E>
+    yield* awaitApps
 
     /** A fault for a misspelled id would do nothing, and the test would pass. */
     const known = (nodeId: string): string => {
@@ -217,20 +250,22 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       to: known(to)
     })
 
-    return {
+    const made: Cluster<M, A, E> = {
       nodeIds,
-      client: cluster.client,
-      at: (nodeId) => cluster.at(known(nodeId)),
-      remote: (version, nodeId) => cluster.remote(version, known(nodeId)),
-      node: (nodeId) => cluster.node(known(nodeId)),
-      stateOf: (nodeId) => cluster.stateOf(known(nodeId)),
-      start: (nodeId) => cluster.start(known(nodeId)),
+      client: (machine) => cluster.of(machine).client,
+      at: (machine, nodeId) => cluster.of(machine).at(known(nodeId)),
+      remote: (version, nodeId) => cluster.of(version).remote(version, known(nodeId)),
+      node: (nodeId) => cluster.raftNode(known(nodeId)),
+      machineNode: (machine, nodeId) => cluster.of(machine).machineNode(known(nodeId)),
+      stateOf: (machine, nodeId) => cluster.of(machine).stateOf(known(nodeId)),
+      app: (nodeId) => cluster.services(known(nodeId)) as Context.Context<A | Services<M>>,
+      start: (nodeId) => Effect.andThen(cluster.start(known(nodeId)), awaitApps),
       stop: (nodeId) => cluster.stop(known(nodeId)),
-      restart: (nodeId) => cluster.restart(known(nodeId)),
-      deploy: (nodeId, version) =>
+      restart: (nodeId) => Effect.andThen(cluster.restart(known(nodeId)), awaitApps),
+      deploy: (nodeId, versions) =>
         Effect.suspend(() => {
-          deployed.set(known(nodeId), version)
-          return cluster.restart(nodeId)
+          deployed.set(known(nodeId), versions)
+          return Effect.andThen(cluster.restart(nodeId), awaitApps)
         }),
       kill: (nodeId, fate) => cluster.kill(known(nodeId), fate),
       wipe: (nodeId) => cluster.wipe(known(nodeId)),
@@ -259,4 +294,5 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       advance: cluster.advance,
       trace: cluster.trace
     }
+    return made
   })

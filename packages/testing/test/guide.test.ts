@@ -41,12 +41,12 @@ import * as Effect from "effect/Effect"
 it.effect("a deposit survives a crash of the leader", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
-    yield* cluster.client.Deposit({ to: "ann", amount: 10 })
+    yield* cluster.client(Bank).Deposit({ to: "ann", amount: 10 })
 
     yield* cluster.kill(yield* cluster.awaitLeader())
 
-    yield* cluster.client.Transfer({ from: "ann", to: "bob", amount: 4 })
-    assert.deepStrictEqual(yield* cluster.client.state(), { ann: 6, bob: 4 })
+    yield* cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 4 })
+    assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 6, bob: 4 })
   })
 )
 // guide: end
@@ -58,12 +58,12 @@ it.effect("an isolated leader commits no deposit", () =>
     const isolated = yield* cluster.awaitLeader()
     yield* cluster.isolate(isolated)
 
-    const error = yield* Effect.flip(cluster.at(isolated).Deposit({ to: "ann", amount: 10 }))
+    const error = yield* Effect.flip(cluster.at(Bank, isolated).Deposit({ to: "ann", amount: 10 }))
     assert.strictEqual(error.outcome, "unknown")
 
     yield* cluster.heal
     yield* cluster.awaitLeader()
-    assert.deepStrictEqual(yield* cluster.at(isolated).state(), {})
+    assert.deepStrictEqual(yield* cluster.at(Bank, isolated).state(), {})
   })
 )
 // guide: end
@@ -74,14 +74,14 @@ it.effect("an acknowledged deposit is on two of three disks", () =>
     const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "3" })
     const slow = cluster.nodeIds[0]!
     yield* cluster.disk(slow).hang
-    yield* cluster.client.Deposit({ to: "ann", amount: 10 })
+    yield* cluster.client(Bank).Deposit({ to: "ann", amount: 10 })
 
     // The power fails on all nodes, before the slow disk has written anything.
     yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.kill(nodeId))
     yield* cluster.disk(slow).repair
     yield* Effect.forEach(cluster.nodeIds, cluster.start)
 
-    assert.deepStrictEqual(yield* cluster.at(slow).state(), { ann: 10 })
+    assert.deepStrictEqual(yield* cluster.at(Bank, slow).state(), { ann: 10 })
   })
 )
 // guide: end
@@ -94,14 +94,14 @@ const seeds = Array.from({ length: 5 }, (_, i) => `transfers ${i}`)
 it.effect.each(seeds)("each transfer takes place once (%s)", (seed) =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: Faults.unreliable })
-    yield* cluster.client.Deposit({ to: "ann", amount: 100 })
+    yield* cluster.client(Bank).Deposit({ to: "ann", amount: 100 })
 
     for (let i = 0; i < 20; i++) {
-      yield* cluster.client.Transfer({ from: "ann", to: "bob", amount: 1 })
+      yield* cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 1 })
       if (i % 7 === 3) yield* cluster.restart(cluster.nodeIds[i % 3]!)
     }
 
-    assert.deepStrictEqual(yield* cluster.client.state(), { ann: 80, bob: 20 })
+    assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 80, bob: 20 })
   })
 )
 // guide: end

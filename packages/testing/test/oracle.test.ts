@@ -34,6 +34,7 @@ const log =
           index,
           term: 1 as Term,
           kind: text === "" ? "NoOp" : "Command",
+          machine: 1,
           payload: bytes(text),
           timestampMillis: 10 * index
         }

@@ -72,7 +72,7 @@ const tests: Record<
 > = {
   layerMemory: (machine: Items) => Effect.provide(machine.use(addAll), machine.layerMemory),
   make: (machine: Items) =>
-    Effect.scoped(Effect.flatMap(RaftTest.make(machine), ({ client }) => addAll(client))),
+    Effect.scoped(Effect.flatMap(RaftTest.make(machine), ({ client }) => addAll(client(machine)))),
   simulate: (machine: Items) =>
     RaftTest.simulate(
       machine,
@@ -133,7 +133,7 @@ it.effect("a correct machine with classes, errors, Results and Dates in its stat
     }
   }) {}
   return Effect.gen(function* () {
-    const { client } = yield* RaftTest.make(Rich)
+    const client = (yield* RaftTest.make(Rich)).client(Rich)
     for (const n of [1, 2]) assert.isTrue(yield* client.Add({ n }))
   })
 })
@@ -146,7 +146,7 @@ it.effect("a field that a snapshot drops is reported", () => {
     initial: { name: "" },
     commands: { Set: { apply: () => ({ state }) } }
   }) {}
-  const test = Effect.flatMap(RaftTest.make(Lossy, { size: 1 }), ({ client }) => client.Set())
+  const test = Effect.flatMap(RaftTest.make(Lossy, { size: 1 }), ({ client }) => client(Lossy).Set())
   return Effect.map(reportOf(Effect.scoped(test)), (text) => assert.match(text, report))
 })
 
@@ -157,7 +157,7 @@ it.effect("a migration that changes the previous state is reported", () => {
     migrate: (state) => (state.items.push(0), state),
     commands: { Keep: { apply: (state) => ({ state }) } }
   }) {}
-  const test = Effect.flatMap(RaftTest.make(Next, { size: 1 }), ({ client }) => client.Keep())
+  const test = Effect.flatMap(RaftTest.make(Next, { size: 1 }), ({ client }) => client(Next).Keep())
   return Effect.map(reportOf(Effect.scoped(test)), (text) =>
     assert.match(text, /migration to version 1 changed its state in place/)
   )
@@ -190,7 +190,7 @@ describe("a divergence", () => {
     () =>
       Effect.gen(function* () {
         const test = Effect.flatMap(RaftTest.make(Seats), ({ client }) =>
-          Effect.andThen(client.Fill(), client.Hold())
+          Effect.andThen(client(Seats).Fill(), client(Seats).Hold())
         )
         assert.match(
           yield* reportOf(Effect.scoped(test)),
@@ -207,7 +207,10 @@ describe("an invariant", () => {
 
   it.effect("fails a test at the command that breaks it", () =>
     Effect.gen(function* () {
-      const test = Effect.flatMap(RaftTest.make(machine, { invariant }), ({ client }) => addAll(client))
+      const test = Effect.flatMap(
+        RaftTest.make(machine, { invariants: [RaftTest.invariant(machine, invariant)] }),
+        ({ client }) => addAll(client(machine))
+      )
       assert.match(yield* reportOf(Effect.scoped(test)), report)
     })
   )

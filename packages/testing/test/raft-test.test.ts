@@ -36,9 +36,12 @@ describe("RaftTest.make", () => {
       yield* cluster.awaitLeader()
       yield* cluster.partition(["n1", "n2"], ["n3", "n4", "n5"])
       const leader = yield* cluster.awaitLeader({ among: ["n3", "n4", "n5"] })
-      yield* cluster.at(leader).Add({ number: 2 })
+      yield* cluster.at(Evens, leader).Add({ number: 2 })
       yield* cluster.advance("1 second")
-      assert.deepStrictEqual(cluster.nodeIds.map(cluster.stateOf), [[], [], [2], [2], [2]])
+      assert.deepStrictEqual(
+        cluster.nodeIds.map((nodeId) => cluster.stateOf(Evens, nodeId)),
+        [[], [], [2], [2], [2]]
+      )
     })
   )
 
@@ -47,11 +50,11 @@ describe("RaftTest.make", () => {
       const cluster = yield* RaftTest.make(Evens, { size: 2 })
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      yield* cluster.at(leader).Add({ number: 0 })
+      yield* cluster.at(Evens, leader).Add({ number: 0 })
       yield* cluster.setLinks({ requestDelay: ["40 millis", "40 millis"] }, { from: leader, to: follower })
       yield* cluster.disk(follower).setWriteLatency("30 millis")
       const startMillis = yield* Clock.currentTimeMillis
-      yield* cluster.at(leader).Add({ number: 2 })
+      yield* cluster.at(Evens, leader).Add({ number: 2 })
       assert.closeTo((yield* Clock.currentTimeMillis) - startMillis, 75, 5)
     })
   )
@@ -59,11 +62,11 @@ describe("RaftTest.make", () => {
   it.effect("adds a spare node through the RaftNode", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Evens, { spares: 1, config: { electionTimeout: "2 seconds" } })
-      yield* cluster.client.Add({ number: 2 })
+      yield* cluster.client(Evens).Add({ number: 2 })
       const node = cluster.node(yield* cluster.awaitLeader())
       assert.strictEqual(Duration.toSeconds(node.config.electionTimeout), 2)
       yield* cluster.drive(node.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" }))
-      yield* cluster.until("n4 has the list", () => cluster.stateOf("n4").length === 1)
+      yield* cluster.until("n4 has the list", () => cluster.stateOf(Evens, "n4").length === 1)
     })
   )
 

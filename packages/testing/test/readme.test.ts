@@ -15,10 +15,10 @@ it.effect("the majority continues during a partition", () =>
     const leader = yield* cluster.awaitLeader()
 
     yield* cluster.isolate(leader)
-    yield* cluster.client.Add({ by: 1 })
-    assert.strictEqual(cluster.stateOf(leader), 0)
+    yield* cluster.client(Counter).Add({ by: 1 })
+    assert.strictEqual(cluster.stateOf(Counter, leader), 0)
 
     yield* cluster.heal
-    yield* cluster.until("the old leader has caught up", () => cluster.stateOf(leader) === 1)
+    yield* cluster.until("the old leader has caught up", () => cluster.stateOf(Counter, leader) === 1)
   })
 )

@@ -60,12 +60,13 @@ describe("OnDiskContract detects", () => {
     "a flush that does nothing": (files) => ({ ...files, flush: Effect.void }),
     "a copy with uncommitted changes": (files) => ({
       ...files,
-      export: Effect.map(files.export, ({ position }) => {
-        const bytes = encode(files.state)
-        const read = (offset: number, maxBytes: number) =>
-          Effect.succeed(bytes.slice(offset, offset + maxBytes))
-        return { position, sizeBytes: bytes.byteLength, read }
-      })
+      export: (onPinned) =>
+        Effect.map(files.export(onPinned), ({ position }) => {
+          const bytes = encode(files.state)
+          const read = (offset: number, maxBytes: number) =>
+            Effect.succeed(bytes.slice(offset, offset + maxBytes))
+          return { position, sizeBytes: bytes.byteLength, read }
+        })
     }),
     "an installation that switches by itself": (files) => ({
       ...files,

@@ -14,7 +14,7 @@ class Counter extends StateMachine.Service<Counter>()("Counter", {
 it.effect("a trace has a line for each message and decision, and none of a node after its crash", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { size: 3, seed: "1" })
-    yield* cluster.client.Increment()
+    yield* cluster.client(Counter).Increment()
     yield* cluster.kill("n3")
     yield* cluster.advance("1 second")
     const lines = cluster.trace()
@@ -39,7 +39,7 @@ it.effect("a trace has a line for each message and decision, and none of a node 
 it.effect("no trace is recorded if it is disabled", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { size: 1, trace: false })
-    yield* cluster.client.Increment()
+    yield* cluster.client(Counter).Increment()
     assert.isEmpty(cluster.trace())
   })
 )

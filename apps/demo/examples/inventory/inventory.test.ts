@@ -11,18 +11,18 @@ it.effect("the last item is sold once, although the network is partitioned", () 
   Effect.gen(function* () {
     yield* TestClock.setTime(Date.parse("2030-01-01T12:00:00Z"))
     const cluster = yield* RaftTest.make(Inventory)
-    yield* cluster.client.Restock({ item: "tea", count: 1 })
+    yield* cluster.client(Inventory).Restock({ item: "tea", count: 1 })
     const old = yield* cluster.awaitLeader()
     const majority = cluster.nodeIds.filter((nodeId) => nodeId !== old)
     yield* cluster.partition([old], majority)
-    const lost = yield* Effect.flip(cluster.at(old).Buy({ customer: "ann", item: "tea" }))
+    const lost = yield* Effect.flip(cluster.at(Inventory, old).Buy({ customer: "ann", item: "tea" }))
     assert.strictEqual(lost._tag, "RaftError")
-    const leader = cluster.at(yield* cluster.awaitLeader({ among: majority }))
+    const leader = cluster.at(Inventory, yield* cluster.awaitLeader({ among: majority }))
     yield* leader.Buy({ customer: "bob", item: "tea" })
     yield* cluster.heal
     assert.strictEqual((yield* Effect.flip(leader.Buy({ customer: "ann", item: "tea" })))._tag, "SoldOut")
     yield* cluster.advance("5 seconds")
-    const orders = cluster.stateOf(old).all`SELECT customer, date(placed) AS day FROM orders`
+    const orders = cluster.stateOf(Inventory, old).all`SELECT customer, date(placed) AS day FROM orders`
     assert.deepEqual(orders, [{ customer: "bob", day: "2030-01-01" }])
   })
 )
@@ -38,17 +38,20 @@ it.effect("a full shelf is a typed error", () =>
 it.effect("a rolling upgrade adds the index that a query lacks", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(InventoryV1, { startWith: Inventory })
-    yield* cluster.client.Restock({ item: "tea", count: 1 })
-    yield* cluster.client.Buy({ customer: "ann", item: "tea" })
-    yield* cluster.client.OrdersOf({ customer: "ann" })
+    yield* cluster.client(InventoryV1).Restock({ item: "tea", count: 1 })
+    yield* cluster.client(InventoryV1).Buy({ customer: "ann", item: "tea" })
+    yield* cluster.client(InventoryV1).OrdersOf({ customer: "ann" })
     assert.deepInclude(SqlMachine.fullScans(Inventory)[0], { handler: "OrdersOf", plan: "SCAN orders" })
 
     for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, InventoryV1)
     yield* cluster.advance("5 seconds")
-    assert.lengthOf(yield* cluster.client.OrdersOf({ customer: "ann" }), 1)
+    assert.lengthOf(yield* cluster.client(InventoryV1).OrdersOf({ customer: "ann" }), 1)
     assert.deepEqual(SqlMachine.fullScans(InventoryV1), [])
     for (const nodeId of cluster.nodeIds)
-      assert.lengthOf(cluster.stateOf(nodeId).all`SELECT id FROM orders INDEXED BY orders_of_customer`, 1)
+      assert.lengthOf(
+        cluster.stateOf(InventoryV1, nodeId).all`SELECT id FROM orders INDEXED BY orders_of_customer`,
+        1
+      )
   })
 )
 

@@ -29,9 +29,9 @@ it.effect("no seat is sold twice under random faults", () =>
 it.effect("a rolling upgrade keeps the sales", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Seats, { startWith: SeatsV0 })
-    yield* cluster.client.Hold({ id: "a1", user: "ann" })
-    yield* cluster.client.Buy({ id: "a1", user: "ann" })
+    yield* cluster.client(Seats).Hold({ id: "a1", user: "ann" })
+    yield* cluster.client(Seats).Buy({ id: "a1", user: "ann" })
     for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, Seats)
-    assert.strictEqual(yield* cluster.client.Refund({ id: "a1" }), 1)
+    assert.strictEqual(yield* cluster.client(Seats).Refund({ id: "a1" }), 1)
   })
 )

@@ -18,9 +18,9 @@ it.effect("a hold expires after ten minutes", () =>
 it.effect("a hold survives a crash of the leader", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(SeatsV0)
-    yield* cluster.client.Hold({ id: "a1", user: "ann" })
+    yield* cluster.client(SeatsV0).Hold({ id: "a1", user: "ann" })
     yield* cluster.kill(yield* cluster.awaitLeader())
-    yield* cluster.client.Buy({ id: "a1", user: "ann" })
-    assert.deepInclude(yield* cluster.client.Get({ id: "a1" }), { user: "ann", isSold: true })
+    yield* cluster.client(SeatsV0).Buy({ id: "a1", user: "ann" })
+    assert.deepInclude(yield* cluster.client(SeatsV0).Get({ id: "a1" }), { user: "ann", isSold: true })
   })
 )

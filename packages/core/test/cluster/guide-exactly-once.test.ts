@@ -48,7 +48,7 @@ import { readFileSync } from "node:fs"
 it.effect("the examples do what the guide says", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { size: 3, seed: "guide" })
-    const run = Effect.provideService(Counter, cluster.client)
+    const run = Effect.provideService(Counter, cluster.client(Counter))
     assert.strictEqual(yield* run(countTwice), 4)
     assert.strictEqual(yield* run(countOnce), 6)
   })

@@ -34,12 +34,12 @@ it.effect("a rolling upgrade keeps the total", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { startWith: CounterV0 })
     for (const nodeId of cluster.nodeIds) {
-      yield* cluster.client.Add({ by: 1 })
+      yield* cluster.client(Counter).Add({ by: 1 })
       yield* cluster.deploy(nodeId, Counter)
     }
-    assert.deepStrictEqual(yield* cluster.client.state(), { total: 3, resets: 0 })
-    yield* cluster.client.Reset()
-    assert.deepStrictEqual(yield* cluster.client.state(), { total: 0, resets: 1 })
+    assert.deepStrictEqual(yield* cluster.client(Counter).state(), { total: 3, resets: 0 })
+    yield* cluster.client(Counter).Reset()
+    assert.deepStrictEqual(yield* cluster.client(Counter).state(), { total: 0, resets: 1 })
   })
 )
 // guide: end
@@ -54,7 +54,7 @@ it.effect("the guide has the message for a field that is added without a new ver
       commands: {}
     }) {}
     const cluster = yield* RaftTest.make(CounterV0)
-    yield* cluster.client.Add({ by: 1 })
+    yield* cluster.client(CounterV0).Add({ by: 1 })
     const { message } = yield* Effect.flip(cluster.deploy("n1", Changed))
     assert.include(guide.replaceAll("\n", " "), message)
   })

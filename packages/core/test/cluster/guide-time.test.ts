@@ -33,13 +33,13 @@ it.effect("an owner that does not renew its lease is replaced after its duration
     const cluster = yield* RaftTest.make(Owner, { size: 3, seed: "guide" })
     yield* cluster.awaitLeader()
     const owners = [
-      yield* cluster.client.Claim({ client: "a" }),
-      yield* cluster.client.Claim({ client: "b" })
+      yield* cluster.client(Owner).Claim({ client: "a" }),
+      yield* cluster.client(Owner).Claim({ client: "b" })
     ]
     yield* cluster.advance("9 seconds")
-    owners.push(yield* cluster.client.Claim({ client: "b" }))
+    owners.push(yield* cluster.client(Owner).Claim({ client: "b" }))
     yield* cluster.advance("1 second")
-    owners.push(yield* cluster.client.Claim({ client: "b" }))
+    owners.push(yield* cluster.client(Owner).Claim({ client: "b" }))
     assert.deepStrictEqual(owners, ["a", "a", "a", "b"])
   })
 )

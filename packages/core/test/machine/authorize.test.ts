@@ -56,7 +56,7 @@ it.effect("a caller who may not do everything can use single methods, but not th
     const cluster = yield* RaftTest.make(Notes)
     const leader = yield* cluster.awaitLeader()
     const nodeId = cluster.nodeIds.find((id) => id !== leader)!
-    const notes = cluster.at(nodeId)
+    const notes = cluster.at(Notes, nodeId)
     const callsOf = (name: string) =>
       cluster.drive(
         Effect.forEach(

@@ -44,14 +44,14 @@ describe("a node with only a log", () => {
     it.effect(`does not start if ${detail}, and starts again with the previous binary`, () =>
       Effect.gen(function* () {
         const cluster = yield* RaftTest.make(Seats, { size: 1 })
-        yield* cluster.client.Hold({ id: "1" })
+        yield* cluster.client(Seats).Hold({ id: "1" })
         assert.deepInclude(yield* Effect.flip(cluster.deploy("n1", changed)), {
           _tag: "IncompatibleSchema",
           version: 0,
           detail
         })
         yield* cluster.deploy("n1", Seats)
-        assert.strictEqual(HashMap.size((yield* cluster.client.state()).seats), 1)
+        assert.strictEqual(HashMap.size((yield* cluster.client(Seats).state()).seats), 1)
       })
     )
 })
@@ -59,16 +59,16 @@ describe("a node with only a log", () => {
 it.effect("a node with other annotations and another order of fields has the same digests as its peers", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Seats, { config: { consistencyCheckInterval: "100 millis" } })
-    yield* cluster.client.Hold({ id: "1" })
+    yield* cluster.client(Seats).Hold({ id: "1" })
     yield* cluster.deploy(
       "n1",
       define({ fields: { sold: seat.sold, user: seat.user.annotate({ title: "User" }) } })
     )
     yield* Effect.replicateEffect(
-      Effect.andThen(cluster.client.Hold({ id: "1" }), cluster.advance("200 millis")),
+      Effect.andThen(cluster.client(Seats).Hold({ id: "1" }), cluster.advance("200 millis")),
       5
     )
-    assert.strictEqual(HashMap.size((yield* cluster.at("n1").state()).seats), 6)
+    assert.strictEqual(HashMap.size((yield* cluster.at(Seats, "n1").state()).seats), 6)
   })
 )
 
@@ -85,7 +85,7 @@ it.effect("a version may change until the group has switched to it", () =>
     yield* cluster.awaitLeader()
     yield* cluster.deploy("n1", next(Schema.Finite))
     for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, next(Schema.Int))
-    yield* cluster.at("n1").Nothing()
+    yield* cluster.at(next(Schema.Int), "n1").Nothing()
     assert.deepInclude(yield* Effect.flip(cluster.deploy("n1", next(Schema.Finite))), {
       _tag: "IncompatibleSchema",
       version: 1
@@ -97,7 +97,7 @@ it.effect("a store without signatures, as after the restore of a backup, is chec
   Effect.gen(function* () {
     const disk = Faults.makeMemoryDisk()
     const cluster = yield* RaftTest.make(Seats, { size: 1, disk, config: { snapshotEveryEntries: 1 } })
-    yield* cluster.client.Hold({ id: "1" })
+    yield* cluster.client(Seats).Hold({ id: "1" })
     yield* cluster.advance("1 second")
     const { clusterName, groupId, nodeId } = yield* cluster.node("n1").status
     yield* cluster.stop("n1")

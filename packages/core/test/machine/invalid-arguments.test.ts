@@ -16,7 +16,8 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
 
 type Call = (
   node: RaftNode.RaftNode["Service"],
-  counter: Counter["Service"]
+  counter: Counter["Service"],
+  machineNode: (typeof Counter.Node)["Service"]
 ) => Effect.Effect<unknown, RaftError>
 
 const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]> = [
@@ -39,7 +40,7 @@ const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]>
   ["an unknown change", (node) => node.changeMembership({ _tag: "Add" } as never), /\["change"\]$/],
   [
     "a fraction as index",
-    (node) => Stream.runHead(node.committed({ from: 1.5 })),
+    (_, __, node) => Stream.runHead(node.committed({ from: 1.5 })),
     /committed: .*\["from"\]$/
   ],
   [
@@ -58,11 +59,15 @@ it.effect.each(calls)("%s fails with InvalidArgument, and the leader continues",
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter)
     const leader = yield* cluster.awaitLeader()
-    yield* cluster.client.Add()
-    const error = yield* cluster.drive(Effect.flip(call(cluster.node(leader), cluster.at(leader))))
+    yield* cluster.client(Counter).Add()
+    const error = yield* cluster.drive(
+      Effect.flip(
+        call(cluster.node(leader), cluster.at(Counter, leader), cluster.machineNode(Counter, leader))
+      )
+    )
     assert.deepStrictEqual([error.reason._tag, error.outcome], ["InvalidArgument", "none"])
     assert.match(error.message, message)
-    yield* cluster.at(leader).Add()
+    yield* cluster.at(Counter, leader).Add()
     assert.strictEqual(yield* cluster.awaitLeader(), leader)
   })
 )
@@ -71,7 +76,7 @@ it.effect("a change that its caller modifies after the call is applied as it was
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { spares: 1 })
     const leader = yield* cluster.awaitLeader()
-    yield* cluster.client.Add()
+    yield* cluster.client(Counter).Add()
     const change = { _tag: "AddLearner" as const, nodeId: "n4", address: "n4" }
     const changed = cluster.node(leader).changeMembership(change)
     change.nodeId = ""

@@ -67,9 +67,9 @@ describe("a command that no node could read later", () => {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       const paths = {
-        leader: cluster.at(leader),
-        follower: cluster.at(follower),
-        client: cluster.client,
+        leader: cluster.at(Values, leader),
+        follower: cluster.at(Values, follower),
+        client: cluster.client(Values),
         remote: cluster.remote(Values, follower)
       }
       const lastIndex = Effect.map(cluster.node(leader).status, (status) => status.lastIndex)
@@ -84,8 +84,8 @@ describe("a command that no node could read later", () => {
         }
       }
       assert.strictEqual(yield* lastIndex, before)
-      yield* cluster.client.Add()
-      assert.strictEqual((yield* cluster.client.state()).count, 5)
+      yield* cluster.client(Values).Add()
+      assert.strictEqual((yield* cluster.client(Values).state()).count, 5)
     })
   )
 
@@ -108,7 +108,7 @@ it.effect("a reply that does not match its schema fails on each node, also witho
     const cluster = yield* RaftTest.make(Halves, { size: 3, seed: "1" })
     yield* cluster.awaitLeader()
     for (const nodeId of cluster.nodeIds) {
-      const error = yield* cluster.drive(Effect.flip(cluster.at(nodeId).Halve()))
+      const error = yield* cluster.drive(Effect.flip(cluster.at(Halves, nodeId).Halve()))
       assert.deepInclude(error.reason, { _tag: "CommandFailed", isApplied: true })
     }
   })
@@ -139,7 +139,7 @@ describe("a state machine", () => {
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
       const [n1] = cluster.nodeIds
-      const changes = yield* Effect.forkChild(Stream.runDrain(cluster.at(n1!).changes()))
+      const changes = yield* Effect.forkChild(Stream.runDrain(cluster.at(Values, n1!).changes()))
       yield* cluster.advance("1 second")
       yield* cluster.kill(n1!)
       assert.isTrue(Exit.isFailure(yield* cluster.drive(Fiber.await(changes))))
@@ -184,7 +184,7 @@ it.effect("a handler that recurses without end stops the node, and the error say
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Recursive, { size: 1, seed: "1" })
     const [only] = cluster.nodeIds
-    yield* Effect.ignore(cluster.at(only!).Descend())
+    yield* Effect.ignore(cluster.at(Recursive, only!).Descend())
     const { message } = yield* Effect.flip(cluster.node(only!).failure)
     assert.match(message, /the handler of Descend used up the stack .* others may have applied the command/)
     assert.include(message, "start all nodes with the fixed binary")

@@ -95,14 +95,17 @@ it.effect("a snapshot is taken, sent and restored, and the digests agree", () =>
     } as const
     const cluster = yield* RaftTest.make(Big, { size: 3, seed: "1", config })
     yield* cluster.stop("n3")
-    yield* cluster.client.Fill({ count: stepUnits })
-    for (let key = 0; key < 8; key++) yield* cluster.client.Set({ key })
+    yield* cluster.client(Big).Fill({ count: stepUnits })
+    for (let key = 0; key < 8; key++) yield* cluster.client(Big).Set({ key })
     yield* cluster.advance("1 second")
     yield* cluster.start("n3")
     yield* cluster.advance("2 seconds")
-    yield* cluster.client.Set({ key: -1 })
+    yield* cluster.client(Big).Set({ key: -1 })
     yield* cluster.advance("1 second")
-    assert.strictEqual(HashMap.size(yield* cluster.at("n3").state({ consistency: "stale" })), stepUnits + 1)
+    assert.strictEqual(
+      HashMap.size(yield* cluster.at(Big, "n3").state({ consistency: "stale" })),
+      stepUnits + 1
+    )
   })
 )
 

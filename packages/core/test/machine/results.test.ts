@@ -67,7 +67,7 @@ type Body = (methods: Methods) => Effect.Effect<unknown, unknown>
 const places: Record<string, (machine: Machine, body: Body) => Effect.Effect<unknown, unknown>> = {
   "in memory": (machine, body) => Effect.provide(machine.use(body), machine.layerMemory),
   "in a test cluster": (machine, body) =>
-    Effect.scoped(Effect.flatMap(RaftTest.make(machine, { size: 1 }), ({ client }) => body(client))),
+    Effect.scoped(Effect.flatMap(RaftTest.make(machine, { size: 1 }), ({ client }) => body(client(machine)))),
   "on a node": (machine, body) =>
     Effect.provide(
       machine.use(body),
@@ -182,7 +182,8 @@ it.effect.each<readonly [message: string, authorize: () => unknown]>([
 ])("access is denied, and the node continues, if authorize $0", ([message, authorize]) =>
   Effect.gen(function* () {
     const Add = { apply: (same: State) => ({ state: same }) }
-    const { client } = yield* RaftTest.make(withStructure({ Add }, { authorize }), { size: 1 })
+    const machine = withStructure({ Add }, { authorize })
+    const client = (yield* RaftTest.make(machine, { size: 1 })).client(machine)
     for (const call of [client.Add(), client.Total()]) {
       const error = yield* Effect.flip(Effect.provideService(call, Caller.Current, { id: "ann" }))
       assert.strictEqual(error.reason._tag, "AccessDenied")

@@ -49,7 +49,7 @@ describe("the service of a state machine", () => {
   it.effect("has typed commands, errors and queries in a cluster", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
-      assert.deepStrictEqual(yield* Effect.provideService(transfers, Bank, cluster.client), expected)
+      assert.deepStrictEqual(yield* Effect.provideService(transfers, Bank, cluster.client(Bank)), expected)
     })
   )
 
@@ -76,25 +76,25 @@ describe("the service of a state machine", () => {
     (seed) =>
       Effect.gen(function* () {
         const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: Faults.unreliable })
-        yield* cluster.client.Deposit({ to: "ann", amount: 100 })
+        yield* cluster.client(Bank).Deposit({ to: "ann", amount: 100 })
         for (let i = 0; i < 20; i++) {
-          yield* cluster.client.Transfer({ from: "ann", to: "bob", amount: 1 })
+          yield* cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 1 })
           if (i % 7 === 3) yield* cluster.restart(cluster.nodeIds[i % 3]!)
         }
-        assert.deepStrictEqual(yield* cluster.client.state(), { ann: 80, bob: 20 })
+        assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 80, bob: 20 })
       })
   )
 
   it.effect("reaches the leader when another node, or the previous leader, is isolated", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
-      yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 })
       for (const nodeId of cluster.nodeIds) {
         yield* cluster.isolate(nodeId)
-        yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+        yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 })
         yield* cluster.heal
       }
-      assert.deepStrictEqual(yield* cluster.client.state(), { ann: 4 })
+      assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 4 })
     })
   )
 
@@ -115,16 +115,16 @@ describe("the service of a state machine", () => {
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "2" })
       const [n1, n2] = cluster.nodeIds
-      yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 })
       const seen: Array<{ readonly index: number; readonly state: object; readonly command?: object }> = []
       const first = yield* cluster
-        .at(n1!)
+        .at(Bank, n1!)
         .changes()
         .pipe(
           Stream.runForEach((change) => Effect.sync(() => seen.push(change))),
           Effect.forkChild
         )
-      yield* cluster.client.Deposit({ to: "ann", amount: 2 })
+      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 2 })
       yield* cluster.advance("1 second")
       yield* Fiber.interrupt(first)
       assert.deepStrictEqual(
@@ -134,10 +134,10 @@ describe("the service of a state machine", () => {
           [{ _tag: "Deposit", to: "ann", amount: 2 }, { ann: 3 }]
         ]
       )
-      yield* cluster.client.Deposit({ to: "bob", amount: 5 })
+      yield* cluster.client(Bank).Deposit({ to: "bob", amount: 5 })
       const next = yield* cluster.drive(
         cluster
-          .at(n2!)
+          .at(Bank, n2!)
           .changes({ after: seen.at(-1)!.index })
           .pipe(Stream.take(1), Stream.runCollect)
       )
@@ -156,17 +156,20 @@ describe("the service of a state machine", () => {
   it.effect("streams the answer to a query each time that it differs", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "4" })
-      yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      for (const { Balance } of [cluster.client, ...cluster.nodeIds.map(cluster.at)]) {
+      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 })
+      for (const { Balance } of [
+        cluster.client(Bank),
+        ...cluster.nodeIds.map((nodeId) => cluster.at(Bank, nodeId))
+      ]) {
         const seen: Array<number> = []
-        const before = yield* cluster.client.Balance({ of: "ann" })
+        const before = yield* cluster.client(Bank).Balance({ of: "ann" })
         const following = yield* Balance.changes({ of: "ann" }).pipe(
           Stream.runForEach((balance) => Effect.sync(() => seen.push(balance))),
           Effect.forkChild
         )
         yield* cluster.advance("1 second")
         for (const to of ["ann", "bob", "ann"]) {
-          yield* cluster.client.Deposit({ to, amount: 1 })
+          yield* cluster.client(Bank).Deposit({ to, amount: 1 })
           yield* cluster.advance("1 second")
         }
         yield* Fiber.interrupt(following)
@@ -220,13 +223,15 @@ describe("the service of a state machine", () => {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "3" })
       const leader = yield* cluster.awaitLeader()
       const { term } = yield* cluster.node(leader).status
-      yield* cluster.client.Deposit({ to: "ann", amount: 1 }, { token: term })
+      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 }, { token: term })
       yield* cluster.restart(leader)
       yield* cluster.awaitLeader()
-      const error = yield* Effect.flip(cluster.client.Deposit({ to: "ann", amount: 1 }, { token: term }))
+      const error = yield* Effect.flip(
+        cluster.client(Bank).Deposit({ to: "ann", amount: 1 }, { token: term })
+      )
       assert.deepInclude(error.reason, { _tag: "StaleToken", token: term })
       assert.strictEqual(error.outcome, "none")
-      assert.deepStrictEqual(yield* cluster.client.state(), { ann: 1 })
+      assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 1 })
     })
   )
 })

@@ -90,15 +90,15 @@ describe("a stream", () => {
       const cluster = yield* RaftTest.make(Chat, { config })
       const leader = yield* cluster.awaitLeader()
       const behind = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const reading = yield* Effect.forkChild(firstLines(cluster.at(behind), 4))
+      const reading = yield* Effect.forkChild(firstLines(cluster.at(Chat, behind), 4))
       yield* cluster.advance("200 millis")
       yield* cluster.isolate(behind)
-      for (const line of "abcd") yield* cluster.at(leader).Say({ line })
+      for (const line of "abcd") yield* cluster.at(Chat, leader).Say({ line })
       yield* cluster.advance("300 millis")
       yield* cluster.heal
       assert.deepStrictEqual(yield* cluster.drive(Fiber.join(reading)), ["a", "b", "c", "d"])
       assert.isTrue(cluster.trace().some((line) => line.includes("InstallSnapshot")))
-      assert.strictEqual(cluster.stateOf(behind).readers.size, 0)
+      assert.strictEqual(cluster.stateOf(Chat, behind).readers.size, 0)
     })
   )
 
@@ -125,7 +125,7 @@ describe("a stream", () => {
 describe("a codec of a command", () => {
   it.effect("that cannot decode its own bytes keeps the command out of the log", () =>
     Effect.gen(function* () {
-      const { client } = yield* RaftTest.make(Chat)
+      const client = (yield* RaftTest.make(Chat)).client(Chat)
       assert.include((yield* Effect.flip(client.Say({ line: "a\0" }))).message, "no zero byte")
       assert.strictEqual(yield* client.Count(), 0)
     })
@@ -156,11 +156,11 @@ describe("the channel of a node", () => {
       const cluster = yield* RaftTest.make(Chat)
       const leader = yield* cluster.awaitLeader()
       const { term } = yield* cluster.node(leader).status
-      for (const chat of [cluster.at(leader), cluster.remote(Chat, leader)]) {
+      for (const chat of [cluster.at(Chat, leader), cluster.remote(Chat, leader)]) {
         const { reason } = yield* Effect.flip(chat.Say({ line: "late" }, { token: term + 1 }))
         assert.strictEqual(reason._tag, "StaleToken")
       }
-      assert.strictEqual(yield* cluster.client.Count(), 0)
+      assert.strictEqual(yield* cluster.client(Chat).Count(), 0)
     })
   )
 })

@@ -77,7 +77,8 @@ const versionOf = (node: Pick<MachineNode<unknown, unknown>, "status">) =>
 describe("before the switch", () => {
   it.effect("a new binary runs the previous handlers, and presents the migrated state", () =>
     Effect.gen(function* () {
-      const { client, node } = yield* RaftTest.make(V1, { size: 1, config: held })
+      const cluster = yield* RaftTest.make(V1, { size: 1, config: held })
+      const client = cluster.client(V1)
       assert.strictEqual(yield* client.Add({ by: 2 }), 2)
       assert.instanceOf(yield* Effect.flip(client.Add({ by: -1 })), Negative)
       migrations = 0
@@ -85,7 +86,10 @@ describe("before the switch", () => {
       assert.strictEqual(migrations, 0)
       assert.strictEqual(yield* client.LastNote(), "migrated")
       assert.deepStrictEqual(yield* client.state(), { total: 2, note: "migrated" })
-      assert.strictEqual(yield* node("n1").read(({ note }) => note, { consistency: "stale" }), "migrated")
+      assert.strictEqual(
+        yield* cluster.machineNode(V1, "n1").read(({ note }) => note, { consistency: "stale" }),
+        "migrated"
+      )
       assert.strictEqual(migrations, 1)
     })
   )
@@ -96,8 +100,8 @@ describe("before the switch", () => {
         const cluster = yield* RaftTest.make(V1, { size: 1, config: held, startWith })
         const remote = cluster.remote(V1, "n1")
         for (const call of [
-          cluster.client.Note({ note: "" }),
-          cluster.at("n1").Set({ to: 1 }),
+          cluster.client(V1).Note({ note: "" }),
+          cluster.at(V1, "n1").Set({ to: 1 }),
           cluster.drive(remote.Set({ to: 1 }))
         ])
           assert.deepInclude(
@@ -125,7 +129,7 @@ describe("before the switch", () => {
       } as const
       const cluster = yield* RaftTest.make(V1, { config, startWith: V0 })
       const write = Effect.replicateEffect(
-        Effect.andThen(cluster.client.Add({ by: 1 }), cluster.advance("50 millis")),
+        Effect.andThen(cluster.client(V1).Add({ by: 1 }), cluster.advance("50 millis")),
         12
       )
       for (const machine of [V1, V0])
@@ -136,7 +140,7 @@ describe("before the switch", () => {
           yield* cluster.advance("1 second")
         }
       for (const nodeId of cluster.nodeIds) {
-        assert.deepStrictEqual(cluster.stateOf(nodeId), { total: 72, note: "migrated" })
+        assert.deepStrictEqual(cluster.stateOf(V1, nodeId), { total: 72, note: "migrated" })
         assert.strictEqual(yield* versionOf(cluster.node(nodeId)), 0)
       }
       assert.include(cluster.trace().join("\n"), "InstallSnapshot")
@@ -147,7 +151,7 @@ describe("before the switch", () => {
 describe("after the switch", () => {
   it.effect("a new cluster accepts the newest commands from its first call", () =>
     Effect.gen(function* () {
-      const { client } = yield* RaftTest.make(V2)
+      const client = (yield* RaftTest.make(V2)).client(V2)
       yield* client.Push()
       assert.deepStrictEqual(yield* client.state(), ["0", "migrated", "pushed"])
     })
@@ -158,19 +162,19 @@ describe("after the switch", () => {
       const cluster = yield* RaftTest.make(V2, { size: 1, startWith: V0 })
       yield* cluster.remote(V0, "n1").Add({ by: 7 })
       yield* cluster.deploy("n1", V2)
-      yield* cluster.client.Push()
+      yield* cluster.client(V2).Push()
       yield* cluster.restart("n1")
-      assert.deepStrictEqual(yield* cluster.client.state(), ["7", "migrated", "pushed"])
+      assert.deepStrictEqual(yield* cluster.client(V2).state(), ["7", "migrated", "pushed"])
     })
   )
 
   it.effect("an old client's commands go to the new handlers if these accept the payload", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(V1, { size: 1 })
-      yield* cluster.client.Note({ note: "" })
+      yield* cluster.client(V1).Note({ note: "" })
       const old = cluster.remote(V0, "n1")
       yield* cluster.drive(old.Set({ to: 5 }))
-      assert.deepStrictEqual(cluster.stateOf("n1"), { total: 5, note: "set" })
+      assert.deepStrictEqual(cluster.stateOf(V1, "n1"), { total: 5, note: "set" })
       assert.strictEqual(yield* cluster.drive(old.Add({ by: -1 })), 4)
       assert.strictEqual(yield* cluster.drive(old.Total()), 4)
       const error = yield* Effect.flip(cluster.drive(old.Clear()))
@@ -231,10 +235,10 @@ describe("after the switch", () => {
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(V1, { size: 1, startWith: V0 })
       yield* cluster.remote(V0, "n1").Set({ to: 1 })
-      yield* cluster.client.Add({ by: 1 })
+      yield* cluster.client(V1).Add({ by: 1 })
       yield* cluster.deploy("n1", V1)
-      yield* cluster.client.Note({ note: "new" })
-      for (const { changes } of [cluster.client, cluster.remote(V1, "n1")]) {
+      yield* cluster.client(V1).Note({ note: "new" })
+      for (const { changes } of [cluster.client(V1), cluster.remote(V1, "n1")]) {
         const following = yield* Effect.forkChild(Stream.runCollect(Stream.take(changes({ after: 0 }), 3)))
         assert.deepStrictEqual(
           (yield* cluster.drive(Fiber.join(following))).map(({ command, state }) => [command?._tag, state]),
@@ -273,8 +277,8 @@ describe("a command with another filter in the next version", () => {
       const cluster = yield* RaftTest.make(New, { size: 1, startWith: Old })
       yield* cluster.remote(Old, "n1").Add({ by: 1 })
       yield* cluster.deploy("n1", New)
-      assert.strictEqual(yield* cluster.client.state(), 1)
-      const [change] = yield* Stream.runCollect(Stream.take(cluster.client.changes({ after: 0 }), 1))
+      assert.strictEqual(yield* cluster.client(New).state(), 1)
+      const [change] = yield* Stream.runCollect(Stream.take(cluster.client(New).changes({ after: 0 }), 1))
       assert.deepStrictEqual([change!.state, change!.command], [1, undefined])
     })
   )
@@ -283,7 +287,7 @@ describe("a command with another filter in the next version", () => {
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(New, { size: 1, config: held })
       yield* cluster.awaitLeader()
-      for (const methods of [cluster.client, cluster.at("n1")])
+      for (const methods of [cluster.client(New), cluster.at(New, "n1")])
         assert.strictEqual((yield* Effect.flip(methods.Add({ by: 2 }))).reason._tag, "InvalidCommand")
     })
   )
@@ -328,8 +332,8 @@ it.effect("a Structure is migrated, and restored from a snapshot of either versi
     const config = { snapshotEveryEntries: 2, snapshotTrailingEntries: 0 }
     const cluster = yield* RaftTest.make(New, { size: 1, config, startWith: Old })
     for (const count of [4, 8, 12]) {
-      yield* Effect.replicateEffect(cluster.client.Push(), 4)
-      assert.deepStrictEqual(cluster.stateOf("n1"), { count })
+      yield* Effect.replicateEffect(cluster.client(New).Push(), 4)
+      assert.deepStrictEqual(cluster.stateOf(New, "n1"), { count })
       yield* cluster.deploy("n1", New)
       yield* cluster.advance("1 second")
     }

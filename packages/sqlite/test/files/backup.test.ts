@@ -15,6 +15,7 @@ const db = new DatabaseSync(":memory:")
 db.exec(schema)
 const image = db.serialize()
 const sessions = Uint8Array.of(1, 2, 3)
+const section = { name: "test/Shop", sessionBytes: 2, scheduleBytes: 1 }
 const snapshot = Bytes.concat([sessions, ...CopyFormat.wrap(image)])
 
 /** The chunks end within the sessions, the header and the image. */
@@ -22,7 +23,7 @@ const backupOf = <E = never>(
   bytes: Uint8Array,
   end: Stream.Stream<never, E> = Stream.empty
 ): Backup.Backup<E> => ({
-  header: { machine: "test/Shop", snapshot: { sessionBytes: sessions.byteLength } } as Backup.BackupHeader,
+  header: { snapshot: { machines: [section] } } as unknown as Backup.BackupHeader,
   contents: Stream.concat(Stream.make(bytes.subarray(0, 2), bytes.subarray(2, 9), bytes.subarray(9)), end),
   digest: () => new Uint8Array()
 })

@@ -75,13 +75,13 @@ it.effect("an error, a violated constraint and an exception reach the caller, an
     const cluster = yield* RaftTest.make(Users)
     const users = cluster.remote(Users, yield* cluster.awaitLeader())
     const add = (name: string) => Effect.flip(users.Add({ name }))
-    expect(yield* cluster.client.Add({ name: "ann" })).toBe(1)
+    expect(yield* cluster.client(Users).Add({ name: "ann" })).toBe(1)
     expect(yield* add("ann")).toEqual(
       new SqlMachine.ConstraintViolated({ kind: "Unique", constraint: "users.name" })
     )
     expect(yield* add("mallory")).toEqual(new Banned())
     expect(yield* add("crash")).toMatchObject({ reason: { _tag: "CommandFailed", detail: "a bug" } })
-    expect(yield* cluster.client.All()).toEqual([{ id: 1, name: "ann" }])
+    expect(yield* cluster.client(Users).All()).toEqual([{ id: 1, name: "ann" }])
     type Errors = Effect.Error<ReturnType<typeof users.Add>>
     expectTypeOf<Errors["_tag"]>().toEqualTypeOf<"Banned" | "ConstraintViolated" | "RaftError">()
   })
@@ -101,20 +101,22 @@ it.effect("a rolling upgrade migrates each node at the same entry, and keeps the
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Dated, { startWith: Users })
     for (const nodeId of cluster.nodeIds) {
-      yield* cluster.client.Add({ name: nodeId })
-      expect((yield* Effect.flip(cluster.client.Dated())).message).toContain("the group runs version 0")
+      yield* cluster.client(Dated).Add({ name: nodeId })
+      expect((yield* Effect.flip(cluster.client(Dated).Dated())).message).toContain(
+        "the group runs version 0"
+      )
       yield* cluster.deploy(nodeId, Dated)
       yield* cluster.advance("2 seconds")
       // The readiness probe reads, so a rollout would stall if this needed the new version.
-      const names = yield* cluster.node(nodeId).read((sql) => sql.all`SELECT name FROM users`)
+      const names = yield* cluster.machineNode(Dated, nodeId).read((sql) => sql.all`SELECT name FROM users`)
       expect(names).toContainEqual({ name: nodeId })
     }
     yield* cluster.advance("5 seconds")
-    expect(yield* cluster.client.Remove({ id: 1 })).toBe(1)
-    expect(yield* cluster.client.Dated()).toBe(2)
+    expect(yield* cluster.client(Dated).Remove({ id: 1 })).toBe(1)
+    expect(yield* cluster.client(Dated).Dated()).toBe(2)
     yield* cluster.restart("n1")
     yield* cluster.advance("1 second")
-    const rows = cluster.nodeIds.map((id) => cluster.stateOf(id).all`SELECT * FROM users`)
+    const rows = cluster.nodeIds.map((id) => cluster.stateOf(Dated, id).all`SELECT * FROM users`)
     expect(rows).toEqual([rows[0], rows[0], rows[0]])
   })
 )
@@ -164,7 +166,7 @@ it.effect("authorize reads the database, and denies access if it fails", () =>
       }
     }) {}
     const cluster = yield* RaftTest.make(Guarded)
-    const leader = cluster.at(yield* cluster.awaitLeader())
+    const leader = cluster.at(Guarded, yield* cluster.awaitLeader())
     const clear = (name: string | null) => Effect.provideService(leader.Clear(), Caller.Current, { id: name })
     expect((yield* Effect.flip(clear("ann"))).message).toContain("not an admin")
     expect((yield* Effect.flip(clear(null))).message).toContain("authorize has failed")
@@ -247,7 +249,7 @@ it.live("a slow query is named in a warning", () => {
   return Effect.gen(function* () {
     const slow = yield* Slow
     const { status } = yield* Slow.Node
-    yield* Effect.repeat(Effect.delay(status, 10), { until: ({ machineVersion }) => machineVersion === 1 })
+    yield* Effect.repeat(Effect.delay(status, 10), { until: ({ version }) => version === 1 })
     yield* slow.Report()
     yield* Effect.yieldNow
     expect(warnings.join()).toContain("Users: Report blocked the event loop")

@@ -40,6 +40,8 @@ export interface ClusterMethods<State, Command, Methods> {
   readonly connect: (nodeId: NodeId) => Effect.Effect<Methods, never, Scope.Scope>
   /** The services `RaftNode` and `Bank.Node` of a node's latest run. Its calls do not advance the time. */
   readonly node: (nodeId: NodeId) => RaftNode["Service"] & Omit<MachineNode<State, Command>, "status">
+  /** `Bank.Node` alone, with its own `status`. */
+  readonly machineNode: (nodeId: NodeId) => MachineNode<State, Command>
   /** Reads at `at`, or at any running node, and advances the time until the read ends. */
   readonly read: <A>(f: (state: State) => A, at?: NodeId) => Effect.Effect<A, RaftError | NotReached>
   /** The state that one node has now. */
@@ -48,10 +50,13 @@ export interface ClusterMethods<State, Command, Methods> {
 
 export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   { implementation, makeMethods }: Internals,
-  cluster: Nodes
+  cluster: Nodes,
+  raftNode: (nodeId: NodeId) => RaftNode["Service"]
 ): Effect.fn.Return<ClusterMethods<State, Command, Methods>, never, Scope.Scope> {
   const { nodeIds } = cluster
-  const running = () => nodeIds.filter(cluster.isRunning)
+  const { name } = implementation.machine
+  const running = () =>
+    nodeIds.filter((nodeId) => cluster.isRunning(nodeId) && cluster.local(nodeId).machines.has(name))
   /** Preferably a member of the cluster, as far as it knows. */
   const anyRunning = () =>
     running().find((nodeId) => isMember(cluster.state(nodeId).membership, nodeId)) ??
@@ -75,7 +80,7 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   const connectTo = (select: () => NodeId, exactlyOnce: boolean) =>
     connect(
       implementation,
-      delegate(() => cluster.hosted(select()).channel),
+      delegate(() => cluster.hosted(select(), name).channel),
       { exactlyOnce }
     )
   const open = Effect.fnUntraced(function* (select: () => NodeId, exactlyOnce: boolean) {
@@ -89,13 +94,11 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   const each = new Map<NodeId, typeof any>()
   for (const nodeId of nodeIds) each.set(nodeId, yield* open(() => nodeId, false))
   const channel = (nodeId: NodeId) => each.get(nodeId)!.channel
-  const node = (nodeId: NodeId) => ({
-    ...(NodeServices.toMachineNode(implementation, cluster.hosted(nodeId)) as unknown as MachineNode<
+  const machineNode = (nodeId: NodeId) =>
+    NodeServices.toMachineNode(implementation, cluster.hosted(nodeId, name)) as unknown as MachineNode<
       State,
       Command
-    >),
-    ...NodeServices.toRaftNode([implementation], cluster.local(nodeId))
-  })
+    >
 
   return {
     client: client.driven,
@@ -109,9 +112,10 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
         connectTo(() => nodeId, true),
         (opened) => makeMethods(opened) as Methods
       ),
-    node,
-    read: (f, at) => cluster.drive(Effect.suspend(() => node(at ?? anyRunning()).read(f))),
-    stateOf: (nodeId) => Effect.runSync(node(nodeId).read((state) => state, { consistency: "stale" }))
+    node: (nodeId) => ({ ...machineNode(nodeId), ...raftNode(nodeId) }),
+    machineNode,
+    read: (f, at) => cluster.drive(Effect.suspend(() => machineNode(at ?? anyRunning()).read(f))),
+    stateOf: (nodeId) => Effect.runSync(machineNode(nodeId).read((state) => state, { consistency: "stale" }))
   }
 })
 

@@ -15,6 +15,7 @@ import { LocalNode, type Machine, type RaftOptions } from "@effect-raft/core/uns
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import type { NodeId } from "@effect-raft/core/Identity"
+import * as NodeApp from "./NodeApp.ts"
 
 export interface Options {
   /** The state machines that a node has from its next start. */
@@ -25,25 +26,30 @@ export interface Options {
   readonly environment: Layer.Layer<RaftTransport | RaftStorage>
   readonly seed: string
   readonly clockOf: (nodeId: NodeId) => Clock.Clock
+  /** The application of a node from its next start, if it has one. */
+  readonly appOf: (nodeId: NodeId) => Pick<NodeApp.Options, "classes" | "context" | "layer"> | undefined
 }
 
 export interface NodeLives {
-  /** Does nothing if the node is running. */
+  /** Does nothing if the node is running. Does not wait until the application is built. */
   readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
-  /** Does nothing if the node is not running. */
+  /** Does nothing if the node is not running. A failure as `exit` kills the application. */
   readonly close: (nodeId: NodeId, exit: Exit.Exit<void>) => Effect.Effect<void>
   readonly isRunning: (nodeId: NodeId) => boolean
   readonly isStarting: (nodeId: NodeId) => boolean
   /** The handle of the node's latest run, if there was one. */
   readonly handleOf: (nodeId: NodeId) => LocalNode.LocalNode | undefined
+  /** The application of a running node. */
+  readonly runningApp: (nodeId: NodeId) => NodeApp.NodeApp | undefined
 }
 
 export const make = (options: Options): NodeLives => {
-  const { clockOf, environment, nodeIds, optionsOf, machinesOf, seed } = options
+  const { appOf, clockOf, environment, nodeIds, optionsOf, machinesOf, seed } = options
   const running = new Map<NodeId, Scope.Closeable>()
   const starting = new Set<NodeId>()
   const starts = new Map<NodeId, number>()
   const handles = new Map<NodeId, LocalNode.LocalNode>()
+  const apps = new Map<NodeId, NodeApp.NodeApp>()
   const locks = new Map(nodeIds.map((nodeId) => [nodeId, Semaphore.makeUnsafe(1)]))
 
   const Handle = Context.Service<LocalNode.LocalNode>("@effect-raft/testing/NodeLives/Handle")
@@ -58,6 +64,7 @@ export const make = (options: Options): NodeLives => {
       const count = (starts.get(nodeId) ?? 0) + 1
       starts.set(nodeId, count)
       const nodeScope = yield* Scope.make()
+      const app = appOf(nodeId)
       const node = Layer.effect(Handle, LocalNode.start(machinesOf(nodeId), optionsOf(nodeId)))
       const context = yield* Layer.buildWithScope(
         Layer.fresh(Layer.provide(node, environment)),
@@ -67,7 +74,12 @@ export const make = (options: Options): NodeLives => {
         Effect.provideService(Clock.Clock, clockOf(nodeId)),
         Effect.onError((cause) => Scope.close(nodeScope, Exit.failCause(cause)))
       )
-      handles.set(nodeId, Context.get(context, Handle))
+      const handle = Context.get(context, Handle)
+      handles.set(nodeId, handle)
+      if (app !== undefined) {
+        const run = { node: handle, clock: clockOf(nodeId), seed: `${seed}/${nodeId}/${count}/app` }
+        apps.set(nodeId, yield* NodeApp.start({ ...app, ...run }))
+      }
       running.set(nodeId, nodeScope)
     }).pipe(Effect.ensuring(Effect.sync(() => starting.delete(nodeId))))
 
@@ -76,7 +88,11 @@ export const make = (options: Options): NodeLives => {
       const nodeScope = running.get(nodeId)
       if (nodeScope === undefined) return Effect.void
       running.delete(nodeId)
-      return Scope.close(nodeScope, exit)
+      const app = apps.get(nodeId)
+      apps.delete(nodeId)
+      const closeNode = Scope.close(nodeScope, exit)
+      if (app === undefined) return closeNode
+      return Exit.isSuccess(exit) ? Effect.ensuring(app.stop, closeNode) : app.kill(closeNode)
     })
 
   return {
@@ -84,6 +100,7 @@ export const make = (options: Options): NodeLives => {
     close: (nodeId, exit) => withLock(nodeId, closeIfUp(nodeId, exit)),
     isRunning: (nodeId) => running.has(nodeId),
     isStarting: (nodeId) => starting.has(nodeId),
-    handleOf: (nodeId) => handles.get(nodeId)
+    handleOf: (nodeId) => handles.get(nodeId),
+    runningApp: (nodeId) => apps.get(nodeId)
   }
 }

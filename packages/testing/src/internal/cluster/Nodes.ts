@@ -1,4 +1,5 @@
 /** What a test does with the nodes of its cluster, their network and their disks, and how it lets the time pass. */
+import type * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -35,6 +36,13 @@ export interface Nodes {
 
   /** Starts a stopped node with the contents of its disk. */
   readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
+  /**
+   * Advances the time until the applications of the running nodes are built, if those are a majority. A node whose
+   * application has failed is stopped, and the call fails with that error.
+   */
+  readonly awaitApps: Effect.Effect<void, unknown>
+  /** The services of a running node and of its application. Throws unless that is built. */
+  readonly services: (nodeId: NodeId) => Context.Context<never>
   /** Stops a node in an orderly way. */
   readonly stop: (nodeId: NodeId) => Effect.Effect<void>
   /** Simulates a power failure: unsynced writes are lost, unless `fate` is "Kept". */
@@ -48,8 +56,8 @@ export interface Nodes {
   readonly isRunning: (nodeId: NodeId) => boolean
   /** A node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
   readonly local: (nodeId: NodeId) => LocalNode.LocalNode
-  /** The first state machine of that run. */
-  readonly hosted: (nodeId: NodeId) => LocalNode.LocalMachine
+  /** A state machine of that run. Default: the first. Throws if the run lacks it. */
+  readonly hosted: (nodeId: NodeId, name?: string) => LocalNode.LocalMachine
   /** The state of a node after its last turn. */
   readonly state: (nodeId: NodeId) => NodeState.NodeState
 

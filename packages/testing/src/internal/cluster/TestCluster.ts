@@ -15,12 +15,14 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import type { StartError } from "@effect-raft/core/RaftNode"
-import type { Class, CommandOf, StateOf } from "@effect-raft/core/StateMachine"
+import type { RaftNode, StartError } from "@effect-raft/core/RaftNode"
+import type { Any, Class, CommandOf, StateOf } from "@effect-raft/core/StateMachine"
 import {
+  type AnyClass,
   defaultGroup,
   leaderOf,
   type Machine,
+  NodeServices,
   type RaftOptions,
   RaftRules,
   RaftTrace,
@@ -55,7 +57,7 @@ export interface Version {
   readonly internals: { readonly machine: Machine }
 }
 
-export interface Options<State = unknown> {
+export interface Options {
   /** Number of members, with the ids n1, n2, … */
   readonly size: number
   /** Number of additional nodes, with the following ids, that are in no cluster and can be added. Default: 0. */
@@ -82,7 +84,7 @@ export interface Options<State = unknown> {
   readonly isCreated?: boolean
   /** The disks of the nodes. Default: `MemoryDisk`. */
   readonly disk?: FaultyDisk
-  /** The files in which the nodes keep their states. Default: they keep them in memory. */
+  /** The files in which the nodes keep a state: of the machine that has `onDisk`, or else of the first. Default: none. */
   readonly states?: StateDisk | undefined
   /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
   readonly trace?: boolean
@@ -93,8 +95,10 @@ export interface Options<State = unknown> {
    * for a machine that differs on purpose.
    */
   readonly isDeterministic?: boolean
-  /** Checks the handlers of the state machine, which costs time for each command. Default: not. */
-  readonly checks?: MachineChecks.Options<State> | undefined
+  /** Checks the handlers of the state machines, which costs time for each command. Default: not. */
+  readonly checks?: MachineChecks.Options | undefined
+  /** Built in each run of a node, with its services and those of the caller of `make`. See `Nodes.awaitApps`. */
+  readonly app?: Layer.Layer<never, unknown, unknown> | undefined
   /** Replaces Raft's rules, to test the checks themselves. */
   readonly rules?: Rules
   /** An additional tracer for each node. */
@@ -103,8 +107,15 @@ export interface Options<State = unknown> {
   readonly observeNetwork?: (event: MemoryNetwork.NetworkEvent) => void
 }
 
+/** The methods without a machine are those of the first in the list. */
 export interface Cluster<State = unknown, Command = never, Methods = unknown>
-  extends Nodes, ClusterMethods.ClusterMethods<State, Command, Methods> {}
+  extends Nodes, ClusterMethods.ClusterMethods<State, Command, Methods> {
+  /** The methods of any machine in the list. */
+  readonly of: <M extends Any>(
+    machine: M
+  ) => ClusterMethods.ClusterMethods<StateOf<M>, CommandOf<M>, M["Service"]>
+  readonly raftNode: (nodeId: NodeId) => RaftNode["Service"]
+}
 
 /** The cluster of a state machine: `ClusterOf<typeof Counter>`. */
 export type ClusterOf<
@@ -115,19 +126,23 @@ export type ClusterOf<
 > = Cluster<StateOf<M>, CommandOf<M>, M["Service"]>
 
 /**
- * Starts a cluster that runs until the scope closes. `versionOf` selects the version of the state machine that a node
- * uses from its next start; all versions have the same name.
+ * Starts a cluster that runs until the scope closes. `versionOf` selects the state machines that a node runs from its
+ * next start: other versions of those in `machines`, or only some of them.
  */
 export const make = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>,
-  options: Options<NoInfer<State>>,
-  versionOf: (nodeId: NodeId) => Version = () => machine
+  machines:
+    | Class<Self, Name, State, Command, Methods>
+    | readonly [Class<Self, Name, State, Command, Methods>, ...ReadonlyArray<Any>],
+  options: Options,
+  versionOf: (nodeId: NodeId) => Version | ReadonlyArray<Version> = () => machines
 ): Effect.Effect<Cluster<State, Command, Methods>, StartError, Scope.Scope> =>
   Effect.gen(function* () {
     // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change the run.
     yield* Effect.yieldNow
     const clock = yield* Clock.Clock
     const advance = yield* Advance
+    const context = yield* Effect.context()
+    const listed = toList<Any>(machines).map(({ internals }) => internals)
     const nowMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
 
     const count = options.size + (options.spares ?? 0)
@@ -159,12 +174,12 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     const invariants = Invariants.make((violation) => {
       Deferred.doneUnsafe(violated, Effect.die(explain(violation)))
     })
-    const compare = Divergence.makeTracer(machine.internals, (found) =>
+    const compare = Divergence.makeTracer(listed, (found) =>
       invariants.violate(new Violation("Divergence", found.nodeId, found.message))
     )
     const checks =
       options.checks &&
-      MachineChecks.make(machine.internals, options.checks, (violation) => invariants.violate(violation))
+      MachineChecks.make(listed, options.checks, (violation) => invariants.violate(violation))
     const observer = new NodeObserver()
 
     // --- nodes ------------------------------------------------------------------------------------
@@ -180,13 +195,21 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       return RaftTrace.all(watchers)
     }
 
-    const { close, handleOf, isRunning, isStarting, start } = NodeLives.make({
+    const { close, handleOf, isRunning, isStarting, runningApp, start } = NodeLives.make({
       machinesOf: (nodeId) => {
-        const running = versionOf(nodeId).internals.machine
-        const checked =
-          checks === undefined ? running : { ...running, make: () => checks.around(running.make(), nodeId) }
-        return [states === undefined ? checked : StatesOnDisk.machine(checked, states)]
+        const running = toList(versionOf(nodeId)).map(({ internals }) => internals.machine)
+        const onDisk = running.find((machine) => machine.onDisk !== undefined) ?? running[0]
+        return running.map((machine) => {
+          const checked = checks?.around(machine, nodeId) ?? machine
+          return states !== undefined && machine === onDisk ? StatesOnDisk.machine(checked, states) : checked
+        })
       },
+      appOf: (nodeId) =>
+        options.app && {
+          layer: options.app,
+          context,
+          classes: toList(versionOf(nodeId)) as ReadonlyArray<AnyClass>
+        },
       nodeIds,
       optionsOf: (nodeId) => ({
         nodeId,
@@ -222,7 +245,19 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       })
 
     const local = (nodeId: NodeId) => handleOf(nodeId) ?? neverStarted(nodeId)
-    const hosted = (nodeId: NodeId) => local(nodeId).machines.values().next().value!
+    const hosted: Nodes["hosted"] = (nodeId, name) => {
+      const running = local(nodeId).machines
+      const found = name === undefined ? running.values().next().value : running.get(name)
+      if (found === undefined) throw new Error(`${nodeId} does not run the state machine ${name}`)
+      return found
+    }
+    const raftNode = (nodeId: NodeId) =>
+      NodeServices.toRaftNode(
+        listed.flatMap(({ implementation, machine }) =>
+          local(nodeId).machines.has(machine.name) ? [implementation] : []
+        ),
+        local(nodeId)
+      )
     const state = (nodeId: NodeId) => observer.stateOf(nodeId) ?? neverStarted(nodeId)
 
     // --- time -------------------------------------------------------------------------------------
@@ -246,6 +281,28 @@ export const make = <Self, Name extends string, State, Command, Methods>(
         )
         return yield* Fiber.join(fiber)
       })
+
+    // --- applications -----------------------------------------------------------------------------
+
+    const builtOf = (nodeId: NodeId) => runningApp(nodeId)?.building.pollUnsafe()
+
+    const awaitApps = Effect.gen(function* () {
+      if (options.app === undefined) return
+      const findFailed = () => up().find((nodeId) => builtOf(nodeId)?._tag === "Failure")
+      // An application may wait for a leader, and so for the nodes that the test starts next.
+      const hasMajority = () => up().length * 2 > options.size
+      const hasEnded = () => findFailed() !== undefined || !hasMajority() || up().every(builtOf)
+      if (!hasEnded()) yield* advance(0)
+      yield* Effect.orDie(until("the app is built on every node", hasEnded, { within: "1 minute" }))
+      const failed = findFailed()
+      if (failed !== undefined) yield* Effect.ensuring(builtOf(failed)!, stop(failed))
+    })
+
+    const services = (nodeId: NodeId) => {
+      const built = builtOf(nodeId)
+      if (built?._tag === "Success") return built.value
+      throw new Error(`${nodeId} has no app: it is stopped, the app is still being built, or there is none`)
+    }
 
     // --- state -----------------------------------------------------------------------------------------
 
@@ -324,6 +381,8 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       disk,
       ownerOf,
       start,
+      awaitApps,
+      services,
       stop,
       kill,
       wipe: (nodeId) =>
@@ -352,8 +411,22 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       violated: Deferred.await(violated),
       check
     }
-    return { ...nodes, ...(yield* ClusterMethods.make<State, Command, Methods>(machine.internals, nodes)) }
+    const methods = new Map<string, ClusterMethods.ClusterMethods<unknown, unknown, unknown>>()
+    for (const internals of listed)
+      methods.set(internals.machine.name, yield* ClusterMethods.make(internals, nodes, raftNode))
+    const of = (machine: Any) => {
+      const found = methods.get(machine?.key)
+      if (found !== undefined) return found as never
+      const names = Array.from(methods.keys()).join(", ")
+      throw new Error(`invalid state machine ${machine?.key}: expected the class of one of ${names}`)
+    }
+    const first: ClusterMethods.ClusterMethods<State, Command, Methods> = of(toList<Any>(machines)[0]!)
+    return { ...nodes, ...first, of, raftNode }
   })
+
+/** A class alone is the list of one. */
+export const toList = <A>(given: A | ReadonlyArray<A>): ReadonlyArray<A> =>
+  Array.isArray(given) ? given : [given as A]
 
 /** The exit of a node that loses its power. */
 const powerLost = Exit.die(new Error("the power was lost"))

@@ -9,6 +9,7 @@ import {
   type CommandResult,
   encodeReply,
   type RaftTracer,
+  ScheduleEntry,
   type SessionAnswer,
   SessionRecord
 } from "@effect-raft/core/unstable"
@@ -44,17 +45,24 @@ const failed = new Uint8Array()
 
 /** Compares each reply and each state digest with the first one of its index. */
 export const makeTracer = (
-  { implementation, machine }: Internals,
+  machines: ReadonlyArray<Internals>,
   onDiverged: (diverged: Diverged) => void
 ): ((nodeId: NodeId) => RaftTracer) => {
+  const byId = new Map(machines.map((each) => [each.machine.id, each]))
   /** The first reply at each index, and the node that gave it. */
   const replies = new ByteStrings()
   const firstNodes: Array<NodeId> = []
   const digests = new Map<LogIndex, { readonly nodeId: NodeId; readonly digest: number }>()
   /** The machine's reply as bytes; `undefined` if the entry did not reach the machine. */
-  const bytesOf = ({ index, kind }: LogEntry, reply: unknown): Uint8Array | undefined => {
+  const bytesOf = (
+    { machine }: Internals,
+    { index, kind }: LogEntry,
+    reply: unknown
+  ): Uint8Array | undefined => {
+    // A state on disk has skipped the entry in a replay, or the entry has only changed the schedule.
+    if (reply === undefined || reply === true) return undefined
     if (reply instanceof CommandFailed) return failed
-    if (kind === "Command") {
+    if (kind === "Command" || kind === "Schedule") {
       const bytes = encodeReply(machine, index, reply as CommandResult)
       return bytes instanceof Uint8Array ? bytes : failed
     }
@@ -63,10 +71,18 @@ export const makeTracer = (
     return answer._tag === "Applied" && !answer.isRepeated ? answer.reply : undefined
   }
 
-  const showReply = ({ kind, payload }: LogEntry, reply: Uint8Array): unknown => {
+  const showReply = (
+    { implementation, machine }: Internals,
+    { kind, payload }: LogEntry,
+    reply: Uint8Array
+  ): unknown => {
     if (reply.byteLength === 0) return "an exception"
     const { _tag } = machine.command.decode(
-      kind === "Session" ? payload.subarray(SessionRecord.commandHeadBytes) : payload
+      kind === "Session"
+        ? payload.subarray(SessionRecord.commandHeadBytes)
+        : kind === "Schedule"
+          ? ScheduleEntry.decode(payload).command!
+          : payload
     )
     return implementation.decodeReply(_tag, reply).value
   }
@@ -80,7 +96,7 @@ export const makeTracer = (
       else if (first.digest !== digest) {
         onDiverged(
           new Diverged({
-            machine: machine.name,
+            machine: machines.map(({ machine }) => machine.name).join(" or "),
             what: "the digest of the state",
             index,
             one: first.nodeId,
@@ -92,16 +108,17 @@ export const makeTracer = (
     },
     onApplied: (entry, reply) => {
       const { index } = entry
-      const bytes = bytesOf(entry, reply)
-      if (bytes === undefined) return
+      const owner = byId.get(entry.machine)
+      const bytes = owner && bytesOf(owner, entry, reply)
+      if (owner === undefined || bytes === undefined) return
       if (!replies.has(index)) {
         replies.put(index, bytes)
         firstNodes[index] = nodeId
       } else if (!replies.holds(index, bytes)) {
-        const values = [showReply(entry, replies.get(index)), showReply(entry, bytes)] as const
+        const values = [showReply(owner, entry, replies.get(index)), showReply(owner, entry, bytes)] as const
         onDiverged(
           new Diverged({
-            machine: machine.name,
+            machine: owner.machine.name,
             what: "the reply",
             index,
             one: firstNodes[index]!,

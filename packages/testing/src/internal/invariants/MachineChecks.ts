@@ -4,15 +4,26 @@
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { ApplyMeta, Class } from "@effect-raft/core/StateMachine"
-import { HandlerChecks, type Instance, type Tagged } from "@effect-raft/core/unstable"
+import { HandlerChecks, type Instance, type Machine, type Tagged } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Difference from "./Difference.ts"
 import { Violation } from "./Invariant.ts"
 
 export type Internals = Class<unknown, string, unknown, unknown, unknown>["internals"]
 
-export interface Options<State> {
-  readonly invariant?: ((state: State) => boolean | void) | undefined
+/**
+ * A condition on the state of one machine; see `RaftTest.invariant`.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Invariant {
+  readonly machine: { readonly key: string }
+  readonly holds: (state: never) => boolean | void
+}
+
+export interface Options {
+  readonly invariants?: ReadonlyArray<Invariant> | undefined
   /** Whether a handler that throws fails the test. Otherwise only its call fails. */
   readonly mustNotThrow: boolean
 }
@@ -35,19 +46,40 @@ interface Seen {
 const maxKept = 1024
 
 export interface Checks {
-  readonly around: (instance: Instance, nodeId: string) => Instance
+  readonly around: (machine: Machine, nodeId: string) => Machine
   /** Called when the test ends, after the running nodes have had time to catch up. */
   readonly atEnd: () => void
 }
 
 /** The checks for one cluster. */
-export const make = <State>(
-  internals: Internals,
-  { invariant, mustNotThrow }: Options<State>,
+export const make = (
+  machines: ReadonlyArray<Internals>,
+  options: Options,
   violate: (violation: Violation) => void
 ): Checks => {
+  const byName = new Map(machines.map((each) => [each.machine.name, makeForMachine(each, options, violate)]))
+  for (const { machine } of options.invariants ?? [])
+    if (!byName.has(machine.key))
+      throw new Error(`an invariant is for ${machine.key}, which is not in the list`)
+  return {
+    around: (machine, nodeId) => {
+      const checks = byName.get(machine.name)
+      if (checks === undefined)
+        throw new Error(`${nodeId} would run ${machine.name}, which is not in the list of the cluster`)
+      return { ...machine, make: () => checks.around(machine.make(), nodeId) }
+    },
+    atEnd: () => byName.forEach((checks) => checks.atEnd())
+  }
+}
+
+const makeForMachine = (
+  internals: Internals,
+  { invariants: all = [], mustNotThrow }: Options,
+  violate: (violation: Violation) => void
+) => {
   const { isImmutable, stateCodec, stateOf } = internals.implementation
   const { name } = internals.machine
+  const invariants = all.filter(({ machine }) => machine.key === name)
   const first = new Map<string, Seen>()
   /** The last command of each node. */
   const latest = new Map<
@@ -108,7 +140,12 @@ export const make = <State>(
     if (first.size > maxKept) first.delete(first.keys().next().value!)
   }
 
-  const checkInvariant = (nodeId: string, state: State, where: () => string): void => {
+  const checkInvariant = (
+    invariant: Invariant,
+    nodeId: string,
+    state: unknown,
+    where: () => string
+  ): void => {
     const broken = (detail: string) =>
       violate(
         new MachineViolation(
@@ -118,7 +155,7 @@ export const make = <State>(
         )
       )
     try {
-      const holds: unknown = invariant?.(state)
+      const holds: unknown = invariant.holds(state as never)
       if (holds === false) broken(`the state is ${Difference.show(state)}`)
       if (holds instanceof Promise || Effect.isEffect(holds))
         broken("it returned a Promise or an Effect, which is not awaited. Return a boolean, or throw")
@@ -128,7 +165,7 @@ export const make = <State>(
   }
 
   return {
-    around: (instance, nodeId) => {
+    around: (instance: Instance, nodeId: string): Instance => {
       const onViolation = (message: string) => violate(new MachineViolation("Handler", nodeId, message))
       const checked = HandlerChecks.around(instance, {
         machineName: name,
@@ -146,8 +183,8 @@ export const make = <State>(
             // A state on disk cannot be migrated just to look at it.
             const hasNewestForm =
               internals.machine.onDisk === undefined || meta.machineVersion === internals.machine.version
-            if (invariant !== undefined && hasNewestForm)
-              checkInvariant(nodeId, stateOf(instance.view().current) as State, () =>
+            for (const invariant of hasNewestForm ? invariants : [])
+              checkInvariant(invariant, nodeId, stateOf(instance.view().current), () =>
                 after(command, meta.index)
               )
             return reply

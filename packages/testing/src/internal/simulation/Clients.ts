@@ -22,7 +22,7 @@ import { type Answer, isRead, type Read, type Turn, type Workload } from "./Work
 
 export interface Options<State, Command> {
   readonly internals: Internals
-  readonly cluster: Pick<Nodes, "nodeIds" | "local">
+  readonly cluster: Pick<Nodes, "nodeIds" | "hosted">
   readonly workload: Pick<Workload<State, Command>, "next">
   readonly plan: Plan
   readonly isStorm: () => boolean

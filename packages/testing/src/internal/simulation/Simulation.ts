@@ -202,7 +202,9 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
           onMisuse: (what) => fail("OnDisk", what)
         }),
       trace: notes.keepsTrace,
-      checks: notes.checksHandlers ? { invariant: workload.invariant, mustNotThrow: true } : undefined,
+      checks: notes.checksHandlers
+        ? { invariants: workload.invariant && [{ machine, holds: workload.invariant }], mustNotThrow: true }
+        : undefined,
       ...(notes.rules === undefined ? undefined : { rules: notes.rules }),
       clockOf: (nodeId, world) => {
         const clock = clocks.get(nodeId) ?? new NodeClock(world, ofNode(plan.driftPerMille, nodeId))
