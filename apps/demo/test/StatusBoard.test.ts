@@ -43,7 +43,7 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
   life: { _tag: "Running", process },
   status: {
     clusterId: null,
-    machine: "test/Machine",
+    machines: [],
     clusterName: "c",
     nodeId: id,
     role: id === "n1" ? "Leader" : "Follower",
@@ -53,7 +53,6 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
     appliedIndex: commit,
     lastIndex: commit,
     health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
-    machineVersion: 0,
     groupId: "default",
     members
   }

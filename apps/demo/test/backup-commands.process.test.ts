@@ -127,7 +127,9 @@ describe("a restore", () => {
       const backup = yield* Backup.open(Stream.succeed(NodeFs.readFileSync(file)))
       const { header } = backup
       const sound = Buffer.concat(yield* Stream.runCollect(backup.contents))
-      const state = header.snapshot.sessionBytes ?? 0
+      const section = header.snapshot.machines![0]!
+      const withSection = (changed: object) => ({ machines: [{ ...section, ...changed }] })
+      const state = section.sessionBytes + section.scheduleBytes
       const edited = (edit: (bytes: Buffer) => unknown) => {
         const bytes = Buffer.from(sound)
         edit(bytes)
@@ -137,10 +139,10 @@ describe("a restore", () => {
         [/lastIndex in its header is 9007199254740990/, { lastIndex: 2 ** 53 - 2, lastTerm: 2 ** 53 - 1 }],
         [/lastTerm in its header/, { lastTerm: 2 ** 53 - 1 }],
         [/lastTimestampMillis in its header/, { lastTimestampMillis: 1e300 }],
-        [/the sessions have 1000000/, { sessionBytes: 1_000_000 }],
+        [/the sessions have 1000000/, withSection({ sessionBytes: 1_000_000 })],
         [/the state is in other files/, { onDiskBytes: 1 }],
-        [/version 7/, { machineVersion: 7 }],
-        [/other Schemas/, { signatureHash: 1 }],
+        [/version 7/, withSection({ version: 7 })],
+        [/other Schemas/, withSection({ signatureHash: 1 })],
         [/is incomplete/, {}, edited((bytes) => bytes.writeDoubleLE(2, state))],
         [/continues after its end/, {}, edited((bytes) => bytes.writeDoubleLE(0, state))],
         [/invalid revision NaN/, {}, edited((bytes) => bytes.writeDoubleLE(Number.NaN, state + 8))],

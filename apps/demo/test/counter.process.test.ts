@@ -37,8 +37,8 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
     expect(yield* increment(5)).toBe(5)
 
     const admin = yield* Admin.make({ endpoints: bootstrapMembers.map(url) })
-    const { leader, machine } = yield* admin.status
-    expect(machine).toBe("app/Counter")
+    const { leader, machines } = yield* admin.status
+    expect(machines.map(({ name }) => name)).toEqual(["app/Counter"])
     const follower = bootstrapMembers.find((n) => `n${n}` !== leader)!
     const run = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", url(follower)])
     const outputOf = (...args: ReadonlyArray<string>) =>

@@ -20,7 +20,7 @@ import * as Schedule from "effect/Schedule"
 import * as Ports from "../src/cluster/Ports.ts"
 
 const { machine } = KvMachine.internals
-const start = (options: RaftOptions.Options) => LocalNode.start(machine, options)
+const start = (options: RaftOptions.Options) => LocalNode.start([machine], options)
 const Raw = Context.Service<Effect.Success<ReturnType<typeof start>>>("test/Raw")
 const ids = ["n1", "n2", "n3"] as const
 const rounds = 100
@@ -76,10 +76,10 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
     const value = Uint8Array.of(1)
     yield* kv.put("first", value)
     const put = { _tag: "Put", key: "k", value }
-    const callsOf = ({ channel }: LocalNode.LocalNode) => [
-      channel.propose(machine.command.encode(put)),
-      channel.local().read(() => undefined)
-    ]
+    const callsOf = ({ machines }: LocalNode.LocalNode) => {
+      const { channel } = machines.get(machine.name)!
+      return [channel.propose(machine.command.encode(put)), channel.local().read(() => undefined)]
+    }
     const served: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
       kv.put("k", value),
       kv.get("k"),

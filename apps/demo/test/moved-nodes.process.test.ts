@@ -2,6 +2,7 @@
  * Nodes that restart at other addresses than those in their log, over real sockets, because the simulated network has
  * no addresses.
  */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
 import { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
@@ -33,7 +34,11 @@ const machines = Effect.gen(function* () {
       Layer.provide(TcpTransport.layer({ listen: members[nodeId]! }))
     )
     const services = yield* Layer.buildWithScope(node, scope)
-    return { ...Context.get(services, KvMachine.Node), ...Context.get(services, KvMachine) }
+    return {
+      ...Context.get(services, KvMachine.Node),
+      ...Context.get(services, RaftNode),
+      ...Context.get(services, KvMachine)
+    }
   })
   const stop = (nodeId: NodeId) => Scope.close(scopes.get(nodeId)!, Exit.void)
   return { start, stop }

@@ -61,12 +61,13 @@ for (const version of versions) {
 
     const http = read("http.json") as Record<string, Store.Answer>
 
-    scenario("a node starts on the data directory, and has its keys, leases and sessions", () =>
+    scenario("a node starts on the data directory, and has its keys, leases, sessions and schedule", () =>
       Effect.gen(function* () {
         const directory = path.join(yield* temporaryDirectory, "n1")
         fs.cpSync(file("data"), directory, { recursive: true })
         yield* Effect.gen(function* () {
           expect(yield* Store.answersTo(Object.keys(http))).toMatchObject(http)
+          expect(yield* Store.reminders).toEqual(read("reminders.json"))
           const { applied, session } = read("session.json") as Store.Once
           const repeated = yield* Store.sendOnce({
             index: LogIndex.make(session.index),
@@ -77,14 +78,18 @@ for (const version of versions) {
       })
     )
 
-    scenario("a backup is restored with all keys", () =>
+    scenario("a backup is restored with all machines", () =>
       Effect.gen(function* () {
         const directory = path.join(yield* temporaryDirectory, "n1")
         const member = `${Store.member.id}=${Store.member.address}`
         const flags = ["--directory", directory, "--node-id", Store.nodeId, "--member", member]
         const restored = yield* InProcess.run(["restore", file("all.backup"), ...flags])
         expect([restored.code, restored.errorLines]).toEqual([0, []])
-        const answers = yield* Effect.provide(Store.answersTo(["/kv?prefix="]), Store.layer(directory))
+        const [answers, reminders] = yield* Effect.provide(
+          Effect.all([Store.answersTo(["/kv?prefix="]), Store.reminders]),
+          Store.layer(directory)
+        )
+        expect(reminders).toEqual(read("reminders.json"))
         expect(answers).toMatchObject({ "/kv?prefix=": http["/kv?prefix="] })
       })
     )
@@ -106,7 +111,7 @@ describe("docs/compatibility.md", () => {
     for (const message of [
       new UnsupportedFormat({ location, found: 2, supported: 1 }).message,
       new NewerBackup({ found: 2, supported: 1 }).message,
-      new BinaryTooOld({ index: LogIndex.make(4711), version: 1, supported: 0 }).message,
+      new BinaryTooOld({ machine: "app/Bank", index: LogIndex.make(4711), version: 1, supported: 0 }).message,
       String(Preamble.checkVersion(2, Preamble.peerProtocol)),
       String(Preamble.checkVersion(2, Preamble.clientProtocol))
     ])

@@ -2,6 +2,7 @@
  * Fuzzes what an application and an operator pass to the library: the arguments of methods, options, and the headers of
  * backups. All inputs are derived from Schemas. `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs longer.
  */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { expect } from "@effect/vitest"
 import * as Backup from "@effect-raft/core/Backup"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -64,6 +65,7 @@ const single = Effect.map(Serving.places(1), ([place]) => ({
 
 const start = (machine: Machine, options: NodeRaft.Options<never>) =>
   Effect.map(Layer.build(NodeRaft.layer(machine, options)), (context) => ({
+    raft: Context.get(context, RaftNode),
     node: Context.get(context, machine.Node),
     methods: Context.get(context, machine)
   }))
@@ -101,10 +103,11 @@ for (const { machine, read } of machines)
       const options = yield* single
       const before = yield* Effect.scoped(
         Effect.gen(function* () {
-          const { methods, node } = yield* start(machine, options)
+          const { methods, node, raft } = yield* start(machine, options)
           const build = <E>(layer: Layer.Layer<object, E>) =>
             Effect.map(Layer.build(layer), Context.get(machine))
           const services = {
+            raft,
             node,
             methods,
             client: yield* build(NodeRaft.layerClient(machine, { endpoints: [options.clients] })),
@@ -112,7 +115,7 @@ for (const { machine, read } of machines)
           }
           yield* node.read(() => undefined)
           for (const [name, service] of Object.entries(services)) {
-            const count = service === node ? 20 * rounds : 3 * rounds
+            const count = service === raft || service === node ? 20 * rounds : 3 * rounds
             expect(yield* Library.fuzz(service, implementation, values, count), name).toEqual([])
           }
           return yield* read(methods)
@@ -246,9 +249,9 @@ Command.scenario(
     const put = (methods: object) =>
       (methods as KvMachine["Service"]).Put({ key: "a", value: Uint8Array.of(1) })
     const { contents, header } = yield* Effect.gen(function* () {
-      const { methods, node } = yield* start(kv, options)
+      const { methods, raft } = yield* start(kv, options)
       yield* put(methods)
-      const backup = yield* Backup.open((yield* node.backup).bytes)
+      const backup = yield* Backup.open((yield* raft.backup).bytes)
       return { header: backup.header, contents: Buffer.concat(yield* Stream.runCollect(backup.contents)) }
     }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
 
@@ -268,9 +271,9 @@ Command.scenario(
             const isClear = said !== "" && !Library.hasStackTrace(said) && !NodeFs.existsSync(directory)
             return isClear ? undefined : yield* Effect.die(`rejected with ${code}: ${said}`)
           }
-          const { clusterName, groupId, machine } = forged as Backup.BackupHeader
+          const { clusterName, groupId, snapshot } = forged as Backup.BackupHeader
           // Only the application that has this machine could check its contents.
-          if (machine !== header.machine) return undefined
+          if (snapshot.machines?.some(({ name }) => name !== kv.key) === true) return undefined
           restored += 1
           const { methods } = yield* Effect.orDie(start(kv, { ...options, clusterName, groupId, directory }))
           return yield* Effect.orDie(put(methods))

@@ -1,4 +1,5 @@
 /** A state in SQLite with real files: backup, restore, a plain SQLite file, and a full disk. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
@@ -91,7 +92,7 @@ scenario("a node whose database cannot grow stops, and has every command after a
         state.db.exec("PRAGMA max_page_count = 1")
       })
       expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({ outcome: "unknown" })
-      expect((yield* Effect.flip(node.failure)).message).toContain("disk is full")
+      expect((yield* Effect.flip((yield* RaftNode).failure)).message).toContain("disk is full")
     }).pipe(running)
     expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["acknowledged", large])
   })

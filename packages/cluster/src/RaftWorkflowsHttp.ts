@@ -6,6 +6,7 @@
  *
  * @since 0.1.0
  */
+import type { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Layer from "effect/Layer"
 import type { ClusterMachine } from "./ClusterMachine.ts"
@@ -34,11 +35,10 @@ export { WorkflowsApi as api } from "./internal/http/Api.ts"
  * @category layers
  * @since 0.1.0
  */
-export const layer: Layer.Layer<never, never, ClusterMachine | NodeHttp.NodeHttp> = NodeHttp.layerApi(
-  WorkflowsApi
-).pipe(
-  Layer.provide([Handlers.layer, Metrics.layer]),
-  Layer.provide(RaftWorkflows.layer),
-  // Otherwise only the first of several nodes in a process would get the routes.
-  Layer.fresh
-)
+export const layer: Layer.Layer<never, never, ClusterMachine | RaftNode | NodeHttp.NodeHttp> =
+  NodeHttp.layerApi(WorkflowsApi).pipe(
+    Layer.provide([Handlers.layer, Metrics.layer]),
+    Layer.provide(RaftWorkflows.layer),
+    // Otherwise only the first of several nodes in a process would get the routes.
+    Layer.fresh
+  )

@@ -18,7 +18,7 @@ const stored = StoredWorkflows.save([
 ])
 
 const node = Layer.merge(RaftWorkflowsHttp.layer, Layer.effectDiscard(stored)).pipe(
-  Layer.provideMerge(NodeHttp.layer(ClusterMachine.Node, { listen: "127.0.0.1:0" })),
+  Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
   Layer.provide(
     ClusterMachine.layer({
       nodeId: "n1",

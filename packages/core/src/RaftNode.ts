@@ -164,7 +164,7 @@ export class RaftNode extends Context.Service<
      */
     readonly authorize: (caller: Caller, options?: QueryOptions) => Effect.Effect<void, RaftError>
 
-    /** Sets the function that identifies remote clients which log in. Without it, their credentials are ignored. */
+    /** Sets the function that identifies remote clients which log in. Without it, such clients are not accepted. */
     readonly authenticateWith: NonNullable<ClientListener["authenticateWith"]>
 
     /**

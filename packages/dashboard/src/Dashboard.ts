@@ -8,7 +8,8 @@
  *
  * @since 0.1.0
  */
-import * as NodeHttp from "@effect-raft/node/NodeHttp"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import type * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
@@ -45,9 +46,9 @@ export { SentMessages } from "./internal/SentMessages.ts"
  * @category layers
  * @since 0.1.0
  */
-export const layer: Layer.Layer<never, never, NodeHttp.Server | NodeHttp.Node> = Layer.effectDiscard(
+export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Layer.effectDiscard(
   Effect.gen(function* () {
-    const node = yield* NodeHttp.Node
+    const node = yield* RaftNode
     const scope = yield* Effect.scope
     const notes = yield* Notes.make
     // `node.failure` reports a failure.
@@ -59,7 +60,7 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | NodeHttp.Node> =
     const load = Effect.promise(() => import("./internal/NodeRoutes.ts")).pipe(
       Effect.flatMap(({ make }) => make(notes)),
       Scope.provide(scope),
-      Effect.provideContext(yield* Effect.context<NodeHttp.Server | NodeHttp.Node>())
+      Effect.provideContext(yield* Effect.context<NodeHttp.Server | RaftNode>())
     )
     // After a failure, the next request tries again: the process may only have had too many open files.
     const handlers = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))

@@ -18,7 +18,7 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
 }) {}
 
 const node = Layer.provideMerge(
-  NodeHttp.layer(Counter.Node, { listen: "127.0.0.1:0" }),
+  NodeHttp.layer({ listen: "127.0.0.1:0" }),
   Counter.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false })
 ).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]))
 

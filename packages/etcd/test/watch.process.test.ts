@@ -83,8 +83,8 @@ it.live("a large revision arrives in fragments if the client asks for them", () 
 
 it.live("the watches of a stream are closed when its client leaves", () =>
   Effect.gen(function* () {
-    const { etcd, node } = yield* Nodes.one()
-    const open = node.read((state) => state.usage().watches)
+    const { etcd, machine } = yield* Nodes.one()
+    const open = machine.read((state) => state.usage().watches)
     yield* Effect.scoped(
       Effect.gen(function* () {
         const watches = yield* Nodes.watchStream(etcd)

@@ -109,7 +109,7 @@ export class Kv extends Context.Service<Kv, Store>()("effect-raft/kv/Kv") {
     )
 
   /**
-   * The store without a cluster and without a log, for tests of applications that use it. It is lost when the layer is
+   * The store on a single node in memory, for tests of applications that use it. It is lost when the layer is
    * released. Leases expire by the time of the `Clock`. Values are limited as on a node with the default `maxCommandBytes`.
    */
   static readonly layerMemory: Layer.Layer<Kv> = Layer.provide(

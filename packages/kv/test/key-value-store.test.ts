@@ -53,13 +53,19 @@ describe("the key-value store of Effect", () => {
   it.effect("changes a value again if another process has written it meanwhile", () =>
     run(
       Effect.gen(function* () {
-        const store = yield* KeyValueStore
-        yield* store.set("count", "1")
         const kv = yield* Kv
+        yield* putText("app/count", "1")
         const seen: Array<string> = []
+        // The other process writes between the first read and its write.
+        const interfere = () =>
+          seen.length === 0 ? kv.put("app/count", new TextEncoder().encode("5")) : Effect.void
+        const racing = Layer.succeed(Kv, { ...kv, get: (key) => Effect.tap(kv.get(key), interfere) })
+        const store = yield* Effect.provide(
+          KeyValueStore,
+          Layer.provide(KvKeyValueStore.layer({ prefix: "app/" }), racing)
+        )
         const changed = yield* store.modify("count", (value) => {
-          // In memory, a write is applied immediately.
-          if (seen.push(value) === 1) Effect.runSync(kv.put("app/count", new TextEncoder().encode("5")))
+          seen.push(value)
           return String(Number(value) + 1)
         })
         assert.deepStrictEqual([changed, yield* store.get("count"), seen], ["6", "6", ["1", "5"]])

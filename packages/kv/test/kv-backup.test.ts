@@ -1,4 +1,5 @@
 /** The contents of the store's backups. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Backup from "@effect-raft/core/Backup"
 import * as Machine from "@effect-raft/core/internal/model/Machine"
 import { assert, it } from "@effect/vitest"
@@ -8,7 +9,6 @@ import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import { Kv } from "../src/Kv.ts"
 import { KvMachine } from "../src/KvMachine.ts"
-import * as FakeRaft from "./support/FakeRaft.ts"
 import * as Fixture from "./support/Fixture.ts"
 
 /** The machine that a backup restores. */
@@ -16,7 +16,7 @@ const restored = (bytes: Stream.Stream<Uint8Array, unknown>) =>
   Effect.gen(function* () {
     const backup = yield* Backup.open(bytes)
     const instance = Fixture.make()
-    Machine.restoreFrom(instance, yield* Stream.runCollect(backup.contents))
+    Machine.restoreFrom(instance, yield* Stream.runCollect(Backup.stateBytes(backup, KvMachine.key)))
     return { header: backup.header, view: instance.view() }
   }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
 
@@ -28,14 +28,17 @@ it.live(
       const large = new Uint8Array(700_000).fill(7)
       yield* kv.put("large", large)
       const revision = yield* kv.put("small", Uint8Array.of(1, 2))
-      const { bytes } = yield* (yield* KvMachine.Node).backup
+      const { bytes } = yield* (yield* RaftNode).backup
       yield* kv.put("small", Uint8Array.of(3))
       yield* kv.put("new", Uint8Array.of(4))
       const { header, view } = yield* restored(bytes)
-      assert.strictEqual(header.machine, "effect-raft/kv/KvMachine")
+      assert.deepStrictEqual(
+        header.snapshot.machines?.map(({ name }) => name),
+        ["effect-raft/kv/KvMachine"]
+      )
       assert.strictEqual(header.snapshot.lastIndex, revision)
       assert.strictEqual(view.size, 2)
       assert.deepStrictEqual(Uint8Array.from(view.get("large")?.value ?? []), large)
       assert.strictEqual(view.get("small")?.revision, revision)
-    }).pipe(Effect.provide(Layer.provideMerge(Kv.layer, FakeRaft.make().layer)))
+    }).pipe(Effect.provide(Layer.provideMerge(Kv.layer, KvMachine.layerMemory)))
 )

@@ -1,6 +1,7 @@
 /**
  * The whole service on a real cluster: three nodes in this process, each with its HTTP API on a socket of its own.
  */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/memory/MemoryTransport"
@@ -23,7 +24,7 @@ const members = { n1: "n1", n2: "n2", n3: "n3" }
 interface Node {
   readonly name: string
   readonly port: number
-  readonly raft: (typeof KvMachine.Node)["Service"]
+  readonly raft: RaftNode["Service"]
   /** Stops the node and its HTTP API. */
   readonly stop: Effect.Effect<void>
 }
@@ -32,7 +33,7 @@ interface Node {
 const nodeLayer = (name: string, transport: RaftTransport["Service"]) =>
   KvHttp.layer.pipe(
     Layer.provide(Kv.layer),
-    Layer.provideMerge(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0" })),
+    Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
     Layer.provideMerge(
       KvMachine.layer({
         exactlyOnce: false,
@@ -49,7 +50,7 @@ const start = (name: string, transport: RaftTransport["Service"]) =>
     const scope = yield* Scope.fork(yield* Effect.scope)
     const context = yield* Layer.buildWithScope(Layer.fresh(nodeLayer(name, transport)), scope)
     const { port } = Context.get(context, NodeHttp.Server)
-    const raft = Context.get(context, KvMachine.Node)
+    const raft = Context.get(context, RaftNode)
     return { name, port, raft, stop: Scope.close(scope, Exit.void) } satisfies Node
   })
 

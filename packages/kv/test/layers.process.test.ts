@@ -1,4 +1,5 @@
 /** The store's layers in the ways in which applications compose them. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -28,7 +29,7 @@ it.live("two stores in one process have their own keys and their own routes", ()
     const start = Effect.flatMap(Effect.scope, (scope) =>
       Layer.buildWithMemoMap(
         KvHttp.layer.pipe(
-          Layer.provideMerge([Kv.layer, NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0" })]),
+          Layer.provideMerge([Kv.layer, NodeHttp.layer({ listen: "127.0.0.1:0" })]),
           Layer.provide(nodeOf())
         ),
         memoMap,
@@ -75,7 +76,7 @@ it.effect("a renewal does not wait for a session", () =>
   Effect.gen(function* () {
     yield* Effect.forkScoped(Effect.forever(TestClock.adjust("50 millis")))
     const context = yield* Layer.build(Layer.provideMerge(Kv.layer, nodeOf()))
-    const [kv, node] = [Context.get(context, Kv), Context.get(context, KvMachine.Node)]
+    const [kv, node] = [Context.get(context, Kv), Context.get(context, RaftNode)]
     yield* kv.get("a")
     const before = (yield* node.status).lastIndex
     assert.strictEqual((yield* Effect.flip(kv.leases.renew(1n))).reason._tag, "LeaseNotFound")
@@ -85,7 +86,7 @@ it.effect("a renewal does not wait for a session", () =>
 
 it.live("a transaction without writes takes no entry of the log", () =>
   Effect.gen(function* () {
-    const [kv, node] = [yield* Kv, yield* KvMachine.Node]
+    const [kv, node] = [yield* Kv, yield* RaftNode]
     const revision = yield* kv.put("a", value)
     const read = yield* kv.txn({ if: [Txn.exists("a")], then: [Txn.txn({ then: [Txn.get("a")] })] })
     assert.deepInclude(read, { succeeded: true, revision })
@@ -97,9 +98,10 @@ it.live("a transaction without writes takes no entry of the log", () =>
 
 it.effect("invalid options are refused with their name", () =>
   Effect.gen(function* () {
+    const withoutNode = Layer.provide(Layer.effect(KvMachine, KvMachine), KvMachine.layerMemory)
     const refusal = (options: Parameters<typeof Kv.layerWith>[0]) =>
       Effect.map(
-        Effect.flip(Layer.build(Layer.provide(Kv.layerWith(options), KvMachine.layerMemory))),
+        Effect.flip(Layer.build(Layer.provide(Kv.layerWith(options), withoutNode))),
         ({ message }) => message
       )
     assert.match(yield* refusal({ quotaBytes: "3 GiB" }), /^quotaBytes: .* at most 2147483648 bytes/)

@@ -166,9 +166,9 @@ describe("the store", () => {
       Effect.gen(function* () {
         const first = Stream.runHead(kv.follow({ prefix: "a/" }))
         assert.deepStrictEqual(yield* first, Option.some({ _tag: "Reset", revision: 0, entries: [] }))
-        yield* kv.put("a/1", value)
+        const revision = (yield* kv.put("a/1", value)) + 1
         yield* kv.delete("a/1")
-        assert.deepStrictEqual(yield* first, Option.some({ _tag: "Reset", revision: 2, entries: [] }))
+        assert.deepStrictEqual(yield* first, Option.some({ _tag: "Reset", revision, entries: [] }))
       })
     )
   )

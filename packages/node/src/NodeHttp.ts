@@ -8,7 +8,7 @@
  * @since 0.1.0
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import type { TransportError } from "@effect-raft/core/RaftTransport"
 import type { CredentialsInvalid, TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
@@ -17,7 +17,7 @@ import type * as HttpApi from "effect/http-api/HttpApi"
 import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import type { HttpClient } from "effect/http/HttpClient"
 import type { RefuseBadRequests } from "./internal/http/ApiError.ts"
-import { type Node, Server } from "./internal/http/Service.ts"
+import { Server } from "./internal/http/Service.ts"
 import type { Options, Security } from "./internal/http/Settings.ts"
 
 export {
@@ -32,7 +32,7 @@ export {
   Unavailable
 } from "./internal/http/ApiError.ts"
 export { Access, CrossSite, RestOfPath, Role, type Rules } from "./internal/http/Rules.ts"
-export { type Authenticator, Node, ReserveBytes, Server } from "./internal/http/Service.ts"
+export { type Authenticator, ReserveBytes, Server } from "./internal/http/Service.ts"
 export type { Options, Security } from "./internal/http/Settings.ts"
 
 /**
@@ -41,7 +41,7 @@ export type { Options, Security } from "./internal/http/Settings.ts"
  * @category services
  * @since 0.1.0
  */
-export type NodeHttp = Server | Node | RefuseBadRequests
+export type NodeHttp = Server | RefuseBadRequests
 
 /**
  * Serves an `HttpApi` on the node's server, and adds it to `/docs`. The annotations {@link Role} and {@link CrossSite}
@@ -97,18 +97,16 @@ const load = (options: Options & Security) =>
 
 /**
  * The server with the admin API, for a node that `NodeRaft.layer` did not start, such as one with other adapters.
- * Pass `Counter.Node`, and start the node with `attributes: { http: url }`, so that its peers
- * know the URL.
+ * Start the node with `attributes: { http: url }`, so that its peers know the URL.
  *
  * @category layers
  * @since 0.1.0
  */
-export const layer = <R>(
-  node: Effect.Effect<RaftNode.RaftNode["Service"], never, R>,
+export const layer = (
   options: Options & Security
-): Layer.Layer<NodeHttp, InvalidOptions | TransportError, R> =>
+): Layer.Layer<NodeHttp, InvalidOptions | TransportError, RaftNode> =>
   Layer.unwrap(
-    Effect.zipWith(load(options), node, ({ serve, settings }, node) => serve.layer(settings, node))
+    Effect.zipWith(load(options), RaftNode, ({ serve, settings }, node) => serve.layer(settings, node))
   )
 
 /**

@@ -1,4 +1,5 @@
 /** `NodeRaft.launch` ends the process when its node has failed, so that the process can be started again. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftError, StorageFailure } from "@effect-raft/core/RaftError"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
@@ -37,9 +38,9 @@ it.live("a node that is stopped hands over its leadership before the application
     const step = (name: string) => Effect.sync(() => void steps.push(name))
     const running = yield* Deferred.make<void>()
     const observed = Layer.effect(
-      Total.Node,
+      RaftNode,
       Effect.acquireRelease(
-        Effect.map(Total.Node, (node) => ({
+        Effect.map(RaftNode, (node) => ({
           ...node,
           failure: Effect.andThen(Deferred.succeed(running, undefined), node.failure),
           transferLeadership: () => Effect.as(step("transfer"), "n2")
@@ -60,9 +61,9 @@ it.live("a node that fails while it is being stopped ends with that failure", ()
     const failure = yield* Deferred.make<never, RaftError>()
     const error = new RaftError({ reason: new StorageFailure({ detail: "EIO" }) })
     const failing = Layer.effect(
-      Total.Node,
+      RaftNode,
       Effect.acquireRelease(
-        Effect.map(Total.Node, (node) => ({
+        Effect.map(RaftNode, (node) => ({
           ...node,
           failure: Effect.andThen(Deferred.succeed(running, undefined), Deferred.await(failure))
         })),

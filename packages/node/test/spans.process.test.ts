@@ -1,4 +1,5 @@
 /** The spans of a remote client, a follower and the leader over TCP, each with its own tracer. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
@@ -48,12 +49,12 @@ it.live("a command of a remote client or a follower is one trace with the span o
     yield* Context.get(client, Sum).Add({ by: 1 }).pipe(Effect.withSpan("untraced"))
     assert.deepStrictEqual(ofNodes.spans, [])
 
-    const known = yield* Context.get(nodes[0], Sum.Node).statusChanges.pipe(
+    const known = yield* Context.get(nodes[0], RaftNode).statusChanges.pipe(
       Stream.filter(({ leader }) => leader !== null),
       Stream.runHead
     )
     const { leader } = Option.getOrThrow(known)
-    const follower = nodes.find((node) => Context.get(node, Sum.Node).nodeId !== leader)!
+    const follower = nodes.find((node) => Context.get(node, RaftNode).nodeId !== leader)!
     for (const caller of [client, follower]) {
       const { spans, tracer } = recorder()
       ofNodes.spans.length = 0

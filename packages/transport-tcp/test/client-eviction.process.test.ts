@@ -8,7 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as TcpClientTransport from "../src/TcpClientTransport.ts"
 import { dialRaw, portOf, quietly } from "./support/Peers.ts"
-import { listen, welcome } from "./support/SilentNode.ts"
+import { listen, machineName, welcome } from "./support/SilentNode.ts"
 
 const empty = new Uint8Array()
 
@@ -34,6 +34,7 @@ const start = Effect.fnUntraced(function* (maxConnections: number) {
   const connect = Effect.fnUntraced(function* (name: string, request: ClientRequest) {
     const { send } = yield* TcpClientTransport.make().connect({
       ...welcome,
+      machineName,
       endpoint: address,
       handler: {
         onAnswers: () => undefined,
@@ -112,7 +113,7 @@ it.live("a command without a session that crosses the eviction is sent again, an
   Effect.gen(function* () {
     const { address, connect, taken } = yield* start(1)
     const proxy = yield* makeProxy(address)
-    const client = yield* RemoteChannel.make(welcome.machineName, {
+    const client = yield* RemoteChannel.make(machineName, {
       endpoints: [proxy.address],
       clusterName: welcome.clusterName
     })

@@ -8,7 +8,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
-import { clientService, listen, welcome } from "./support/SilentNode.ts"
+import { clientService, listen, machineName, welcome } from "./support/SilentNode.ts"
 
 const [clients, requestsEach] = [4, 2000]
 
@@ -33,7 +33,7 @@ it.live("a burst of requests from several clients is passed on in time slices, i
     }
     const endpoint = yield* listen({}, slowNode)
     const handler = { onAnswers: () => undefined, onLost: () => undefined }
-    const connect = TcpClientTransport.make().connect({ ...welcome, endpoint, handler })
+    const connect = TcpClientTransport.make().connect({ ...welcome, machineName, endpoint, handler })
     const ids = Array.from({ length: requestsEach }, (_, id) => id)
     for (const { send } of yield* Effect.replicateEffect(connect, clients))
       for (const id of ids) send({ _tag: "Propose", id, command: Uint8Array.of(1) })
@@ -72,6 +72,7 @@ const answersBeforeClose = Effect.fnUntraced(function* (isAnswering: boolean) {
   let answered = 0
   const { send } = yield* TcpClientTransport.make().connect({
     ...welcome,
+    machineName,
     endpoint: address,
     handler: {
       onAnswers: (answers) => void (answered += answers.length),

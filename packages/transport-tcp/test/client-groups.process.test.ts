@@ -9,7 +9,7 @@ import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import { captureLog } from "./support/Peers.ts"
-import { clientService, welcome } from "./support/SilentNode.ts"
+import { clientService, machineName, welcome } from "./support/SilentNode.ts"
 
 const [a, b] = [GroupId.make("a"), GroupId.make("b")]
 
@@ -25,7 +25,7 @@ const connect = Effect.fnUntraced(function* (endpoint: string, groupId: GroupId)
     clusterName: welcome.clusterName,
     clusterId: null,
     groupId,
-    machineName: welcome.machineName,
+    machineName,
     handler: { onAnswers: () => undefined, onLost: (detail) => void Queue.offerUnsafe(lost, detail) }
   })
   return { groupId: handshake.groupId, lost }

@@ -9,7 +9,7 @@ import * as Redacted from "effect/Redacted"
 import * as TcpClientServer from "../src/TcpClientServer.ts"
 import * as TcpClientTransport from "../src/TcpClientTransport.ts"
 import { quietly } from "./support/Peers.ts"
-import { welcome } from "./support/SilentNode.ts"
+import { machineName, welcome } from "./support/SilentNode.ts"
 
 const empty = new Uint8Array()
 const reason = new AccessDenied({ kind: "Unauthenticated", detail: "who are you?" })
@@ -41,6 +41,7 @@ const connect = Effect.fnUntraced(function* (
   const events = yield* Queue.unbounded<string>()
   const { send } = yield* TcpClientTransport.make({ authorization: Redacted.make("secret") }).connect({
     ...welcome,
+    machineName,
     endpoint: address,
     handler: {
       onAnswers: (answers) =>

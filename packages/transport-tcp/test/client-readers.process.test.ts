@@ -12,7 +12,7 @@ import * as ClientFrame from "../src/internal/clients/ClientFrame.ts"
 import * as ClientHandshake from "../src/internal/clients/ClientHandshake.ts"
 import { frame, frameHeaderBytes } from "../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../src/internal/frames/Preamble.ts"
-import { clientService, listen, welcome } from "./support/SilentNode.ts"
+import { clientService, listen, machineName, welcome } from "./support/SilentNode.ts"
 
 const hello = Buffer.concat([
   Preamble.encode(Preamble.clientProtocol),
@@ -20,7 +20,7 @@ const hello = Buffer.concat([
     clusterName: welcome.clusterName,
     clusterId: null,
     groupId: defaultGroup,
-    machineName: welcome.machineName
+    machineName
   })
 ])
 

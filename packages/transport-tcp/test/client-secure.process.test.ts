@@ -6,7 +6,7 @@ import type { TlsFiles } from "../src/internal/tls/Credentials.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { captureLog, logged } from "./support/Peers.ts"
-import { listen, welcome } from "./support/SilentNode.ts"
+import { listen, machineName, welcome } from "./support/SilentNode.ts"
 import * as Sites from "./support/Sites.ts"
 
 const authority = new Authority()
@@ -29,7 +29,7 @@ const connect = (address: string, tls: TlsFiles | undefined) =>
       clusterName: welcome.clusterName,
       clusterId: null,
       groupId: welcome.groupId,
-      machineName: welcome.machineName,
+      machineName,
       handler: { onAnswers: () => undefined, onLost: () => undefined }
     })
   ).pipe(

@@ -15,7 +15,7 @@ import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
-import { clientService, listen as serve, welcome } from "./support/SilentNode.ts"
+import { clientService, listen as serve, machineName, welcome } from "./support/SilentNode.ts"
 
 const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1))
 
@@ -43,7 +43,7 @@ const wanted = {
   clusterName: ClusterName.make("test"),
   clusterId: null,
   groupId: defaultGroup,
-  machineName: welcome.machineName
+  machineName
 }
 
 const hello = Buffer.concat([preamble, ClientHandshake.Hello.encode(wanted)])
@@ -53,17 +53,21 @@ const laterFields = {
   clusterName: Schema.String,
   groupId: Schema.String,
   clusterId: Schema.NullOr(Schema.String),
-  machineName: Schema.String,
   added: Schema.String
 }
 
-const LaterHello = SchemaFrame.make(frameTypes, "Hello", Schema.Struct(laterFields))
+const LaterHello = SchemaFrame.make(
+  frameTypes,
+  "Hello",
+  Schema.Struct({ ...laterFields, machineName: Schema.String })
+)
 
 const LaterWelcome = SchemaFrame.make(
   frameTypes,
   "Welcome",
   Schema.Struct({
     ...laterFields,
+    machineNames: Schema.Array(Schema.String),
     nodeId: Schema.String,
     leaderAt: Schema.NullOr(Schema.String),
     maxClientRequests: Schema.Natural,
@@ -250,7 +254,7 @@ const connect = (address: string, options: TcpClientTransport.Options = {}) =>
       clusterName: welcome.clusterName,
       clusterId: null,
       groupId: welcome.groupId,
-      machineName: welcome.machineName,
+      machineName,
       handler: { onAnswers: () => undefined, onLost: (detail) => void Queue.offerUnsafe(lost, detail) }
     })
     return { ...connection, lost: Queue.take(lost) }

@@ -22,7 +22,7 @@ import * as ClientFrame from "../src/internal/clients/ClientFrame.ts"
 import * as ClientHandshake from "../src/internal/clients/ClientHandshake.ts"
 import { FrameWriter } from "../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../src/internal/frames/Preamble.ts"
-import { clientService, listen, welcome } from "./support/SilentNode.ts"
+import { clientService, listen, machineName, welcome } from "./support/SilentNode.ts"
 
 interface Node {
   readonly nodeId: string
@@ -54,7 +54,7 @@ const startNode = Effect.fnUntraced(function* (
     Layer.merge(Layer.succeed(RaftTransport, transport), MemoryStorage.layer),
     scope
   )
-  const { clientService } = yield* LocalNode.start(Feed.Feed.internals.machine, {
+  const { clientService } = yield* LocalNode.start([Feed.Feed.internals.machine], {
     nodeId,
     members,
     config: { electionTimeoutMillis: 1000 }
@@ -158,7 +158,7 @@ describe("subscriptions over TCP", () => {
         clusterName: welcome.clusterName,
         clusterId: null,
         groupId: defaultGroup,
-        machineName: welcome.machineName,
+        machineName,
         handler: {
           onAnswers: (answers) => void Queue.offerAllUnsafe(received, answers),
           onLost: (detail) => void Queue.offerUnsafe(received, detail)

@@ -77,5 +77,6 @@ const large: RaftMessage = {
   term: Term.make(1),
   requestId: 1,
   kind: "Command",
+  machine: 1,
   payload: new Uint8Array(8 * 1024 * 1024)
 }

@@ -12,6 +12,7 @@ const forwarding = (command: Uint8Array): RaftMessage => ({
   term: Term.make(1),
   requestId: 1,
   kind: "Command",
+  machine: 1,
   payload: command
 })
 
@@ -65,6 +66,7 @@ describe("FrameReader", () => {
               term: Term.make(1),
               requestId: at,
               kind: "Command",
+              machine: 1,
               payload: new Uint8Array([40, 3000, 9000, 70_000][rng(4)]! + rng(50)).fill(at)
             }
       )

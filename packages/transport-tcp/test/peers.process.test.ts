@@ -58,6 +58,7 @@ describe("peers that misbehave", () => {
           term: Term.make(1),
           requestId: 1,
           kind: "Command",
+          machine: 1,
           payload: new Uint8Array(128 * 1024 * 1024)
         })
       )
@@ -77,6 +78,7 @@ describe("peers that misbehave", () => {
           term: Term.make(1),
           requestId: 1,
           kind: "Command",
+          machine: 1,
           payload: new Uint8Array(1)
         })
       yield* Effect.repeat(Effect.delay(Effect.sync(forward), 1), {

@@ -27,7 +27,7 @@ export class Register extends StateMachine.Service<Register>()("patterns/Registe
   commands: { Write: { payload: { value: Schema.String }, apply: (_, { value }) => ({ state: value }) } }
 }) {}
 
-type Node = (typeof Register.Node)["Service"]
+type Node = Pick<(typeof Register.Node)["Service"], "committed" | "submit">
 
 /** Tries each node in turn until one is the leader. */
 export const start = (nodes: ReadonlyArray<Node>, value: string) =>

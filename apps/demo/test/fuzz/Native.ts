@@ -40,7 +40,8 @@ const sendRaw = (port: number, parts: ReadonlyArray<Uint8Array>) =>
 /** Handshakes, frames of every type, and requests that cannot be decoded. */
 const malformed = (values: Values, items: ReadonlyArray<ClientFrame.FrameItem>) => {
   const hello = Hello.encode(identity)
-  const hellos = values.derive(Schema.Struct(helloFields)).filter(Schema.is(Schema.Struct(helloFields)))
+  const schema = Schema.Struct({ ...helloFields, machineName: Schema.String })
+  const hellos = values.derive(schema).filter(Schema.is(schema))
   const bodies = [new Uint8Array(0), ...values.damage(hello.subarray(frameHeaderBytes))]
   const frames = [0, ...Object.values(ClientFrame.frameTypes)].flatMap((type) =>
     bodies.map((body) => frame(type, body))

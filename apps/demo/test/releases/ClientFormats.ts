@@ -127,6 +127,7 @@ export const formats: Readonly<Record<string, Format>> = {
   Welcome: frame(
     {
       ...cluster,
+      machineNames: [cluster.machineName, "app/Shop"],
       nodeId: NodeId.make("n1"),
       maxClientRequests: 8192,
       maxCommandBytes: 1_048_576,

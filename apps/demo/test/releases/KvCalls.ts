@@ -83,7 +83,6 @@ export const queries = [
   { _tag: "AuthUser", name: "ann" },
   { _tag: "AuthRole", name: "tasks" },
   { _tag: "Leases" },
-  { _tag: "NextExpiry" },
   { _tag: "Range", range: all },
   { _tag: "Range", range: KeyRange.from({ prefix: "tasks/" }), limit: 1, isReversed: true, keysOnly: true },
   { _tag: "Range", range: all, revision: 1 },

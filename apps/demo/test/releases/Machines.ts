@@ -12,6 +12,7 @@ import { Term } from "@effect-raft/core/internal/model/Term"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Bytes from "effect/Bytes"
+import { constVoid } from "effect/Function"
 import * as Schema from "effect/Schema"
 import * as ClusterCalls from "./ClusterCalls.ts"
 import * as KvCalls from "./KvCalls.ts"
@@ -52,7 +53,10 @@ const metaAt = (index: number) => ({
   timestampMillis: 1000 * index,
   termStartMillis: 0,
   uptimeMillis: 1000 * index,
-  machineVersion: 0
+  machineVersion: 0,
+  // The data directory has a recorded schedule.
+  schedule: constVoid,
+  cancel: constVoid
 })
 
 const repeated = (machine: Machine, calls: Calls): Repeated => {

@@ -3,11 +3,14 @@ import { NotLeader } from "@effect-raft/core/RaftError"
 import * as ClusterIdentity from "@effect-raft/core/internal/model/ClusterIdentity"
 import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
+import * as MachineId from "@effect-raft/core/internal/model/MachineId"
 import * as Membership from "@effect-raft/core/internal/model/Membership"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
 import type { RaftMessage } from "@effect-raft/core/internal/model/RaftMessage"
 import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
 import { Term } from "@effect-raft/core/internal/model/Term"
+import * as UpgradeEntry from "@effect-raft/core/internal/model/UpgradeEntry"
+import * as ScheduleEntry from "@effect-raft/core/internal/schedule/ScheduleEntry"
 import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
 import { FrameReader, MalformedFrame } from "@effect-raft/transport-tcp/internal/frames/FrameReader"
 import { FrameWriter } from "@effect-raft/transport-tcp/internal/frames/FrameWriter"
@@ -78,23 +81,32 @@ const snapshot: SnapshotMeta = {
   lastTimestampMillis: 1_797_850_000_000,
   termStartMillis: 1_797_840_000_000,
   membership,
-  sessionBytes: 12,
-  machineVersion: 1
+  machines: [
+    { name: "app/Bank", version: 1, signatureHash: 4711, sessionBytes: 12, scheduleBytes: 0 },
+    { name: "app/Shop", version: 0, signatureHash: 815, sessionBytes: 0, scheduleBytes: 40 }
+  ],
+  removed: [{ name: "app/Old", index: at(30) }]
 }
 
 const bytes = Uint8Array.of(0, 1, 2, 254, 255)
+
+const machine = MachineId.fromName("app/Bank")
 
 /** An entry of each kind. */
 const block = LogEntry.encodeBlock(
   [
     { kind: "NoOp", payload: new Uint8Array(0) },
-    { kind: "Command", payload: bytes },
+    { kind: "Command", machine, payload: bytes },
     { kind: "Configuration", payload: Membership.toPayload(membership) },
     {
       kind: "Session",
+      machine,
       payload: SessionRecord.encode({ _tag: "Close", session: { index: at(5), term } })
     },
-    { kind: "Upgrade", payload: new Uint8Array(new Float64Array([1]).buffer) }
+    { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(1) },
+    { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(UpgradeEntry.removed) },
+    { kind: "Schedule", machine, payload: ScheduleEntry.encode({ id: "mxy3k2-15-0", command: bytes }) },
+    { kind: "Schedule", machine, payload: ScheduleEntry.encode({ id: "mxy3k2-15-1" }) }
   ],
   { firstIndex: at(41), term, timestampMillis: 1_797_850_000_001 }
 )
@@ -132,7 +144,7 @@ const examples: Examples = {
   ReadIndexReply: { term, requestId: 9, readIndex: at(45) },
   InstallSnapshot: { term, snapshot, sizeBytes: 5, offset: 0, data: bytes },
   InstallSnapshotReply: { term, snapshotId: snapshot.id, offset: 5, matchIndex: at(40) },
-  ForwardProposal: { term, requestId: 9, kind: "Command", payload: bytes, traceParent },
+  ForwardProposal: { term, requestId: 9, kind: "Command", machine, payload: bytes, traceParent },
   ForwardReply: { term, requestId: 9, outcome: { _tag: "Applied", reply: bytes, index: at(46), term } },
   StateDigest: { term, index: at(46), digest: 123_456_789 }
 }
@@ -151,7 +163,7 @@ const introduction: ClusterIdentity.Introduction = {
   storeId: ClusterIdentity.StoreId.make("0123456789abcdef0123456789abcdef"),
   runId: 42,
   location: "process 7 on n1",
-  machineName: "effect-raft/kv/KvMachine",
+  machines: [{ name: "app/Bank", signatureHashes: [42, 4711] }],
   cluster: { id: ClusterIdentity.ClusterId.make("00112233445566778899aabbccddeeff"), isCreated: true },
   bootstrapMembers: [n1, n2, n3],
   restoredFrom: null,

@@ -6,8 +6,8 @@
  */
 import * as fs from "node:fs"
 import * as path from "node:path"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Kv } from "@effect-raft/kv/Kv"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as ClientFormats from "./ClientFormats.ts"
@@ -38,12 +38,22 @@ write("machines.json", recorded(machines))
 
 const text = (value: string) => new TextEncoder().encode(value)
 
-/** Writes keys and a session, of which a part is in a snapshot and the rest in the log. */
+/** Schedules a command and a job, and waits until the command has run. */
+const plan = (text: string) =>
+  Store.Reminders.use(({ Plan, state }) =>
+    Effect.andThen(
+      Plan({ text }),
+      Effect.repeat(state(), { until: (due) => due.includes(text), schedule: Schedule.spaced("10 millis") })
+    )
+  )
+
+/** Writes keys, a session and scheduled items, of which a part is in a snapshot and the rest in the log. */
 const fill = Effect.gen(function* () {
   const kv = yield* Kv
-  const node = yield* KvMachine.Node
+  const node = yield* RaftNode
   const { session } = yield* Store.openSession
   const applied = yield* Store.sendOnce(session)
+  yield* plan("in the snapshot")
   const lease = yield* kv.leases.grant("1 hour")
   yield* kv.put("worker", text("n1"), { lease })
   for (let at = 0; at < 20; at++) yield* kv.put(`user/${at}`, text(`value ${at}`))
@@ -54,6 +64,7 @@ const fill = Effect.gen(function* () {
   yield* kv.put("städte/köln", text("Köln"))
   yield* kv.put("user/0", text("changed"))
   yield* kv.delete("user/1")
+  yield* plan("in the log")
   return { session, applied } satisfies Store.Once
 })
 
@@ -62,6 +73,7 @@ const paths = ["/kv?prefix=", "/kv/user/0", "/kv/missing"]
 await Effect.gen(function* () {
   write("session.json", yield* fill)
   write("http.json", yield* Store.answersTo(paths))
+  write("reminders.json", yield* Store.reminders)
   const backup = yield* Store.get("/backup")
   fs.writeFileSync(
     path.join(directory, "all.backup"),

@@ -42,7 +42,7 @@ const paths = Effect.gen(function* () {
   yield* Layer.build(
     Dashboard.layer.pipe(
       Layer.provide(recording),
-      Layer.provide(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0" })),
+      Layer.provide(NodeHttp.layer({ listen: "127.0.0.1:0" })),
       Layer.provide(KvMachine.layer({ nodeId: "n1", members: { n1: "memory:1" } })),
       Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
     )

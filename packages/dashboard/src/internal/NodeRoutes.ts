@@ -2,7 +2,7 @@
  * The handlers of a node's dashboard. They are loaded with the first request.
  */
 import { defaultGroup } from "@effect-raft/core/unstable"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -27,7 +27,7 @@ import * as Site from "./Site.ts"
 type Server = NodeHttp.Server["Service"]
 
 export const make = Effect.fnUntraced(function* (notes: Notes) {
-  const raft = yield* NodeHttp.Node
+  const raft = yield* RaftNode
   const server = yield* NodeHttp.Server
   const own = Events.observe(
     Report.read({ raft, notes, server, sent: yield* SentMessages }),
@@ -60,14 +60,14 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
 })
 
 /** A client that other clusters refuse, because the URL of a member may lead to one. */
-const ofOwnCluster = (raft: RaftNode.RaftNode["Service"]) =>
+const ofOwnCluster = (raft: RaftNode["Service"]) =>
   Effect.zipWith(HttpClient, raft.status, (client, { clusterId }) =>
     clusterId === null ? client : Endpoint.pinned(client, { clusterId })
   )
 
 /** This node, and the members whose URL it knows. */
 const sourcesOf = (
-  raft: RaftNode.RaftNode["Service"],
+  raft: RaftNode["Service"],
   own: Stream.Stream<Report.Report>,
   ownUrl: string
 ): Effect.Effect<ReadonlyArray<Hub.Source>, never, HttpClient> =>
@@ -95,7 +95,7 @@ const operations: ReadonlyArray<string> = ["membership", "leadership"]
 /** An operation takes at most this time; the leader answers sooner. */
 const operationTimeout = "30 seconds"
 
-const atLeader = (raft: RaftNode.RaftNode["Service"], { client, stopping, url: ownUrl }: Server) =>
+const atLeader = (raft: RaftNode["Service"], { client, stopping, url: ownUrl }: Server) =>
   Effect.gen(function* () {
     const request = yield* HttpServerRequest
     const { operation = "" } = yield* HttpRouter.params

@@ -1,4 +1,5 @@
 /** Real nodes in this process, each with the etcd API and a client of it. */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -64,7 +65,8 @@ export const start = Effect.fnUntraced(
           stop,
           context,
           kv: Context.get(context, Kv),
-          node: Context.get(context, KvMachine.Node)
+          node: Context.get(context, RaftNode),
+          machine: Context.get(context, KvMachine.Node)
         }
       })
     )

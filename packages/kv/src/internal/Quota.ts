@@ -6,7 +6,9 @@
  */
 import type { MachineNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
+import * as Function from "effect/Function"
 import * as Schedule from "effect/Schedule"
+import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { KvState } from "./machine/KvState.ts"
 import { headerBytes } from "./store/RecordFormat.ts"
@@ -52,8 +54,15 @@ const thresholds = [80, 95, 100]
 /** A warning is repeated only after the usage was so many percentage points below its threshold. */
 const hysteresis = 5
 
-/** Logs a warning when the store passes a threshold. Ends with the node. */
-export const warn = (node: Node): Effect.Effect<void> =>
+const warningLock = Function.memoize((_: Node) => Semaphore.makeUnsafe(1))
+
+/**
+ * Logs a warning when the store passes a threshold. Ends with the node. A process may build `Kv.layer` several times on a node;
+ * one of them warns, and the next takes over when that one is released.
+ */
+export const warn = (node: Node): Effect.Effect<void> => warningLock(node).withPermit(watchUsage(node))
+
+const watchUsage = (node: Node): Effect.Effect<void> =>
   Effect.suspend(() => {
     let warned = 0
     const check = ({ bytes, quotaBytes }: ReturnType<KvState["usage"]>) => {

@@ -2,7 +2,6 @@
  * A node without a cluster: one copy of the machine in memory behind a `RaftNode` and its channel. The test selects its errors.
  * It goes through the machine's codecs, as a log would.
  */
-import * as Backup from "@effect-raft/core/Backup"
 import * as Authorization from "@effect-raft/core/internal/machine/Authorization"
 import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
@@ -11,18 +10,19 @@ import type { RaftError } from "@effect-raft/core/RaftError"
 import { ClusterId } from "@effect-raft/core/internal/model/ClusterIdentity"
 import * as LogIndex from "@effect-raft/core/internal/model/LogIndex"
 import * as Membership from "@effect-raft/core/internal/model/Membership"
-import type { MembershipChange } from "@effect-raft/core/internal/model/Membership"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/model/NodeId"
 import type { RaftStatus } from "@effect-raft/core/internal/model/RaftStatus"
-import type { SnapshotMeta } from "@effect-raft/core/internal/model/Snapshot"
 import type { Term } from "@effect-raft/core/internal/model/Term"
-import { type Channel, invalidQuery, type LocalState } from "@effect-raft/core/internal/calls/Channel"
+import {
+  type Channel,
+  invalidQuery,
+  type LocalState,
+  tryEager
+} from "@effect-raft/core/internal/calls/Channel"
 import type { Subscription } from "@effect-raft/core/internal/model/Machine"
-import * as BackupSource from "@effect-raft/core/internal/backup/BackupSource"
-import { makeQuery } from "@effect-raft/core/internal/server/LocalChannel"
+import type { LocalChannel } from "@effect-raft/core/internal/server/LocalChannel"
 import * as Cause from "effect/Cause"
 import * as Duration from "effect/Duration"
-import * as Digest from "effect/crypto/Digest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -41,15 +41,15 @@ export interface FakeRaft {
   readonly commands: Array<string>
   /** The consistencies of the reads. */
   readonly reads: Array<string>
-  /** The requested membership changes. */
-  readonly changes: Array<MembershipChange>
   leader: NodeId | null
   health: RaftStatus["health"]
   /** Set it before the first request. */
   clusterId: string
   readonly stop: (error: RaftError) => Effect.Effect<void>
-  readonly layer: Layer.Layer<KvMachine | RaftNode.Of<KvMachine>>
+  readonly layer: Layer.Layer<KvMachine | RaftNode.Of<KvMachine> | RaftNode.RaftNode>
 }
+
+const unsupported = Effect.die(new Error("a fake node has no cluster to operate"))
 
 /** `historyBytes` limits the history of the machine. */
 export const make = (name = "n1", historyBytes?: number): FakeRaft => {
@@ -74,7 +74,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       leader: fake.leader,
       commitIndex: index,
       appliedIndex: index,
-      machineVersion: 0,
+      machines: [],
       lastIndex: index,
       health: fake.health,
       membership: Membership.ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" }),
@@ -89,7 +89,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     attempt(() => {
       const command = machine.command.decode(bytes)
       fake.commands.push("key" in command ? `${command._tag} ${String(command.key)}` : command._tag)
-      return machine.encodeReply(instance.apply(command, metaAt(applied++)))
+      return machine.encodeReply(instance.apply(command, Fixture.withoutSchedule(metaAt(applied++))))
     })
 
   const subscribe: Channel["subscribe"] = ({ request }) =>
@@ -116,7 +116,6 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     clusterId: "c".repeat(32),
     commands: [],
     reads: [],
-    changes: [],
     leader: nodeId,
     health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error)),
@@ -132,10 +131,14 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const local = { read, view: instance.view, outdated: Deferred.await(failure) }
   const config = ResolvedConfig.make({})
   const proposeRecord = () => Effect.die(new Error("a fake node has no sessions"))
+  const query: LocalChannel["query"] = (bytes, options, caller) =>
+    Effect.flatten(
+      read((history) => tryEager(() => machine.ask(history, bytes, caller), invalidQuery), options)
+    )
   const own = {
     propose,
     proposeRecord,
-    query: makeQuery(machine, local, config),
+    query,
     subscribe,
     local: () => local
   }
@@ -143,10 +146,10 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const attributesOf = (id: string): Record<string, string> =>
     id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}
 
-  const node: RaftNode.MachineNode<KvState, KvCommand> = {
+  const node: RaftNode.RaftNode["Service"] & Omit<RaftNode.MachineNode<KvState, KvCommand>, "status"> = {
     nodeId,
     groupId: defaultGroup,
-    machineName: machine.name,
+    machineNames: [machine.name],
     config: {
       electionTimeout: Duration.millis(config.electionTimeoutMillis),
       requestTimeout: Duration.millis(config.requestTimeoutMillis),
@@ -159,24 +162,15 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       CallerHeader.isChecked(caller)
         ? Authorization.readAs(implementation, local, caller)(() => undefined, options)
         : Effect.void,
-    transferLeadership: (options) =>
-      Effect.suspend(() =>
-        fake.failWith === undefined ? Effect.succeed(options?.to ?? nodeId) : Effect.fail(fake.failWith)
-      ),
-    changeMembership: (change) =>
-      Effect.suspend(() => {
-        fake.changes.push(change)
-        return fake.failWith === undefined ? Effect.succeed(status().membership) : Effect.fail(fake.failWith)
-      }),
-    backup: attempt(() => {
-      const { clusterName, groupId } = status()
-      const { meta, chunks } = BackupSource.fromMemory({
-        meta: snapshotMeta(status()),
-        chunks: instance.snapshot()
-      })
-      const header = { clusterName, groupId, nodeId, machine: machine.name, takenAtMillis: 1, snapshot: meta }
-      return { header, bytes: Stream.provide(Backup.encode(header, chunks), Digest.layerWebCrypto) }
-    }),
+    authenticateWith: () => undefined,
+    catchUp: attempt(() => undefined),
+    transferLeadership: () => unsupported,
+    changeMembership: () => unsupported,
+    scheduled: () => unsupported,
+    cancelScheduled: () => unsupported,
+    removeMachine: () => unsupported,
+    backup: unsupported,
+    "~runJobs": () => unsupported,
     status: Effect.sync(status),
     log: Effect.sync(() => {
       const { lastIndex, term } = status()
@@ -186,7 +180,6 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
         terms: [{ term, firstIndex: LogIndex.plus(LogIndex.zero, 1) }]
       }
     }),
-    // Otherwise `LeaseExpiry` would read the state too.
     statusChanges: Stream.empty,
     attributesOf,
     clientAddressOf: (id) => attributesOf(id)["client"],
@@ -195,7 +188,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
         clusterName: ClusterName.make("test"),
         clusterId: null,
         groupId: defaultGroup,
-        machineName: "test",
+        machineNames: ["test"],
         nodeId,
         maxClientRequests: 1,
         maxCommandBytes: 1000,
@@ -208,15 +201,6 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   }
   return fake
 }
-
-const snapshotMeta = ({ appliedIndex, membership, term: lastTerm }: RaftStatus): SnapshotMeta => ({
-  id: `n1-${appliedIndex}`,
-  lastIndex: appliedIndex,
-  lastTerm,
-  lastTimestampMillis: 1,
-  termStartMillis: 1,
-  membership
-})
 
 /** A term, for errors that contain one. */
 export const term = (number: number): Term => number as Term

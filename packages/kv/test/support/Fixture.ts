@@ -1,10 +1,11 @@
 /** `KvMachine` below its methods: one copy without a node, and its services on a node of a test. */
-import type { MachineNode } from "@effect-raft/core/RaftNode"
-import type { ApplyMeta } from "@effect-raft/core/StateMachine"
+import { type MachineNode, RaftNode } from "@effect-raft/core/RaftNode"
+import type { ApplyMeta, CommandMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import * as Layer from "effect/Layer"
-import * as Maintenance from "../../src/internal/Maintenance.ts"
 import type { WatchRequest } from "../../src/internal/watch/WatchCodec.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 
@@ -32,6 +33,13 @@ export const watchRequest = (
   client: { readonly internals: Pick<typeof internals, "implementation"> } = KvMachine
 ): Uint8Array => client.internals.implementation.streamRequest({ _tag: "Watch", ...request })
 
+/** Without a node nothing is scheduled, so the test sends `LeaseExpire` itself. */
+export const withoutSchedule = (meta: ApplyMeta): CommandMeta => ({
+  ...meta,
+  schedule: constVoid,
+  cancel: constVoid
+})
+
 /** A copy of the machine. */
 export const make = (historyBytes?: number) => {
   const defined = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
@@ -39,7 +47,7 @@ export const make = (historyBytes?: number) => {
   return {
     ...instance,
     apply: (command: KvCommand, meta: ApplyMeta) =>
-      replyOf(command, machine.encodeReply(instance.apply(command, meta))),
+      replyOf(command, machine.encodeReply(instance.apply(command, withoutSchedule(meta)))),
     view: () => instance.view().state as KvState
   }
 }
@@ -47,11 +55,18 @@ export const make = (historyBytes?: number) => {
 export type KvCluster = ClusterOf<typeof KvMachine>
 
 /** What `KvMachine.layer` provides, from these parts. */
-export const layerWith = (methods: KvMachine["Service"], node: () => MachineNode<KvState, KvCommand>) =>
-  Layer.provideMerge(
-    Maintenance.layer(KvMachine),
-    Layer.merge(Layer.succeed(KvMachine, methods), Layer.sync(KvMachine.Node, node))
-  )
+export const layerWith = (
+  methods: KvMachine["Service"],
+  node: () => RaftNode["Service"] & Omit<MachineNode<KvState, KvCommand>, "status">
+) =>
+  Layer.syncContext(() => {
+    const raft = node()
+    const status = Effect.map(raft.status, ({ machines }) => machines[0]!)
+    return Context.make(KvMachine, methods).pipe(
+      Context.add(RaftNode, raft),
+      Context.add(KvMachine.Node, { ...raft, status })
+    )
+  })
 
 /** The same, without sessions, on a node of a test cluster. */
 export const layerOn = (cluster: Pick<KvCluster, "methods" | "node">, nodeId: string) =>

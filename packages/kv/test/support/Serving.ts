@@ -4,7 +4,6 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Kv } from "../../src/Kv.ts"
 import * as KvHttp from "../../src/KvHttp.ts"
-import { KvMachine } from "../../src/KvMachine.ts"
 import * as FakeRaft from "./FakeRaft.ts"
 import * as HttpProbe from "../../../node/test/support/HttpProbe.ts"
 
@@ -36,7 +35,7 @@ export const serving = <A, E>(
     Effect.provide(
       KvHttp.layer.pipe(
         Layer.provideMerge(Kv.layer),
-        Layer.provideMerge(NodeHttp.layer(KvMachine.Node, { listen: "127.0.0.1:0", url: "http://self" })),
+        Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0", url: "http://self" })),
         Layer.provide(raft.layer)
       )
     )

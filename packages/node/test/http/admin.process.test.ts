@@ -101,7 +101,7 @@ describe("the node", () => {
         assert.strictEqual((yield* ask("GET", "/livez")).status, 200)
         raft.failWith = undefined
         assert.strictEqual((yield* ask("GET", "/readyz")).status, 200)
-        assert.strictEqual(raft.reads.at(-1), "linearizable")
+        assert.isAbove(raft.catchUps, 0)
       })
     )
   )

@@ -18,7 +18,7 @@ describe("GET /backup", () => {
         const answer = yield* ask("GET", "/backup")
         assert.strictEqual(answer.headers["content-type"], "application/vnd.effect-raft.backup")
         const { contents, header } = yield* Backup.open(Stream.succeed(answer.bytes))
-        assert.deepInclude(header, { clusterName: "effect-raft", machine: "test/Total" })
+        assert.deepInclude(header, { clusterName: "effect-raft" })
         assert.isNotEmpty(yield* Stream.runCollect(contents))
       }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
     )

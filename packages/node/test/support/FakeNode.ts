@@ -2,22 +2,21 @@
 import { ClusterId, NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as NodeHttp from "../../src/NodeHttp.ts"
 import * as HttpProbe from "./HttpProbe.ts"
 import { layerNode } from "./Serving.ts"
-import { Total } from "./Total.ts"
 
 export interface FakeNode {
   /** The error of every call from now on, if any. */
   failWith: RaftError | undefined
   leader: NodeId | null
   health: RaftNode.Health
-  /** The consistencies of the reads. */
-  readonly reads: Array<string>
+  /** How often the server has waited for all committed writes. */
+  catchUps: number
   /** The requested membership changes. */
   readonly changes: Array<Membership.MembershipChange>
   readonly stop: (error: RaftError) => Effect.Effect<void>
@@ -59,7 +58,7 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
     failWith: undefined,
     leader: nodeId,
     health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
-    reads: [],
+    catchUps: 0,
     changes: [],
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error))
   }
@@ -69,8 +68,8 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
       return raft.failWith === undefined ? effect : Effect.fail(raft.failWith)
     })
   const node = Effect.map(
-    // The read waits for the election.
-    Effect.tap(Total.Node, ({ read }) => Effect.orDie(read(() => undefined))),
+    // It waits for the election.
+    Effect.tap(RaftNode.RaftNode, ({ catchUp }) => Effect.orDie(catchUp)),
     (real): RaftNode.RaftNode["Service"] => ({
       ...real,
       nodeId,
@@ -81,8 +80,7 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
       })),
       attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002" } : {}),
       clientAddressOf: (id) => (id === "n2" ? "127.0.0.1:9002" : undefined),
-      read: (f, options) =>
-        orFail(real.read(f), () => raft.reads.push(options?.consistency ?? "linearizable")),
+      catchUp: orFail(real.catchUp, () => (raft.catchUps += 1)),
       changeMembership: (change) => orFail(Effect.succeed(membership), () => raft.changes.push(change)),
       backup: orFail(real.backup),
       failure: Deferred.await(failure)
@@ -92,7 +90,10 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
     test({ ask: (method, path, options) => HttpProbe.ask({ port, method, path, ...options }), raft, port })
   ).pipe(
     Effect.provide(
-      Layer.provide(NodeHttp.layer(node, { listen: "127.0.0.1:0", url: "http://self" }), layerNode)
+      NodeHttp.layer({ listen: "127.0.0.1:0", url: "http://self" }).pipe(
+        Layer.provide(Layer.effect(RaftNode.RaftNode, node)),
+        Layer.provide(layerNode)
+      )
     )
   )
 }

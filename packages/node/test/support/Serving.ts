@@ -10,4 +10,4 @@ export const layerNode = Total.layer({ nodeId: "n1", members: { n1: "memory:1" }
 )
 
 export const layer = (options?: Partial<NodeHttp.Options & NodeHttp.Security>) =>
-  Layer.provideMerge(NodeHttp.layer(Total.Node, { listen: "127.0.0.1:0", ...options }), layerNode)
+  Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0", ...options }), layerNode)

@@ -4,11 +4,13 @@ import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/mo
 import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as Effect from "effect/Effect"
 
+export const machineName = "test/Silent"
+
 export const welcome: ServerHandshake = {
   clusterName: ClusterName.make("test"),
   clusterId: null,
   groupId: defaultGroup,
-  machineName: "test/Silent",
+  machineNames: [machineName],
   nodeId: NodeId.make("n1"),
   maxClientRequests: 10_000,
   maxCommandBytes: 1024 * 1024,

@@ -2,6 +2,7 @@
  * The gauges of messages and workflows. Every series has the node's name, because a process can have several nodes. None has
  * the name of a workflow: senders choose those, and a series cannot be removed.
  */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -28,7 +29,7 @@ const stale = { consistency: "stale" } as const
 export const layer = Layer.effectDiscard(
   Effect.gen(function* () {
     const cluster = yield* ClusterMachine
-    const { nodeId: node } = yield* NodeHttp.Node
+    const { nodeId: node } = yield* RaftNode
     const set = (gauge: Metric.Gauge<number>, value: number, attributes = {}) =>
       Metric.update(Metric.withAttributes(gauge, { node, ...attributes }), value)
     const sample = Effect.gen(function* () {

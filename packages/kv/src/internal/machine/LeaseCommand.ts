@@ -1,4 +1,4 @@
-/** The commands for leases. Each one also advances the time by which leases expire. */
+/** The commands for leases. They are commands also where they only read, because leases expire by the time of the log. */
 import {
   type ApplyMeta,
   type CommandMeta,
@@ -22,11 +22,6 @@ export const LeaseStatus = Schema.Struct({
   keys: Schema.Array(Key)
 })
 
-const leasesAt = ({ leases }: KvStore, meta: ApplyMeta): Leases => {
-  leases.time = meta
-  return leases
-}
-
 type Meta = CommandMeta<{ readonly _tag: "LeaseExpire" }>
 
 /** The log's time can be slower than the clock of leases. */
@@ -47,7 +42,7 @@ export const Grant = Schema.Struct({ ttlMillis: TtlMillis, id: Schema.optionalKe
 
 /** Returns the id. */
 export const grant = (store: KvStore, { id: chosen, ttlMillis }: typeof Grant.Type, meta: Meta) => {
-  const leases = leasesAt(store, meta)
+  const { leases } = store
   const id = chosen ?? leases.generateId(meta.index)
   if (id !== undefined && leases.get(id) !== undefined) return new KvError.LeaseExists({ lease: id })
   if (id === undefined || leases.size === maxLeases) return new KvError.TooManyLeases()
@@ -58,22 +53,22 @@ export const grant = (store: KvStore, { id: chosen, ttlMillis }: typeof Grant.Ty
 
 /** Returns the TTL. */
 export const renew = (store: KvStore, lease: LeaseId, meta: ApplyMeta) =>
-  leasesAt(store, meta).renew(lease, meta.uptimeMillis)?.ttlMillis ?? new KvError.LeaseNotFound({ lease })
+  store.leases.renew(lease, meta.uptimeMillis)?.ttlMillis ?? new KvError.LeaseNotFound({ lease })
 
 export const revoke = (store: KvStore, id: LeaseId, meta: ApplyMeta) => {
-  const lease = leasesAt(store, meta).get(id)
+  const lease = store.leases.get(id)
   if (lease === undefined) return new KvError.LeaseNotFound({ lease: id })
   store.endLease(lease, meta.index)
   return undefined
 }
 
 export const expire = (store: KvStore, meta: Meta): void => {
-  for (const lease of leasesAt(store, meta).ended(meta)) store.endLease(lease, meta.index)
-  if (store.leases.size > 0) scheduleExpiry(meta, store.leases.remainingMillis())
+  for (const lease of store.leases.ended(meta)) store.endLease(lease, meta.index)
+  if (store.leases.size > 0) scheduleExpiry(meta, store.leases.remainingMillis(meta))
 }
 
 export const get = (store: KvStore, id: LeaseId, meta: ApplyMeta) => {
-  const lease = leasesAt(store, meta).get(id)
+  const lease = store.leases.get(id)
   return lease === undefined ? new KvError.LeaseNotFound({ lease: id }) : statusOf(lease, meta)
 }
 

@@ -48,8 +48,6 @@ export class Leases {
   /** By id, in the order in which they were granted. */
   private readonly leases = new Map<LeaseId, MutableLease>()
   private readonly ofKeys = new Map<string, MutableLease>()
-  /** The time of the last command for leases. It is not in snapshots, so no reply may depend on it. */
-  time: LeaseTime = { timestampMillis: 0, termStartMillis: -Infinity, uptimeMillis: 0 }
 
   /** The number of leases. */
   get size(): number {
@@ -138,9 +136,9 @@ export class Leases {
   }
 
   /** The time from `time` until the next lease expires if it is not renewed; infinity if there is none. */
-  remainingMillis(): number {
+  remainingMillis(time: LeaseTime): number {
     let next = Infinity
-    for (const lease of this.leases.values()) next = Math.min(next, leaseRemainingMillis(lease, this.time))
+    for (const lease of this.leases.values()) next = Math.min(next, leaseRemainingMillis(lease, time))
     return next
   }
 
@@ -164,10 +162,6 @@ export class Leases {
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
     for (let at = 0; at < bytes.byteLength; at += leaseBytes)
       this.grant(view.getBigInt64(at, true), view.getFloat64(at + 8, true), view.getFloat64(at + 16, true))
-    // An estimate until the next command.
-    let uptimeMillis = 0
-    for (const { renewedMillis } of this.leases.values()) uptimeMillis = Math.max(uptimeMillis, renewedMillis)
-    this.time = { ...this.time, uptimeMillis }
   }
 
   /** Adds a key of a snapshot to its lease. */

@@ -30,7 +30,7 @@ import * as HttpServer from "./HttpServer.ts"
 import * as Permissions from "./Permissions.ts"
 import * as RouteTable from "./RouteTable.ts"
 import * as Rules from "./Rules.ts"
-import { type Authenticator, Node, Server } from "./Service.ts"
+import { type Authenticator, Server } from "./Service.ts"
 import type { Settings } from "./Settings.ts"
 
 /** A server with the admin API of a node. */
@@ -71,7 +71,7 @@ const adminSite = Effect.fnUntraced(function* (settings: Settings, node: RaftNod
   yield* addDocs(table, node.machineNames.join(", "))
   const open = (listening: Listening) => {
     url = listening.url
-    return badRequests.pipe(Context.add(Server, site.serverAt(listening)), Context.add(Node, node))
+    return Context.add(badRequests, Server, site.serverAt(listening))
   }
   return { ...site, open }
 })

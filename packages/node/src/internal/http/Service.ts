@@ -3,7 +3,6 @@
  */
 import type { Caller } from "@effect-raft/core/Caller"
 import type { CertificateRole } from "@effect-raft/core/CertificateRole"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
@@ -71,16 +70,6 @@ export class Server extends Context.Service<
     readonly client: Layer.Layer<HttpClient>
   }
 >()("@effect-raft/node/NodeHttp/Server") {}
-
-/**
- * The node that the server belongs to, for routes that work with any state machine.
- *
- * @category services
- * @since 0.1.0
- */
-export class Node extends Context.Service<Node, RaftNode.RaftNode["Service"]>()(
-  "@effect-raft/node/NodeHttp/Node"
-) {}
 
 /**
  * Reserves memory for a large response before the handler builds it, and returns false if the server has none left. The

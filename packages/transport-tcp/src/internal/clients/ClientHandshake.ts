@@ -107,8 +107,11 @@ export const answerHello = Effect.fnUntraced(function* (
   const owner = socket.proof.caller ?? anonymous
   let caller = owner
   if (authorization !== undefined) {
-    // The state machine's layer sets it after the node has started.
-    if (authenticate === undefined) return yield* notOpen("this node accepts no passwords or tokens")
+    // Not a final answer: a layer of the application sets it after the node has started.
+    if (authenticate === undefined)
+      return yield* notOpen(
+        "this node accepts no passwords or tokens. Connect without a user, or add Auth.layer to the store's node"
+      )
     const login = { authorization, owner, address: socket.socket.remoteAddress }
     caller = yield* Effect.catch(authenticate(login), ({ message }) => notOpen(message))
   }
