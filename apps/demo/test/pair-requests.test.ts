@@ -2,7 +2,7 @@
 import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert, it } from "@effect/vitest"
 import { metaAt } from "../../../packages/core/test/cluster/Meta.ts"
-import { workload } from "../src/sim/KvWorkload.ts"
+import { calls } from "../src/sim/KvWorkload.ts"
 import type { KvCommand, KvState } from "@effect-raft/kv/KvMachine"
 import type { Call } from "@effect-raft/testing/RaftTest"
 import * as Fixture from "../../../packages/kv/test/support/Fixture.ts"
@@ -13,7 +13,7 @@ const verdictWith = (changed: (command: KvCommand, index: number) => KvCommand):
   const history: Array<Call<KvState, KvCommand>> = []
   const rng = new Rng()
   for (let count = 0; count < 1000; count++) {
-    const input = workload.next({ rng, client: 1, count, last: history.at(-1) })
+    const input = calls.next({ rng, client: 1, count, last: history.at(-1) })
     const meta = metaAt(count)
     const { _tag, value } =
       typeof input === "function"
@@ -28,7 +28,7 @@ const verdictWith = (changed: (command: KvCommand, index: number) => KvCommand):
       outcome: { _tag: "Ok", output }
     })
   }
-  return workload.check!(history)
+  return calls.check!(history)
 }
 
 it("a store that applies some transactions partially is found, and the right one passes", () => {

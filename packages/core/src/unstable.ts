@@ -38,6 +38,7 @@ export {
   type CommandResult,
   type Instance,
   type Machine,
+  MissingReply,
   restoreFrom,
   type Tagged
 } from "./internal/model/Machine.ts"
@@ -75,6 +76,7 @@ export { PriorityQueue } from "./internal/model/PriorityQueue.ts"
 export { Replicas } from "./internal/node/Replicas.ts"
 export * as Replica from "./internal/node/Replica.ts"
 export { encodeReply } from "./internal/node/Replica.ts"
+export { toItemId } from "./internal/schedule/Planner.ts"
 export * as ScheduleEntry from "./internal/schedule/ScheduleEntry.ts"
 export {
   isProposalRequest,

@@ -61,13 +61,14 @@ it.effect("the group switches its version between commands, and nodes recover st
     let hasBothVersions = false
     const { counters } = yield* RaftTest.simulate(
       Sums,
-      {
+      RaftTest.workload(Sums, {
         next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 1_000]) }),
         invariant: ({ after, before }) => void (hasBothVersions ||= before > 0 && after > 0)
-      },
+      }),
       {
         stateOnDisk: true,
-        runs: scaled(4, 2),
+        runs: 50,
+        onRun: (progress) => progress.runs < scaled(4, 2) || progress.counters.statesRecovered === 0,
         size: 3,
         duration: "4 seconds",
         operationsPerSecond: 20

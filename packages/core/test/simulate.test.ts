@@ -1,5 +1,5 @@
 /**
- * `Simulate.simulate` accepts a deterministic machine and detects one that is not, with a message that names the
+ * `RaftTest.simulate` accepts a deterministic machine and detects one that is not, with a message that names the
  * difference and its index. The same plan gives the same run.
  */
 import { assert, describe, it } from "@effect/vitest"
@@ -12,7 +12,7 @@ import * as Stream from "effect/Stream"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as StateMachine from "../src/StateMachine.ts"
 import * as Feed from "./client/Feed.ts"
-import * as Simulate from "@effect-raft/testing/internal/simulation/Simulate"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as VirtualRuntime from "@effect-raft/testing/internal/simulation/VirtualRuntime"
@@ -84,17 +84,17 @@ class Drifting extends StateMachine.Service<Drifting>()("test/Drifting", {
   }
 }) {}
 
-const failureOf = (exit: Exit.Exit<unknown>): Simulate.SimulationFailed => {
+const failureOf = (exit: Exit.Exit<unknown>): RaftTest.SimulationFailed => {
   assert.isTrue(Exit.isFailure(exit))
   const defect = Exit.isFailure(exit) ? Cause.squash(exit.cause) : undefined
-  assert.instanceOf(defect, Simulate.SimulationFailed)
+  assert.instanceOf(defect, RaftTest.SimulationFailed)
   return defect
 }
 
-describe("Simulate.simulate", () => {
+describe("RaftTest.simulate", () => {
   it.effect("accepts a deterministic machine", () =>
     Effect.gen(function* () {
-      const summary = yield* Simulate.simulate(Counting, workload, {
+      const summary = yield* RaftTest.simulate(Counting, RaftTest.workload(Counting, workload), {
         seed: 100,
         runs: scaled(3),
         duration: "3 seconds",
@@ -108,7 +108,9 @@ describe("Simulate.simulate", () => {
   for (const machine of [Dicing, Remembering as unknown as typeof Dicing]) {
     it.effect(`a machine that uses data that is not replicated is detected (${machine.key})`, () =>
       Effect.gen(function* () {
-        const exit = yield* Effect.exit(Simulate.simulate(machine, workload, { seed: 1, runs: 20, size: 3 }))
+        const exit = yield* Effect.exit(
+          RaftTest.simulate(machine, RaftTest.workload(machine, workload), { seed: 1, runs: 20, size: 3 })
+        )
         const failed = failureOf(exit)
         // The sessions compare replies too, and may come first.
         assert.include(["Divergence", "Sessions"], failed.report.failure?.property)
@@ -123,7 +125,9 @@ describe("Simulate.simulate", () => {
 
   it.effect("a machine whose replies are equal but whose state is not is detected", () =>
     Effect.gen(function* () {
-      const exit = yield* Effect.exit(Simulate.simulate(Drifting, workload, { seed: 1, runs: 20, size: 3 }))
+      const exit = yield* Effect.exit(
+        RaftTest.simulate(Drifting, RaftTest.workload(Drifting, workload), { seed: 1, runs: 20, size: 3 })
+      )
       const failed = failureOf(exit)
       assert.strictEqual(failed.report.failure?.property, "Divergence")
       assert.match(failed.message, /state is \d+ on n\d and \d+ on n\d/)

@@ -104,6 +104,17 @@ const copyCases = <State, R>(kit: Kit<State, R>) => {
         yield* Effect.scoped(Effect.flatMap(open(directory), (files) => commit(files, 1, 3)))
         yield* expectCopy(yield* (yield* open(directory)).export(Effect.void), [3, 3])
       })),
+    test("a copy runs onPinned, and has no commit that is made after that", (directory) =>
+      Effect.gen(function* () {
+        const files = yield* open(directory)
+        yield* commit(files, 1, 200)
+        let isPinned = false
+        const onPinned = Effect.suspend(() => ((isPinned = true), Effect.orDie(commit(files, 201, 210))))
+        const copy = yield* files.export(onPinned)
+        if (!isPinned) return yield* violated("export has returned without running onPinned")
+        yield* expectCopy(copy, [200, 200])
+        yield* expectCopy(yield* files.export(Effect.void), [210, 210])
+      })),
     test("copies that are made while commands continue have one commit each", (directory) =>
       Effect.gen(function* () {
         const files = yield* open(directory)

@@ -34,7 +34,16 @@ export {
   SimulationFailed,
   type Summary
 } from "./internal/simulation/Simulate.ts"
-export type { Answer, Call, Read, Streams, Turn, Workload } from "./internal/simulation/Workload.ts"
+export {
+  type Answer,
+  type Call,
+  type Read,
+  type Streams,
+  type Turn,
+  type Workload,
+  workload,
+  type WorkloadFor
+} from "./internal/simulation/Workload.ts"
 
 /**
  * The settings of a cluster; all have a default.
@@ -258,7 +267,11 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
       node: (nodeId) => cluster.raftNode(known(nodeId)),
       machineNode: (machine, nodeId) => cluster.of(machine).machineNode(known(nodeId)),
       stateOf: (machine, nodeId) => cluster.of(machine).stateOf(known(nodeId)),
-      app: (nodeId) => cluster.services(known(nodeId)) as Context.Context<A | Services<M>>,
+      app: (nodeId) => {
+        const built = cluster.app(known(nodeId))
+        if (built?._tag === "Success") return built.value as Context.Context<A | Services<M>>
+        throw new Error(`${nodeId} has no app: it is stopped, its app is still being built, or there is none`)
+      },
       start: (nodeId) => Effect.andThen(cluster.start(known(nodeId)), awaitApps),
       stop: (nodeId) => cluster.stop(known(nodeId)),
       restart: (nodeId) => Effect.andThen(cluster.restart(known(nodeId)), awaitApps),

@@ -76,7 +76,7 @@ const tests: Record<
   simulate: (machine: Items) =>
     RaftTest.simulate(
       machine,
-      { next: ({ count }) => ({ _tag: "Add", n: 1 + (count % 8) }) },
+      RaftTest.workload(machine, { next: ({ count }) => ({ _tag: "Add", n: 1 + (count % 8) }) }),
       { runs: 1, faults: "none", duration: "2 seconds", size: 3, clients: 1, operationsPerSecond: 20 }
     )
 }
@@ -222,7 +222,9 @@ describe("an invariant", () => {
         invariant: (state: State) => assert.isTrue(invariant(state), "oversold")
       }
       assert.match(
-        yield* reportOf(RaftTest.simulate(machine, workload, { runs: 1, faults: "none" })),
+        yield* reportOf(
+          RaftTest.simulate(machine, RaftTest.workload(machine, workload), { runs: 1, faults: "none" })
+        ),
         /does not hold.*oversold/
       )
     })

@@ -90,10 +90,10 @@ describe("RaftTest.simulate", () => {
     for (const seed of [1, 2, 3]) {
       const { failure, history } = RaftTest.simulateSeed(
         Evens,
-        {
+        RaftTest.workload(Evens, {
           next: (turn) =>
             turn.last?.outcome._tag === "Ok" && turn.last.outcome.output.isError ? length : add(turn)
-        },
+        }),
         seed,
         { duration: "3 seconds", size: 3, faults: "none" }
       )
@@ -112,11 +112,11 @@ describe("RaftTest.simulate", () => {
   it.effect("dies with the seed and the report when the check of a workload fails", () =>
     Effect.gen(function* () {
       const exit = yield* Effect.exit(
-        RaftTest.simulate(
-          Evens,
-          { next: add, check: () => "never right" },
-          { seed: 7, size: 1, duration: "1 second" }
-        )
+        RaftTest.simulate(Evens, RaftTest.workload(Evens, { next: add, check: () => "never right" }), {
+          seed: 7,
+          size: 1,
+          duration: "1 second"
+        })
       )
       const defect = defectOf(exit)
       assert.instanceOf(defect, RaftTest.SimulationFailed)
@@ -130,7 +130,7 @@ describe("RaftTest.simulate", () => {
       let compared = 0
       const summary = yield* RaftTest.simulate(
         Evens,
-        {
+        RaftTest.workload(Evens, {
           next: add,
           subscribers: ({ at, nodeIds }) =>
             Effect.gen(function* () {
@@ -151,7 +151,7 @@ describe("RaftTest.simulate", () => {
                   return latest.every((number, at) => all[at] === number) ? undefined : "they differ"
                 })
             })
-        },
+        }),
         { runs: 3, size: 3, duration: "3 seconds", operationsPerSecond: 20 }
       )
       assert.strictEqual(summary.runs, 3)

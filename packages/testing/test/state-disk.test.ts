@@ -68,6 +68,11 @@ describe("OnDiskContract detects", () => {
           return { position, sizeBytes: bytes.byteLength, read }
         })
     }),
+    "a copy that does not run onPinned": (files) => ({ ...files, export: () => files.export(Effect.void) }),
+    "a copy that runs onPinned too early": (files) => ({
+      ...files,
+      export: (onPinned) => Effect.andThen(onPinned, files.export(Effect.void))
+    }),
     "an installation that switches by itself": (files) => ({
       ...files,
       install: (bytes, position) => Effect.tap(files.install(bytes, position), Effect.sync)

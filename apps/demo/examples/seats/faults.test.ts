@@ -7,7 +7,7 @@ import { SeatsV0 } from "./SeatsV0.ts"
 it.effect("no seat is sold twice under random faults", () =>
   RaftTest.simulate(
     SeatsV0,
-    {
+    RaftTest.workload(SeatsV0, {
       next: ({ client, rng }) => ({
         _tag: rng.oneOf(["Hold", "Buy"] as const),
         id: rng.oneOf(["a1", "a2"]),
@@ -21,7 +21,7 @@ it.effect("no seat is sold twice under random faults", () =>
         )
         return sales.length <= 2 ? undefined : `${sales.length} sales of 2 seats`
       }
-    },
+    }),
     { runs: 10 }
   )
 )

@@ -12,7 +12,7 @@ import type { Found } from "./PairRequests.ts"
 import * as Text from "./Text.ts"
 import * as WatchClients from "./WatchClients.ts"
 import { type KvCommand, KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
-import type * as RaftTest from "@effect-raft/testing/RaftTest"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 
 type Call = RaftTest.Call<KvState, KvCommand>
 type Request = Call["input"]
@@ -166,7 +166,7 @@ const absencesIn = (
 /** Its nodes have a short history. */
 export const machine = KvMachine.withHistory(WatchClients.historyBytes)
 
-export const workload: RaftTest.Workload<KvState, KvCommand, KvMachine["Service"]> = {
+export const calls: RaftTest.Workload<KvState, KvCommand, KvMachine["Service"]> = {
   next,
   subscribers: WatchClients.start,
   check: (history) => {
@@ -179,3 +179,5 @@ export const workload: RaftTest.Workload<KvState, KvCommand, KvMachine["Service"
       : undefined
   }
 }
+
+export const workload = RaftTest.workload(machine, calls)

@@ -101,12 +101,12 @@ describe("the service of a state machine", () => {
   it.effect("runs in simulations, with commands and reads of the state", () =>
     RaftTest.simulate(
       Bank,
-      {
+      RaftTest.workload(Bank, {
         next: ({ rng }) =>
           rng.happens(0.3)
             ? (accounts) => accounts["ann"]
             : { _tag: "Deposit", to: "ann", amount: rng.within([1, 10]) }
-      },
+      }),
       { runs: scaled(2) }
     )
   )

@@ -345,7 +345,7 @@ it("a simulation runs the newest version", () => {
   const firstLine = (lines: ReadonlyArray<string>) => lines[0]
   const next = ({ last }: { readonly last?: { readonly input: unknown } | undefined }) =>
     last?.input === firstLine ? ({ _tag: "Push" } as const) : firstLine
-  const { failure, history } = RaftTest.simulateSeed(V2, { next }, 1, {
+  const { failure, history } = RaftTest.simulateSeed(V2, RaftTest.workload(V2, { next }), 1, {
     duration: "3 seconds",
     faults: "none",
     size: 3

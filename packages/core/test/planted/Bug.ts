@@ -16,7 +16,7 @@ export interface Bug {
   readonly find: string
   readonly replace: string
   /** The state machine that is simulated, if it is not `Shelf`. `Leases` has its own plans. */
-  readonly machine?: "Leases"
+  readonly machine?: "Leases" | "Alarms"
   /** Whether the nodes keep their state in simulated files. */
   readonly stateOnDisk?: true
   /** The seed at which the hunt begins; default 1. Only a hint: after a change of the code a later one may detect it. */

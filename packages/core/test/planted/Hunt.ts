@@ -6,6 +6,7 @@ import * as SimulatedFiles from "@effect-raft/storage-file/SimulatedFiles"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type * as Plan from "@effect-raft/testing/internal/simulation/Plan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import * as Alarms from "./Alarms.ts"
 import type { Bug } from "./Bug.ts"
 import * as LeasePlan from "../leases/LeasePlan.ts"
 import * as LeaseWorkload from "../leases/LeaseWorkload.ts"
@@ -35,6 +36,8 @@ const drawPlan = (bug: Bug | undefined, seed: number): Plan.Plan => {
 const run = (bug: Bug | undefined, seed: number): Simulation.Failed | undefined => {
   if (bug?.machine === "Leases")
     return Simulation.run(Leases, LeaseWorkload.workload, LeasePlan.draw(String(seed))).failure
+  if (bug?.machine === "Alarms")
+    return Simulation.runApplication(Alarms.application, drawPlan(bug, seed)).failure
   const disks = bug?.package === "storage-file" ? { disks: SimulatedFiles.make } : {}
   return Simulation.run(Shelf, workload, drawPlan(bug, seed), disks).failure
 }

@@ -84,9 +84,9 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     seed: 4,
     claim: "a restarted machine begins where lastApplied says (paper, figure 2)",
     file: "node/Wiring.ts",
-    find: "Applier.make(node, machine)",
+    find: "const replicas = yield* Effect.try({",
     replace:
-      'Applier.make(node, { ...machine, make: ((kept) => () => (kept[options.nodeId] ??= machine.make()))((yield* Effect.context<RaftTransport>()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<typeof machine.make>>) })'
+      'const kept = (yield* Effect.context<RaftTransport>()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Node.Options["machines"][number]["make"]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, make: () => (kept[options.nodeId] ??= machine.make()) })) }\n  const replicas = yield* Effect.try({'
   },
   {
     name: "a read runs before the state is fresh enough",

@@ -25,20 +25,13 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
   },
   {
     ...common,
-    name: "a copy is sent with the position of a later commit",
-    seed: 134,
-    claim: "a snapshot contains the state as of its last index (paper, 7)",
-    find: "Position.codec.decode(copy.position)",
-    replace: "this.position",
-    aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
-  },
-  {
-    ...common,
     name: "a start does not install a snapshot that was received before a crash",
     seed: 46,
     claim: "a log begins after its snapshot or before it (paper, 7)",
-    find: "disk.install(reader!, Effect.sync)",
-    replace: "Effect.void",
+    file: "snapshots/SnapshotRestorer.ts",
+    find: "disk !== undefined && offset !== undefined && replicas.replacesFiles(meta)",
+    replace:
+      "disk !== undefined && offset !== undefined && replicas.replacesFiles(meta) && (arrived !== undefined || disk.index === 0)",
     aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
   },
   {

@@ -16,9 +16,9 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     seed: 4,
     claim: "all servers agree on when a session expires (thesis, 6.3)",
     file: "node/Applier.ts",
-    find: "this.replica.apply(entry,",
+    find: "this.replicas.apply(entry,",
     replace:
-      "this.replica.apply({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis },"
+      "this.replicas.apply({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis },"
   },
   {
     name: "a snapshot leaves the sessions out",

@@ -113,9 +113,8 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "lastIncludedIndex is the last entry that the snapshot replaces (paper, figure 13)",
     file: "snapshots/Snapshotter.ts",
-    find: "const { log, lastEntry } = state\n",
-    replace:
-      "const { log } = state\n        const lastEntry = { ...state.lastEntry, index: LogIndex.min(log.lastIndex, LogIndex.plus(state.lastEntry.index, 1)) }\n"
+    find: "lastIndex: clock.index,",
+    replace: "lastIndex: LogIndex.plus(clock.index, 1),"
   },
   {
     name: "time in the log begins anew behind a snapshot",
@@ -131,7 +130,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "the snapshot includes the latest configuration in the log as of last included index (paper, 7)",
     file: "snapshots/Snapshotter.ts",
-    find: "membership: Configurations.at(configurations, index)",
+    find: "membership: Configurations.at(configurations, clock.index)",
     replace: "membership: Configurations.latest(configurations).membership"
   },
   {
@@ -139,7 +138,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     test: "core/test/applier",
     claim: "every call ends (AGENTS.md, rules)",
     file: "node/Applier.ts",
-    find: "this.node.proposals.failUpTo(lastIndex)",
+    find: "node.proposals.failUpTo(index)",
     replace: "",
     unseen: "in virtual time an applier is never so far behind"
   },

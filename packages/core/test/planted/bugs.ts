@@ -1,4 +1,5 @@
 /** All planted bugs. */
+import { applicationBugs } from "./ApplicationBugs.ts"
 import type { Bug } from "./Bug.ts"
 import { leaseBugs } from "./LeaseBugs.ts"
 import { membershipBugs } from "./MembershipBugs.ts"
@@ -16,6 +17,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...nodeBugs,
   ...snapshotBugs,
   ...onDiskBugs,
+  ...applicationBugs,
   ...sessionBugs,
   ...leaseBugs,
   ...membershipBugs,

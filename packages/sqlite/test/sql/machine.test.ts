@@ -124,13 +124,13 @@ it.effect("a rolling upgrade migrates each node at the same entry, and keeps the
 it.effect("replicas agree under random faults, with snapshots", () =>
   RaftTest.simulate(
     Indexed,
-    {
+    RaftTest.workload(Indexed, {
       next: ({ rng }) => ({
         _tag: rng.oneOf(["Add", "Remove"] as const),
         name: rng.oneOf(["ann", "bob", "mallory"])
       }),
       invariant: (sql) => sql.get`SELECT 1 FROM users WHERE name = 'mallory'` === undefined
-    },
+    }),
     { runs: scaled(2) }
   )
 )

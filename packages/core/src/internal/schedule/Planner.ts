@@ -16,6 +16,10 @@ const maxKeyLength = 1024
 /** A thousand years. A due time stays a valid date. */
 const maxDelayMillis = 1000 * 366 * 86_400_000
 
+/** `step` counts the calls of one handler. The id has the time, because a restored cluster may reuse an index. */
+export const toItemId = (meta: Pick<ApplyMeta, "index" | "timestampMillis">, step: number): string =>
+  [meta.timestampMillis, meta.index, step].map((part) => part.toString(36)).join("-")
+
 export class Planner {
   private readonly machine: Pick<Machine, "encodeItem">
   private readonly table: ScheduleTable
@@ -63,8 +67,7 @@ export class Planner {
         throw new Error(
           `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`
         )
-      // With the time, because a restored cluster may reuse an index.
-      const id = [timestampMillis, index, this.steps.length].map((part) => part.toString(36)).join("-")
+      const id = toItemId({ index, timestampMillis }, this.steps.length)
       const dueMillis = timestampMillis + toDelayMillis(after)
       this.add(makeItem({ id, dueMillis, key, isJob, isCancellable: cancellable }, bytes))
     } catch (cause) {

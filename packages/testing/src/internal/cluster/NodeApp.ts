@@ -1,6 +1,6 @@
 /** The application inside one run of a node: a Layer that is built with the node's services, and ends with the node. */
 import * as Clock from "effect/Clock"
-import * as Context from "effect/Context"
+import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"

@@ -2,6 +2,7 @@
 import type * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
+import type * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import type { StartError } from "@effect-raft/core/RaftNode"
 import type { LocalNode, NodeState } from "@effect-raft/core/unstable"
@@ -37,12 +38,12 @@ export interface Nodes {
   /** Starts a stopped node with the contents of its disk. */
   readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
   /**
-   * Advances the time until the applications of the running nodes are built, if those are a majority. A node whose
+   * Advances the time until the applications of the running members are built, if a majority runs. A node whose
    * application has failed is stopped, and the call fails with that error.
    */
   readonly awaitApps: Effect.Effect<void, unknown>
-  /** The services of a running node and of its application. Throws unless that is built. */
-  readonly services: (nodeId: NodeId) => Context.Context<never>
+  /** The services of a running node and of its application; `undefined` while that is being built. */
+  readonly app: (nodeId: NodeId) => Exit.Exit<Context.Context<never>, unknown> | undefined
   /** Stops a node in an orderly way. */
   readonly stop: (nodeId: NodeId) => Effect.Effect<void>
   /** Simulates a power failure: unsynced writes are lost, unless `fate` is "Kept". */

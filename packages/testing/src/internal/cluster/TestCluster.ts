@@ -12,6 +12,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
+import { identity } from "effect/Function"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
@@ -20,6 +21,7 @@ import type { Any, Class, CommandOf, StateOf } from "@effect-raft/core/StateMach
 import {
   type AnyClass,
   defaultGroup,
+  isMember,
   leaderOf,
   type Machine,
   NodeServices,
@@ -99,6 +101,8 @@ export interface Options {
   readonly checks?: MachineChecks.Options | undefined
   /** Built in each run of a node, with its services and those of the caller of `make`. See `Nodes.awaitApps`. */
   readonly app?: Layer.Layer<never, unknown, unknown> | undefined
+  /** Wraps each machine of each node, to observe it. */
+  readonly around?: (machine: Machine) => Machine
   /** Replaces Raft's rules, to test the checks themselves. */
   readonly rules?: Rules
   /** An additional tracer for each node. */
@@ -197,12 +201,10 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 
     const { close, handleOf, isRunning, isStarting, runningApp, start } = NodeLives.make({
       machinesOf: (nodeId) => {
-        const running = toList(versionOf(nodeId)).map(({ internals }) => internals.machine)
-        const onDisk = running.find((machine) => machine.onDisk !== undefined) ?? running[0]
-        return running.map((machine) => {
-          const checked = checks?.around(machine, nodeId) ?? machine
-          return states !== undefined && machine === onDisk ? StatesOnDisk.machine(checked, states) : checked
-        })
+        const running = toList(versionOf(nodeId))
+          .map(({ internals }) => checks?.around(internals.machine, nodeId) ?? internals.machine)
+          .map(options.around ?? identity)
+        return states === undefined ? running : StatesOnDisk.machines(running, states)
       },
       appOf: (nodeId) =>
         options.app && {
@@ -291,18 +293,13 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       const findFailed = () => up().find((nodeId) => builtOf(nodeId)?._tag === "Failure")
       // An application may wait for a leader, and so for the nodes that the test starts next.
       const hasMajority = () => up().length * 2 > options.size
-      const hasEnded = () => findFailed() !== undefined || !hasMajority() || up().every(builtOf)
+      const members = () => up().filter((nodeId) => isMember(state(nodeId).membership, nodeId))
+      const hasEnded = () => findFailed() !== undefined || !hasMajority() || members().every(builtOf)
       if (!hasEnded()) yield* advance(0)
-      yield* Effect.orDie(until("the app is built on every node", hasEnded, { within: "1 minute" }))
+      yield* Effect.orDie(until("the app is built on every member", hasEnded, { within: "1 minute" }))
       const failed = findFailed()
       if (failed !== undefined) yield* Effect.ensuring(builtOf(failed)!, stop(failed))
     })
-
-    const services = (nodeId: NodeId) => {
-      const built = builtOf(nodeId)
-      if (built?._tag === "Success") return built.value
-      throw new Error(`${nodeId} has no app: it is stopped, the app is still being built, or there is none`)
-    }
 
     // --- state -----------------------------------------------------------------------------------------
 
@@ -382,7 +379,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       ownerOf,
       start,
       awaitApps,
-      services,
+      app: builtOf,
       stop,
       kill,
       wipe: (nodeId) =>

@@ -2,7 +2,7 @@
  * Simulated files of states on disk (the module `OnDisk` of the core), in memory and on the `Clock`.
  *
  * Simulates the worst behaviour that `OnDisk` permits: a power failure keeps any commit since the last flush, an installation without
- * its switch leaves either state, a copy may have a later commit, and a flush after a failed one makes nothing durable.
+ * its switch leaves either state, a copy has the last commit before it is pinned, and a flush after a failed one makes nothing durable.
  * They also report a node that breaks its side of the port.
  */
 import type { Copy, Files, OnDisk } from "@effect-raft/core/OnDisk"

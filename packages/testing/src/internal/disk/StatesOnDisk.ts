@@ -57,12 +57,18 @@ interface Link {
   snapshot: () => Iterable<Uint8Array>
 }
 
-/** The machine with its state in `states`. Its nodes need the storage of {@link disks}. */
-export const machine = (inMemory: Machine, states: StateDisk): Machine => ({
-  ...inMemory,
-  onDisk: states.onDisk(formatOf(inMemory)),
-  make: () => linked(inMemory.make())
-})
+/**
+ * The machines, of which one has its state in `states`: the one that has `onDisk`, or else the first. Their nodes need the
+ * storage of {@link disks}.
+ */
+export const machines = (all: ReadonlyArray<Machine>, states: StateDisk): ReadonlyArray<Machine> => {
+  const selected = all.find(({ onDisk }) => onDisk !== undefined) ?? all[0]
+  return all.map((machine) =>
+    machine === selected
+      ? { ...machine, onDisk: states.onDisk(formatOf(machine)), make: () => linked(machine.make()) }
+      : machine
+  )
+}
 
 const formatOf = (inMemory: Machine): Format<Link> => ({
   initial: (beforeChange) => ({ beforeChange, loaded: undefined, snapshot: () => [] }),

@@ -35,10 +35,11 @@ export interface Invariant {
   readonly onWiped?: (nodeId: NodeId) => void
 }
 
-/** Whether two entries have the same index, term, kind, timestamp and payload. */
+/** Whether two entries have the same index, term, kind, machine, timestamp and payload. */
 export const sameEntry = (a: LogEntry, b: LogEntry): boolean =>
   a.index === b.index &&
   a.term === b.term &&
   a.kind === b.kind &&
+  a.machine === b.machine &&
   a.timestampMillis === b.timestampMillis &&
   Bytes.Equivalence(a.payload, b.payload)

@@ -227,7 +227,7 @@ const makeForMachine = (
   }
 }
 
-const digestOf = (instance: Instance): number => {
+export const digestOf = (instance: Pick<Instance, "digest">): number => {
   const step = instance.digest()
   let digest = step()
   while (digest === undefined) digest = step()

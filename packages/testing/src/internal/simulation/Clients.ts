@@ -1,5 +1,5 @@
 /**
- * The clients of a simulated cluster. Each makes one request after the other, at a node that it selects, and records
+ * The clients of a simulated cluster. Each makes one request after the other, at a node and a machine that it selects, and records
  * the results. A request is cancelled after a timeout, because a leader without a quorum does not answer.
  */
 import * as Cause from "effect/Cause"
@@ -20,56 +20,65 @@ import type { Plan } from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
 import { type Answer, isRead, type Read, type Turn, type Workload } from "./Workload.ts"
 
-export interface Options<State, Command> {
+/** A workload, and the history of its calls. */
+export interface Load {
   readonly internals: Internals
+  readonly workload: Workload<unknown, Tagged>
+  readonly recorder: Recorder<Tagged | Read<unknown>, Answer>
+}
+
+export interface Options {
+  readonly loads: ReadonlyArray<Load>
   readonly cluster: Pick<Nodes, "nodeIds" | "hosted">
-  readonly workload: Pick<Workload<State, Command>, "next">
   readonly plan: Plan
   readonly isStorm: () => boolean
-  readonly recorder: Recorder<Command | Read<State>, Answer>
   readonly counters: Coverage.Counters
 }
 
 /** Runs all clients until the end of the plan. */
-export const run = <State, Command>(options: Options<State, Command>): Effect.Effect<void> =>
+export const run = (options: Options): Effect.Effect<void> =>
   Effect.forEach(
-    Array.from({ length: options.plan.clients }, (_, client) => client),
+    Array.from({ length: options.loads.length === 0 ? 0 : options.plan.clients }, (_, client) => client),
     (client) => runClient(options, client),
     { concurrency: "unbounded", discard: true }
   )
 
-const runClient = <State, Command>(options: Options<State, Command>, client: number): Effect.Effect<void> =>
+const runClient = (options: Options, client: number): Effect.Effect<void> =>
   Effect.gen(function* () {
-    const { cluster, plan, workload, isStorm, recorder } = options
+    const { cluster, plan, isStorm } = options
     const setTimer = yield* LinkFaults.make
     const clock = yield* Clock.Clock
     const start = Effect.runForkWith(yield* Effect.annotateLogs(Effect.context(), { fiber: "request" }))
     const rng = makeRng(`${plan.seed}/client/${client}`)
     const intervalMillis = (1_000 * plan.clients) / plan.operationsPerSecond
     let node = rng.oneOf(cluster.nodeIds)
-    const session = SessionClients.makeClient(() => {
-      if (rng.happens(0.4)) node = rng.oneOf(cluster.nodeIds)
-      return cluster.hosted(node).channel
-    }, options.counters)
-    const { decodeReply, machine, stateOf } = options.internals.implementation
     const consistency = plan.config.leaseReads === true ? "lease" : "linearizable"
-    const send = (request: Command | Read<State>): Effect.Effect<Answer, RaftError> => {
-      const hosted = cluster.hosted(node)
+    const callers = options.loads.map((load) => ({
+      ...load,
+      count: 0,
+      last: undefined as Turn<unknown, Tagged>["last"],
+      session: SessionClients.makeClient(() => {
+        if (rng.happens(0.4)) node = rng.oneOf(cluster.nodeIds)
+        return cluster.hosted(node, load.internals.machine.name).channel
+      }, options.counters)
+    }))
+    const send = (
+      { internals, session }: (typeof callers)[number],
+      request: Tagged | Read<unknown>
+    ): Effect.Effect<Answer, RaftError> => {
+      const { decodeReply, machine, stateOf } = internals.implementation
+      const hosted = cluster.hosted(node, machine.name)
       if (isRead(request))
-        return hosted.channel.local().read(
-          ({ current }) => ({
-            value: (request as Read<State>)(stateOf(current) as State),
-            isError: false,
-            index: 0
-          }),
-          { consistency }
-        )
-      const command = request as Tagged
-      const encoded = Effect.try({ try: () => machine.command.encode(command), catch: invalidCommand })
+        return hosted.channel
+          .local()
+          .read(({ current }) => ({ value: request(stateOf(current)), isError: false, index: 0 }), {
+            consistency
+          })
+      const encoded = Effect.try({ try: () => machine.command.encode(request), catch: invalidCommand })
       const applied = Effect.flatMapEager(encoded, (bytes) =>
         plan.sessions === null ? LocalChannel.proposeCommand(hosted, bytes) : session.propose(bytes)
       )
-      return Effect.map(applied, ({ index, reply }) => ({ ...decodeReply(command._tag, reply), index }))
+      return Effect.map(applied, ({ index, reply }) => ({ ...decodeReply(request._tag, reply), index }))
     }
     const timeout = new RequestTimeout(
       plan.requestTimeoutMillis,
@@ -78,8 +87,6 @@ const runClient = <State, Command>(options: Options<State, Command>, client: num
     )
 
     yield* Effect.callback<void>((resume) => {
-      let last: Turn<State, Command>["last"]
-      let count = 0
       let hasEnded = false
 
       const finish = (exit: Exit.Exit<void>): void => {
@@ -92,20 +99,21 @@ const runClient = <State, Command>(options: Options<State, Command>, client: num
         if (clock.currentTimeMillisUnsafe() >= plan.durationMillis) return finish(Exit.void)
         // A client usually stays at its node.
         if (rng.happens(0.2)) node = rng.oneOf(cluster.nodeIds)
-        const input = workload.next({ rng, client, count: count++, last })
-        const end = recorder.begin({
+        const caller = callers.length === 1 ? callers[0]! : rng.oneOf(callers)
+        const input = caller.workload.next({ rng, client, count: caller.count++, last: caller.last })
+        const end = caller.recorder.begin({
           client,
           input,
           output: (answer: Answer) => answer,
           didNotHappen: (error: RaftError) => isRead(input) || error.outcome === "none"
         })
-        const running = start(send(input))
+        const running = start(send(caller, input))
         timeout.begin(running)
         running.addObserver((exit) => {
           timeout.end()
           // A defect is a failure of the run, not an answer.
           if (Exit.isFailure(exit) && Exit.hasDies(exit)) return finish(Exit.die(Cause.squash(exit.cause)))
-          last = { input, outcome: end(exit) }
+          caller.last = { input, outcome: end(exit) }
           setTimer(isStorm() ? 1 : Math.ceil(intervalMillis * 2 * rng.next()), continueOrFail)
         })
       }
@@ -125,7 +133,7 @@ const runClient = <State, Command>(options: Options<State, Command>, client: num
         return timeout.cancel
       })
     })
-    yield* session.end
+    for (const { session } of callers) yield* session.end
   }).pipe(Effect.scoped, Random.withSeed(`${options.plan.seed}/client/${client}`))
 
 /**

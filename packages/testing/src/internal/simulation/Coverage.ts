@@ -49,6 +49,16 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   /** Members whose disk was replaced by an empty one, and those that became members again. */
   wipedDisks: number
   wipedNodesAdded: number
+  /** Scheduled commands that ran, and jobs that were removed after their success. */
+  timersFired: number
+  jobsDone: number
+  /** Entries for a scheduled item that had no effect, because it was gone or not due. */
+  firingsSuppressed: number
+  /** Starts at which a state on disk was ahead of the snapshot, so that the log was replayed for the other machines. */
+  replays: number
+  /** Of `snapshotsInstalled`, those with several machines. */
+  mixedSnapshotsInstalled: number
+  backupsRestored: number
 }
 
 export const zero = (): Counters => ({
@@ -77,6 +87,12 @@ export const zero = (): Counters => ({
   lateCopies: 0,
   wipedDisks: 0,
   wipedNodesAdded: 0,
+  timersFired: 0,
+  jobsDone: 0,
+  firingsSuppressed: 0,
+  replays: 0,
+  mixedSnapshotsInstalled: 0,
+  backupsRestored: 0,
   tornWrites: 0,
   failedFsyncs: 0,
   failedWrites: 0,
@@ -103,24 +119,32 @@ export const add = (sum: Counters, run: Counters): Counters => {
 /** Counts the events of a node. */
 export const makeTracer =
   (counters: Counters) =>
-  (_nodeId: NodeId): RaftTracer => ({
-    onStart: (state) => {
-      if (state.currentTerm > 0) counters.recoveries += 1
-    },
-    onTurn: ({ events, before, after, actions }) => {
-      const role = after.role._tag
-      if (before.role._tag !== role || before.currentTerm !== after.currentTerm) {
-        if (role === "Candidate") counters.elections += 1
-        if (role === "Leader") counters.leaders += 1
-        if (before.role._tag === "Leader" && role !== "Leader") counters.depositions += 1
+  (_nodeId: NodeId): RaftTracer => {
+    let snapshotIndex = 0
+    return {
+      onRestored: (index) => {
+        if (index > snapshotIndex) counters.replays += 1
+      },
+      onStart: (state) => {
+        snapshotIndex = state.snapshot?.lastIndex ?? 0
+        if (state.currentTerm > 0) counters.recoveries += 1
+      },
+      onTurn: ({ events, before, after, actions }) => {
+        snapshotIndex = after.snapshot?.lastIndex ?? 0
+        const role = after.role._tag
+        if (before.role._tag !== role || before.currentTerm !== after.currentTerm) {
+          if (role === "Candidate") counters.elections += 1
+          if (role === "Leader") counters.leaders += 1
+          if (before.role._tag === "Leader" && role !== "Leader") counters.depositions += 1
+        }
+        if (role === "Leader" && before.membership._tag === "Joint" && after.membership._tag === "Simple")
+          counters.jointChanges += 1
+        for (const event of events) if (event._tag === "SnapshotTaken") counters.snapshotsTaken += 1
+        if (after.role._tag === "Leader") counters.committed += after.commitIndex - before.commitIndex
+        for (const action of actions) count(counters, action, before)
       }
-      if (role === "Leader" && before.membership._tag === "Joint" && after.membership._tag === "Simple")
-        counters.jointChanges += 1
-      for (const event of events) if (event._tag === "SnapshotTaken") counters.snapshotsTaken += 1
-      if (after.role._tag === "Leader") counters.committed += after.commitIndex - before.commitIndex
-      for (const action of actions) count(counters, action, before)
     }
-  })
+  }
 
 const count = (counters: Counters, action: Action, { log }: NodeState.NodeState): void => {
   switch (action._tag) {
@@ -130,6 +154,7 @@ const count = (counters: Counters, action: Action, { log }: NodeState.NodeState)
       return
     case "RestoreMachine":
       counters.snapshotsInstalled += 1
+      if ((action.snapshot.machines?.length ?? 0) > 1) counters.mixedSnapshotsInstalled += 1
       return
     case "SendNow":
     case "SendWhenDurable":

@@ -72,7 +72,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     notifyLost: rng.happens(0.5),
     faults: drawFaults(rng, nodes, durationMillis)
   }
-  return withRestarts(withOutsiders(withOperators(plan)))
+  return withBackups(withRestarts(withOutsiders(withOperators(plan))))
 }
 
 /** Without pre-vote and check-quorum, elections are frequent; with small appends a log is repaired entry by entry. */
@@ -321,6 +321,19 @@ const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange =>
 }
 
 const pick = <A>(rng: Rng, list: ReadonlyArray<A>): A => list[rng.within([0, list.length - 1])]!
+
+/** In a quarter of the runs, adds one or two backups. */
+const withBackups = (plan: Plan): Plan => {
+  const rng = makeRng(`${plan.seed}/backups`)
+  if (!rng.happens(0.25)) return plan
+  const backups = Array.from({ length: rng.within([1, 2]) }, (): ScheduledFault => ({
+    atMillis: rng.within([0, plan.durationMillis]),
+    forMillis: rng.oneOf([100, 3_000, 3_000]),
+    fault: { _tag: "Backup", node: rng.happens(0.5) ? "leader" : pick(rng, namesOf(plan.size)) }
+  }))
+  const faults = [...plan.faults, ...backups].sort((one, other) => one.atMillis - other.atMillis)
+  return { ...plan, faults }
+}
 
 // --- outsiders -----------------------------------------------------------------------------------------
 

@@ -46,6 +46,8 @@ export interface Target {
   /** Sets the members in a node's options for its next start; `undefined` restores the original ones. */
   readonly setMembers: (nodeId: NodeId, members: ReadonlyArray<string> | undefined) => void
   readonly lostData: LostData
+  /** Takes a backup at a node, as soon as that is possible. */
+  readonly backUp: (nodeId: NodeId) => Effect.Effect<void>
 }
 
 /** Runs the schedule to its end. */
@@ -200,6 +202,8 @@ const inject = (
       return atLeader(cluster, (node) =>
         node.transferLeadership(fault.to === null ? undefined : { to: fault.to })
       )
+    case "Backup":
+      return Effect.raceFirst(target.backUp(node), time)
     case "Storm":
       return between(
         () => setStorm(true),

@@ -50,8 +50,12 @@ const fateOf = (outcome: Outcome<Answer>): Attempt["outcome"] => {
 /** The entry that any node applied at an index. */
 export type AppliedAt = (index: LogIndex.LogIndex) => LogEntry | undefined
 
-/** Describes the first error, or returns `undefined`. */
-export const check = (attempts: Iterable<Attempt>, applied: AppliedAt): string | undefined => {
+/** Describes the first error, or returns `undefined`. With `hasOtherClients`, the log also has commands that are not in `attempts`. */
+export const check = (
+  attempts: Iterable<Attempt>,
+  applied: AppliedAt,
+  hasOtherClients = false
+): string | undefined => {
   const claims = new Claims()
   const uncertain = new Counts()
   for (const { client, payload, outcome } of attempts) {
@@ -62,7 +66,7 @@ export const check = (attempts: Iterable<Attempt>, applied: AppliedAt): string |
       if (wrong !== undefined) return wrong
     }
   }
-  return phantom(claims, uncertain, applied) ?? timeGoneBack(applied)
+  return (hasOtherClients ? undefined : phantom(claims, uncertain, applied)) ?? timeGoneBack(applied)
 }
 
 const lostWrite = (

@@ -51,6 +51,8 @@ export const Fault = Schema.TaggedUnion({
   ChangeMembership: { change: MembershipChange },
   /** An operator requests a leadership transfer, to `to` or to a member that the leader selects. */
   Transfer: { to: Schema.NullOr(NodeId) },
+  /** An operator takes a backup, and gives up at the end of the fault. It is restored after the run. */
+  Backup: { node: Victim },
   /** Clients do not pause between their operations. */
   Storm: {},
   /** A process that is not a member sends invalid messages (see `Outsider`). */

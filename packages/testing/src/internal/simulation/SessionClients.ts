@@ -214,7 +214,7 @@ const asTransient = (error: RaftError): RaftError => {
 export interface Sessions {
   readonly makeTracer: (nodeId: NodeId) => RaftTracer
   /**
-   * An entry as the state machine received it: a session's command as an ordinary command if it was applied, otherwise
+   * An entry as this state machine received it: a session's command as an ordinary command if it was applied, otherwise
    * as an empty entry.
    */
   readonly unwrap: (entry: LogEntry | undefined) => LogEntry | undefined
@@ -222,8 +222,9 @@ export interface Sessions {
 
 const nothing = new Uint8Array(0)
 
-/** `isSequential`: every client sends one command at a time, so the order of its commands is checked too. */
+/** For the sessions of one machine. `isSequential`: every client sends one command at a time, so the order of its commands is checked too. */
 export const make = (
+  machineId: number,
   counters: Coverage.Counters,
   onWrong: (what: string) => void,
   isSequential: boolean
@@ -258,7 +259,9 @@ export const make = (
   /** Called for the first node that applies the entry. */
   const first = (entry: LogEntry, answer: SessionAnswer | undefined): void => {
     modelIndex = entry.index
-    const expected = model.apply(entry)
+    const expected = model.apply(
+      entry.kind === "Session" && entry.machine !== machineId ? { ...entry, kind: "Command" } : entry
+    )
     if (answer === undefined) return
     known.set(entry.index, { answer, expected: JSON.stringify(expected) })
     count(answer)
@@ -282,14 +285,17 @@ export const make = (
   return {
     makeTracer: (nodeId) => ({
       onApplied: (entry, reply) => {
-        const answer = entry.kind === "Session" ? (reply as SessionAnswer) : undefined
+        const answer =
+          entry.kind === "Session" && entry.machine === machineId ? (reply as SessionAnswer) : undefined
         if (entry.index === modelIndex + 1) first(entry, answer)
         const wrong = answer === undefined ? undefined : compare(nodeId, entry.index, answer)
         if (wrong !== undefined) onWrong(wrong)
       }
     }),
     unwrap: (entry) => {
-      if (entry?.kind !== "Session") return entry
+      if (entry === undefined) return undefined
+      if (entry.machine !== machineId) return { ...entry, kind: "NoOp", payload: nothing }
+      if (entry.kind !== "Session") return entry
       const answer = known.get(entry.index)?.answer
       const record = SessionRecord.decode(entry.payload)
       const wasApplied = answer?._tag === "Applied" && !answer.isRepeated && record._tag === "Command"

@@ -1,19 +1,21 @@
 /**
- * Tests a state machine in many simulated runs, one for each seed.
+ * Tests state machines in many simulated runs, one for each seed.
  *
  * The first failing run ends the simulation. The error has the seed, the reduced plan and the last events. The same
  * seed gives the same failure on every machine.
  */
-import type { Class } from "@effect-raft/core/StateMachine"
+import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import type * as Layer from "effect/Layer"
+import { toList } from "../cluster/TestCluster.ts"
 import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DrawPlan from "./DrawPlan.ts"
 import type * as Plan from "./Plan.ts"
 import * as Simulation from "./Simulation.ts"
 import { defaultPreemptAfterSteps } from "./VirtualRuntime.ts"
-import type { Call, Workload } from "./Workload.ts"
+import type { Call, WorkloadFor } from "./Workload.ts"
 
 /**
  * Settings of a simulated run. One that is not set is drawn from the seed, unless it has a default.
@@ -21,7 +23,9 @@ import type { Call, Workload } from "./Workload.ts"
  * @category models
  * @since 0.1.0
  */
-export interface RunOptions {
+export interface RunOptions<M extends Machines = never> {
+  /** The application that runs inside each node, as in `make`. It must wait for nothing but fibers and the `Clock`. */
+  readonly app?: Layer.Layer<never, unknown, Services<M>> | undefined
   /** The number of members. */
   readonly size?: number | undefined
   readonly clients?: number | undefined
@@ -35,8 +39,8 @@ export interface RunOptions {
   /** Makes the disks of a run, such as `SimulatedFiles.make`. Default: `Faults.makeMemoryDisk`. */
   readonly disks?: FaultyDisk.Make | undefined
   /**
-   * Whether the nodes keep the state in simulated files, as they do for a machine with `onDisk`. The files contain the
-   * machine's snapshots. Default: in a quarter of the runs with faults.
+   * Whether the nodes keep a state in simulated files: that of the machine with `onDisk`, or else of the first. The files
+   * contain the machine's snapshots. Default: in a quarter of the runs with faults.
    */
   readonly stateOnDisk?: boolean | undefined
   /** Whether the report has the trace. Default: false. */
@@ -49,13 +53,13 @@ export interface RunOptions {
  * @category models
  * @since 0.1.0
  */
-export interface SimulateOptions<State, Command> extends RunOptions {
+export interface SimulateOptions<M extends Machines> extends RunOptions<M> {
   /** The first seed; later runs use the following numbers. Default: 1. */
   readonly seed?: number | undefined
   /** The number of runs. Default: 100. */
   readonly runs?: number | undefined
   /** Called after each run that passed. Return `false` to end the simulation early. */
-  readonly onRun?: ((progress: Summary, report: Report<State, Command>) => boolean | undefined) | undefined
+  readonly onRun?: ((progress: Summary, report: ReportFor<M>) => boolean | undefined) | undefined
 }
 
 /**
@@ -83,10 +87,15 @@ export interface Summary {
 export interface Report<State, Command> extends Omit<Summary, "runs"> {
   /** `undefined` if all checks passed. `property` names the check, such as "Divergence" or "Liveness". */
   readonly failure: { readonly property: string; readonly message: string } | undefined
-  readonly history: ReadonlyArray<Call<State, Command>>
+  /** The calls of one workload after the other, each with the name of its machine. */
+  readonly history: ReadonlyArray<Call<State, Command> & { readonly machine: string }>
   /** The trace as text; empty without the option `trace`. */
   readonly trace: ReadonlyArray<string>
 }
+
+type ReportFor<M extends Machines> = Report<StateOf<Each<M>>, CommandOf<Each<M>>>
+
+type Workloads<M extends Machines> = WorkloadFor<Each<M>> | ReadonlyArray<WorkloadFor<Each<M>>>
 
 /**
  * A run failed. The message has the seed, the shortest schedule of faults that still fails, and the last events.
@@ -106,10 +115,11 @@ export class SimulationFailed extends Error {
 }
 
 /**
- * Runs the machine in whole clusters under random faults, once for each seed, on virtual time. It checks Raft's safety
+ * Runs one machine or a list in whole clusters under random faults, once for each seed, on virtual time. It checks Raft's safety
  * properties, the handlers as `make` does and that none throws,
- * that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, and the
- * workload's own checks. Dies with `SimulationFailed` at the first failure; the same seed fails on every machine.
+ * that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, that a
+ * scheduled command runs exactly once and never early, that a backup restores, and the workloads' own checks. Each call of a
+ * client comes from one of the `workloads`, at random; a machine needs none. Dies with `SimulationFailed` at the first failure; the same seed fails on every machine.
  *
  * @example
  * ```ts
@@ -123,21 +133,23 @@ export class SimulationFailed extends Error {
  *   commands: { Add: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + by }) } }
  * }) {}
  *
- * const test = RaftTest.simulate(Counter, { next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 9]) }) }, { runs: 50 })
+ * const adding = RaftTest.workload(Counter, { next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 9]) }) })
+ * const test = RaftTest.simulate(Counter, adding, { runs: 50 })
  * ```
  *
  * @category functions
  * @since 0.1.0
  */
-export const simulate = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>,
-  workload: NoInfer<Workload<State, Command, Methods>>,
-  options: NoInfer<SimulateOptions<State, Command>> = {}
+export const simulate = <const M extends Machines>(
+  machines: M,
+  workloads: NoInfer<Workloads<M>>,
+  options: NoInfer<SimulateOptions<M>> = {}
 ): Effect.Effect<Summary> =>
   Effect.gen(function* () {
     const { onRun, runs = 100, seed: first = 1 } = options
+    const application = toApplication(machines, workloads, options)
     const run = (plan: Plan.Plan, trace: boolean | undefined) =>
-      Simulation.run(machine, workload, plan, { disks: options.disks, trace, checksHandlers: true })
+      Simulation.runApplication(application, plan, { disks: options.disks, trace, checksHandlers: true })
     let summary = emptySummary(first)
     for (let seed = first; seed < first + runs; seed++) {
       const result = run(drawPlan(seed, options), options.trace)
@@ -152,7 +164,7 @@ export const simulate = <Self, Name extends string, State, Command, Methods>(
       }
       const report = toReport(seed, result)
       summary = addToSummary(summary, report)
-      if (onRun?.(summary, report) === false) break
+      if (onRun?.(summary, report as ReportFor<M>) === false) break
       // A run is one synchronous call; other fibers can run between two runs.
       yield* Effect.yieldNow
     }
@@ -165,20 +177,38 @@ export const simulate = <Self, Name extends string, State, Command, Methods>(
  * @category functions
  * @since 0.1.0
  */
-export const simulateSeed = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>,
-  workload: NoInfer<Workload<State, Command, Methods>>,
+export const simulateSeed = <const M extends Machines>(
+  machines: M,
+  workloads: NoInfer<Workloads<M>>,
   seed: number,
-  options: RunOptions = {}
-): Report<State, Command> => {
+  options: NoInfer<RunOptions<M>> = {}
+): ReportFor<M> => {
   const { disks, trace } = options
-  return toReport(
-    seed,
-    Simulation.run(machine, workload, drawPlan(seed, options), { disks, trace, checksHandlers: true })
-  )
+  const application = toApplication(machines, workloads, options)
+  const report = Simulation.runApplication(application, drawPlan(seed, options), {
+    disks,
+    trace,
+    checksHandlers: true
+  })
+  return toReport(seed, report) as ReportFor<M>
 }
 
-const drawPlan = (seed: number, options: RunOptions): Plan.Plan =>
+const toApplication = <M extends Machines>(
+  machines: M,
+  workloads: Workloads<M>,
+  { app }: RunOptions<M>
+): Simulation.Application => {
+  const application = { machines: toList<Any>(machines), workloads: toList<WorkloadFor<Any>>(workloads) }
+  const unused = new Set(application.machines)
+  for (const { machine } of application.workloads)
+    if (!unused.delete(machine))
+      throw new Error(
+        `invalid workload for ${machine?.key}: expected at most one RaftTest.workload(machine, …) for each machine in the list`
+      )
+  return { ...application, app: app as Simulation.Application["app"] }
+}
+
+const drawPlan = (seed: number, options: Omit<RunOptions, "app">): Plan.Plan =>
   DrawPlan.draw(String(seed), {
     size: options.size,
     clients: options.clients,
@@ -246,7 +276,7 @@ const describe = (options: {
   return [
     `${options.failure.property}: ${options.failure.message.split("\n")[0]}`,
     "",
-    `seed ${options.seed}; repeat it with: simulate(machine, workload, { seed: ${options.seed}, runs: 1 })`,
+    `seed ${options.seed}; repeat it with: simulate(machines, workloads, { seed: ${options.seed}, runs: 1 })`,
     `after shrinking: ${JSON.stringify(rest)}`,
     ...faults.map(
       ({ atMillis, forMillis, fault }) => `  at ${atMillis} ms for ${forMillis} ms: ${JSON.stringify(fault)}`

@@ -4,17 +4,20 @@
  * A run starts a cluster of complete nodes according to its plan (how many nodes, which network, which faults at what
  * time), and clients send requests while the faults happen. Then all faults end, and the cluster must elect a leader,
  * answer and agree. During the run the safety properties of the Raft paper are checked at each step, and replies are
- * compared between the nodes. At the end the clients' results are compared with the applied commands.
+ * compared between the nodes. At the end the clients' results are compared with the applied commands, and the
+ * backups of the run are restored.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
-import type { Class } from "@effect-raft/core/StateMachine"
+import type { Any, Class } from "@effect-raft/core/StateMachine"
 import { type Channel, LogIndex, RaftTrace, Replicas, type Tagged } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
+import type * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as References from "effect/References"
 import type * as Scope from "effect/Scope"
@@ -25,9 +28,9 @@ import type * as FaultyDisk from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import { StateDisk } from "../disk/StateDisk.ts"
 import { Violation } from "../invariants/Invariant.ts"
-import type { Internals } from "../invariants/MachineChecks.ts"
 import * as History from "../linearizability/History.ts"
 import { type LinkSettings, makeRng, reliable } from "../network/LinkFaults.ts"
+import * as Backups from "./Backups.ts"
 import * as Clients from "./Clients.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DiskChecks from "./DiskChecks.ts"
@@ -36,9 +39,10 @@ import * as Nemesis from "./Nemesis.ts"
 import { NodeClock } from "./Nemesis.ts"
 import * as Oracle from "./Oracle.ts"
 import type * as Plan from "./Plan.ts"
+import { ScheduleCheck } from "./ScheduleCheck.ts"
 import * as SessionClients from "./SessionClients.ts"
 import * as VirtualRuntime from "./VirtualRuntime.ts"
-import type { Answer, Call, Read, Streams, Workload } from "./Workload.ts"
+import type { Answer, Call, Read, Streams, Workload, WorkloadFor } from "./Workload.ts"
 
 /** A property did not hold in a run. */
 export class Failed extends Error {
@@ -58,7 +62,7 @@ export interface Report<State, Command> {
   /** `undefined` if the run succeeded. */
   readonly failure: Failed | undefined
   readonly counters: Coverage.Counters
-  readonly history: ReadonlyArray<Call<State, Command>>
+  readonly history: ReadonlyArray<Call<State, Command> & { readonly machine: string }>
   readonly events: number
   readonly virtualMillis: number
   /** The trace as text, if requested. */
@@ -73,6 +77,14 @@ export type Alongside<State, Command, Methods> = (
   cluster: TestCluster.Cluster<State, Command, Methods>
 ) => Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope>
 
+/** What the nodes and the clients of a run do. */
+export interface Application {
+  readonly machines: ReadonlyArray<Any>
+  /** At most one for each machine. */
+  readonly workloads: ReadonlyArray<WorkloadFor<Any>>
+  readonly app?: Layer.Layer<never, unknown, unknown> | undefined
+}
+
 export interface RunOptions {
   /** Replaces Raft's rules, to test the simulation itself. */
   readonly rules?: TestCluster.Options["rules"]
@@ -86,15 +98,29 @@ export interface RunOptions {
 /** How long the cluster may take to recover after the faults, in virtual time. */
 const recoveryMillis = 20_000
 
-/** Runs a plan to its end, in one synchronous call. */
+/** {@link runApplication} for one machine. */
 export const run = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
   workload: NoInfer<Workload<State, Command, Methods>>,
   plan: Plan.Plan,
   options: RunOptions = {},
   alongside?: Alongside<State, Command, Methods>
-): Report<State, Command> => {
-  const notes: RunState<State, Command> = {
+): Report<State, Command> =>
+  runApplication(
+    { machines: [machine], workloads: [{ machine, workload: workload as never }] },
+    plan,
+    options,
+    alongside as never
+  ) as Report<State, Command>
+
+/** Runs a plan to its end, in one synchronous call. */
+export const runApplication = (
+  application: Application,
+  plan: Plan.Plan,
+  options: RunOptions = {},
+  alongside?: Alongside<unknown, unknown, unknown>
+): Report<unknown, unknown> => {
+  const notes: RunState = {
     history: () => [],
     counters: Coverage.zero(),
     keepsTrace: options.trace ?? false,
@@ -103,14 +129,11 @@ export const run = <Self, Name extends string, State, Command, Methods>(
     disks: options.disks ?? MemoryDisk.make,
     trace: () => []
   }
-  const { exit, events, virtualMillis } = VirtualRuntime.run(
-    simulate(machine, workload, plan, notes, alongside),
-    {
-      seed: plan.seed,
-      interleave: plan.interleave,
-      preemptAfterSteps: plan.preemptAfterSteps
-    }
-  )
+  const { exit, events, virtualMillis } = VirtualRuntime.run(simulate(application, plan, notes, alongside), {
+    seed: plan.seed,
+    interleave: plan.interleave,
+    preemptAfterSteps: plan.preemptAfterSteps
+  })
   const { counters } = notes
   const history = notes.history()
   counters.unknownOutcomes = history.filter(({ outcome }) => outcome._tag === "Unknown").length
@@ -128,9 +151,9 @@ const toFailed = (cause: Cause.Cause<unknown>): Failed => {
   return new Failed(property, error.message, { cause: error })
 }
 
-interface RunState<State, Command> {
+interface RunState {
   /** Returns the history so far. */
-  history: () => ReadonlyArray<Call<State, Command>>
+  history: () => Report<unknown, unknown>["history"]
   readonly counters: Coverage.Counters
   readonly keepsTrace: boolean
   readonly checksHandlers: boolean
@@ -141,12 +164,11 @@ interface RunState<State, Command> {
 }
 
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
-const simulate = <Self, Name extends string, State, Command, Methods>(
-  machine: Class<Self, Name, State, Command, Methods>,
-  workload: NoInfer<Workload<State, Command, Methods>>,
+const simulate = (
+  { app, machines, workloads }: Application,
   plan: Plan.Plan,
-  notes: RunState<State, Command>,
-  alongside: Alongside<State, Command, Methods> | undefined
+  notes: RunState,
+  alongside: Alongside<unknown, unknown, unknown> | undefined
 ) =>
   Effect.gen(function* () {
     const clocks = new Map<NodeId, NodeClock>()
@@ -161,16 +183,20 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
     const checkDurability = DiskChecks.durabilityTracer(disks, (what) => fail("Promises", what))
     const checkCommitment = DiskChecks.commitmentTracer(disks, (what) => fail("Commitment", what))
     const checkVotes = DiskChecks.votesTracer(disks, (what) => fail("Votes", what))
-    const sessions = SessionClients.make(
-      notes.counters,
-      (what) => fail("Sessions", what),
-      alongside === undefined
+    const hasOtherClients = alongside !== undefined || app !== undefined
+    const sessions = new Map(
+      machines.map(({ internals: { machine }, key }) => [
+        key,
+        SessionClients.make(machine.id, notes.counters, (what) => fail("Sessions", what), !hasOtherClients)
+      ])
     )
+    const schedules = new ScheduleCheck(notes.counters, (what) => fail("Schedule", what))
     const trackLostData = (nodeId: NodeId) => lostData.makeTracer(nodeId)
     const watch = [
       trackLostData,
       cover,
-      sessions.makeTracer,
+      ...Array.from(sessions.values(), ({ makeTracer }) => makeTracer),
+      schedules.makeTracer,
       breakdowns.makeTracer,
       checkDurability,
       checkCommitment,
@@ -182,7 +208,22 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
       notes.counters[event] += 1
     }
 
-    const cluster: TestCluster.Cluster<State, Command, Methods> = yield* TestCluster.make(machine, {
+    const states =
+      plan.stateOnDisk &&
+      new StateDisk({
+        ...plan.stateOnDisk,
+        seed: plan.seed,
+        onEvent,
+        onMisuse: (what) => fail("OnDisk", what)
+      })
+    const invariants = workloads.flatMap(({ machine, workload }) =>
+      workload.invariant === undefined ? [] : [{ machine, holds: workload.invariant }]
+    )
+    const backups: Array<Backups.Backup> = []
+
+    const cluster: TestCluster.Cluster<unknown, unknown> = yield* TestCluster.make(machines as never, {
+      app,
+      around: schedules.around,
       size: plan.size,
       spares: plan.spares ?? 0,
       seed: plan.seed,
@@ -193,18 +234,9 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
       isCreated: false,
       config: { ...plan.config, ...plan.sessions },
       disk: notes.disks({ seed: plan.seed, onEvent }),
-      states:
-        plan.stateOnDisk &&
-        new StateDisk({
-          ...plan.stateOnDisk,
-          seed: plan.seed,
-          onEvent,
-          onMisuse: (what) => fail("OnDisk", what)
-        }),
+      states,
       trace: notes.keepsTrace,
-      checks: notes.checksHandlers
-        ? { invariants: workload.invariant && [{ machine, holds: workload.invariant }], mustNotThrow: true }
-        : undefined,
+      checks: notes.checksHandlers ? { invariants, mustNotThrow: true } : undefined,
       ...(notes.rules === undefined ? undefined : { rules: notes.rules }),
       clockOf: (nodeId, world) => {
         const clock = clocks.get(nodeId) ?? new NodeClock(world, ofNode(plan.driftPerMille, nodeId))
@@ -219,13 +251,23 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
     })
     notes.trace = cluster.trace
     yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
-    const recorder = yield* History.make<Command | Read<State>, Answer>()
-    notes.history = () => Effect.runSync(recorder.operations)
+    const loads = yield* Effect.forEach(workloads, ({ machine, workload }) =>
+      Effect.map(History.make<Tagged | Read<unknown>, Answer>(), (recorder): Clients.Load => ({
+        internals: machine.internals,
+        workload: workload as never,
+        recorder
+      }))
+    )
+    notes.history = () =>
+      loads.flatMap(({ internals, recorder }) =>
+        Effect.runSync(recorder.operations).map((call) => ({ ...call, machine: internals.machine.name }))
+      )
 
     const target: Nemesis.Target = {
       cluster,
       bootstrapMembers: cluster.nodeIds.slice(0, plan.size),
       lostData,
+      backUp: (nodeId) => Effect.map(Backups.take(cluster, nodeId), (taken) => void backups.push(taken)),
       clockOf: (nodeId) => clocks.get(nodeId)!,
       hasStopped: breakdowns.hasStopped,
       diskMillisOf: (nodeId) => ofNode(plan.diskMillis, nodeId),
@@ -237,15 +279,7 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
         else members.set(nodeId, Object.fromEntries(names.map((name) => [name, `memory:${name}`])))
       }
     }
-    const clients = Clients.run({
-      internals: machine.internals,
-      cluster,
-      workload,
-      plan,
-      isStorm: () => isStorm,
-      recorder,
-      counters: notes.counters
-    })
+    const clients = Clients.run({ loads, cluster, plan, isStorm: () => isStorm, counters: notes.counters })
 
     const work = Effect.gen(function* () {
       for (const nodeId of cluster.nodeIds) {
@@ -253,7 +287,9 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
       }
       const working = yield* Effect.forkChild(clients)
       const checkOthers = yield* alongside?.(cluster) ?? Effect.succeed(Effect.succeed(undefined))
-      const checkSubscribers = yield* startSubscribers(machine.internals, workload, plan, cluster)
+      const subscriberChecks = yield* Effect.forEach(loads, (load) =>
+        startSubscribers(machines, load, plan, cluster)
+      )
       yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults)], {
         concurrency: "unbounded"
       })
@@ -265,23 +301,47 @@ const simulate = <Self, Name extends string, State, Command, Methods>(
       yield* everyCallEnds(working)
       yield* recover(cluster, lostData)
       yield* failIf(yield* checkOthers, "Alongside")
-      yield* failIf(yield* checkSubscribers, "Subscribers")
+      for (const check of subscriberChecks) yield* failIf(yield* check, "Subscribers")
+      const findOverdue = schedules.watchDue()
+      yield* cluster.until(`the scheduled ${findOverdue()} runs`, () => findOverdue() === undefined, {
+        within: recoveryMillis
+      })
+      if (app !== undefined) yield* recoverApp(cluster)
     })
     // Ends at the first failure, so that the trace ends there too.
     yield* Effect.raceAllFirst([work, cluster.violated, Deferred.await(failed)]).pipe(
       Effect.onError(() => Nemesis.resumeAll(target))
     )
-    const history = notes.history()
-    const attempts = Oracle.attemptsOf(history, (command) =>
-      machine.internals.machine.command.encode(command as Tagged)
-    )
-    // Commands of those other clients are not in the history of the clients.
-    if (alongside === undefined)
+    for (const {
+      internals: { machine },
+      recorder,
+      workload
+    } of loads) {
+      const history = yield* recorder.operations
+      const attempts = Oracle.attemptsOf(history, (command: Tagged) => machine.command.encode(command))
+      const { unwrap } = sessions.get(machine.name)!
       yield* failIf(
-        Oracle.check(attempts, (index) => sessions.unwrap(cluster.appliedAt(index))),
+        Oracle.check(attempts, (index) => unwrap(cluster.appliedAt(index)), hasOtherClients),
         "Oracle"
       )
-    yield* failIf(workload.check?.(history), "History")
+      yield* failIf(workload.check?.(history), "History")
+    }
+
+    if (backups.length === 0) return
+    // The old cluster is gone when a backup is needed.
+    for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
+    const restoring: Backups.RestoreOptions = {
+      machines: machines.map(({ internals }) => internals.machine),
+      appliedAt: cluster.appliedAt,
+      plan,
+      states,
+      clock: new NodeClock(yield* Clock.Clock, 0)
+    }
+    for (const [number, backup] of backups.entries()) {
+      const restored = Backups.restore(backup, number, restoring)
+      yield* failIf(yield* Effect.raceFirst(restored, Deferred.await(failed)), "Restore")
+      notes.counters.backupsRestored += 1
+    }
   }).pipe(Effect.scoped, Effect.provideService(References.MinimumLogLevel, "None"))
 
 const linkSettings = ({ network }: Plan.Plan): LinkSettings => ({
@@ -329,6 +389,20 @@ const recover = (cluster: Nodes, lostData: LostData) =>
     yield* cluster.until("every member has applied the whole log", haveAllApplied, { within: recoveryMillis })
   })
 
+/** A fault may have failed the start of an application. Like a process supervisor, this starts those nodes again. */
+const recoverApp = (cluster: Nodes) =>
+  Effect.gen(function* () {
+    for (const nodeId of cluster.nodeIds)
+      if (cluster.app(nodeId)?._tag === "Failure") yield* cluster.restart(nodeId)
+    const leader = yield* cluster.awaitLeader({ within: recoveryMillis })
+    yield* cluster.until("the leader's app is built", () => cluster.app(leader) !== undefined, {
+      within: recoveryMillis
+    })
+    const built = cluster.app(leader)!
+    if (Exit.isFailure(built))
+      yield* failIf(`the app of ${leader} fails: ${Cause.pretty(built.cause)}`, "App")
+  })
+
 const failIf = (problem: string | undefined, property: string): Effect.Effect<void> =>
   problem === undefined ? Effect.void : Effect.die(new Failed(property, problem))
 
@@ -337,9 +411,9 @@ const failIf = (problem: string | undefined, property: string): Effect.Effect<vo
  *
  * Returns the check for the end of the run.
  */
-const startSubscribers = <Methods>(
-  { machine, makeMethods }: Internals,
-  { subscribers }: Pick<Workload<never, never, Methods>, "subscribers">,
+const startSubscribers = (
+  machines: ReadonlyArray<Any>,
+  { internals: { machine, makeMethods }, workload: { subscribers } }: Clients.Load,
   { seed }: Plan.Plan,
   { appliedAt, hosted, nodeIds }: Pick<Nodes, "appliedAt" | "hosted" | "nodeIds">
 ): Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope> => {
@@ -347,9 +421,9 @@ const startSubscribers = <Methods>(
   const rng = makeRng(`${seed}/subscribers`)
 
   const expected = (request: Uint8Array): ReadonlyArray<Uint8Array> => {
-    const replicas = new Replicas([machine])
+    const replicas = new Replicas(machines.map(({ internals }) => internals.machine))
     const items: Array<Uint8Array> = []
-    const subscription = replicas.all[0]!.subscribe(request, () => undefined)
+    const subscription = replicas.get(machine.id)!.subscribe(request, () => undefined)
     for (let index = LogIndex.plus(LogIndex.zero, 1); ; index = LogIndex.plus(index, 1)) {
       for (let item = subscription.next(); item !== undefined; item = subscription.next()) items.push(item)
       const entry = appliedAt(index)
@@ -359,9 +433,9 @@ const startSubscribers = <Methods>(
   }
 
   const makeStreams = (subscribe: Channel["subscribe"]) =>
-    makeMethods({ propose: onlyStreams, query: onlyStreams, subscribe }) as Streams<Methods>
+    makeMethods({ propose: onlyStreams, query: onlyStreams, subscribe }) as Streams<unknown>
   const at = (nodeId: NodeId) =>
-    makeStreams((options) => Stream.suspend(() => hosted(nodeId).channel.subscribe(options)))
+    makeStreams((options) => Stream.suspend(() => hosted(nodeId, machine.name).channel.subscribe(options)))
   const faultless = makeStreams(({ request }) =>
     Stream.suspend(() => Stream.fromIterable(expected(request())))
   )

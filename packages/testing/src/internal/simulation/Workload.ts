@@ -1,4 +1,5 @@
 /** The requests of the clients in a simulation, and the checks of their results. */
+import type { Any, CommandOf, StateOf } from "@effect-raft/core/StateMachine"
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
@@ -48,9 +49,9 @@ export interface Turn<State, Command> {
   /** The only allowed source of random numbers. */
   readonly rng: Rng
   readonly client: number
-  /** The number of earlier requests of this client. */
+  /** The number of earlier requests of this client to this machine. */
   readonly count: number
-  /** Its last request, and the outcome. */
+  /** Its last request to this machine, and the outcome. */
   readonly last: Pick<Call<State, Command>, "input" | "outcome"> | undefined
 }
 
@@ -77,7 +78,7 @@ export interface Workload<State, Command, Methods = unknown> {
   readonly next: (turn: Turn<State, Command>) => Command | Read<State>
   /** Checked on every node after every command. The run fails if it returns `false` or throws. */
   readonly invariant?: (state: State) => boolean | void
-  /** Checks all calls at the end of a run. Returns a description of an error, or `undefined`. */
+  /** Checks all calls to this machine at the end of a run. Returns a description of an error, or `undefined`. */
   readonly check?: (history: ReadonlyArray<Call<State, Command>>) => string | undefined
   /**
    * Starts fibers that follow the machine's streams; a stream of `at(nodeId)` fails when that node stops. Returns their
@@ -90,6 +91,29 @@ export interface Workload<State, Command, Methods = unknown> {
     readonly at: (nodeId: string) => Streams<Methods>
   }) => Effect.Effect<(expected: Streams<Methods>) => Effect.Effect<string | undefined>, never, Scope.Scope>
 }
+
+/**
+ * A workload with the machine that it calls.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface WorkloadFor<M extends Any> {
+  readonly machine: M
+  /** @internal Without its types, so that a list can have the workloads of several machines. */
+  readonly workload: Workload<never, never, never>
+}
+
+/**
+ * Describes the calls to one machine, for `simulate`.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const workload = <M extends Any>(
+  machine: M,
+  calls: NoInfer<Workload<StateOf<M>, CommandOf<M>, M["Service"]>>
+): WorkloadFor<M> => ({ machine, workload: calls as never })
 
 export const isRead = <Request>(request: Request): request is Extract<Request, Read<never>> =>
   typeof request === "function"

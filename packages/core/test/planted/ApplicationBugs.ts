@@ -1,0 +1,80 @@
+/** Bugs of a state on disk beside machines in memory, and of the schedule. */
+import * as Aims from "./Aims.ts"
+import type { Bug } from "./Bug.ts"
+
+const common = { machine: "Alarms", stateOnDisk: true } as const
+const oneCut = "a snapshot has all machines as of its last index (docs/ARCHITECTURE.md)"
+const exactlyOnce = "a scheduled command runs exactly once, and never early (the module StateMachine)"
+
+export const applicationBugs: ReadonlyArray<Bug> = [
+  {
+    ...common,
+    name: "the files are committed beyond the durable log",
+    seed: 43,
+    claim: "the machines in memory reach the position of the files through the log (docs/ARCHITECTURE.md)",
+    file: "node/DiskSnapshots.ts",
+    find: "node.state().durability.durableIndex >= applier.appliedIndex()",
+    replace: "applier.appliedIndex() >= 0",
+    aim: Aims.all(Aims.powerCuts, Aims.slowDisks, Aims.busy)
+  },
+  {
+    ...common,
+    name: "the files do not skip the entries that are replayed for the other machines",
+    seed: 8,
+    claim: "each entry is applied once (paper, figure 2)",
+    file: "node/Replicas.ts",
+    find: "index <= this.recoveredIndex ? this.onDisk : undefined",
+    replace: "index < 0 ? this.onDisk : undefined",
+    aim: Aims.powerCuts
+  },
+  {
+    ...common,
+    name: "a copy has the files of a later commit than its other machines",
+    seed: 15,
+    claim: oneCut,
+    file: "snapshots/DiskState.ts",
+    find: "this.files.export(onPinned),\n          ({ position }) => Position.codec.decode(position).meta.lastIndex === index,",
+    replace: "Effect.andThen(onPinned, this.files.export(Effect.void)),\n          () => true,",
+    aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
+  },
+  {
+    ...common,
+    name: "a copy has the machines in memory of a later entry than its files",
+    seed: 2,
+    claim: oneCut,
+    file: "node/DiskSnapshots.ts",
+    find: "return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }",
+    replace:
+      "const files = hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles\n" +
+      "      const { chunks, machines } = replicas.snapshot()\n" +
+      "      return { snapshot: { meta: { ...snapshot.meta, machines }, chunks }, files }",
+    aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
+  },
+  {
+    ...common,
+    name: "the entry of a due command leaves its item in the schedule",
+    claim: exactlyOnce,
+    file: "node/Replica.ts",
+    find: "schedule.remove(item)",
+    replace: ""
+  },
+  {
+    ...common,
+    name: "the schedule is not restored from a snapshot",
+    seed: 8,
+    claim: exactlyOnce,
+    file: "node/Replica.ts",
+    find: "schedule.restore(tables.slice(sessionBytes))",
+    replace: "",
+    aim: Aims.powerCuts
+  },
+  {
+    ...common,
+    name: "a scheduled command is due a millisecond early",
+    seed: 2,
+    claim: exactlyOnce,
+    file: "schedule/Planner.ts",
+    find: "timestampMillis + toDelayMillis(after)",
+    replace: "timestampMillis + toDelayMillis(after) - 1"
+  }
+]
