@@ -75,7 +75,9 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
   const expected = new Replicas(machines)
   for (let index = 1; index <= backup.meta.lastIndex; index++)
     expected.apply(appliedAt(LogIndex.plus(LogIndex.zero, index))!)
-  const onApplied = (entry: LogEntry) => void (entry.index > expected.clock.index && expected.apply(entry))
+  const onApplied = (entry: LogEntry) => {
+    if (entry.index > expected.clock.index) expected.apply(entry)
+  }
 
   const lives = NodeLives.make({
     machinesOf: () => (states === undefined ? machines : StatesOnDisk.machines(machines, states)),

@@ -164,7 +164,7 @@ export const simulate = <const M extends Machines>(
       }
       const report = toReport(seed, result)
       summary = addToSummary(summary, report)
-      if (onRun?.(summary, report as ReportFor<M>) === false) break
+      if (onRun?.(summary, report) === false) break
       // A run is one synchronous call; other fibers can run between two runs.
       yield* Effect.yieldNow
     }
@@ -205,7 +205,7 @@ const toApplication = <M extends Machines>(
       throw new Error(
         `invalid workload for ${machine?.key}: expected at most one RaftTest.workload(machine, …) for each machine in the list`
       )
-  return { ...application, app: app as Simulation.Application["app"] }
+  return { ...application, app }
 }
 
 const drawPlan = (seed: number, options: Omit<RunOptions, "app">): Plan.Plan =>

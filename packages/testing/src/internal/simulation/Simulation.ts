@@ -42,7 +42,7 @@ import type * as Plan from "./Plan.ts"
 import { ScheduleCheck } from "./ScheduleCheck.ts"
 import * as SessionClients from "./SessionClients.ts"
 import * as VirtualRuntime from "./VirtualRuntime.ts"
-import type { Answer, Call, Read, Streams, Workload, WorkloadFor } from "./Workload.ts"
+import type { Answer, Call, Read, Workload, WorkloadFor } from "./Workload.ts"
 
 /** A property did not hold in a run. */
 export class Failed extends Error {
@@ -433,7 +433,7 @@ const startSubscribers = (
   }
 
   const makeStreams = (subscribe: Channel["subscribe"]) =>
-    makeMethods({ propose: onlyStreams, query: onlyStreams, subscribe }) as Streams<unknown>
+    makeMethods({ propose: onlyStreams, query: onlyStreams, subscribe }) as never
   const at = (nodeId: NodeId) =>
     makeStreams((options) => Stream.suspend(() => hosted(nodeId, machine.name).channel.subscribe(options)))
   const faultless = makeStreams(({ request }) =>
