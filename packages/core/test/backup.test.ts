@@ -14,7 +14,6 @@ const header: Backup.BackupHeader = {
   clusterName: ClusterName.make("shop"),
   groupId: defaultGroup,
   nodeId: NodeId.make("n1"),
-  machine: "test/Machine",
   takenAtMillis: 1_700_000_000_000,
   snapshot: {
     id: "n1-42-x",

@@ -29,7 +29,7 @@ it.effect(
         Effect.flatMap(storage.open(owner), ({ saveIdentity }) => saveIdentity({ ...store, cluster }))
       )
       const { actions, state } = yield* Recovery.recover({
-        machine: Leases.internals.machine,
+        machines: [Leases.internals.machine],
         owner,
         config: Build.config(),
         membership,

@@ -7,9 +7,9 @@ import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import type { SnapshotStore } from "../src/RaftStorage.ts"
 import type { SnapshotMeta } from "../src/internal/model/Snapshot.ts"
-import * as Replica from "../src/internal/node/Replica.ts"
+import { Replicas } from "../src/internal/node/Replicas.ts"
 import * as SnapshotRestorer from "../src/internal/snapshots/SnapshotRestorer.ts"
-import { append, Journal } from "./cluster/Journal.ts"
+import { append, Journal, journalSection } from "./cluster/Journal.ts"
 import { metaAt } from "./cluster/Meta.ts"
 import * as Build from "./rules/Build.ts"
 import { index } from "./rules/Harness.ts"
@@ -23,12 +23,14 @@ const journal = (...commands: ReadonlyArray<string>): Uint8Array => {
 
 const snapshotAt = (lastIndex: number, id: string): SnapshotMeta => ({
   ...Build.snapshot({ index: lastIndex, term: 1 }),
-  id
+  id,
+  machines: [journalSection]
 })
 
 /** A restorer and a disk to which the test adds snapshots. It counts the bytes that are read. */
 const setUp = () => {
-  const replica = Replica.make(Journal.internals.machine)
+  const replicas = new Replicas([Journal.internals.machine])
+  const replica = replicas.all[0]!
   const disk = { snapshot: undefined as { meta: SnapshotMeta; bytes: Uint8Array } | undefined, readBytes: 0 }
   const snapshots: SnapshotStore = {
     writer: () => Effect.die(new Error("the test does not write here")),
@@ -47,7 +49,7 @@ const setUp = () => {
       }
     })
   }
-  const restorer = SnapshotRestorer.make(replica.restore, snapshots)
+  const restorer = SnapshotRestorer.make(replicas, snapshots)
   const arrive = (snapshot: SnapshotMeta, bytes: Uint8Array, from: number, to: number) => {
     for (let offset = from; offset < to; offset += 7)
       restorer.addChunk({ snapshot, offset, data: bytes.subarray(offset, Math.min(offset + 7, to)) })

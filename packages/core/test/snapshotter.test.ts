@@ -48,7 +48,6 @@ const run = (options: {
       config: options.config ?? config,
       store,
       lastIndex: LogIndex.zero,
-      describe: ({ index }) => Build.snapshot({ index, term: 1 }),
       onTaken: ({ snapshot }) => void taken.push(snapshot.lastIndex)
     })
     if (options.restoredBytes !== undefined) snapshotter.restored(options.restoredBytes)
@@ -58,12 +57,10 @@ const run = (options: {
       const consider = options.isAtRest === true ? snapshotter.considerIdle : snapshotter.consider
       consider({
         log,
-        lastEntry: { index: index(applied), term: term(1), timestampMillis: 0 },
+        index: index(applied),
+        removalIndex: 0,
         snapshot: () => ({
-          termStartMillis: 0,
-          uptimeMillis: 0,
-          sessionBytes: 0,
-          machineVersion: 0,
+          meta: Build.snapshot({ index: applied, term: 1 }),
           chunks: [new Uint8Array(bytes)]
         })
       })
@@ -123,21 +120,15 @@ it.effect("after each failure it waits twice as long, up to five minutes", () =>
           })
       },
       lastIndex: LogIndex.zero,
-      describe: ({ index }) => Build.snapshot({ index, term: 1 }),
       onTaken: () => assert.fail("nothing was written")
     })
     yield* Effect.forkScoped(snapshotter.run)
     for (let second = 0; second < 1000; second++) {
       snapshotter.consider({
         log,
-        lastEntry: { index: index(400), term: term(1), timestampMillis: 0 },
-        snapshot: () => ({
-          sessionBytes: 0,
-          machineVersion: 0,
-          termStartMillis: 0,
-          uptimeMillis: 0,
-          chunks: []
-        })
+        index: index(400),
+        removalIndex: 0,
+        snapshot: () => ({ meta: Build.snapshot({ index: 400, term: 1 }), chunks: [] })
       })
       yield* TestClock.adjust("1 second")
     }

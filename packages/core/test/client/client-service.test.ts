@@ -18,9 +18,11 @@ import { Tally } from "./Tally.ts"
 
 const connect = (cluster: Nodes, nodeId: NodeId, room: () => Capacity = () => "Now") => {
   const answers: Array<ClientAnswer> = []
-  const connection = cluster
-    .local(nodeId)
-    .clientService.accept({ room, answer: (answer) => void answers.push(answer) })
+  const connection = cluster.local(nodeId).clientService.accept({
+    machineName: cluster.hosted(nodeId).machine.name,
+    room,
+    answer: (answer) => void answers.push(answer)
+  })
   return {
     answers,
     take: (requests: ReadonlyArray<ClientRequest>) => connection.take(requests),

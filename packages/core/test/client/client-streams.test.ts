@@ -19,7 +19,11 @@ type FeedCluster = TestCluster.ClusterOf<typeof Feed.Feed>
 const connect = (cluster: FeedCluster, options: Partial<AcceptOptions> = {}) => {
   const answers: Array<ClientAnswer> = []
   const { clientService } = cluster.node(cluster.nodeIds[0]!)
-  const connection = clientService.accept({ answer: (answer) => void answers.push(answer), ...options })
+  const connection = clientService.accept({
+    machineName: clientService.handshake().machineNames[0]!,
+    answer: (answer) => void answers.push(answer),
+    ...options
+  })
   return {
     ...{ answers, connection },
     subscribe: (id: number, creditBytes: number) =>

@@ -22,9 +22,10 @@ const query: ClientRequest = {
 /** Sends requests to a node, and collects the answers. */
 const sendTo = (cluster: TallyCluster, nodeId: NodeId, requests: ReadonlyArray<ClientRequest>) => {
   const answers: Array<ClientAnswer> = []
-  const connection = cluster
-    .node(nodeId)
-    .clientService.accept({ answer: (answer) => void answers.push(answer) })
+  const connection = cluster.node(nodeId).clientService.accept({
+    machineName: cluster.hosted(nodeId).machine.name,
+    answer: (answer) => void answers.push(answer)
+  })
   connection.take(requests)
   return answers
 }

@@ -63,6 +63,7 @@ clientTest(
       })
       const refusals: Array<string> = []
       const connection = cluster.node(only).clientService.accept({
+        machineName: cluster.hosted(only).machine.name,
         answer: (answer) => refusals.push(answer._tag === "Failed" ? answer.reason._tag : answer._tag)
       })
       connection.take([

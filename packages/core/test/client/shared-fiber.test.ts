@@ -19,9 +19,10 @@ const slow = LinkFaults.resolve({ requestDelay: [5, 5], replyDelay: [5, 5], inOr
 
 const connect = (cluster: Nodes, nodeId: NodeId) => {
   const answers: Array<ClientAnswer> = []
-  const connection = cluster
-    .local(nodeId)
-    .clientService.accept({ answer: (answer) => void answers.push(answer) })
+  const connection = cluster.local(nodeId).clientService.accept({
+    machineName: cluster.hosted(nodeId).machine.name,
+    answer: (answer) => void answers.push(answer)
+  })
   return {
     connection,
     outcomes: () =>

@@ -67,7 +67,7 @@ clientTest("a call after a refusal by all nodes tries all nodes again", { size: 
     const { clientService } = cluster.node(yield* cluster.awaitLeader())
     const strange = {
       ...clientService,
-      handshake: () => ({ ...clientService.handshake(), machineName: "test/Other" })
+      handshake: () => ({ ...clientService.handshake(), machineNames: ["test/Other"] })
     }
     yield* remote.clientNetwork.listen("first", strange)
     yield* remote.clientNetwork.listen("second", strange)

@@ -32,7 +32,7 @@ export const start = (
       ...identity!,
       runId: 1,
       location: "",
-      machineName: "test/Journal",
+      machines: [{ name: "test/Journal", signatureHashes: [] }],
       bootstrapMembers: [],
       restoredFrom: null,
       peerIs: "Voter",

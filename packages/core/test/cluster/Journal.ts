@@ -28,3 +28,12 @@ export const decodeText = (bytes: Uint8Array): string =>
 
 export const decodeCount = (reply: Uint8Array): number =>
   Journal.internals.implementation.decodeReply("Append", reply).value as number
+
+/** Its part of a snapshot without sessions. */
+export const journalSection = {
+  name: Journal.key,
+  version: 0,
+  signatureHash: 0,
+  sessionBytes: 0,
+  scheduleBytes: 0
+}

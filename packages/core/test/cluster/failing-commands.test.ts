@@ -64,7 +64,7 @@ clusterTestOf(Account)(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const { channel } = cluster.local(leader)
+      const { channel } = cluster.hosted(leader)
       const account = yield* cluster.connect(leader)
       const error = yield* cluster.drive(Effect.flip(account.Add({ by: 0 })))
       assert.strictEqual(summary(error), "CommandFailed, none")

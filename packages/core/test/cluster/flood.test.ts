@@ -41,7 +41,10 @@ clusterTest(
       const answers: Array<string> = []
       // In one step, so that the actor cannot run in between.
       for (let sent = 0; sent < config.maxQueuedRequests; sent += config.maxClientRequests) {
-        const connection = clientService.accept({ answer: ({ _tag }) => void answers.push(_tag) })
+        const connection = clientService.accept({
+          machineName: clientService.handshake().machineNames[0]!,
+          answer: ({ _tag }) => void answers.push(_tag)
+        })
         connection.take(
           Array.from({ length: config.maxClientRequests }, (_, id) => ({ _tag: "Propose", id, command }))
         )

@@ -30,7 +30,7 @@ clusterTest("every node accepts commands and returns their index", { size: 3 }, 
   Effect.gen(function* () {
     yield* elect(cluster)
     const places = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
-      cluster.drive(proposeCommand(cluster.local(nodeId).running, encodeText(nodeId)))
+      cluster.drive(proposeCommand(cluster.hosted(nodeId), encodeText(nodeId)))
     )
     assert.deepStrictEqual(
       places.map(({ index, reply }) => [index, decodeCount(reply)]),

@@ -236,7 +236,7 @@ optionsTest(
   (cluster) =>
     Effect.gen(function* () {
       yield* cluster.at().Append({ text: "ours" })
-      const other = yield* startAlone(cluster, n4)
+      const other = (yield* startAlone(cluster, n4)).machines.get(Journal.key)!
       yield* cluster.drive(other.channel.propose(encodeText("theirs")))
       // In a later term than the other cluster's, the node would follow this leader.
       const leader = yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership())
@@ -254,7 +254,7 @@ optionsTest(
 
 /** A cluster of one node in the network of `cluster`. */
 const startAlone = (cluster: JournalCluster, nodeId: NodeId) =>
-  LocalNode.start(Journal.internals.machine, { nodeId, clusterName: "test", ...membersNamed(nodeId) }).pipe(
+  LocalNode.start([Journal.internals.machine], { nodeId, clusterName: "test", ...membersNamed(nodeId) }).pipe(
     Effect.provideService(RaftTransport, cluster.network.transport),
     Effect.provideServiceEffect(
       RaftStorage,

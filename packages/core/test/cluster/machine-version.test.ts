@@ -79,14 +79,14 @@ const rolling = (
 
 const versions = (cluster: VersionedCluster) =>
   Effect.forEach(cluster.nodeIds, (nodeId) =>
-    Effect.map(cluster.node(nodeId).status, ({ machineVersion }) => machineVersion)
+    Effect.map(cluster.node(nodeId).status, ({ machines }) => machines[0]!.version)
   )
 
 /** As the node has it, in whichever version. */
 const readState = (cluster: VersionedCluster, nodeId: NodeId) =>
   cluster.drive(
     cluster
-      .local(nodeId)
+      .hosted(nodeId)
       .channel.local()
       .read((history) => history.state as Texts)
   )

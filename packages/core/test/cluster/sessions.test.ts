@@ -198,7 +198,7 @@ clusterTest(
       for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: `filler ${i}` })
       yield* settled(cluster)
       for (const nodeId of cluster.nodeIds) {
-        assert.isAbove(cluster.state(nodeId).snapshot?.sessionBytes ?? 0, 0)
+        assert.isAbove(cluster.state(nodeId).snapshot?.machines?.[0]?.sessionBytes ?? 0, 0)
         yield* cluster.kill(nodeId)
       }
       yield* Effect.forEach(cluster.nodeIds, cluster.start)
@@ -332,7 +332,7 @@ clusterTest(
         Effect.gen(function* () {
           // Each try goes to another node.
           let turn = name
-          const somewhere = () => cluster.local(cluster.nodeIds[(turn += 1) % 5]!).channel
+          const somewhere = () => cluster.hosted(cluster.nodeIds[(turn += 1) % 5]!).channel
           const session = yield* openSession({
             proposeRecord: (record) => Effect.suspend(() => downIsNoLeader(somewhere().proposeRecord(record)))
           })

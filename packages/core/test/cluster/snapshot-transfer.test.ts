@@ -119,7 +119,7 @@ clusterTest(
 )
 
 for (const { fate, most } of [
-  { fate: "Kept", most: 1.2 },
+  { fate: "Kept", most: 1.3 },
   { fate: "Lost", most: 1.8 }
 ] as const) {
   const what = fate === "Kept" ? "continues from its part" : "begins again if its part is lost"

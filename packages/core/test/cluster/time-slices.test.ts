@@ -13,6 +13,7 @@ import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
 import { sliceMillis } from "../../src/internal/model/TimeSlice.ts"
 import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
+import { RaftNode } from "../../src/RaftNode.ts"
 
 const count = 200
 
@@ -69,8 +70,10 @@ const atOnce = <E>(call: (slow: Slow["Service"], id: number) => Effect.Effect<un
 const remotely = (request: (id: number) => ClientRequest) =>
   Effect.gen(function* () {
     const answers: Array<ClientAnswer> = []
-    const { clientService } = yield* Slow.Node
-    clientService.accept({ answer: (answer) => void answers.push(answer) }).take(ids.map(request))
+    const { clientService } = yield* RaftNode
+    clientService
+      .accept({ machineName: Slow.key, answer: (answer) => void answers.push(answer) })
+      .take(ids.map(request))
     while (answers.length < count) yield* Effect.yieldNow
     assert.isTrue(answers.every(({ _tag }) => _tag === "Done" || _tag === "Item"))
   })

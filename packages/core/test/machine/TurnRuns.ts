@@ -14,6 +14,7 @@ import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluste
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
+import { RaftNode } from "../../src/RaftNode.ts"
 
 class Turns extends StateMachine.Service<Turns>()("test/Turns", {
   state: Schema.Struct({
@@ -86,7 +87,7 @@ const alongside =
           })
         // A node is restarted by the faults, and then its task too.
         yield* Effect.suspend(() =>
-          Leadership.run(task).pipe(Effect.provideService(Turns.Node, cluster.node(nodeId)))
+          Leadership.run(task).pipe(Effect.provideService(RaftNode, cluster.node(nodeId)))
         ).pipe(Effect.exit, Effect.andThen(Effect.sleep(100)), Effect.forever, Effect.forkScoped)
 
         let after: number | undefined

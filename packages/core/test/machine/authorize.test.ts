@@ -90,7 +90,11 @@ clusterTestOf(Notes)("a session serves only the caller that has opened it", { si
     const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
       const answered = yield* Deferred.make<ClientAnswer>()
       clientService
-        .accept({ caller: { id }, answer: (answer) => Deferred.doneUnsafe(answered, Effect.succeed(answer)) })
+        .accept({
+          machineName: Notes.key,
+          caller: { id },
+          answer: (answer) => Deferred.doneUnsafe(answered, Effect.succeed(answer))
+        })
         .take([request])
       const answer = yield* cluster.drive(Deferred.await(answered))
       if (answer._tag === "Done") return SessionRecord.answerCodec.decode(answer.bytes)
@@ -146,6 +150,7 @@ clusterTestOf(Switch)(
         cluster
           .node(leader)
           .clientService.accept({
+            machineName: Switch.key,
             caller: { id: "ann", role },
             answer: ({ _tag }) => answers.push(`${role} ${_tag}`)
           })

@@ -103,7 +103,7 @@ it.effect("a store without signatures, as after the restore of a backup, is chec
     yield* cluster.stop("n1")
     yield* Effect.scoped(
       Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
-        saveIdentity(Struct.omit(recovered.identity!, ["signatures"]))
+        saveIdentity(Struct.omit(recovered.identity!, ["machines"]))
       )
     )
     const { message } = yield* Effect.flip(cluster.deploy("n1", WithPrice))
@@ -119,7 +119,7 @@ it.effect("an empty node with other Schemas is refused by its peers", () =>
     yield* cluster.drive(leader.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" }))
     yield* cluster.advance("1 second")
     const [refusal] = (yield* leader.status).refusals
-    assert.match(refusal!.reason, /different Schemas for version 0 of the state machine/)
+    assert.match(refusal!.reason, /different Schemas for version 0 of \S+\. Start/)
   })
 )
 

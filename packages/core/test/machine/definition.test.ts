@@ -18,7 +18,8 @@ it.effect("a machine whose commands have only a handler has their methods", () =
     const command: StateMachine.CommandOf<typeof LastSeen> = { _tag: "Touch" }
     yield* seen[command._tag]()
     const state: StateMachine.StateOf<typeof LastSeen> = yield* seen.state()
-    assert.strictEqual(state, 1)
+    // The first entry is the no-op of the term.
+    assert.strictEqual(state, 2)
   }).pipe(Effect.provide(LastSeen.layerMemory))
 )
 

@@ -11,6 +11,7 @@ import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
 import { stepUnits } from "../../src/internal/machine/StateShape.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import { RaftClientTransport } from "../../src/internal/ports/RaftClientTransport.ts"
+import { RaftNode } from "../../src/RaftNode.ts"
 
 const size = 4 * stepUnits
 
@@ -67,7 +68,7 @@ const inSmallTurns = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect
 /** The channel of a remote client of the only node. */
 const remoteChannel = Effect.gen(function* () {
   const { listen, transport } = yield* MemoryClientTransport.make
-  yield* listen("n1", (yield* Big.Node).clientService)
+  yield* listen("n1", (yield* RaftNode).clientService)
   return yield* Effect.provideService(
     RemoteChannel.make(Big.key, { endpoints: ["n1"] }),
     RaftClientTransport,
@@ -82,7 +83,7 @@ it.live("neither the node nor the client blocks for state(), changes() or a back
     assert.strictEqual(HashMap.size(yield* inSmallTurns(client.state())), size)
     const [first] = yield* inSmallTurns(Stream.runCollect(Stream.take(client.changes(), 1)))
     assert.strictEqual(HashMap.size(first!.state), size)
-    yield* inSmallTurns(Stream.runDrain((yield* (yield* Big.Node).backup).bytes))
+    yield* inSmallTurns(Stream.runDrain((yield* (yield* RaftNode).backup).bytes))
   }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWork))
 )
 

@@ -10,6 +10,7 @@ import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
+import { RaftNode } from "../../src/RaftNode.ts"
 
 const name = { name: Schema.String }
 
@@ -41,7 +42,7 @@ const clientTransport = Layer.effect(
   RaftClientTransport,
   Effect.gen(function* () {
     const network = yield* MemoryClientTransport.make
-    yield* network.listen("n1", (yield* Names.Node).clientService)
+    yield* network.listen("n1", (yield* RaftNode).clientService)
     return network.transport
   })
 )

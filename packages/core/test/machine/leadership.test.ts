@@ -5,7 +5,7 @@ import * as Leadership from "../../src/Leadership.ts"
 import type { RaftStatus } from "../../src/internal/model/RaftStatus.ts"
 import { fromReason, StaleToken } from "../../src/RaftError.ts"
 import type { Term } from "../../src/internal/model/Term.ts"
-import { Bank } from "./Bank.ts"
+import { RaftNode } from "../../src/RaftNode.ts"
 
 const staleToken = (token: number) => fromReason(new StaleToken({ token, term: 9 as Term }))
 
@@ -19,8 +19,8 @@ const node = {
     ),
     Stream.never
   ),
-  read: () => Effect.void
-} as unknown as (typeof Bank.Node)["Service"]
+  catchUp: Effect.void
+} as unknown as RaftNode["Service"]
 
 it.effect("a task that was replaced waits for the next term of this node; other errors end it", () =>
   Effect.gen(function* () {
@@ -29,7 +29,7 @@ it.effect("a task that was replaced waits for the next term of this node; other 
       tokens.push(token)
       // In term 3 the task uses the token of an earlier term, which is a mistake.
       return Effect.fail(staleToken(1))
-    }).pipe(Effect.provideService(Bank.Node, node), Effect.flip)
+    }).pipe(Effect.provideService(RaftNode, node), Effect.flip)
     assert.deepStrictEqual(tokens, [1, 3])
     assert.deepStrictEqual(error, staleToken(1))
   })

@@ -8,6 +8,7 @@ import * as RaftClientTransport from "../../src/RaftClientTransport.ts"
 import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
 import { Bank } from "./Bank.ts"
+import { RaftNode } from "../../src/RaftNode.ts"
 
 const memory = Layer.mergeAll(
   RaftTransport.layerMemory,
@@ -22,7 +23,7 @@ it.effect("a node takes durations and sizes with units", () =>
   Effect.gen(function* () {
     const { config } = Context.get(
       yield* start({ electionTimeout: "2 seconds", maxCommandBytes: "4 MiB" }),
-      Bank.Node
+      RaftNode
     )
     assert.deepStrictEqual(
       [Duration.toMillis(config.electionTimeout), config.maxCommandBytes],

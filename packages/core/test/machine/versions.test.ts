@@ -6,13 +6,13 @@ import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import type { MachineNode } from "../../src/RaftNode.ts"
+import type { RaftNode } from "../../src/RaftNode.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
 import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
 import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
 import * as ProposalCheck from "../../src/internal/node/ProposalCheck.ts"
-import * as Replica from "../../src/internal/node/Replica.ts"
+import { Replicas } from "../../src/internal/node/Replicas.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 
@@ -71,8 +71,8 @@ class V2 extends StateMachine.Service<V2>()("test/Versions", {
 
 const held = { maxMachineVersion: 0 }
 
-const versionOf = (node: Pick<MachineNode<unknown, unknown>, "status">) =>
-  Effect.map(node.status, ({ machineVersion }) => machineVersion)
+const versionOf = (node: Pick<RaftNode["Service"], "status">) =>
+  Effect.map(node.status, ({ machines }) => machines[0]!.version)
 
 describe("before the switch", () => {
   it.effect("a new binary runs the previous handlers, and presents the migrated state", () =>
@@ -209,14 +209,14 @@ describe("after the switch", () => {
   it("the bytes of such a command are rejected too, and fail if they are in the log already", () => {
     const { machine } = V1.internals
     const payload = V0.internals.machine.command.encode({ _tag: "Clear" })
-    const checkAt = (version: number) =>
-      ProposalCheck.make({ config: ResolvedConfig.make({}), machine, machineVersion: () => version })
-    assert.propertyVal(checkAt(0)({ kind: "Command", payload }), "kind", "Command")
-    assert.propertyVal(checkAt(1)({ kind: "Command", payload }), "_tag", "InvalidCommand")
-    const replica = Replica.make(machine)
-    const entry = { index: 1, term: 1, timestampMillis: 0, kind: "Command", payload } as LogEntry
-    replica.upgrade(entry.index, 1)
-    assert.deepInclude(replica.apply(entry), { _tag: "CommandFailed", isApplied: false })
+    const replicas = new Replicas([machine])
+    const check = ProposalCheck.make("n1", ResolvedConfig.make({}), replicas)
+    const proposal = { kind: "Command", machine: machine.id, payload } as const
+    assert.propertyVal(check(proposal), "kind", "Command")
+    replicas.all[0]!.upgrade(replicas.clock, 1)
+    assert.propertyVal(check(proposal), "_tag", "InvalidCommand")
+    const entry = { index: 1, term: 1, timestampMillis: 0, ...proposal } as LogEntry
+    assert.deepInclude(replicas.apply(entry), { _tag: "CommandFailed", isApplied: false })
   })
 
   it.effect("every node has logged the switch once", () => {
@@ -225,7 +225,7 @@ describe("after the switch", () => {
       const cluster = yield* RaftTest.make(V2)
       yield* cluster.advance("5 seconds")
       assert.lengthOf(
-        lines.filter((line) => line.includes("switched from version 0 to version 2")),
+        lines.filter((line) => line.includes("has switched to version 2")),
         3
       )
     }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
@@ -293,9 +293,16 @@ describe("a command with another filter in the next version", () => {
   )
 
   it("fails, and does not stop the node, if it follows the switch in the log", () => {
-    const replica = Replica.make(New.internals.machine)
+    const replica = new Replicas([New.internals.machine])
     const apply = (index: number, kind: LogEntry["kind"], payload: Uint8Array) =>
-      replica.apply({ index, term: 1, timestampMillis: 0, kind, payload } as LogEntry)
+      replica.apply({
+        index,
+        term: 1,
+        timestampMillis: 0,
+        kind,
+        machine: New.internals.machine.id,
+        payload
+      } as LogEntry)
     apply(1, "Upgrade", UpgradeEntry.toPayload(1))
     const command: StateMachine.CommandOf<typeof Old> = { _tag: "Add", by: 1 }
     assert.deepInclude(apply(2, "Command", Old.internals.machine.command.encode(command)), {

@@ -31,7 +31,7 @@ const introductionWith = (changed: Partial<Introduction>): Introduction => ({
   storeId: storeOf("a"),
   runId: 1,
   location: "",
-  machineName: "test/Journal",
+  machines: [{ name: "test/Journal", signatureHashes: [] }],
   cluster: null,
   bootstrapMembers,
   restoredFrom: null,
@@ -70,8 +70,8 @@ describe("two nodes", () => {
   })
 
   it("with different state machines refuse each other, and the error names both", () => {
-    const bank = { machineName: "app/Bank" }
-    const stock = { machineName: "app/Stock" }
+    const bank = { machines: [{ name: "app/Bank", signatureHashes: [] }] }
+    const stock = { machines: [{ name: "app/Stock", signatureHashes: [] }] }
     for (const detail of [
       refusal(bank, stock)?.detail,
       refusal({ ...created, ...bank }, { ...created, ...stock })?.detail

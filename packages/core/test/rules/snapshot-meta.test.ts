@@ -12,15 +12,11 @@ const configurations = Configurations.append(
   [Build.configuration({ index: 5, term: 1 }, four)]
 )
 
-const placeAt = (place: number) => ({ index: index(place), term: term(1), timestampMillis: 0 })
-
-const metaAt = (place: number, sessionBytes = 0, machineVersion = 0) =>
-  Snapshotter.makeMeta(Build.id("n1"), 7, configurations, placeAt(place), {
-    termStartMillis: 0,
-    uptimeMillis: 0,
-    sessionBytes,
-    machineVersion,
-    chunks: []
+const metaAt = (place: number) =>
+  Snapshotter.makeMeta(Build.id("n1"), 7, configurations, {
+    clock: { index: index(place), term: term(1), timestampMillis: 0, termStartMillis: 0, uptimeMillis: 0 },
+    machines: [],
+    removed: []
   })
 
 describe("the metadata of a snapshot", () => {
@@ -36,14 +32,7 @@ describe("the metadata of a snapshot", () => {
       Configurations.beginning({ index: index(0), membership: noMembers }),
       [Build.configuration({ index: 5, term: 1 }, four)]
     )
-    const possible = [4, 5, 6].filter((place) => Snapshotter.hasMembershipAt(joined, placeAt(place)))
+    const possible = [4, 5, 6].filter((place) => Snapshotter.hasMembershipAt(joined, index(place)))
     expect(possible).toEqual([5, 6])
-  })
-
-  it("has the size of the sessions and the version of the machine only if there are any", () => {
-    expect(
-      Object.keys(metaAt(4)).filter((key) => key === "sessionBytes" || key === "machineVersion")
-    ).toEqual([])
-    expect(metaAt(4, 10, 2)).toMatchObject({ sessionBytes: 10, machineVersion: 2 })
   })
 })

@@ -30,6 +30,13 @@ export class Orders extends StateMachine.Service<Orders>()("test/Orders", {
           : { state: [...state, { name, atMillis: timestampMillis }] }
       }
     },
+    /** Runs once a minute. */
+    Tick: {
+      apply: (state, _, meta) => {
+        meta.schedule("Tick", {}, { after: "1 minute" })
+        return { state: [...state, { name: "tick", atMillis: meta.timestampMillis }] }
+      }
+    },
     Cancel: {
       payload: { key: Schema.String },
       apply: (state, { key }, { cancel }) => {

@@ -40,6 +40,19 @@ describe("a timer in layerMemory", () => {
     }).pipe(inMemory)
   )
 
+  it.effect("that schedules itself runs at each of its times within one adjustment of the clock", () =>
+    Effect.gen(function* () {
+      const orders = yield* Orders
+      yield* orders.Tick()
+      yield* TestClock.adjust("1 hour")
+      const ticks = yield* orders.state({ consistency: "stale" })
+      assert.deepEqual(
+        ticks.map(({ atMillis }) => atMillis / 60_000),
+        Array.from({ length: 61 }, (_, minute) => minute)
+      )
+    }).pipe(inMemory)
+  )
+
   it.effect("is replaced by its key, and cancelled by it", () =>
     Effect.gen(function* () {
       const orders = yield* Orders

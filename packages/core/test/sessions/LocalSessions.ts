@@ -9,7 +9,7 @@ import { LogIndex } from "../../src/internal/model/LogIndex.ts"
 import type { Machine } from "../../src/internal/model/Machine.ts"
 import type { SessionLimits } from "../../src/internal/model/SessionId.ts"
 import { Term } from "../../src/internal/model/Term.ts"
-import * as Replica from "../../src/internal/node/Replica.ts"
+import { Replicas } from "../../src/internal/node/Replicas.ts"
 import * as Session from "../../src/internal/sessions/Session.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import { decodeCount, encodeText } from "../cluster/Journal.ts"
@@ -27,7 +27,8 @@ export interface Options {
 type Attempt = Effect.Effect<SessionRecord.SessionAnswer, RaftError>
 
 export const make = (machine: Machine, { failAfter, failBefore, limits, nowMillis }: Options) => {
-  const replica = Replica.make(machine)
+  const replicas = new Replicas([machine])
+  const replica = replicas.all[0]!
   /** All applied records, in order. */
   const records: Array<SessionRecord.SessionRecord> = []
   const unused = Effect.die(new Error("this channel carries only the records of sessions"))
@@ -37,10 +38,11 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
         const record = request._tag === "Open" ? { ...request, limits, maxSessions: 4096 } : request
         const before = failBefore?.(record)
         if (before !== undefined) return Effect.fail(before)
-        const answer = replica.apply({
+        const answer = replicas.apply({
           index: LogIndex.make(records.push(record)),
           term: Term.make(1),
           kind: "Session",
+          machine: machine.id,
           timestampMillis: nowMillis?.() ?? 0,
           payload: SessionRecord.encode(record)
         })

@@ -41,6 +41,7 @@ export class TableDriver {
       index: LogIndex.plus(LogIndex.zero, this.index),
       term: Term.make(1),
       kind,
+      machine: 1,
       timestampMillis: at,
       payload: record === undefined ? new Uint8Array(0) : SessionRecord.encode(record)
     }

@@ -8,7 +8,7 @@ import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import * as Membership from "../../src/internal/model/Membership.ts"
 import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
 import { Term } from "../../src/internal/model/Term.ts"
-import * as Replica from "../../src/internal/node/Replica.ts"
+import { Replicas } from "../../src/internal/node/Replicas.ts"
 import type { SessionAnswer } from "../../src/internal/sessions/SessionRecord.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import { append, encodeText, Journal } from "../cluster/Journal.ts"
@@ -20,6 +20,7 @@ const entry = (index: number, kind: LogEntry["kind"], payload: Uint8Array): LogE
   index: LogIndex.plus(LogIndex.zero, index),
   term: Term.make(1),
   kind,
+  machine: kind === "Configuration" ? 0 : machine.id,
   timestampMillis: index,
   payload
 })
@@ -50,13 +51,13 @@ const makeMeta = (sessionBytes: number): SnapshotMeta => ({
   lastTimestampMillis: 9,
   termStartMillis: 1,
   membership: Membership.ofVoters({ n1: "n1" }),
-  ...(sessionBytes === 0 ? undefined : { sessionBytes })
+  machines: [{ name: machine.name, version: 0, signatureHash: 0, sessionBytes, scheduleBytes: 0 }]
 })
 
 const bytesOf = (chunks: Iterable<Uint8Array>): Uint8Array =>
   Uint8Array.from([...chunks].flatMap((chunk) => [...chunk]))
 
-const restore = (replica: Replica.Replica, meta: SnapshotMeta, chunks: Iterable<Uint8Array>): void =>
+const restore = (replica: Replicas, meta: SnapshotMeta, chunks: Iterable<Uint8Array>): void =>
   Machine.restoreFrom({ restore: () => replica.restore(meta) }, chunks)
 
 /** Splits into chunks of one size, as they are read from a disk. */
@@ -67,18 +68,19 @@ const cut = (bytes: Uint8Array, size: number): ReadonlyArray<Uint8Array> =>
 
 describe("Replica", () => {
   it("restores the machine and the sessions from chunks of any size", () => {
-    const one = Replica.make(machine)
+    const one = new Replicas([machine])
     for (const each of [opening, plain(2, "a"), ofSession(3, 1, "b")]) one.apply(each)
-    const { chunks, sessionBytes } = one.snapshot()
+    const { chunks, machines } = one.snapshot()
+    const { sessionBytes } = machines[0]!
     const bytes = bytesOf(chunks)
     assert.isAbove(sessionBytes, 0)
     for (const size of [1, 7, sessionBytes - 1, sessionBytes, sessionBytes + 1, bytes.byteLength]) {
-      const other = Replica.make(machine)
+      const other = new Replicas([machine])
       restore(other, makeMeta(sessionBytes), cut(bytes, size))
-      assert.deepStrictEqual(other.view().state, ["a", "b"])
+      assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
       const again = other.apply(ofSession(4, 1, "b")) as object
       assert.deepInclude(again, { _tag: "Applied", index: 3, isRepeated: true })
-      assert.deepStrictEqual(other.view().state, ["a", "b"])
+      assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
     }
   })
 
@@ -98,12 +100,13 @@ describe("Replica", () => {
       }
     }
     const inTerm = (term: number, each: LogEntry) => ({ ...each, term: Term.make(term) })
-    const one = Replica.make(timed)
+    const one = new Replicas([timed])
     // A recovered node's term begins with a configuration.
     const begin = inTerm(2, entry(3, "Configuration", new Uint8Array(0)))
     for (const each of [plain(1, "a"), plain(2, "b"), begin, inTerm(2, plain(4, "c"))]) one.apply(each)
-    const { chunks, termStartMillis, uptimeMillis } = one.snapshot()
-    const other = Replica.make(timed)
+    const { chunks, clock } = one.snapshot()
+    const { termStartMillis, uptimeMillis } = clock
+    const other = new Replicas([timed])
     restore(
       other,
       { ...makeMeta(0), lastTerm: Term.make(2), lastTimestampMillis: 4, termStartMillis, uptimeMillis },
@@ -116,27 +119,29 @@ describe("Replica", () => {
   })
 
   it("later commands do not change a snapshot", () => {
-    const one = Replica.make(machine)
+    const one = new Replicas([machine])
     for (const each of [opening, ofSession(2, 1, "a")]) one.apply(each)
-    const { chunks, sessionBytes } = one.snapshot()
+    const { chunks, machines } = one.snapshot()
+    const { sessionBytes } = machines[0]!
     one.apply(ofSession(3, 2, "b"))
-    const other = Replica.make(machine)
+    const other = new Replicas([machine])
     restore(other, makeMeta(sessionBytes), chunks)
     assert.deepInclude(other.apply(ofSession(3, 2, "b")) as object, { isRepeated: false })
-    assert.deepStrictEqual(other.view().state, ["a", "b"])
+    assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
   })
 
-  it("a snapshot without sessions has only the machine's state, as in the older format", () => {
-    const one = Replica.make(machine)
+  it("a snapshot without sessions has only the machine's state", () => {
+    const one = new Replicas([machine])
     one.apply(plain(1, "a"))
-    const { chunks, sessionBytes } = one.snapshot()
+    const { chunks, machines } = one.snapshot()
+    const { sessionBytes } = machines[0]!
     assert.strictEqual(sessionBytes, 0)
     const instance = machine.make()
     Machine.restoreFrom(instance, chunks)
     assert.deepStrictEqual(instance.view().state, ["a"])
   })
 
-  it("restores a snapshot in the older format, and drops the sessions that it had", () => {
+  it("restores a snapshot without sessions, and drops the sessions that it had", () => {
     const instance = machine.make()
     instance.apply(append("old"), {
       index: LogIndex.plus(LogIndex.zero, 1),
@@ -146,14 +151,14 @@ describe("Replica", () => {
       uptimeMillis: 0,
       machineVersion: 0
     })
-    const one = Replica.make(machine)
+    const one = new Replicas([machine])
     one.apply(opening)
     restore(one, makeMeta(0), instance.snapshot())
-    assert.deepStrictEqual(one.view().state, ["old"])
+    assert.deepStrictEqual(one.all[0]!.view().state, ["old"])
     assert.strictEqual((one.apply(ofSession(3, 1, "x")) as SessionAnswer)._tag, "Expired")
   })
 
   it("refuses a snapshot that is shorter than its sessions", () => {
-    assert.throws(() => restore(Replica.make(machine), makeMeta(100), [new Uint8Array(99)]), /99 bytes/)
+    assert.throws(() => restore(new Replicas([machine]), makeMeta(100), [new Uint8Array(99)]), /99 bytes/)
   })
 })

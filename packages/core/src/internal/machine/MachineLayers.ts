@@ -161,7 +161,9 @@ const layerJobs = (
         Effect.sync(() => withJobs.add(node)),
         () => Effect.sync(() => withJobs.delete(node))
       )
-      return yield* Effect.forkScoped(node["~runJobs"](handlers ?? {}, concurrency))
+      return yield* Effect.forkScoped(node["~runJobs"](handlers ?? {}, concurrency), {
+        startImmediately: true
+      })
     })
   )
 

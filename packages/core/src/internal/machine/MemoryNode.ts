@@ -5,6 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
+import * as Scheduler from "effect/Scheduler"
 import type { Channel } from "../calls/Channel.ts"
 import * as MemoryStorage from "../memory/MemoryStorage.ts"
 import * as MemoryTransport from "../memory/MemoryTransport.ts"
@@ -26,7 +27,17 @@ const config = {
   consistencyCheckIntervalMillis: Number.MAX_SAFE_INTEGER
 }
 
-/** Returns when all machines run their newest version. `wrap` makes a command die if a handler has broken a rule. */
+/**
+ * `TestClock.adjust` waits only one turn of the event loop for work that was pending before it, but a new timer or job passes
+ * several fibers. In microtasks they all run within that turn, so the clock does not move past them.
+ */
+const inMicrotasks = new Scheduler.MixedScheduler("async", (task) => {
+  let isCancelled = false
+  queueMicrotask(() => isCancelled || task())
+  return () => void (isCancelled = true)
+})
+
+/** Returns when all machines run their newest version. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
 export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray<Implementation>) {
   const violations: Array<string> = []
   const onViolation = (message: string) => void violations.push(message)
@@ -37,6 +48,12 @@ export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray
     ...machine,
     make: () => HandlerChecks.around(machine.make(), { machineName: machine.name, isImmutable, onViolation })
   }))
+  // A synchronous runtime, such as the simulator, would not wait for a microtask.
+  const current = yield* Scheduler.Scheduler
+  const withScheduler = Effect.provideService(
+    Scheduler.Scheduler,
+    current.executionMode === "async" ? inMicrotasks : current
+  )
   const ports = yield* Layer.build(Layer.fresh(Layer.merge(MemoryStorage.layer, MemoryTransport.layer)))
   const node = yield* LocalNode.start(machines, {
     nodeId: "memory",
@@ -44,6 +61,7 @@ export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray
     config
   }).pipe(
     Effect.provide(ports),
+    withScheduler,
     // Several of these nodes may run in a process, also beside a real one.
     Effect.provideService(RaftClientListener, noListener),
     Effect.provideService(Metric.MetricRegistry, new Map())
@@ -62,10 +80,22 @@ export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray
       yield* Effect.catchTag(upgrade, "OutcomeUnknown", () => running.failure)
     }
   yield* report
+  /** A call that the failure of the node has ended would only say that its outcome is unknown. */
+  const reportFailure = Effect.suspend(() => {
+    const reason = running.stopped()
+    return reason === undefined || reason._tag === "ShuttingDown" ? Effect.void : Effect.die(reason)
+  })
   const wrap = (channel: Channel): Channel => ({
     ...channel,
     propose: (command, options) =>
-      Effect.flatMap(Effect.exit(channel.propose(command, options)), (exit) => Effect.andThen(report, exit))
+      Effect.flatMap(Effect.exit(channel.propose(command, options)), (exit) =>
+        report.pipe(Effect.andThen(reportFailure), Effect.andThen(exit))
+      )
   })
-  return { node, wrap }
+  const hosted = Array.from(node.machines, ([name, machine]) => {
+    const runJobs: typeof machine.scheduler.runJobs = (...args) =>
+      withScheduler(machine.scheduler.runJobs(...args))
+    return [name, { ...machine, scheduler: { ...machine.scheduler, runJobs } }] as const
+  })
+  return { node: { ...node, machines: new Map(hosted) }, wrap }
 })

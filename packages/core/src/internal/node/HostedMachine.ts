@@ -1,5 +1,5 @@
 /** One state machine of a running node, for the modules that serve its callers. */
-import * as Effect from "effect/Effect"
+import type * as Effect from "effect/Effect"
 import { MachineNotActive, type RaftErrorReason } from "../../RaftError.ts"
 import * as Reads from "../calls/Reads.ts"
 import type { History } from "../model/History.ts"
@@ -26,21 +26,16 @@ export const make = (node: RunningNode, replica: Replica): HostedMachine => {
   const { lifecycle, machine, schedule: table, view } = replica
   const scheduler = Scheduler.make(node, machine, table)
   const sources = { machine, table, failureOf: scheduler.failureOf }
+  const checkRemoved = () =>
+    lifecycle() === "Removed" ? new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] }) : undefined
   return {
     node,
     machine,
     replica,
     scheduler,
     read: (f, options) => {
-      let isRemoved = false
-      const read = () => ((isRemoved = lifecycle() === "Removed") ? undefined : f(view()))
-      return Effect.flatMap(
-        options === undefined ? node.readApplied(read) : Reads.read(node, read, options),
-        (result) =>
-          isRemoved
-            ? Effect.fail(new MachineNotActive({ machine: machine.name, isRemoved, lacking: [] }))
-            : Effect.succeed(result!)
-      )
+      const read = () => f(view())
+      return options === undefined ? node.readApplied(read, checkRemoved) : Reads.read(node, read, options, checkRemoved)
     },
     status: () => ({
       name: machine.name,

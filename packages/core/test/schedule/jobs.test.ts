@@ -1,0 +1,122 @@
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
+import * as TestClock from "effect/testing/TestClock"
+import { RaftNode } from "../../src/RaftNode.ts"
+import { Orders } from "./Orders.ts"
+
+const schedule = Orders.Node.use((node) => Effect.map(node.status, (status) => status.schedule))
+const Pay = () => Effect.void
+const inMemory = Effect.provide(Orders.layerMemory)
+
+it.effect("a job runs once if it succeeds, with its payload, and leaves the schedule", () =>
+  Effect.gen(function* () {
+    const sent: Array<string> = []
+    yield* Layer.build(Orders.layerJobs({ Pay, Mail: ({ to }) => Effect.sync(() => sent.push(to)) }))
+    yield* Orders.use((orders) => orders.Send({ to: ["ann", "bob"] }))
+    yield* TestClock.adjust("1 hour")
+    assert.deepEqual([sent, (yield* schedule).count], [["ann", "bob"], 0])
+  }).pipe(inMemory)
+)
+
+it.effect.each([
+  ["fails", () => Effect.fail(new Error("no route"))],
+  ["dies", () => Effect.die(new Error("no route"))],
+  ["throws", () => assert.fail("no route")]
+] as const)(
+  "a job that %s is repeated under one id, with a backoff up to a minute, and shows its error",
+  ([, fail]) =>
+    Effect.gen(function* () {
+      const attempts: Array<{ id: string; attempt: number; second: number }> = []
+      const clock = yield* Effect.clockWith(Effect.succeed)
+      let isBroken = true
+      const Mail = (_: unknown, job: { id: string; attempt: number }) => {
+        attempts.push({ ...job, second: Math.floor(clock.currentTimeMillisUnsafe() / 1000) })
+        return isBroken ? fail() : Effect.void
+      }
+      yield* Layer.build(Orders.layerJobs({ Pay, Mail }))
+      yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
+      yield* TestClock.adjust("200 seconds")
+      assert.deepEqual(
+        attempts.map(({ second }) => second),
+        [0, 1, 3, 7, 15, 31, 63, 123, 183]
+      )
+      assert.deepEqual(
+        attempts.map(({ attempt }) => attempt),
+        [1, 2, 3, 4, 5, 6, 7, 8, 9]
+      )
+      const { failingJobs, mostFailed, oldestOverdue, overdueMillis } = yield* schedule
+      assert.deepEqual([failingJobs, overdueMillis, oldestOverdue], [1, 200_000, mostFailed])
+      assert.deepInclude(mostFailed, { name: "Mail", kind: "Job", attempts: 9, lastError: "no route" })
+      assert.deepEqual(new Set(attempts.map(({ id }) => id)), new Set([mostFailed!.id]))
+
+      isBroken = false
+      yield* TestClock.adjust("1 minute")
+      assert.deepInclude(yield* schedule, { count: 0, bytes: 0, failingJobs: 0, oldestOverdue: null })
+    }).pipe(inMemory)
+)
+
+it.effect(
+  "at most `concurrency` jobs of a name run, and one that is cancelled while it waits does not begin",
+  () =>
+    Effect.gen(function* () {
+      const begun: Array<string> = []
+      const mayEnd = yield* Latch.make()
+      const Mail = ({ to }: { to: string }) =>
+        Effect.andThen(
+          Effect.sync(() => begun.push(to)),
+          mayEnd.await
+        )
+      yield* Layer.build(Orders.layerJobs({ Pay, Mail }, { concurrency: 2 }))
+      const orders = yield* Orders
+      yield* orders.Send({ to: ["a", "b", "c", "d"] })
+      yield* TestClock.adjust("1 second")
+      assert.deepEqual(begun, ["a", "b"])
+      yield* orders.Cancel({ key: "c" })
+      yield* mayEnd.open
+      yield* TestClock.adjust("1 second")
+      assert.deepEqual(begun, ["a", "b", "d"])
+    }).pipe(inMemory)
+)
+
+it.effect("jobs that keep failing do not hold up later ones, and an operator can cancel them", () =>
+  Effect.gen(function* () {
+    const calls: Array<string> = []
+    const Mail = ({ to }: { to: string }) => (
+      calls.push(to),
+      to === "bad" ? Effect.fail("bounced") : Effect.void
+    )
+    yield* Layer.build(Orders.layerJobs({ Pay, Mail }, { concurrency: 1 }))
+    yield* Orders.use((orders) => orders.Send({ to: ["bad", "good"] }))
+    yield* TestClock.adjust(500)
+    assert.isTrue(yield* (yield* RaftNode).cancelScheduled((yield* schedule).mostFailed!.id))
+    yield* TestClock.adjust("1 hour")
+    assert.deepEqual(calls, ["bad", "good"])
+  }).pipe(inMemory)
+)
+
+it.effect("without layerJobs a job waits and shows as overdue, and runs once the layer is there", () =>
+  Effect.gen(function* () {
+    yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
+    yield* TestClock.adjust("1 minute")
+    assert.deepInclude(yield* schedule, { count: 1, overdueMillis: 60_000 })
+    yield* Layer.build(Orders.layerJobs({ Pay, Mail: () => Effect.void }))
+    yield* TestClock.adjust(1)
+    assert.strictEqual((yield* schedule).count, 0)
+  }).pipe(inMemory)
+)
+
+it.effect("a missing or misspelt handler does not compile, and fails the layer", () =>
+  Effect.gen(function* () {
+    const messageOf = (layer: ReturnType<typeof Orders.layerJobs<{ Pay: typeof Pay; Mail: typeof Pay }>>) =>
+      Effect.map(Effect.flip(Layer.build(layer)), ({ message }) => message)
+    // @ts-expect-error Mail has no handler
+    assert.include(yield* messageOf(Orders.layerJobs({ Pay })), "the job Mail has no handler")
+    // @ts-expect-error there is no such job
+    assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay, Male: Pay })), "there is no job Male")
+    assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay }, { concurrency: 0 })), "concurrency")
+    yield* Layer.build(Orders.layerJobs({ Pay, Mail: Pay }))
+    assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay })), "runs the jobs already")
+  }).pipe(inMemory)
+)
