@@ -7,7 +7,6 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
-import type * as RaftNode from "../../src/RaftNode.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
 import { sliceMillis } from "../../src/internal/model/TimeSlice.ts"
@@ -40,7 +39,7 @@ const withWork = (clock: Clock.Clock): Clock.Clock =>
   })
 
 /** Runs `load` on a single node, and returns the most work that was done in one turn of the event loop. */
-const longestBlock = <E>(load: Effect.Effect<unknown, E, Slow | RaftNode.Of<Slow>>) =>
+const longestBlock = <E>(load: Effect.Effect<unknown, E, Slow | RaftNode>) =>
   Effect.gen(function* () {
     yield* (yield* Slow).Add()
     const [began, fiber] = [workedMillis, yield* Effect.forkChild(load)]
@@ -80,7 +79,7 @@ const remotely = (request: (id: number) => ClientRequest) =>
 
 const queryOf = (id: number) => Slow.internals.machine.query.encode({ _tag: "Get", id } as never)
 
-const loads: Record<string, Effect.Effect<unknown, unknown, Slow | RaftNode.Of<Slow>>> = {
+const loads: Record<string, Effect.Effect<unknown, unknown, Slow | RaftNode>> = {
   commands: atOnce((slow) => slow.Add()),
   "linearizable queries": atOnce((slow, id) => slow.Get({ id })),
   "stale queries": atOnce((slow, id) => slow.Get({ id }, { consistency: "stale" })),

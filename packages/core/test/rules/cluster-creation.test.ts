@@ -79,6 +79,13 @@ describe("two nodes", () => {
       assert.include(detail, "node n1 runs the state machine app/Bank, but node n4 runs app/Stock")
   })
 
+  it("may have different lists of state machines with one in common, but not when they create the cluster", () => {
+    const machine = (name: string) => ({ name, signatureHashes: [] })
+    const [short, long] = [{ machines: [machine("a")] }, { machines: [machine("a"), machine("b")] }]
+    assert.isUndefined(refusal({ ...created, ...short }, { ...created, ...long }))
+    assert.include(refusal(short, long)?.detail, "runs the state machine a, but node n4 runs a, b")
+  })
+
   it("that are to create a cluster together accept each other", () => {
     assert.isUndefined(refusal({}, {}))
     assert.isUndefined(refusal({}, { cluster: { id, isCreated: false } }))

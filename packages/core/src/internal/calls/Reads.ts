@@ -12,19 +12,26 @@ export interface Options {
   readonly mayUseLease: boolean
 }
 
+type Check = () => RaftErrorReason | undefined
+
 /** A node that can confirm reads. */
 export interface ReadingNode extends ObservedNode {
   /** Waits until the applied state is recent enough for a linearizable read. */
   readonly confirmRead: (options: Options) => Effect.Effect<void, RaftErrorReason>
   /**
    * Calls `f`, which reads the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
-   * the node has stopped.
+   * the node has stopped, or with what `check` returns just before.
    */
-  readonly readApplied: <A>(f: () => A) => Effect.Effect<A, RaftErrorReason>
+  readonly readApplied: <A>(f: () => A, check?: Check) => Effect.Effect<A, RaftErrorReason>
 }
 
 /** Calls `f` when the read is confirmed. */
-export const read = <A>(node: ReadingNode, f: () => A, options: Options): Effect.Effect<A, RaftErrorReason> =>
+export const read = <A>(
+  node: ReadingNode,
+  f: () => A,
+  options: Options,
+  check?: Check
+): Effect.Effect<A, RaftErrorReason> =>
   Effect.suspend(() => {
     const beganMillis = node.nowMillis()
     const { requestTimeoutMillis } = node.state().config
@@ -37,7 +44,7 @@ export const read = <A>(node: ReadingNode, f: () => A, options: Options): Effect
     )
     return node.confirmRead(options).pipe(
       Effect.catchTag("NotLeader", () => atLeader(node, () => again, beganMillis)),
-      Effect.flatMap(() => node.readApplied(f))
+      Effect.flatMap(() => node.readApplied(f, check))
     )
   })
 

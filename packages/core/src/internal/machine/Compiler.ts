@@ -264,10 +264,12 @@ const onDiskOf = ({ state }: AnyDefinition) => (Instance.isSchema(state) ? undef
 
 /** Queries and streams are not replicated, so they may change within a version. */
 const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.Signature =>
-  Object.assign(
-    Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" },
+  [
     ...Object.entries(commands).map(([tag, schemas]) => Variants.toSignature(`commands.${tag}`, schemas)),
     ...Object.entries(jobs).map(([tag, schemas]) => Variants.toSignature(`jobs.${tag}`, schemas))
+  ].reduce(
+    (signature, method) => Object.assign(signature, method),
+    Instance.isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
   )
 
 /** V8 has this property; elsewhere it has no effect. */

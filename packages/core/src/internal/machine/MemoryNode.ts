@@ -31,11 +31,7 @@ const config = {
  * `TestClock.adjust` waits only one turn of the event loop for work that was pending before it, but a new timer or job passes
  * several fibers. In microtasks they all run within that turn, so the clock does not move past them.
  */
-const inMicrotasks = new Scheduler.MixedScheduler("async", (task) => {
-  let isCancelled = false
-  queueMicrotask(() => isCancelled || task())
-  return () => void (isCancelled = true)
-})
+const inMicrotasks = new Scheduler.MixedScheduler("async", new Scheduler.MixedScheduler("sync").setImmediate)
 
 /** Returns when all machines run their newest version. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
 export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray<Implementation>) {

@@ -143,7 +143,13 @@ export const toRaftNode = (
       yield* asLeader
       if (!present().includes(found)) return
       const { id, name } = found.machine
-      if (present().length === 1)
+      // A member that lacks the machine would stop at the entry.
+      if (node.admission.isWaiting(found.replica))
+        return yield* invalid(
+          "removeMachine",
+          `${name} is not created yet, so it has no data: take it out of the lists that have it`
+        )
+      if (present().filter(({ replica }) => !node.admission.isWaiting(replica)).length === 1)
         return yield* invalid("removeMachine", `${name} is the only state machine of the cluster`)
       const payload = UpgradeEntry.toPayload(UpgradeEntry.removed)
       yield* Effect.mapError(node.propose({ kind: "Upgrade", machine: id, payload }), fromReason)

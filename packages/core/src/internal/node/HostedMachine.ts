@@ -27,7 +27,9 @@ export const make = (node: RunningNode, replica: Replica): HostedMachine => {
   const scheduler = Scheduler.make(node, machine, table)
   const sources = { machine, table, failureOf: scheduler.failureOf }
   const checkRemoved = () =>
-    lifecycle() === "Removed" ? new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] }) : undefined
+    lifecycle() === "Removed"
+      ? new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] })
+      : undefined
   return {
     node,
     machine,
@@ -35,7 +37,9 @@ export const make = (node: RunningNode, replica: Replica): HostedMachine => {
     scheduler,
     read: (f, options) => {
       const read = () => f(view())
-      return options === undefined ? node.readApplied(read, checkRemoved) : Reads.read(node, read, options, checkRemoved)
+      return options === undefined
+        ? node.readApplied(read, checkRemoved)
+        : Reads.read(node, read, options, checkRemoved)
     },
     status: () => ({
       name: machine.name,

@@ -22,17 +22,13 @@ import * as Term from "../model/Term.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import type { Position } from "../snapshots/Position.ts"
 import * as Sections from "../snapshots/Sections.ts"
+import type { SnapshotRestoration } from "../snapshots/SnapshotRestorer.ts"
 import * as Replica from "./Replica.ts"
 
 /** The open files of the machine that has `onDisk`. */
 export interface OpenFiles {
   readonly files: { readonly state: unknown }
   readonly position: Position | undefined
-}
-
-export interface SnapshotRestoration extends Restoration {
-  /** The offset of the last machine's section, once the chunks have reached it. */
-  readonly lastOffset: () => number | undefined
 }
 
 export class Replicas {

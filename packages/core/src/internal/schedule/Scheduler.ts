@@ -16,18 +16,25 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { messageOf } from "../../RaftError.ts"
+import type { Outcome, ProposingNode } from "../calls/Proposals.ts"
+import type { ReadingNode } from "../calls/Reads.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
 import type { Machine } from "../model/Machine.ts"
-import type { RunningNode } from "../node/RunningNode.ts"
+import type { AnnouncedStatus } from "../model/RaftStatus.ts"
 import * as DueQueue from "./DueQueue.ts"
 import * as ScheduleEntry from "./ScheduleEntry.ts"
 import { type Item, payloadOf, type ScheduleTable } from "./ScheduleTable.ts"
 
-export type SchedulingNode = Pick<
-  RunningNode,
-  "confirmRead" | "nowMillis" | "propose" | "proposeAll" | "state" | "status" | "wallMillis"
->
+export interface SchedulingNode
+  extends ProposingNode, Pick<ReadingNode, "confirmRead" | "nowMillis" | "state"> {
+  readonly proposeAll: (
+    entries: ReadonlyArray<NewEntry>,
+    report: (position: number, outcome: Outcome) => void
+  ) => Effect.Effect<void>
+  readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
+  readonly wallMillis: () => number
+}
 
 /** A job's handler. It is interrupted when this node no longer leads. */
 export type JobHandler = (

@@ -137,7 +137,10 @@ export class DiskState {
       )
       this.position = position
       // This removes the snapshot, which is as large as the state.
-      const mark = yield* this.openMark({ ...meta, machines: machines.with(-1, withoutTables(section)) })
+      const mark = yield* this.openMark({
+        ...meta,
+        machines: [...machines.slice(0, -1), withoutTables(section)]
+      })
       yield* Stream.runForEach(bytesOf(reader, 0, offset), mark.write)
       yield* mark.commit
     }).pipe(Effect.scoped, (install) => this.marking.withPermit(install))
@@ -159,12 +162,11 @@ export class DiskState {
     return Position.codec.encode({ ...position, storeId: this.storeId! })
   }
 
-  private openMark(meta: SnapshotMeta) {
-    return this.snapshots.writer({
+  private readonly openMark = (meta: SnapshotMeta) =>
+    this.snapshots.writer({
       meta: { ...meta, onDiskBytes: Math.ceil(this.files.sizeBytes()) },
       purpose: "Take"
     })
-  }
 
   private readonly stop = (error: StorageError) => {
     this.isBroken = true

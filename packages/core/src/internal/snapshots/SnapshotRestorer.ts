@@ -12,7 +12,7 @@ import { MachineFailure, messageOf, BinaryTooOld } from "../../RaftError.ts"
 import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
-import type { Replicas, SnapshotRestoration } from "../node/Replicas.ts"
+import type { Restoration } from "../model/Machine.ts"
 import type { DiskState } from "./DiskState.ts"
 
 /** A chunk of a leader's snapshot. Each one begins where the previous one ended. */
@@ -39,6 +39,17 @@ export interface SnapshotRestorer {
   readonly forget: (index: LogIndex.LogIndex) => void
 }
 
+export interface SnapshotRestoration extends Restoration {
+  /** The offset of the last machine's section, once the chunks have reached it. */
+  readonly lastOffset: () => number | undefined
+}
+
+/** The state machines of a node. */
+interface Restorable {
+  readonly restore: (meta: SnapshotMeta) => SnapshotRestoration
+  readonly replacesFiles: (meta: SnapshotMeta) => boolean
+}
+
 export interface Restored {
   readonly meta: SnapshotMeta
   /** Without a state on disk. */
@@ -56,11 +67,7 @@ interface Prepared {
 /** The number of bytes that are read from a snapshot at once. */
 const readBytes = 512 * 1024
 
-export const make = (
-  replicas: Pick<Replicas, "replacesFiles" | "restore">,
-  snapshots: SnapshotStore,
-  disk?: DiskState
-): SnapshotRestorer => {
+export const make = (replicas: Restorable, snapshots: SnapshotStore, disk?: DiskState): SnapshotRestorer => {
   let arriving: Prepared | undefined
 
   const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: replicas.restore(meta), bytes: 0 })
