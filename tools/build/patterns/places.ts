@@ -162,8 +162,8 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "13-start-and-apply",
-    file: `${core}/machine/LocalNode.ts`,
-    name: "toRaftNode",
+    file: `${core}/machine/NodeServices.ts`,
+    name: "toMachineNode",
     lines: ["const submit =", "  }"],
     uses: '"Appended"',
     text: "`submit` is a proposal that waits only until its entry is appended."
