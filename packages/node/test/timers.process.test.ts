@@ -34,11 +34,20 @@ class Alarms extends StateMachine.Service<Alarms>()("test/Alarms", {
     Ring: {
       payload: { dueMillis: Schema.optionalKey(Schema.Finite) },
       apply: ({ fired, lateMillis }, { dueMillis }, { timestampMillis }) => ({
-        state: { fired: fired + 1, lateMillis: dueMillis === undefined ? lateMillis : [...lateMillis, timestampMillis - dueMillis] }
+        state: {
+          fired: fired + 1,
+          lateMillis: dueMillis === undefined ? lateMillis : [...lateMillis, timestampMillis - dueMillis]
+        }
       })
     }
   },
-  queries: { HasFired: { payload: { count: Schema.Int }, success: Schema.Boolean, read: ({ fired }, { count }) => fired >= count } }
+  queries: {
+    HasFired: {
+      payload: { count: Schema.Int },
+      success: Schema.Boolean,
+      read: ({ fired }, { count }) => fired >= count
+    }
+  }
 }) {}
 
 const percentile = (values: ReadonlyArray<number>, share: number) =>
@@ -54,7 +63,10 @@ it.live("100,000 timers that are due at once each run once, none early, and caus
     )
     const [alarms, node] = [Context.get(nodes[0]!, Alarms), Context.get(nodes[0]!, RaftNode)]
     const fired = (count: number) =>
-      Effect.andThen(Stream.runHead(Stream.filter(alarms.HasFired.changes({ count }), (has) => has)), alarms.state())
+      Effect.andThen(
+        Stream.runHead(Stream.filter(alarms.HasFired.changes({ count }), (has) => has)),
+        alarms.state()
+      )
     yield* Stream.runHead(Stream.filter(node.statusChanges, ({ leader }) => leader !== null))
     const { term } = yield* node.status
 
@@ -65,7 +77,8 @@ it.live("100,000 timers that are due at once each run once, none early, and caus
     const batches = scaled(100, 5)
     const burst = 1_000 * batches
     const atMillis = Date.now() + 50 * batches
-    for (let batch = 0; batch < batches; batch++) yield* alarms.Set({ count: 1_000, atMillis, everyMillis: 0 })
+    for (let batch = 0; batch < batches; batch++)
+      yield* alarms.Set({ count: 1_000, atMillis, everyMillis: 0 })
     const pending = (yield* node.status).machines[0]!.schedule
     const state = yield* fired(steady + burst)
     const seconds = (Date.now() - atMillis) / 1000
