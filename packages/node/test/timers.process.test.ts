@@ -56,7 +56,7 @@ const percentile = (values: ReadonlyArray<number>, share: number) =>
 it.live("100,000 timers that are due at once each run once, none early, and cause no election", () =>
   Effect.gen(function* () {
     const [directory, members] = [yield* temporaryDirectory, yield* addresses]
-    // If the timers ran without yielding, they would block the event loop for several times as long.
+    // Three nodes share one event loop here, and other tests share the machine.
     const config = { electionTimeout: "2 seconds" } as const
     const nodes = yield* Effect.forEach(Object.keys(members), (nodeId) =>
       Layer.build(NodeRaft.layer(Alarms, { nodeId, members, directory: join(directory, nodeId), config }))
