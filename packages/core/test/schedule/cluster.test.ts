@@ -14,7 +14,7 @@ it.effect.each([0, 1, 2, 3, 5, 8])(
   (delay) =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Orders, {
-        network: { requestDelayMillis: [1, 3], replyDelayMillis: [1, 3] }
+        network: { requestDelay: [1, 3], replyDelay: [1, 3] }
       })
       const orders = cluster.client(Orders)
       const dueMillis = yield* orders.Plan({ name: "a", after: 1_000 })
