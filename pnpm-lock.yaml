@@ -256,9 +256,6 @@ importers:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../node
-      '@effect-raft/transport-tcp':
-        specifier: workspace:*
-        version: link:../transport-tcp
       '@effect/platform-node':
         specifier: 'catalog:'
         version: 4.2.1(effect@4.2.1)(redis@6.3.1)

@@ -1,6 +1,7 @@
 import { Console, Effect, Layer, Schema } from "effect"
 import { Activity, Workflow } from "effect/workflow"
-import { RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { NodeRaft } from "@effect-raft/node"
 import { NodeRuntime } from "@effect/platform-node"
 
 const Greeting = Workflow.make("Greeting", {
@@ -17,11 +18,11 @@ const GreetingLive = Greeting.toLayer(({ name }) =>
   })
 )
 
-const cluster = RaftCluster.layer({
+const node = NodeRaft.layer(ClusterMachine, {
   nodeId: "n1",
   members: { n1: "127.0.0.1:7001" },
-  runner: "127.0.0.1:7021",
   directory: "data/cluster"
 })
+const cluster = Layer.provide(RaftCluster.layer({ runner: "127.0.0.1:7021" }), node)
 const program = Effect.flatMap(Greeting.execute({ name: "ann" }), Console.log)
 NodeRuntime.runMain(Effect.provide(program, Layer.provideMerge(GreetingLive, cluster)))

@@ -1,14 +1,12 @@
 /**
  * Runs Effect's entities, singletons, cron jobs and durable workflows on Node.js, without a database. One layer gives a
- * process its node, its storage and the workflow engine.
+ * process its runner and the workflow engine, which keep their messages in a {@link ClusterMachine}.
  *
  * @since 0.1.0
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
-import type * as NodeHttp from "@effect-raft/node/NodeHttp"
-import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as NodeClusterSocket from "@effect/platform-node/NodeClusterSocket"
 import type { MessageStorage } from "effect/cluster/MessageStorage"
 import * as RunnerAddress from "effect/cluster/RunnerAddress"
@@ -23,9 +21,10 @@ import * as NetAddress from "effect/net/NetAddress"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import type { WorkflowEngine } from "effect/workflow/WorkflowEngine"
-import { ClusterMachine } from "./ClusterMachine.ts"
+import type { ClusterMachine } from "./ClusterMachine.ts"
 import { toDuration } from "./internal/Options.ts"
 import * as DeadRunners from "./internal/runner/DeadRunners.ts"
+import * as MemoryRunners from "./internal/runner/MemoryRunners.ts"
 import * as RaftClusterStorage from "./RaftClusterStorage.ts"
 import * as RaftWorkflowsHttp from "./RaftWorkflowsHttp.ts"
 
@@ -35,7 +34,7 @@ import * as RaftWorkflowsHttp from "./RaftWorkflowsHttp.ts"
  * @category options
  * @since 0.1.0
  */
-export interface RunnerOptions extends RaftClusterStorage.Options {
+export interface Options extends RaftClusterStorage.Options {
   /**
    * The address at which the other runners reach this one, such as "10.0.0.1:7301". Each process needs its own. These
    * connections are Effect's: they are neither encrypted nor authenticated. With `false`, the process only sends requests.
@@ -46,18 +45,8 @@ export interface RunnerOptions extends RaftClusterStorage.Options {
    * that running steps and requests get when their runner stops or their shard moves, is 2 seconds by default.
    */
   readonly sharding?: Partial<Omit<ShardingConfig.ShardingConfig["Service"], "runnerAddress">> | undefined
-}
-
-/**
- * A process that is a node.
- *
- * @category options
- * @since 0.1.0
- */
-export interface Options<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
-  extends NodeRaft.Options<Http>, RunnerOptions {
   /**
-   * Whether the node keeps a connection to each runner, and releases a runner's shards at once when that breaks and the
+   * Whether this process keeps a connection to each runner, and releases a runner's shards at once when that breaks and the
    * port refuses the next one. A firewall or proxy that rejects connections looks the same, and then work runs twice until
    * the runner's next lock renewal. Default: false, so a dead runner's work waits for `shardLockExpiration`.
    */
@@ -65,31 +54,18 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
 }
 
 /**
- * A process that is not a node.
- *
- * @category options
- * @since 0.1.0
- */
-export interface ClientOptions extends NodeRaft.ClientOptions, RunnerOptions {}
-
-/**
- * What entities, singletons and workflows need, and the state machine for `RaftPersistedQueue` and the other stores.
+ * What entities, singletons and workflows need.
  *
  * @category models
  * @since 0.1.0
  */
-export type Services = Sharding | WorkflowEngine | MessageStorage | ClusterMachine
+export type Services = Sharding | WorkflowEngine | MessageStorage
 
 /**
- * Why a process cannot start: an option, a port, a file, or one of Effect's settings in the environment.
+ * Makes this process a runner, or with `runner: false` a client of the runners. Provide the {@link ClusterMachine} from a node
+ * (`NodeRaft.layer`) or from a client (`NodeRaft.layerClient`). On a node with `http`, it adds the routes and metrics of workflows.
  *
- * @category errors
- * @since 0.1.0
- */
-export type StartError = RaftNode.StartError | ConfigError
-
-/**
- * A process that is a node of the {@link ClusterMachine} and a runner. Three or five of them make a cluster.
+ * It fails with `InvalidOptions` for an option or a port in use, and with `ConfigError` for one of Effect's settings in the environment.
  *
  * @example
  * ```ts
@@ -100,57 +76,69 @@ export type StartError = RaftNode.StartError | ConfigError
  * import { NodeRuntime } from "@effect/platform-node"
  *
  * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
- * const cluster = RaftCluster.layer({ nodeId: "n1", members, directory: "data/n1", runner: "127.0.0.1:7301" })
- * const app = Singleton.make("greeter", Console.log("hello"))
- * NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(app, cluster)))
+ * const app = Singleton.make("greeter", Console.log("hello")).pipe(
+ *   Layer.provide(RaftCluster.layer({ runner: "127.0.0.1:7301" })),
+ *   Layer.provideMerge(NodeRaft.layer(ClusterMachine, { nodeId: "n1", members, directory: "data/n1" }))
+ * )
+ * NodeRuntime.runMain(NodeRaft.launch(app))
  * ```
  *
  * @category layers
  * @since 0.1.0
  */
-export const layer = <Http extends string | NodeHttp.Options = never>({
-  fastFailover = false,
-  keepFinished,
-  maxBytes,
-  runner,
-  sharding,
-  ...node
-}: Options<Http>): Layer.Layer<
-  | Services
-  | RaftNode.Of<ClusterMachine>
-  | RaftNode.RaftNode
-  | ([Http] extends [never] ? never : NodeHttp.NodeHttp),
-  StartError
-> =>
-  Layer.provideMerge(
-    Layer.mergeAll(
-      layerRunner({ keepFinished, maxBytes, runner, sharding }),
-      fastFailover ? DeadRunners.layer : Layer.empty,
-      // With `http`, the node provides the server.
-      node.http === undefined
-        ? Layer.empty
-        : (RaftWorkflowsHttp.layer as Layer.Layer<never, never, ClusterMachine>)
-    ),
-    Layer.catchTag(NodeRaft.layer(ClusterMachine, node), "InvalidOptions", withAllOptions)
-  )
+export const layer = (
+  options: Options
+): Layer.Layer<Services, InvalidOptions | ConfigError, ClusterMachine> => {
+  const unknown = Object.keys(options).find((name) => !optionNames.includes(name))
+  if (unknown !== undefined)
+    return refuse(unknown, `unknown option; expected one of: ${optionNames.join(", ")}`)
+  const { fastFailover = false, ...runner } = options
+  if (typeof fastFailover !== "boolean")
+    return refuse("fastFailover", `invalid value "${String(fastFailover)}": expected true or false`)
+  const deadRunners = fastFailover ? DeadRunners.layer(DeadRunners.holdConnection) : Layer.empty
+  return Layer.mergeAll(layerRunner(runner), deadRunners, layerHttp)
+}
 
 /**
- * A process that uses the nodes at `endpoints`: a further runner, or one that only sends requests and starts workflows.
+ * A runner for tests, which needs no port: as part of `app` in `RaftTest.make`, or on `StateMachine.layerMemory`. The runners of
+ * a test cluster share 12 shards and talk in memory, also across a partition. The work of a killed node moves at once.
+ *
+ * @example
+ * ```ts
+ * import { Console, Layer } from "effect"
+ * import { Singleton } from "effect/cluster"
+ * import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+ *
+ * export const app = Singleton.make("greeter", Console.log("hello")).pipe(
+ *   Layer.provide(RaftCluster.layerMemory),
+ *   Layer.provide(ClusterMachine.layerMemory)
+ * )
+ * ```
  *
  * @category layers
  * @since 0.1.0
  */
-export const layerClient = ({
-  keepFinished,
-  maxBytes,
-  runner,
-  sharding,
-  ...client
-}: ClientOptions): Layer.Layer<Services, StartError | CredentialsInvalid> =>
-  Layer.provideMerge(
-    layerRunner({ keepFinished, maxBytes, runner, sharding }),
-    NodeRaft.layerClient(ClusterMachine, client)
+export const layerMemory: Layer.Layer<Services, never, ClusterMachine | RaftNode> = Layer.unwrap(
+  RaftNode.useSync(({ nodeId }) => {
+    const runnerAddress = Option.some(MemoryRunners.toAddress(nodeId))
+    const config = ShardingConfig.layer({ ...shardingDefaults, shardsPerGroup: 12, runnerAddress })
+    return Layer.merge(
+      Layer.orDie(RaftClusterStorage.layer(Layer.provide(MemoryRunners.layer, config))),
+      DeadRunners.layer(MemoryRunners.probe)
+    )
+  })
+)
+
+const optionNames = ["runner", "sharding", "fastFailover", "keepFinished", "maxBytes"]
+
+/** The routes of workflows, if this process is a node with an HTTP server. */
+const layerHttp = Layer.unwrap(
+  Effect.map(Effect.all([Effect.serviceOption(RaftNode), Effect.serviceOption(NodeHttp.Server)]), (found) =>
+    Option.isSome(Option.all(found))
+      ? (RaftWorkflowsHttp.layer as Layer.Layer<never, never, ClusterMachine>)
+      : Layer.empty
   )
+)
 
 const shardingDefaults = {
   // The storage answers when the runners have changed, so asking again at once costs nothing.
@@ -162,16 +150,7 @@ const shardingDefaults = {
 const refuse = (option: string, detail: string) =>
   Layer.effectContext<unknown, InvalidOptions, never>(Effect.fail(new InvalidOptions({ option, detail })))
 
-/** For an unknown option, the node lists only its own. */
-const withAllOptions = ({ detail, option }: InvalidOptions) =>
-  refuse(
-    option,
-    detail.startsWith("unknown option") && !option.includes(".")
-      ? `${detail}, runner, sharding, fastFailover, keepFinished, maxBytes`
-      : detail
-  )
-
-const layerRunner = ({ runner, sharding = {}, ...storage }: RunnerOptions) =>
+const layerRunner = ({ runner, sharding = {}, ...storage }: Omit<Options, "fastFailover">) =>
   Layer.unwrap(
     Effect.gen(function* () {
       // Node runs TypeScript without checking its types, and a typo would silently leave the default.

@@ -1,6 +1,6 @@
 /**
- * The storage of Effect's cluster in a {@link ClusterMachine}, for runners that are not connected by TCP: over HTTP, or
- * in a test. Other applications use `RaftCluster`, which includes it.
+ * The storage of Effect's cluster in a {@link ClusterMachine}, for runners that are connected in another way, such as
+ * over HTTP. Other applications use `RaftCluster`, which includes it.
  *
  * @since 0.1.0
  */

@@ -19,7 +19,7 @@ export { WorkflowsApi as api } from "./internal/http/Api.ts"
 
 /**
  * Adds the routes of {@link api} to the node's server, and the gauges `cluster_…` to `/metrics`. `RaftCluster.layer`
- * with the option `http` includes it; a node that only stores adds it itself.
+ * on a node with `http` includes it; a node that only stores adds it itself.
  *
  * @example
  * ```ts

@@ -121,7 +121,7 @@ it.live(
       const cluster = yield* ClusterMachine
       const port = yield* listen
       yield* addRunner(port.address)
-      yield* Layer.build(DeadRunners.layer)
+      yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection))
       ;(yield* port.nextConnection).destroy()
       const second = yield* port.nextConnection
       assert.deepStrictEqual(yield* takeShards, [])
@@ -140,7 +140,7 @@ it.live("fastFailover leaves the shards with a runner whose address has never an
     unreachable.close()
     yield* addRunner(unreachable.address)
     yield* addRunner(dying.address)
-    yield* Layer.build(DeadRunners.layer)
+    yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection))
     const connection = yield* dying.nextConnection
     dying.close()
     connection.destroy()

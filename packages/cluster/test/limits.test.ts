@@ -174,7 +174,9 @@ it.effect("a workflow ends with a defect if it starts another one with a payload
 })
 
 const storage = (options: RaftMessageStorage.Options, on = machine) =>
-  RaftMessageStorage.makeEncoded(options).pipe(Effect.provide(Layer.merge(LocalRunner.layer, on)))
+  Effect.flatMap(Layer.build(Layer.merge(LocalRunner.layer, on)), (context) =>
+    Effect.provide(RaftMessageStorage.makeEncoded(options), context)
+  )
 
 /** A state machine, and the queries that it gets. */
 const observed = () => {

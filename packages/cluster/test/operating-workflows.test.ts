@@ -130,7 +130,12 @@ describe("RaftWorkflows", () => {
           oldestUnprocessedMillis: 0
         })
         assert.deepStrictEqual(yield* workflows.runners, [
-          { address: "one:1", node: null, isHealthy: true, shards: [1, 2, 3, 4].map((n) => `default:${n}`) }
+          {
+            address: "one:1",
+            node: "memory",
+            isHealthy: true,
+            shards: [1, 2, 3, 4].map((n) => `default:${n}`)
+          }
         ])
         broken.clear()
         yield* workflows.retry(id)

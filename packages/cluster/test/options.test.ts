@@ -1,11 +1,17 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as RaftCluster from "../src/RaftCluster.ts"
 import * as NodeSocketServer from "@effect/platform-node/NodeSocketServer"
 import type * as NetAddress from "effect/net/NetAddress"
 
+const failureOf = (options: RaftCluster.Options) =>
+  Effect.flip(Layer.build(Layer.provide(RaftCluster.layer(options), ClusterMachine.layerMemory)))
+
 it.effect.each([
+  [{ fastFailOver: true }, "fastFailOver: unknown option; expected one of: runner, sharding, fastFailover"],
+  [{ fastFailover: "no" }, 'fastFailover: invalid value "no"'],
   [{ runner: undefined }, 'runner: invalid value "undefined": expected the address'],
   [{ runner: "10.0.0.1" }, 'runner: invalid value "10.0.0.1"'],
   [{ runner: "0.0.0.0:7301" }, 'runner: invalid value "0.0.0.0:7301"'],
@@ -16,22 +22,9 @@ it.effect.each([
   [{ sharding: { shardLockExpiry: "6 seconds" } }, "sharding.shardLockExpiry: unknown option"]
 ] as const)("%o is refused with a typed error", ([options, message]) =>
   Effect.gen(function* () {
-    const layer = RaftCluster.layerClient({
-      endpoints: ["127.0.0.1:1"],
-      runner: false,
-      ...(options as object)
-    })
-    const error = yield* Effect.flip(Layer.build(layer))
+    const error = yield* failureOf({ runner: false, ...(options as object) })
     assert.strictEqual(error._tag, "InvalidOptions")
     assert.include(error.message, message)
-  })
-)
-
-it.effect("the error for a misspelt option lists those of the node and of the runner", () =>
-  Effect.gen(function* () {
-    const options = { nodeId: "n1", directory: "unused", runner: false, fastFailOver: true } as const
-    const error = yield* Effect.flip(Layer.build(RaftCluster.layer(options)))
-    assert.match(error.message, /^fastFailOver: unknown option.*members.*fastFailover/)
   })
 )
 
@@ -39,9 +32,7 @@ it.live("a runner whose port is in use fails with a typed error", () =>
   Effect.gen(function* () {
     const { address } = yield* NodeSocketServer.make({ host: "127.0.0.1", port: 0 })
     const runner = `127.0.0.1:${(address as NetAddress.InetAddress).port}`
-    const error = yield* Effect.flip(
-      Layer.build(RaftCluster.layerClient({ endpoints: ["127.0.0.1:1"], runner }))
-    )
+    const error = yield* failureOf({ runner })
     assert.match(error.message, /^runner: cannot listen at 127.0.0.1:\d+: .*EADDRINUSE/)
   })
 )

@@ -15,6 +15,9 @@ import * as TestClock from "effect/testing/TestClock"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as VirtualRunner from "./support/VirtualRunner.ts"
 
+/** Only the machine's methods: on a node, a second process would count as the restart of the first. */
+const client = Layer.provide(Layer.effect(ClusterMachine, ClusterMachine), ClusterMachine.layerMemory)
+
 it.effect.each([1, 2])(
   "the first process keeps the work, and the other one says why it waits, and takes over (weight %s)",
   (runnerShardWeight) => {
@@ -65,6 +68,6 @@ it.effect.each([1, 2])(
       assert.deepStrictEqual(running, ["two"])
       yield* stop(two)
       assert.deepStrictEqual(running, [])
-    }).pipe(Effect.provide(Layer.merge(Layer.fresh(ClusterMachine.layerMemory), Logger.layer([logger]))))
+    }).pipe(Effect.provide(Layer.merge(client, Logger.layer([logger]))))
   }
 )

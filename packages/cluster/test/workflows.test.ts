@@ -47,7 +47,10 @@ const workflows = Layer.mergeAll(
   )
 )
 
-const layerWith = (options: RaftMessageStorage.Options, machine = ClusterMachine.layerMemory) =>
+const layerWith = (
+  options: RaftMessageStorage.Options,
+  machine: Layer.Layer<ClusterMachine> = ClusterMachine.layerMemory
+) =>
   workflows.pipe(
     Layer.provideMerge(ClusterWorkflowEngine.layer),
     Layer.provideMerge(

@@ -2,7 +2,8 @@
 import { mkdtemp, rm } from "node:fs/promises"
 import { tmpdir } from "node:os"
 import * as path from "node:path"
-import { RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { NodeRaft } from "@effect-raft/node"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as ManagedRuntime from "effect/ManagedRuntime"
@@ -65,9 +66,12 @@ const directory = await mkdtemp(path.join(tmpdir(), "effect-raft-dashboard-"))
 const base = await Effect.runPromise(Ports.freeBase((from) => [from + 1, from + 2, from + 3]))
 const address = (port: number) => `127.0.0.1:${base + port}`
 const url = `http://${address(2)}/`
-const options = { nodeId: "n1", members: { n1: address(1) }, directory, http: address(2), runner: address(3) }
+const options = { nodeId: "n1", members: { n1: address(1) }, directory, http: address(2) }
 const node = ManagedRuntime.make(
-  Layer.provideMerge(Layer.merge(workflows, Dashboard.layer), RaftCluster.layer(options))
+  Layer.merge(workflows, Dashboard.layer).pipe(
+    Layer.provideMerge(RaftCluster.layer({ runner: address(3) })),
+    Layer.provideMerge(NodeRaft.layer(ClusterMachine, options))
+  )
 )
 
 const others = Array.from({ length: 9_998 }, (_, at): StoredWorkflows.Stored => ({

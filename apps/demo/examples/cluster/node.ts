@@ -3,7 +3,7 @@ import { Console, Cron, Effect, Layer, Schedule, Schema } from "effect"
 import { ClusterCron, ClusterSchema, Entity, MessageRetention } from "effect/cluster"
 import { Rpc } from "effect/rpc"
 import { Activity, Workflow } from "effect/workflow"
-import { RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
 import { NodeRaft } from "@effect-raft/node"
 import { NodeRuntime } from "@effect/platform-node"
 
@@ -60,16 +60,17 @@ const [nodeId = "n1", ...hosts] = process.argv.slice(2)
 const [n1, n2, n3] = hosts
 const host = hosts[Number(nodeId.slice(1)) - 1]!
 
-const cluster = RaftCluster.layer({
+// The list can also have state machines of your own.
+const node = NodeRaft.layer([ClusterMachine], {
   nodeId,
   members: { n1: `${n1}:7001`, n2: `${n2}:7001`, n3: `${n3}:7001` },
   http: `${host}:7101`,
   clients: `${host}:7201`,
-  runner: `${host}:7301`,
-  keepFinished: "1 day",
   directory: `data/${nodeId}`,
   tls: { certificateFile: `${nodeId}.crt`, keyFile: `${nodeId}.key`, authorityFile: "authority.crt" }
 })
+const runner = RaftCluster.layer({ runner: `${host}:7301`, keepFinished: "1 day" })
+const cluster = Layer.provideMerge(runner, node)
 
 const app = Layer.mergeAll(CustomerLive, CustomerRetention, ReportLive, Reports)
 NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(app, cluster)))

@@ -11,6 +11,7 @@
  * - The same question to an entity has one answer, also if several runners have worked on it. No request has two final replies.
  * - Every workflow that was accepted ends, when there are no more faults.
  */
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
@@ -135,9 +136,10 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
       // After a crash, the next process of a node continues at once. That of a client waits until its locks end.
       const machineLayer =
         at % 2 === 0
-          ? Layer.merge(
+          ? Layer.mergeAll(
               client,
-              Layer.sync(ClusterMachine.Node, () => cluster.node(node))
+              Layer.sync(ClusterMachine.Node, () => cluster.machineNode(node)),
+              Layer.sync(RaftNode, () => cluster.raftNode(node))
             )
           : client
       const tasks = Array.from({ length: singletons }, (_, i) =>

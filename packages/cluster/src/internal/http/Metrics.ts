@@ -43,6 +43,8 @@ export const layer = Layer.effectDiscard(
         yield* set(gauges.workflows, total, { state })
       }
     })
-    yield* NodeHttp.Server.use((server) => server.onScrape(Effect.ignore(sample)))
+    yield* NodeHttp.Server.use((server) =>
+      server.onScrape(Effect.withTracerEnabled(Effect.ignore(sample), false))
+    )
   })
 )

@@ -14,6 +14,12 @@ import type { SocketError } from "effect/socket/Socket"
 import * as Stream from "effect/Stream"
 import { ClusterMachine } from "../../ClusterMachine.ts"
 
+/** Watches a runner until its connection ends or cannot be opened, and says why. */
+export type Probe = (runner: {
+  readonly address: string
+  readonly process: string
+}) => Effect.Effect<"broken" | "refused" | "unreachable" | "dead">
+
 /** A host name with several addresses fails with one error for each. All of them must refuse. */
 const isRefusal = (cause: unknown): boolean =>
   cause instanceof AggregateError
@@ -24,7 +30,7 @@ const outcomeOf = ({ reason }: SocketError) =>
   reason._tag !== "SocketOpenError" ? "broken" : isRefusal(reason.cause) ? "refused" : "unreachable"
 
 /** Connects to a runner, sends nothing, and waits until the connection ends. Keep-alives end one to a lost machine. */
-const holdConnection = (address: string) =>
+export const holdConnection: Probe = ({ address }) =>
   Effect.gen(function* () {
     // Effect writes an IPv6 address without brackets.
     const colon = address.lastIndexOf(":")
@@ -38,49 +44,52 @@ const holdConnection = (address: string) =>
     return yield* Effect.forever((yield* socket.reader).pull)
   }).pipe(Effect.scoped, Effect.flip, Effect.map(outcomeOf))
 
-export const layer: Layer.Layer<never, never, ClusterMachine> = Layer.effectDiscard(
-  Effect.gen(function* () {
-    const cluster = yield* ClusterMachine
-    const watchers = yield* FiberMap.make<string>()
-    let registered = new Set<string>()
+export const layer = (probe: Probe): Layer.Layer<never, never, ClusterMachine> =>
+  Layer.effectDiscard(
+    Effect.gen(function* () {
+      const cluster = yield* ClusterMachine
+      const watchers = yield* FiberMap.make<string>()
+      let registered = new Set<string>()
 
-    const release = Effect.fnUntraced(
-      function* (address: string, process: string) {
-        // In this order: the others ask for the locks as soon as the runner has left the list.
-        yield* cluster.ReleaseAllShards({ address, process })
-        if (!registered.has(process)) return
-        yield* cluster.UnregisterRunner({ address, process })
-        yield* Effect.logInfo(`The runner ${address} refuses connections, so its shards were released`)
-      },
-      Effect.ignore({
-        log: "Warn",
-        message: "Cannot release the shards of a dead runner; its locks will expire"
+      const release = Effect.fnUntraced(
+        function* (address: string, process: string) {
+          // In this order: the others ask for the locks as soon as the runner has left the list.
+          yield* cluster.ReleaseAllShards({ address, process })
+          if (!registered.has(process)) return
+          yield* cluster.UnregisterRunner({ address, process })
+          yield* Effect.logInfo(`The runner ${address} refuses connections, so its shards were released`)
+        },
+        Effect.ignore({
+          log: "Warn",
+          message: "Cannot release the shards of a dead runner; its locks will expire"
+        })
+      )
+
+      const watch = Effect.fnUntraced(function* (address: string, process: string) {
+        // An address that has never answered may be wrong for this machine, such as localhost.
+        let wasOpen = false
+        // A runner leaves the list before it stops its work, and can still be killed then.
+        for (let isLast = false; ; isLast = !registered.has(process)) {
+          const outcome = yield* probe({ address, process })
+          if (outcome === "dead" || (outcome === "refused" && wasOpen))
+            return yield* release(address, process)
+          if (isLast) return
+          wasOpen ||= outcome === "broken"
+          yield* Effect.sleep(outcome === "broken" ? "10 millis" : "1 second")
+        }
       })
-    )
 
-    const watch = Effect.fnUntraced(function* (address: string, process: string) {
-      // An address that has never answered may be wrong for this machine, such as localhost.
-      let wasOpen = false
-      // A runner leaves the list before it stops its work, and can still be killed then.
-      for (let isLast = false; ; isLast = !registered.has(process)) {
-        const outcome = yield* holdConnection(address)
-        if (outcome === "refused" && wasOpen) return yield* release(address, process)
-        if (isLast) return
-        wasOpen ||= outcome === "broken"
-        yield* Effect.sleep(outcome === "broken" ? "10 millis" : "1 second")
-      }
+      yield* cluster.Runners.changes().pipe(
+        Stream.runForEach((runners) => {
+          registered = new Set(runners.map(({ process }) => process))
+          return Effect.forEach(runners, ({ address, process }) =>
+            FiberMap.run(watchers, process, watch(address, process), { onlyIfMissing: true })
+          )
+        }),
+        Effect.tapError((error) => Effect.logDebug("Cannot watch the runners", error)),
+        Effect.retry(Schedule.spaced("1 second")),
+        Effect.withTracerEnabled(false),
+        Effect.forkScoped
+      )
     })
-
-    yield* cluster.Runners.changes().pipe(
-      Stream.runForEach((runners) => {
-        registered = new Set(runners.map(({ process }) => process))
-        return Effect.forEach(runners, ({ address, process }) =>
-          FiberMap.run(watchers, process, watch(address, process), { onlyIfMissing: true })
-        )
-      }),
-      Effect.tapError((error) => Effect.logDebug("Cannot watch the runners", error)),
-      Effect.retry(Schedule.spaced("1 second")),
-      Effect.forkScoped
-    )
-  })
-)
+  )

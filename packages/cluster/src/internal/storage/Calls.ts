@@ -5,6 +5,14 @@ import * as Cause from "effect/Cause"
 import { PersistenceError } from "effect/cluster/ClusterError"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import { ParentSpan } from "effect/Tracer"
+
+/** Heartbeats, lock renewals and polls belong to no request, and each would be a trace of its own. */
+const withoutRootSpan = <A, E>(call: Effect.Effect<A, E>): Effect.Effect<A, E> =>
+  Effect.flatMap(Effect.serviceOption(ParentSpan), (parent) =>
+    Option.isSome(parent) ? call : Effect.withTracerEnabled(call, false)
+  )
 
 /**
  * Ends a call after 5 seconds or `duration`, also in a region that cannot be interrupted. Until then it is retried by its
@@ -14,7 +22,7 @@ export const limited = <A, E>(
   call: Effect.Effect<A, E>,
   duration: Duration.Input = "5 seconds"
 ): Effect.Effect<A, E | Cause.TimeoutError> =>
-  Effect.timeoutOrElse(Effect.interruptible(call), {
+  Effect.timeoutOrElse(Effect.interruptible(withoutRootSpan(call)), {
     duration,
     orElse: () =>
       Effect.fail(
