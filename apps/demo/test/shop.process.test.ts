@@ -1,202 +1,232 @@
 /**
- * The shop of the README. Each of its three processes is killed in turn while it has orders; `TEST_SCALE=10` kills each ten times.
+ * The ticket shop on three processes under load. Each is killed in turn, and then all at once; `TEST_SCALE=10` does that ten times.
  *
  * How long the work of a killed process waits depends on the machine, so it is printed and not checked.
  */
-import { RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
-import * as Admin from "@effect-raft/node/Admin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
-import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
-import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import { scaled } from "../../../tools/vitest/Scale.ts"
-import { Order } from "../examples/shop/Shop.ts"
+import { App, machines, Providers } from "../examples/shop/App.ts"
+import { Shop } from "../examples/shop/Shop.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import { type Running, scenario, startExample, temporaryDirectory, until } from "./Command.ts"
+import * as Http from "./Http.ts"
+import * as InProcess from "./InProcess.ts"
 
-const kills = scaled(3, 3)
-const orders = 100
-/** The customers of the shop use lower numbers. */
-const firstOrder = 1_000_000
+const rounds = scaled(1, 1)
+const backupCount = Math.min(10, scaled(10, 2))
 
-const portOffsets = [1, 2, 3, 11, 12, 13, 21, 22, 23, 31, 32, 33]
-const freeBase = Effect.orDie(Ports.freeBase((base) => portOffsets.map((offset) => base + offset)))
+const portOffsets = [0, 10, 20, 30].flatMap((kind) => [1, 2, 3, 4].map((n) => kind + n))
+/** The ports of the restored nodes and their runners follow those of the shop. */
+const restoredOffsets = Array.from({ length: 2 * backupCount }, (_, at) => 40 + at)
+const freeBase = Ports.freeBase((base) => [...portOffsets, ...restoredOffsets].map((offset) => base + offset))
 
-/** What a process has printed. */
-interface Event {
-  readonly millis: number
-  readonly nodeId: string
-  readonly text: string
+/** A call of a provider. */
+interface Call {
+  readonly orderId: number
+  readonly key: string
 }
 
-const dayMillis = 24 * 60 * 60 * 1000
-
-/** The events of all processes in their order. Midnight may be between them. */
-const eventsOf = (processes: ReadonlyArray<Running>, sinceMillis: number): ReadonlyArray<Event> =>
+const parseCalls = (processes: ReadonlyArray<Running>, verb: "charges" | "mails"): ReadonlyArray<Call> =>
   processes
-    .flatMap((process) => Array.from(process.stdout().matchAll(/^(\d\d:\d\d:\d\d\.\d{3}) (n\d) (.*)$/gm)))
-    .map(([, time, nodeId, text]) => ({
-      millis: (Date.parse(`1970-01-01T${time}Z`) - (sinceMillis % dayMillis) + dayMillis) % dayMillis,
-      nodeId: nodeId!,
-      text: text!
-    }))
-    .toSorted((one, other) => one.millis - other.millis)
+    .flatMap(({ stdout }) =>
+      Array.from(stdout().matchAll(new RegExp(`${verb} order (\\d+) with key (.+)\n`, "g")))
+    )
+    .map(([, orderId, key]) => ({ orderId: Number(orderId), key: key! }))
 
-/** What happened on a shelf while another process was packing there. */
-const overlapsIn = (events: ReadonlyArray<Event>): ReadonlyArray<string> => {
-  const latest = new Map<string, string>()
-  return events.flatMap(({ nodeId, text }) => {
-    const [, order, step, product] = /^order (\d+): (packing|packed) (.*)$/.exec(text) ?? []
-    if (product === undefined) return []
-    const packing = `${nodeId} packing ${order}`
-    const before = latest.get(product)
-    latest.set(product, packing)
-    return step === "packing" || before === packing ? [] : [`${nodeId} ${text}, but before: ${before}`]
+const countKeys = (calls: ReadonlyArray<Call>, orderId: number | null) =>
+  new Set(calls.filter((call) => call.orderId === orderId).map(({ key }) => key)).size
+
+const command = (...args: Array<string>) =>
+  Effect.map(InProcess.run(args), ({ code, errorLines, outputLines }) => {
+    expect(code, errorLines.join("\n")).toBe(0)
+    return outputLines.join("\n")
   })
+
+/** Waits until every hold is released or sold, and returns the seats. */
+const awaitSettled = (shop: Shop["Service"]) =>
+  Effect.repeat(shop.Seats(), {
+    until: (seats) => seats.every(({ status }) => status === "sold"),
+    schedule: Schedule.spaced("250 millis")
+  })
+
+interface Backup {
+  readonly file: string
+  /** The orders that were acknowledged before it began. */
+  readonly orders: ReadonlyArray<number>
+  /** The charges until it was complete. */
+  readonly charges: ReadonlyArray<Call>
 }
 
-/** Steps that were done again, because a process was killed before it had saved their result. */
-const repeatedIn = (events: ReadonlyArray<Event>): ReadonlyArray<string> => {
-  const steps = events.map(({ text }) => text).filter((text) => /^order \d+: (paid|sent)$/.test(text))
-  return steps.filter((step, at) => steps.indexOf(step) !== at)
-}
-
-/** A client of the workflows that runs nothing itself. */
-const customer = (endpoints: ReadonlyArray<string>) =>
-  RaftCluster.layerClient({ endpoints, runner: false, timeout: "2 minutes" })
-
-/** Calls fail while the processes have no quorum. An order that is placed twice is the same order. */
-const patient = <A, R>(call: Effect.Effect<A, never, R>) =>
-  call.pipe(Effect.sandbox, Effect.retry(Schedule.spaced("1 second")), Effect.orDie)
-
-const place = (order: number) =>
-  patient(Order.execute({ order, product: `product ${order % 10}` }, { discard: true }))
-
-/** Waits until the order has ended. */
-const resultOf = (executionId: string) =>
-  patient(Order.poll(executionId)).pipe(
-    Effect.map(Option.filter((result) => result._tag === "Complete")),
-    Effect.repeat({ until: Option.isSome, schedule: Schedule.spaced("100 millis") }),
-    Effect.map((result) => Option.getOrThrow(result).exit)
+/** Restores a backup into one node in this process, lets the shop finish its work, and returns how many orders were unpaid. */
+const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Backup, port: number) {
+  const [directory, address] = [`${file}.restored`, `127.0.0.1:${port}`]
+  yield* command("restore", file, "--directory", directory, "--node-id", "n1", "--member", `n1=${address}`)
+  const config = { requestTimeout: "1 minute" } as const
+  const node = yield* Layer.build(
+    NodeRaft.layer(machines, { nodeId: "n1", members: { n1: address }, directory, config })
   )
+  const shop = yield* Effect.provide(Shop, node)
+  const restored = (yield* shop.Seats()).filter(({ orderId }) => orderId !== null)
+
+  const allCharges = [...charges]
+  const providers = Layer.succeed(Providers, {
+    charge: (orderId, key) => Effect.sync(() => void allCharges.push({ orderId, key })),
+    mail: () => Effect.void
+  })
+  const runner = RaftCluster.layer({
+    runner: `127.0.0.1:${port + 1}`,
+    sharding: { shardLockExpiration: "6 seconds" }
+  })
+  yield* Effect.provide(Layer.build(Layer.fresh(Layer.provide(App, [runner, providers]))), node)
+  const sold = (yield* awaitSettled(shop)).map(({ orderId }) => orderId)
+  expect(sold).toEqual(restored.map(({ orderId }) => orderId))
+  expect(sold).toEqual(expect.arrayContaining([...orders]))
+  expect(sold.filter((orderId) => countKeys(allCharges, orderId) !== 1)).toEqual([])
+  return restored.filter(({ status }) => status === "paying").length
+}, Effect.scoped)
 
 scenario(
-  "the shop: each order ends once, while its processes are killed in turn",
+  "the shop: through kills, backups and a replaced member, each hold ends and each order is charged with one key",
   () =>
     Effect.gen(function* () {
-      const startMillis = Date.now()
-      const directory = yield* temporaryDirectory
-      const base = yield* freeBase
+      const [directory, base] = [yield* temporaryDirectory, yield* freeBase]
+      const address = (offset: number) => `127.0.0.1:${base + offset}`
+      const url = (n: number) => `http://${address(30 + n)}`
       /** Every process that was started, with those that were killed. */
       const processes: Array<Running> = []
-      const startNode = Effect.fnUntraced(function* (nodeId: string) {
-        const process = yield* startExample(directory, "shop/node.ts", [nodeId, String(base)])
+      const running = new Map<number, Running>()
+      const start = Effect.fnUntraced(function* (n: number) {
+        const process = yield* startExample(directory, "shop/node.ts", [`n${n}`, String(base)])
         processes.push(process)
-        return process
+        running.set(n, process)
       })
-      const nodeIds = ["n1", "n2", "n3"]
-      const running = yield* Effect.forEach(nodeIds, startNode)
-      const events = () => eventsOf(processes, startMillis)
-      const services = yield* Layer.build(
-        customer([11, 12, 13].map((offset) => `127.0.0.1:${base + offset}`))
+      const kill = Effect.fnUntraced(function* (numbers: ReadonlyArray<number>) {
+        for (const n of numbers) running.get(n)!.kill("SIGKILL")
+        for (const n of numbers) yield* running.get(n)!.ended
+      })
+      /** Waits until the process charges a further order, and returns that. */
+      const awaitCharge = Effect.fnUntraced(function* (n: number) {
+        const charges = () => parseCalls([running.get(n)!], "charges")
+        const before = charges().length
+        yield* until(Effect.sync(() => charges().length > before))
+        return charges().at(-1)!.orderId
+      })
+      const connect = (numbers: ReadonlyArray<number>) =>
+        Layer.build(
+          NodeRaft.layerClient(machines, {
+            endpoints: numbers.map((n) => address(10 + n)),
+            timeout: "2 minutes"
+          })
+        )
+
+      const all = [1, 2, 3]
+      yield* Effect.forEach(all, start)
+      const shop = yield* Effect.provide(Shop, yield* connect(all))
+
+      // Every third customer leaves, and that hold must expire.
+      const orders: Array<number> = []
+      let [holds, isOpen] = [0, true]
+      const customer = Effect.gen(function* () {
+        const hold = { seat: `${++holds}`, user: "ann" }
+        if (holds % 3 === 0) return yield* shop.Hold({ ...hold, seconds: 2 })
+        yield* shop.Hold(hold)
+        orders.push(yield* shop.Checkout(hold))
+      }).pipe(Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("200 millis") }))
+      const load = yield* Effect.forkChild(Effect.all([customer, customer, customer], { concurrency: 3 }))
+
+      const backups: Array<Backup> = []
+      const backUp = Effect.fnUntraced(function* (n: number) {
+        yield* awaitCharge(n)
+        const [file, before] = [`${directory}/${backups.length}.backup`, [...orders]]
+        yield* command("backup", file, "--endpoint", url(n))
+        backups.push({ file, orders: before, charges: parseCalls(processes, "charges") })
+      })
+
+      const faults = Array.from({ length: rounds }, () => [[1], [2], [3], all]).flat()
+      for (const [at, victims] of faults.entries()) {
+        // All are runners with work, so the others are a quorum.
+        yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
+        while (backups.length < (backupCount * (at + 1)) / faults.length)
+          yield* backUp(1 + (backups.length % 3))
+        const orderId = yield* awaitCharge(victims[0]!)
+        const killedMillis = performance.now()
+        yield* kill(victims)
+        if (victims === all) yield* Effect.forEach(all, start)
+        yield* until(Effect.sync(() => countKeys(parseCalls(processes, "mails"), orderId) > 0))
+        const seconds = ((performance.now() - killedMillis) / 1000).toFixed(1)
+        yield* Console.log(
+          `n${victims.join(", n")} killed: a workflow from there, with its timer of 1 s, ended after ${seconds} s`
+        )
+        if (victims !== all) yield* start(victims[0]!)
+      }
+      yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
+      isOpen = false
+      yield* Fiber.join(load)
+
+      const seats = yield* awaitSettled(shop)
+      expect(new Set(seats.map(({ orderId }) => orderId))).toEqual(new Set(orders))
+      yield* until(
+        Effect.sync(
+          () => new Set(parseCalls(processes, "mails").map(({ orderId }) => orderId)).size === orders.length
+        )
       )
-
-      const admin = yield* Admin.make({
-        endpoints: [31, 32, 33].map((offset) => `http://127.0.0.1:${base + offset}`),
-        timeout: "1 minute"
-      })
-      const openings = () => events().filter(({ text }) => text === "the shop opens")
-      const gaps: Array<number> = []
-      const ids: Array<string> = []
-      const results: Array<unknown> = []
-      for (let kill = 0; kill < kills; kill++) {
-        const at = kill % nodeIds.length
-        const victim = running[at]!
-        // All have joined the cluster and have work, so the other two are a quorum.
-        yield* Effect.forEach(running, ({ waitForOutput }) => waitForOutput(/ order /))
-        const count = Math.floor((orders * (kill + 1)) / kills) - ids.length
-        const numbers = Array.from({ length: count }, (_, index) => firstOrder + ids.length + index)
-        const placed = yield* Effect.provideContext(
-          Effect.forEach(numbers, place, { concurrency: "unbounded" }),
-          services
-        )
-        ids.push(...placed)
-        yield* victim.waitForOutput(new RegExp(`order (${numbers.join("|")}):`))
-
-        const isLeader = (yield* admin.status).nodeId === nodeIds[at]
-        const killed = `${nodeIds[at]} (${isLeader ? "leader" : "follower"}) killed`
-        const before = openings()
-        const killedMillis = Date.now() - startMillis
-        victim.kill("SIGKILL")
-        yield* victim.ended
-        const seconds = (millis: number) => `${((millis - killedMillis) / 1000).toFixed(2)} s`
-        if (before.at(-1)?.nodeId === nodeIds[at]) {
-          yield* until(Effect.sync(() => openings().length > before.length))
-          gaps.push(openings().at(-1)!.millis - killedMillis)
-          yield* Console.log(
-            `${killed}: the singleton ran elsewhere after ${seconds(openings().at(-1)!.millis)}`
-          )
-        }
-        const ended = yield* Effect.forEach(placed, resultOf, { concurrency: 10 }).pipe(
-          Effect.provideContext(services)
-        )
-        results.push(...ended)
-        yield* Console.log(`${killed}: all orders were sent after ${seconds(Date.now() - startMillis)}`)
-        if (kill < kills - 1) running[at] = yield* startNode(nodeIds[at]!)
+      for (const verb of ["charges", "mails"] as const) {
+        const calls = parseCalls(processes, verb)
+        expect(orders.filter((orderId) => countKeys(calls, orderId) !== 1)).toEqual([])
+        yield* Console.log(`${holds} holds, ${orders.length} orders, ${calls.length} ${verb}`)
       }
 
-      expect(results.length).toBe(orders)
-      expect(results.every((result) => Exit.isExit(result) && Exit.isSuccess(result))).toBe(true)
-      // An order that ended again would have another time.
-      const again = yield* Effect.provideContext(Effect.forEach(ids, resultOf, { concurrency: 10 }), services)
-      expect(again).toEqual(results)
-      expect(overlapsIn(events())).toEqual([])
-      yield* Console.log(`${repeatedIn(events()).length} steps were done again after a crash`)
-      yield* Console.log(`gaps of the singleton, ms: ${gaps.toSorted((a, b) => a - b).join(" ")}`)
-    }).pipe(Effect.provide(FetchHttpClient.layer)),
-  kills * 180_000
-)
+      // n4 replaces n1. It then answers for both machines.
+      yield* start(4)
+      yield* kill([1])
+      const voters = [2, 3, 4].map((n) => `n${n}=${address(n)}`)
+      yield* until(Effect.isSuccess(Http.request("GET", `${url(4)}/readyz`)))
+      yield* command("member", "replace", ...voters, "--endpoint", url(2), "--endpoint", url(3))
+      yield* Http.awaitReady(url(4))
+      const status = yield* command("status", "--endpoint", url(4))
+      const metrics = (yield* Http.request("GET", `${url(4)}/metrics`)).text
+      for (const { key } of machines) {
+        expect(status).toContain(key)
+        expect(metrics).toContain(`machine="${key}"`)
+      }
+      expect(metrics).toContain("cluster_workflows{")
+      expect((yield* Http.request("GET", `${url(4)}/workflows`)).text).toContain("Payment")
+      expect(yield* command("workflows", "list", "--endpoint", `raft://${address(14)}`)).toContain("Payment")
+      const stale = { consistency: "stale" } as const
+      yield* Effect.gen(function* () {
+        expect(yield* (yield* Shop).Seats(undefined, stale)).toEqual(seats)
+        const counts = yield* (yield* ClusterMachine).CountWorkflows(undefined, stale)
+        expect(counts.reduce((sum, { count }) => sum + count, 0)).toBe(orders.length)
+      }).pipe(Effect.provide(yield* connect([4])))
+      yield* kill([2, 3, 4])
 
-scenario("the shop: a singleton that was suspended does nothing more when another one has taken over", () =>
-  Effect.gen(function* () {
-    const [directory, base] = [yield* temporaryDirectory, yield* freeBase]
-    const startMillis = Date.now()
-    const processes = yield* Effect.forEach(["n1", "n2", "n3"], (nodeId) =>
-      startExample(directory, "shop/node.ts", [nodeId, String(base)])
-    )
-    const customers = () =>
-      eventsOf(processes, startMillis).filter(({ text }) => /a customer|shop opens/.test(text))
-    // All three have their shards.
-    yield* Effect.forEach(processes, ({ waitForOutput }) => waitForOutput(/ order /))
-    const seen = customers().length
-    yield* until(Effect.sync(() => customers().length > seen + 1))
-
-    const { nodeId } = customers().at(-1)!
-    const suspended = processes[Number(nodeId.slice(1)) - 1]!
-    suspended.kill("SIGSTOP")
-    yield* until(Effect.sync(() => customers().at(-1)!.nodeId !== nodeId))
-    const before = customers().length
-    suspended.kill("SIGCONT")
-
-    // It joins again and gets its shard back. What it does then belongs to a new singleton.
-    const next = () =>
-      customers()
-        .slice(before)
-        .find((event) => event.nodeId === nodeId)
-    yield* until(Effect.sync(() => next() !== undefined))
-    expect(next()!.text).toBe("the shop opens")
-  })
+      const unpaid = yield* Effect.forEach(
+        backups,
+        (backup, at) => checkBackup(backup, base + restoredOffsets[2 * at]!),
+        {
+          concurrency: "unbounded"
+        }
+      )
+      yield* Console.log(
+        `${backups.length} backups restored; payments that were under way in each: ${unpaid.join(" ")}`
+      )
+      expect(Math.max(...unpaid)).toBeGreaterThan(0)
+    }),
+  rounds * 240_000
 )
 
 scenario("the shop: its processes end with the process that has started them", () =>
   Effect.gen(function* () {
     const base = yield* freeBase
     const shop = yield* startExample(yield* temporaryDirectory, "shop/main.ts", [String(base)])
-    yield* shop.waitForOutput(/the shop opens/)
+    yield* shop.waitForOutput(/mails order/)
     shop.kill("SIGTERM")
     yield* shop.ended
     expect(yield* Ports.taken(portOffsets.map((offset) => base + offset))).toEqual([])

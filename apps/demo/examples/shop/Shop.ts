@@ -1,72 +1,76 @@
-/** A shop. Its orders are paid, packed and sent, whichever process crashes meanwhile. */
-import { Clock, Console, Cron, DateTime, Effect, Layer, Schedule, Schema } from "effect"
-import { ClusterCron, ClusterSchema, Entity, MessageRetention, Singleton } from "effect/cluster"
-import { Rpc } from "effect/rpc"
-import { Activity, DurableClock, Workflow } from "effect/workflow"
+/** The seats and orders of a ticket shop, in SQLite. Its commands schedule what has to happen next. */
+import { Schema } from "effect"
+import { SqlMachine } from "@effect-raft/sqlite"
 
-/** Prints the time, the process and what happens there. */
-const print = (text: string) =>
-  Effect.flatMap(DateTime.now, (now) =>
-    Console.log(`${DateTime.formatIso(now).slice(11, 23)} ${process.argv[2]} ${text}`)
-  )
+export class SeatTaken extends Schema.TaggedError<SeatTaken>()("SeatTaken", {}) {}
+export class NotHeld extends Schema.TaggedError<NotHeld>()("NotHeld", {}) {}
 
-/** A sharded entity: the shelf of a product is on one process, and packs one order after the other. */
-const Shelf = Entity.make("Shelf", [
-  Rpc.make("Pack", { payload: { order: Schema.Int }, primaryKey: ({ order }) => `${order}` })
-]).annotateRpcs(ClusterSchema.Persisted, true)
+const hold = { seat: Schema.String, user: Schema.String }
+const order = { orderId: Schema.Int }
 
-const ShelfLive = Shelf.toLayer({
-  Pack: ({ address, payload: { order } }) =>
-    Effect.gen(function* () {
-      yield* print(`order ${order}: packing ${address.entityId}`)
-      yield* Effect.sleep("100 millis")
-      yield* print(`order ${order}: packed ${address.entityId}`)
-    })
+const Seat = Schema.Struct({
+  seat: Schema.String,
+  status: Schema.Literals(["held", "paying", "sold"]),
+  orderId: Schema.NullOr(Schema.Int)
 })
 
-/** The shelf forgets after an hour what it has packed. */
-const ShelfRetention = MessageRetention.make({ entity: Shelf, retention: "1 hour" })
-
-/** A durable workflow: if its process crashes, another one continues after the last completed step. */
-export const Order = Workflow.make("Order", {
-  payload: { order: Schema.Int, product: Schema.String },
-  success: Schema.DateTimeUtc,
-  idempotencyKey: ({ order }) => `${order}`
-})
-
-const OrderLive = Order.toLayer(
-  Effect.fnUntraced(function* ({ order, product }) {
-    yield* Activity.make({ name: "pay", execute: print(`order ${order}: paid`) })
-    const shelf = (yield* Shelf.client)(product)
-    const pack = shelf.Pack({ order }).pipe(Effect.retry(Schedule.spaced("1 second")), Effect.orDie)
-    yield* Activity.make({ name: "pack", execute: pack })
-    yield* DurableClock.sleep({ name: "courier", duration: "3 seconds", inMemoryThreshold: 0 })
-    const send = Effect.andThen(print(`order ${order}: sent`), DateTime.now)
-    return yield* Activity.make({ name: "send", success: Schema.DateTimeUtc, execute: send })
-  })
-)
-
-/** A singleton: the customers, on one process at a time. They order something every second. */
-const Customers = Singleton.make(
-  "customers",
-  Effect.gen(function* () {
-    yield* print("the shop opens")
-    while (true) {
-      const order = Math.floor((yield* Clock.currentTimeMillis) / 1000) % 1_000_000
-      const product = ["apples", "bread", "cheese"][order % 3]!
-      yield* print(`order ${order}: a customer wants ${product}`)
-      // It fails while the processes have no quorum. The next customer tries again.
-      yield* Effect.ignoreCause(Order.execute({ order, product }, { discard: true }), { log: "Warn" })
-      yield* Effect.sleep("1 second")
+export class Shop extends SqlMachine.Service<Shop>()("tickets/Shop", {
+  schema: `
+    CREATE TABLE seats (seat TEXT PRIMARY KEY, user TEXT NOT NULL, status TEXT NOT NULL) STRICT;
+    CREATE TABLE orders (id INTEGER PRIMARY KEY, seat TEXT NOT NULL UNIQUE, user TEXT NOT NULL) STRICT`,
+  jobs: { Pay: { payload: order }, Mail: { payload: order } },
+  commands: {
+    Hold: {
+      payload: {
+        ...hold,
+        seconds: Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 600 })))
+      },
+      error: SeatTaken,
+      apply: (sql, { seat, seconds = 600, user }, meta) => {
+        if (sql.run`INSERT OR IGNORE INTO seats VALUES (${seat}, ${user}, 'held')` === 0)
+          return { error: new SeatTaken() }
+        meta.schedule("Release", { seat }, { after: `${seconds} seconds`, key: seat })
+        return undefined
+      }
+    },
+    Release: {
+      payload: { seat: Schema.String },
+      apply: (sql, { seat }) => void sql.run`DELETE FROM seats WHERE seat = ${seat} AND status = 'held'`
+    },
+    Checkout: {
+      payload: hold,
+      success: Schema.Int,
+      error: NotHeld,
+      apply: (sql, { seat, user }, meta) => {
+        // A customer who clicks twice gets the same order.
+        const known = sql.get<{ id: number }>`SELECT id FROM orders WHERE seat = ${seat} AND user = ${user}`
+        if (known !== undefined) return { success: known.id }
+        if (sql.run`UPDATE seats SET status = 'paying' WHERE seat = ${seat} AND user = ${user}` === 0)
+          return { error: new NotHeld() }
+        const { id } = sql.get<{
+          id: number
+        }>`INSERT INTO orders (seat, user) VALUES (${seat}, ${user}) RETURNING id`!
+        meta.cancel(seat)
+        meta.schedule("Pay", { orderId: id })
+        return { success: id }
+      }
+    },
+    Settle: {
+      payload: order,
+      apply: (sql, { orderId }, meta) => {
+        const changed = sql.run`
+          UPDATE seats SET status = 'sold'
+          WHERE status = 'paying' AND seat = (SELECT seat FROM orders WHERE id = ${orderId})`
+        if (changed > 0) meta.schedule("Mail", { orderId })
+      }
     }
-  })
-)
-
-/** A cron job: each time on one of the processes. */
-const Newsletter = ClusterCron.make({
-  name: "newsletter",
-  cron: Cron.parseUnsafe("*/10 * * * * *"),
-  execute: print("the newsletter is sent")
-})
-
-export const Shop = Layer.mergeAll(ShelfLive, ShelfRetention, OrderLive, Customers, Newsletter)
+  },
+  queries: {
+    Seats: {
+      success: Schema.Array(Seat),
+      read: (sql) =>
+        sql.all<typeof Seat.Type>`
+          SELECT seat, status, id AS orderId FROM seats LEFT JOIN orders USING (seat) ORDER BY seat`
+    }
+  }
+}) {}

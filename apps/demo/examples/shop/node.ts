@@ -1,25 +1,38 @@
-/** One of the three processes: a node of the replicated state machine, and a runner of Effect's cluster. */
-import { Layer } from "effect"
+/** One of the shop's three processes: `node node.ts n1`. A further one, such as n4, waits until it is made a member. */
+import { Console, Layer } from "effect"
 import { RaftCluster } from "@effect-raft/cluster"
 import { Dashboard } from "@effect-raft/dashboard"
 import { NodeRaft } from "@effect-raft/node"
 import { NodeRuntime } from "@effect/platform-node"
-import { Shop } from "./Shop.ts"
+import { App, machines, Providers } from "./App.ts"
 
 const [nodeId = "n1", basePort = "7000"] = process.argv.slice(2)
 const address = (offset: number) => `127.0.0.1:${Number(basePort) + offset}`
 const own = (offset: number) => address(offset + Number(nodeId.slice(1)))
+const members = { n1: address(1), n2: address(2), n3: address(3) }
 
-const cluster = RaftCluster.layer({
+const node = NodeRaft.layer(machines, {
   nodeId,
-  members: { n1: address(1), n2: address(2), n3: address(3) },
+  ...(nodeId in members ? { members } : { join: true, address: own(0) }),
   clients: own(10),
-  runner: own(20),
   http: own(30),
-  directory: `data/shop/${nodeId}`,
+  directory: `data/shop/${nodeId}`
+})
+
+const runner = RaftCluster.layer({
+  runner: own(20),
   keepFinished: "1 hour",
   fastFailover: true,
   sharding: { shardLockExpiration: "6 seconds" }
 })
-const app = Layer.merge(Shop, Dashboard.layer).pipe(Layer.provideMerge(cluster))
+
+const providers = Layer.succeed(Providers, {
+  charge: (orderId, key) => Console.log(`${nodeId} charges order ${orderId} with key ${key}`),
+  mail: (orderId, key) => Console.log(`${nodeId} mails order ${orderId} with key ${key}`)
+})
+
+const app = Layer.merge(App, Dashboard.layer).pipe(
+  Layer.provide([runner, providers]),
+  Layer.provideMerge(node)
+)
 NodeRuntime.runMain(NodeRaft.launch(app))

@@ -1,0 +1,60 @@
+import { Effect, Layer } from "effect"
+import { TestClock } from "effect/testing"
+import { RaftCluster } from "@effect-raft/cluster"
+import { StateMachine } from "@effect-raft/core"
+import { RaftTest } from "@effect-raft/testing"
+import { assert, it } from "@effect/vitest"
+import { App, machines, Providers } from "./App.ts"
+import { Shop } from "./Shop.ts"
+
+/** The application, with providers that record their calls. */
+const makeApp = () => {
+  const calls: Array<string> = []
+  const providers = Layer.succeed(Providers, {
+    charge: (orderId) => Effect.sync(() => void calls.push(`charge ${orderId}`)),
+    mail: (orderId) => Effect.sync(() => void calls.push(`mail ${orderId}`))
+  })
+  return { calls, app: Layer.provide(App, [RaftCluster.layerMemory, providers]) }
+}
+
+it.effect("a checkout is charged, settled and confirmed", () => {
+  const { app, calls } = makeApp()
+  return Effect.gen(function* () {
+    const shop = yield* Shop
+    yield* shop.Hold({ seat: "a1", user: "ann" })
+    assert.strictEqual((yield* Effect.flip(shop.Checkout({ seat: "a1", user: "bob" })))._tag, "NotHeld")
+    yield* shop.Checkout({ seat: "a1", user: "ann" })
+    yield* TestClock.adjust("5 seconds")
+    assert.deepEqual(calls, ["charge 1", "mail 1"])
+  }).pipe(Effect.provide(Layer.provideMerge(app, StateMachine.layerMemory(machines))))
+})
+
+it.effect(
+  "the leader is killed between a checkout and its job: the order is paid, and a hold ends after ten minutes",
+  () =>
+    Effect.gen(function* () {
+      const { app, calls } = makeApp()
+      // Rare heartbeats make the ten minutes pass quickly.
+      const config = { electionTimeout: "5 seconds", heartbeatInterval: "1 second" } as const
+      const cluster = yield* RaftTest.make(machines, { app, config })
+      const shop = cluster.client(Shop)
+      const leader = yield* cluster.awaitLeader({ within: "1 minute" })
+      yield* shop.Hold({ seat: "a1", user: "ann" })
+      yield* shop.Hold({ seat: "a2", user: "bob" })
+
+      // The job needs a write of its own to start the workflow, and is not that far when the command returns.
+      yield* cluster.setLinks({ requestDelay: ["10 millis", "10 millis"] })
+      yield* cluster.at(Shop, leader).Checkout({ seat: "a1", user: "ann" })
+      const pending = yield* cluster.machineNode(Shop, leader).status
+      yield* cluster.kill(leader)
+      assert.strictEqual(pending.schedule.count, 2, "the payment of a1, and the release of a2")
+      assert.deepEqual(calls, [])
+      yield* cluster.until("the ticket is mailed", () => calls.length === 2, { within: "30 seconds" })
+      assert.deepEqual(calls, ["charge 1", "mail 1"])
+
+      yield* cluster.advance("9 minutes")
+      assert.strictEqual((yield* Effect.flip(shop.Hold({ seat: "a2", user: "eve" })))._tag, "SeatTaken")
+      yield* cluster.advance("1 minute")
+      assert.deepEqual(yield* shop.Seats(), [{ seat: "a1", status: "sold", orderId: 1 }])
+    })
+)
