@@ -93,3 +93,12 @@ export const app: Layer.Layer<never, never, StateMachine.Services<typeof machine
     })
   })
 )
+
+/** Sells a seat and returns the order. It leaves a job, and a timer in each kind of machine. */
+export const sell = Effect.fnUntraced(function* (seat: number) {
+  const shop = yield* Shop
+  yield* (yield* Visitors).Enter({ millis: 300 })
+  yield* shop.Hold({ seat: -seat, millis: 300 })
+  yield* shop.Hold({ seat, millis: 3_600_000 })
+  return yield* shop.Checkout({ seat })
+})

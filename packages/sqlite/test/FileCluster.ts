@@ -1,0 +1,67 @@
+/** Nodes in this process with real directories, which are connected by the transport in memory. */
+import { type RaftConfig, RaftNode, RaftTransport, StateMachine } from "@effect-raft/core"
+import { FileStorage } from "@effect-raft/storage-file"
+import * as Context from "effect/Context"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Layer from "effect/Layer"
+import * as Metric from "effect/Metric"
+import * as Schedule from "effect/Schedule"
+import * as Scope from "effect/Scope"
+import * as NodePath from "node:path"
+import { temporaryDirectory } from "./files/support.ts"
+
+export const waitUntil = <A, E, R>(read: Effect.Effect<A, E, R>, until: (value: A) => boolean) =>
+  Effect.repeat(read, { until: (value) => until(value), schedule: Schedule.spaced(10) })
+
+/** The nodes stop when the Scope closes. */
+export const make = Effect.fnUntraced(function* (
+  nodeIds: ReadonlyArray<string>,
+  config?: RaftConfig.RaftConfig
+) {
+  const root = yield* temporaryDirectory
+  const transport = Layer.succeedContext(yield* Layer.build(Layer.fresh(RaftTransport.layerMemory)))
+  const parent = yield* Effect.scope
+  const members = Object.fromEntries(nodeIds.map((id) => [id, id]))
+  const running = new Map<
+    string,
+    { readonly scope: Scope.Closeable; readonly node: RaftNode.RaftNode["Service"] }
+  >()
+  const directoryOf = (nodeId: string) => NodePath.join(root, nodeId)
+
+  const stop = (nodeId: string) =>
+    Effect.suspend(() => {
+      const found = running.get(nodeId)
+      running.delete(nodeId)
+      return found === undefined ? Effect.void : Scope.close(found.scope, Exit.void)
+    })
+
+  /** Starts or restarts a node, and returns its services. One that is not in `nodeIds` joins. */
+  const start = <const M extends StateMachine.Machines>(nodeId: string, machines: M) =>
+    Effect.gen(function* () {
+      yield* stop(nodeId)
+      const scope = yield* Scope.fork(parent)
+      const layer = StateMachine.layer(machines, {
+        nodeId,
+        ...(nodeId in members ? { members } : { join: true, address: nodeId }),
+        config: { electionTimeout: "2 seconds", requestTimeout: "1 minute", ...config }
+      }).pipe(Layer.provide([transport, FileStorage.layer({ directory: directoryOf(nodeId) })]))
+      const context = yield* Layer.buildWithScope(Layer.fresh(layer), scope).pipe(
+        Effect.provideService(Metric.MetricRegistry, new Map()),
+        Effect.onError(() => Scope.close(scope, Exit.void))
+      )
+      running.set(nodeId, { scope, node: Context.getUnsafe(context, RaftNode.RaftNode) })
+      return context
+    })
+
+  const findLeader = Effect.map(
+    Effect.suspend(() => Effect.forEach(running.values(), ({ node }) => node.status)),
+    (all) => all.find(({ role }) => role === "Leader")?.nodeId
+  )
+  const leader = Effect.map(
+    waitUntil(findLeader, (id) => id !== undefined),
+    (id) => running.get(id!)!.node
+  )
+
+  return { directoryOf, start, stop, leader }
+})
