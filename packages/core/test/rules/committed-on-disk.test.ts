@@ -72,6 +72,23 @@ describe("a restarted node", () => {
     expect(() => Snapshotting.reconcile(recoveredWith(3), () => {})).toThrow("replace the committed entry")
   })
 
+  it("drops the entries of a removed machine if it crashed between the snapshot and the compaction", () => {
+    const recovered = NodeState.initial({
+      self: Build.id("n1"),
+      config: Build.config(),
+      membership: Build.membership({ voters: 3 }),
+      hardState: { currentTerm: term(1), votedFor: null },
+      base: Build.logBase(Build.start),
+      blocks: Build.blocks([1, 1, 1, 1]),
+      committed: index(0),
+      snapshot: { ...Build.snapshot(at(3, 1)), removed: [{ name: "test/Old", index: index(2) }] },
+      firstRequestId: 0,
+      readings: { nowMillis: 0, wallMillis: 0, jitter: 0 }
+    })
+    const { base, lastIndex } = Snapshotting.reconcile(recovered, () => {}).log
+    expect([base.index, lastIndex]).toEqual([2, 4])
+  })
+
   it("does not let a leader remove a committed entry (State Machine Safety)", () => {
     const node = follower({ term: 3, log: [1, 1, 2], committed: 2 })
     expect(node.receives("n2", append(at(1, 1), [3], 0)).log).toEqual([1, 1, 2])

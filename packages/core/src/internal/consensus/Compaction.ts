@@ -35,7 +35,8 @@ export const lastToDrop = (state: NodeState, snapshots: Snapshots, context: Read
   )
 
 /** A peer may lack a state machine that was removed, so it must get the snapshot instead of that machine's entries. */
-const lastRemoval = ({ removed }: SnapshotMeta): LogIndex.LogIndex => removed?.at(-1)?.index ?? LogIndex.zero
+export const lastRemoval = ({ removed }: SnapshotMeta): LogIndex.LogIndex =>
+  removed?.at(-1)?.index ?? LogIndex.zero
 
 /** The last index that can be removed, considering only the snapshot. */
 const lastToCover = (

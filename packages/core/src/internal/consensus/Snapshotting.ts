@@ -24,9 +24,16 @@ import * as StableStorage from "./StableStorage.ts"
 
 /**
  * Makes the log consistent with the snapshot when a node starts. After a crash between writing a snapshot and
- * compacting the log, the log may end before the snapshot, or may contain an entry that conflicts with it.
+ * compacting the log, the log may end before the snapshot, may contain an entry that conflicts with it, or may still have
+ * the entries of a state machine that was removed.
  */
-export const reconcile = (state: NodeState, emit: Emit): NodeState => {
+export const reconcile = (recovered: NodeState, emit: Emit): NodeState => {
+  const state = emptyIfReplaced(recovered, emit)
+  const index = state.snapshot === undefined ? LogIndex.zero : Compaction.lastRemoval(state.snapshot)
+  return index <= state.log.base.index ? state : compact(state, index, emit)
+}
+
+const emptyIfReplaced = (state: NodeState, emit: Emit): NodeState => {
   const { log, snapshot } = state
   if (snapshot === undefined || snapshot.lastIndex < log.base.index) return state
   const base: EntryId = { index: snapshot.lastIndex, term: snapshot.lastTerm }
@@ -67,6 +74,7 @@ export const isPossible = ({ data, offset, sizeBytes, snapshot, term }: InstallS
   (snapshot.machines ?? []).every(
     ({ scheduleBytes, sessionBytes }) => sessionBytes + scheduleBytes <= sizeBytes
   ) &&
+  (snapshot.removed ?? []).every(({ index }) => index <= snapshot.lastIndex) &&
   snapshot.lastTerm <= term &&
   snapshot.membership.voters.length > 0
 
