@@ -8,10 +8,12 @@ import * as Stream from "effect/Stream"
 import type { Digest } from "effect/crypto/Digest"
 import { messageOf } from "../../RaftError.ts"
 import { type Backup, BackupError, Unloadable } from "../backup/BackupFormat.ts"
-import type { Machine } from "../model/Machine.ts"
+import { CommandDefect, type Machine } from "../model/Machine.ts"
 import * as Signature from "../model/Signature.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { Replica } from "../node/Replica.ts"
 import { Replicas } from "../node/Replicas.ts"
+import { payloadOf } from "../schedule/ScheduleTable.ts"
 import { compile } from "./Compiler.ts"
 
 /**
@@ -52,7 +54,30 @@ const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
       throw new Error(`it was written with other Schemas for version ${version} of ${name}`)
     return machine ?? ignoreState(name, version)
   })
-  return new Replicas(machines).restore(meta)
+  const replicas = new Replicas(machines)
+  const restoration = replicas.restore(meta)
+  const finish = () => {
+    restoration.finish()
+    for (const replica of replicas.all) if (known.includes(replica.machine)) checkCommands(replica)
+  }
+  return { ...restoration, finish }
+}
+
+/** A command that cannot be decoded stops every node when it is due. One of an earlier version only fails. */
+const checkCommands = ({ machine, schedule, version }: Replica): void => {
+  for (const item of schedule.all()) {
+    if (item.isJob) continue
+    try {
+      if (machine.decodeAt === undefined) machine.command.decode(payloadOf(item))
+      else machine.decodeAt(version(), payloadOf(item))
+    } catch (cause) {
+      if (!(cause instanceof CommandDefect))
+        throw new Error(
+          `the scheduled item ${item.id} of ${machine.name} is no command: ${messageOf(cause)}`,
+          { cause }
+        )
+    }
+  }
 }
 
 /** Stands in for a state machine that the caller does not have. */

@@ -58,19 +58,22 @@ export const makeItem = (fields: ItemFields, payload: Uint8Array): Item => {
 export const payloadOf = ({ record }: Item): Uint8Array =>
   record.subarray(headBytes + record[13]! + record[14]! + 256 * record[15]!)
 
-const decodeItems = (section: Uint8Array): Array<Item> => {
+const decodeItems = (section: Uint8Array): Iterable<Item> => {
   const view = new DataView(section.buffer, section.byteOffset, section.byteLength)
-  const items: Array<Item> = []
+  const items = new Map<string, Item>()
   for (let at = 0; at < section.byteLength;) {
     const end = at + view.getUint32(at, true)
     const keyStart = at + headBytes + view.getUint8(at + 13)
     const keyEnd = keyStart + view.getUint16(at + 14, true)
     const dueMillis = view.getFloat64(at + 4, true)
-    if (keyEnd > end || end > section.byteLength || !Number.isFinite(dueMillis))
+    const id = decoder.decode(section.subarray(at + headBytes, keyStart))
+    // An entry could not name an id that is not ASCII, so the item would never end.
+    const isIdValid = id.length === keyStart - at - headBytes && !items.has(id)
+    if (keyEnd > end || end > section.byteLength || !Number.isFinite(dueMillis) || !isIdValid)
       throw new RangeError(`the scheduled item at byte ${at} is invalid`)
     const bits = view.getUint8(at + 12)
-    items.push({
-      id: decoder.decode(section.subarray(at + headBytes, keyStart)),
+    items.set(id, {
+      id,
       dueMillis,
       key: bits & flags.key ? decoder.decode(section.subarray(keyStart, keyEnd)) : undefined,
       isJob: (bits & flags.job) !== 0,
@@ -79,7 +82,7 @@ const decodeItems = (section: Uint8Array): Array<Item> => {
     })
     at = end
   }
-  return items
+  return items.values()
 }
 
 export class ScheduleTable {
