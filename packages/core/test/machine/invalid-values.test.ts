@@ -176,19 +176,36 @@ class Recursive extends StateMachine.Service<Recursive>()("test/Recursive", {
         const descend = (depth: number): number => descend(depth + 1) + 1
         return { state: descend(state) }
       }
+    },
+    /** The stack ends within `meta.schedule`. */
+    Plan: {
+      apply: (state, _, meta) => {
+        const options = {
+          get after(): number {
+            return this.after + 1
+          }
+        }
+        meta.schedule("Descend", {}, options)
+        return { state }
+      }
     }
   }
 }) {}
 
-it.effect("a handler that recurses without end stops the node, and the error says why and what to do", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Recursive, { size: 1, seed: "1" })
-    const [only] = cluster.nodeIds
-    yield* Effect.ignore(cluster.at(Recursive, only!).Descend())
-    const { message } = yield* Effect.flip(cluster.node(only!).failure)
-    assert.match(message, /the handler of Descend used up the stack .* others may have applied the command/)
-    assert.include(message, "start all nodes with the fixed binary")
-  })
+it.effect.each(["Descend", "Plan"] as const)(
+  "a handler that recurses without end (%s) stops the node, and the error says why and what to do",
+  (command) =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Recursive, { size: 1, seed: "1" })
+      const [only] = cluster.nodeIds
+      yield* Effect.ignore(cluster.at(Recursive, only!)[command]())
+      const { message } = yield* Effect.flip(cluster.node(only!).failure)
+      assert.match(
+        message,
+        new RegExp(`the handler of ${command} used up the stack .* others may have applied the command`)
+      )
+      assert.include(message, "start all nodes with the fixed binary")
+    })
 )
 
 it.effect("without a cluster a state machine has its newest version, and reports errors like a node", () =>

@@ -89,6 +89,10 @@ export const invalidCalls: ReadonlyArray<readonly [ReadonlyArray<unknown>, strin
   ...[-1, Number.NaN, Infinity, "soon", "-5 seconds", null, true, 1e300].map(
     (after) => [fire({ after }), "expected a duration from 0 to 1,000 years"] as const
   ),
+  // `Duration` takes each of these for zero.
+  ...[{ minutes: Number.NaN }, { minuts: 5 }, [Number.NaN, 0], new Date(0)].map(
+    (after) => [fire({ after }), "expected a duration from 0 to 1,000 years"] as const
+  ),
   [fire({ key: 1 }), "the key must be a well-formed string"],
   [fire({ key: "\ud800" }), "the key must be a well-formed string"],
   [fire({ delay: 5 }), "unknown option delay"]

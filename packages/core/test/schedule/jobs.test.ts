@@ -96,6 +96,19 @@ it.effect("jobs that keep failing do not hold up later ones, and an operator can
   }).pipe(inMemory)
 )
 
+it.effect("a job that succeeds after it has left the schedule proposes nothing", () =>
+  Effect.gen(function* () {
+    const node = yield* RaftNode
+    yield* Layer.build(Orders.layerJobs({ Pay, Mail: () => Effect.sleep("1 second") }))
+    yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
+    yield* TestClock.adjust(500)
+    yield* Orders.use((orders) => orders.Cancel({ key: "ann" }))
+    const { lastIndex } = yield* node.status
+    yield* TestClock.adjust("1 second")
+    assert.strictEqual((yield* node.status).lastIndex, lastIndex)
+  }).pipe(inMemory)
+)
+
 it.effect("without layerJobs a job waits and shows as overdue, and runs once the layer is there", () =>
   Effect.gen(function* () {
     yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))

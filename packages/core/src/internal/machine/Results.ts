@@ -11,7 +11,7 @@ import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import { AccessDenied, messageOf } from "../../RaftError.ts"
-import { CommandDefect, MissingReply } from "../model/Machine.ts"
+import { CommandDefect, isShortage, MissingReply } from "../model/Machine.ts"
 import type { PlainSchema, Structure } from "./Definition.ts"
 import type { AnyDefinition } from "./Implementation.ts"
 
@@ -153,10 +153,6 @@ export const attempt = <A>(handle: () => A, command = "a command"): A => {
     throw isShortage(cause) ? new HandlerExhausted(command, cause) : new CommandDefect(cause)
   }
 }
-
-/** Whether the stack or the memory of this process is exhausted. */
-const isShortage = (cause: unknown): cause is RangeError =>
-  cause instanceof RangeError && /call stack|allocation failed/i.test(cause.message)
 
 class HandlerExhausted extends Error {
   constructor(command: string, cause: RangeError) {

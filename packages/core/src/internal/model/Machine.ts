@@ -27,6 +27,10 @@ export class CommandDefect extends Error {
 /** The error that `apply` throws when a handler has changed a mutable state, but has returned no valid result. */
 export class MissingReply extends CommandDefect {}
 
+/** Whether the stack or the memory of this process is exhausted. Another node may have more, so this is no {@link CommandDefect}. */
+export const isShortage = (cause: unknown): cause is RangeError =>
+  cause instanceof RangeError && /call stack|allocation failed/i.test(cause.message)
+
 /** A command or query as a value. */
 export interface Tagged {
   readonly _tag: string

@@ -7,7 +7,7 @@ import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import { messageOf } from "../../RaftError.ts"
 import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
-import { CommandDefect, type Machine } from "../model/Machine.ts"
+import { CommandDefect, isShortage, type Machine } from "../model/Machine.ts"
 import { type Item, makeItem, maxTableBytes, type ScheduleTable } from "./ScheduleTable.ts"
 
 /** A command that is due goes into a log entry, which must fit into a message whatever `maxCommandBytes` is. */
@@ -71,6 +71,7 @@ export class Planner {
       const dueMillis = timestampMillis + toDelayMillis(after)
       this.add(makeItem({ id, dueMillis, key, isJob, isCancellable: cancellable }, bytes))
     } catch (cause) {
+      if (isShortage(cause)) throw cause
       throw new CommandDefect(`cannot schedule ${Formatter.format(name)}: ${messageOf(cause)}`)
     }
   }
@@ -118,9 +119,20 @@ const validateKey = (key: unknown): void => {
     throw new Error(`the key must be a well-formed string of at most ${maxKeyLength} characters`)
 }
 
+const units = ["weeks", "days", "hours", "minutes", "seconds", "milliseconds", "microseconds", "nanoseconds"]
+
+/** `Duration` takes NaN, an unknown unit and any other object, such as a `Date`, for zero. The item would then run at once. */
+const isMistakenForZero = (after: unknown): boolean => {
+  if (typeof after !== "object" || after === null || Duration.isDuration(after)) return Number.isNaN(after)
+  if (Array.isArray(after)) return after.some(Number.isNaN)
+  const parts = Object.entries(after)
+  return (
+    parts.length === 0 || parts.some(([unit, count]) => !units.includes(unit) || !Number.isFinite(count ?? 0))
+  )
+}
+
 const toDelayMillis = (after: Duration.Input): number => {
-  // `Duration` turns NaN into zero.
-  const duration = Number.isNaN(after) ? undefined : Option.getOrUndefined(Duration.fromInput(after))
+  const duration = isMistakenForZero(after) ? undefined : Option.getOrUndefined(Duration.fromInput(after))
   const millis = duration === undefined ? NaN : Duration.toMillis(duration)
   if (millis >= 0 && millis <= maxDelayMillis) return Math.ceil(millis)
   throw new Error(

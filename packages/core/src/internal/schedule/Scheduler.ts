@@ -133,8 +133,11 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
           handler(payload, { id: item.id, attempt: (failures.get(item)?.attempts ?? 0) + 1 })
         )
       })
-    const remove = ({ id }: Item) =>
-      Effect.orDie(Effect.retry(node.propose(toEntry(machine, id)), Schedule.spaced(retryMillis)))
+    // The item may be gone, also with its machine, whose proposals then fail for ever.
+    const remove = (item: Item) =>
+      Effect.suspend(() =>
+        table.get(item.id) === item ? Effect.asVoid(node.propose(toEntry(machine, item.id))) : Effect.void
+      ).pipe(Effect.retry(Schedule.spaced(retryMillis)), Effect.orDie)
     while (true) {
       // The permit first, so that a job that is cancelled while it waits does not begin.
       yield* permits.take(1)
