@@ -45,7 +45,9 @@ export class Shop extends SqlMachine.Service<Shop>()("test/Shop", {
     },
     Settle: {
       payload: order,
-      apply: (sql, { order }) => void sql.run`UPDATE orders SET isPaid = 1 WHERE id = ${order}`
+      apply: (sql, { order }) => {
+        sql.run`UPDATE orders SET isPaid = 1 WHERE id = ${order}`
+      }
     }
   }
 }) {}

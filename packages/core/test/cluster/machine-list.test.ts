@@ -112,10 +112,8 @@ describe("a machine that is added", () => {
         yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership({ to }))
         yield* cluster.advance("1 second")
         const { outcome, reason } = yield* Effect.flip(cluster.at(Pears, "n2").Add({ by: 1 }))
-        assert.deepInclude(
-          { ...reason, outcome },
-          { _tag: "MachineNotActive", machine: Pears.key, lacking: ["n3"], outcome: "none" }
-        )
+        assert.deepInclude(reason, { _tag: "MachineNotActive", machine: Pears.key, lacking: ["n3"] })
+        assert.strictEqual(outcome, "none")
       }
       assert.strictEqual((yield* cluster.machineNode(Pears, "n1").status).state, "Waiting")
       for (const [machine, expected] of [

@@ -2,7 +2,7 @@
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../src/StateMachine.ts"
 
-export class Rejected extends Schema.TaggedError<Rejected>()("Rejected", {}) {}
+class Rejected extends Schema.TaggedError<Rejected>()("Rejected", {}) {}
 
 const timer = { name: Schema.String, after: Schema.Finite, key: Schema.optional(Schema.String) }
 

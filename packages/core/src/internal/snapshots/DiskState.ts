@@ -112,7 +112,7 @@ export class DiskState {
       if (this.index < meta.lastIndex)
         return { offset: () => 0, write: () => Effect.void, commit: Effect.void }
       yield* Effect.tapError(this.files.flush, this.stop)
-      return yield* this.openMark(meta)
+      return yield* openMark(this.snapshots, this.files, meta)
     })
   }
 
@@ -137,7 +137,7 @@ export class DiskState {
       )
       this.position = position
       // This removes the snapshot, which is as large as the state.
-      const mark = yield* this.openMark({
+      const mark = yield* openMark(this.snapshots, this.files, {
         ...meta,
         machines: [...machines.slice(0, -1), withoutTables(section)]
       })
@@ -162,12 +162,6 @@ export class DiskState {
     return Position.codec.encode({ ...position, storeId: this.storeId! })
   }
 
-  private readonly openMark = (meta: SnapshotMeta) =>
-    this.snapshots.writer({
-      meta: { ...meta, onDiskBytes: Math.ceil(this.files.sizeBytes()) },
-      purpose: "Take"
-    })
-
   private readonly stop = (error: StorageError) => {
     this.isBroken = true
     return Deferred.fail(this.failed, error)
@@ -190,6 +184,9 @@ export const bytesOf = (reader: Pick<SnapshotReader, "read">, start: number, end
           (chunk) => [[chunk], Option.some(offset + chunk.byteLength)] as const
         )
   )
+
+const openMark = (snapshots: SnapshotStore, files: Files<unknown>, meta: SnapshotMeta) =>
+  snapshots.writer({ meta: { ...meta, onDiskBytes: Math.ceil(files.sizeBytes()) }, purpose: "Take" })
 
 const isIn = ({ machines = [] }: SnapshotMeta, name: string): boolean =>
   machines.some((each) => each.name === name)
