@@ -122,8 +122,8 @@ it.effect("without layerJobs a job waits and shows as overdue, and runs once the
 
 it.effect("a missing or misspelt handler does not compile, and fails the layer", () =>
   Effect.gen(function* () {
-    const messageOf = (layer: ReturnType<typeof Orders.layerJobs<{ Pay: typeof Pay; Mail: typeof Pay }>>) =>
-      Effect.map(Effect.flip(Layer.build(layer)), ({ message }) => message)
+    const messageOf = (layer: unknown) =>
+      Effect.map(Effect.flip(Layer.build(layer as Layer.Layer<never, Error>)), ({ message }) => message)
     // @ts-expect-error Mail has no handler
     assert.include(yield* messageOf(Orders.layerJobs({ Pay })), "the job Mail has no handler")
     // @ts-expect-error there is no such job
