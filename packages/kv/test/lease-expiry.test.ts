@@ -55,6 +55,20 @@ describe("a lease that is not renewed", () => {
     })
   )
 
+  it.effect("ends although an operator tries to cancel its expiry", () =>
+    Effect.gen(function* () {
+      const cluster = yield* start
+      yield* cluster.put("a", yield* cluster.grant(10_000))
+      const leader = cluster.node(yield* cluster.awaitLeader())
+      const [item, ...others] = yield* leader.scheduled()
+      assert.deepStrictEqual([item?.name, others], ["LeaseExpire", []])
+      const { message } = yield* Effect.flip(cluster.drive(leader.cancelScheduled(item!.id)))
+      assert.include(message, "cannot be cancelled")
+      yield* cluster.advance("10200 millis")
+      assert.isFalse(yield* cluster.has("a"))
+    })
+  )
+
   it.effect("gets two seconds from the next leader, which ends it", () =>
     Effect.gen(function* () {
       const cluster = yield* start
