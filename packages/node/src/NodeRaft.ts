@@ -250,6 +250,7 @@ export const launch = <A, E, R>(
       )
     }).pipe(
       Effect.provide(app),
+      Effect.tapError(Launch.dropStackOfMistake),
       Effect.provideService(IsStarting, () => running === undefined),
       Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? Launch.afterStop(running) : Effect.void))
     )

@@ -1,7 +1,8 @@
 /**
  * What `NodeRaft.launch` does while the node runs, and when it stops.
  */
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { BinaryTooOld, IncompatibleSchema, type RaftError } from "@effect-raft/core/RaftError"
 import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as DateTime from "effect/DateTime"
 import type * as Duration from "effect/Duration"
@@ -35,6 +36,17 @@ export const handOver = <A, E>(
   transfer: Effect.Effect<A, E>,
   electionTimeout: Duration.Input
 ): Effect.Effect<void> => Effect.ignore(Effect.timeoutOption(transfer, electionTimeout))
+
+/** `runMain` prints an error with its stack. For wrong options or a wrong binary, that would only show the library's checks. */
+export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
+  Effect.sync(() => {
+    if (
+      error instanceof InvalidOptions ||
+      error instanceof IncompatibleSchema ||
+      error instanceof BinaryTooOld
+    )
+      error.stack = `${error.name}: ${error.message}`
+  })
 
 /**
  * Runs after an interruption, when the layers are released. Fails if the node has failed meanwhile.
