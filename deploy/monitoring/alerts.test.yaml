@@ -198,3 +198,39 @@ tests:
         eval_time: 28m
         exp_samples: [{ labels: '{alertname="MessagesFull"}', value: 1 }]
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: [] }
+
+  - name: an overdue item, a schedule that fills, and a job that fails under two leaders are reported until they are gone
+    interval: 30s
+    input_series:
+      - { series: 'raft_healthy{job="effect-raft",group="default",node="n1"}', values: 1x120 }
+      - {
+          series: 'raft_schedule_overdue_seconds{job="effect-raft",group="default",node="n1",machine="app/Shop"}',
+          values: 0+30x60 0x59
+        }
+      - {
+          series: 'raft_schedule_bytes{job="effect-raft",group="default",node="n1",machine="app/Shop"}',
+          values: 6000000+30000x60 100x59
+        }
+      - {
+          series: 'raft_failing_jobs{job="effect-raft",group="default",node="n1",machine="app/Shop"}',
+          values: 1x23 0x96
+        }
+      - {
+          series: 'raft_failing_jobs{job="effect-raft",group="default",node="n3",machine="app/Shop"}',
+          values: 0x24 1x35 0x59
+        }
+      # This node is cut off, and its state is old.
+      - { series: 'raft_healthy{job="effect-raft",group="default",node="n2"}', values: 0x120 }
+      - {
+          series: 'raft_schedule_overdue_seconds{job="effect-raft",group="default",node="n2",machine="app/Shop"}',
+          values: 0+30x120
+        }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 8m, exp_samples: [] }
+      - expr: count by (alertname, machine) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="ScheduleOverdue",machine="app/Shop"}', value: 1 }
+          - { labels: '{alertname="ScheduleAlmostFull",machine="app/Shop"}', value: 1 }
+          - { labels: '{alertname="JobsFail",machine="app/Shop"}', value: 1 }
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: [] }

@@ -127,6 +127,29 @@ groups:
         annotations:
           summary: "Failed workflows in {{ $labels.job }}: {{ $value }}"
 
+      - alert: ScheduleOverdue
+        # A node that is cut off sees no item run, so its value grows. A job counts while it runs: raise the limit above the longest one.
+        expr: max by (job, group, machine) (raft_schedule_overdue_seconds and on (job, group, node) raft_healthy == 1) > 600
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: A scheduled item of {{ $labels.machine }} in {{ $labels.job }} has been due for {{ $value | humanizeDuration }}
+
+      - alert: ScheduleAlmostFull
+        expr: max by (job, group, machine) (raft_schedule_bytes) / (8 * 1024 * 1024) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The schedule of {{ $labels.machine }} in {{ $labels.job }} uses {{ $value | humanizePercentage }} of its 8 MiB, at which commands that schedule fail
+
+      - alert: JobsFail
+        # Only the leader knows them, and a new one has to try each job first.
+        expr: max by (job, group, machine) (max_over_time(raft_failing_jobs[1m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Failing jobs of {{ $labels.machine }} in {{ $labels.job }}: {{ $value }}. `effect-raft status` shows an error"
+
       - alert: SnapshotsFail
         # A node tries again after at most 5 minutes.
         expr: sum by (job, node, purpose) (increase(raft_snapshots_failed_total[15m])) > 0

@@ -139,7 +139,7 @@ describe("a restore", () => {
         [/lastIndex in its header is 9007199254740990/, { lastIndex: 2 ** 53 - 2, lastTerm: 2 ** 53 - 1 }],
         [/lastTerm in its header/, { lastTerm: 2 ** 53 - 1 }],
         [/lastTimestampMillis in its header/, { lastTimestampMillis: 1e300 }],
-        [/the sessions have 1000000/, withSection({ sessionBytes: 1_000_000 })],
+        [/the sessions and the schedule have \d{7}/, withSection({ sessionBytes: 1_000_000 })],
         [/the state is in other files/, { onDiskBytes: 1 }],
         [/version 7/, withSection({ version: 7 })],
         [/other Schemas/, withSection({ signatureHash: 1 })],

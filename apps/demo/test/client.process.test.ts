@@ -172,7 +172,10 @@ describe("the commands of a client", () => {
         expect.stringMatching(new RegExp(`^${gone.url} +no answer$`)),
         expect.stringMatching(
           new RegExp(`^${place.url} +n1 +voter +Leader +1 +n1 +\\d+ +\\d+ +\\d+ +[\\d.]+ms +Healthy$`)
-        )
+        ),
+        "",
+        expect.stringMatching(/^MACHINE +STATE +VERSION +SCHEDULED +BYTES +OLDEST OVERDUE$/),
+        expect.stringMatching(/^effect-raft\/kv\/KvMachine +Active +0 +0 +0 +-$/)
       ])
       const json = JSON.parse(
         String((yield* InProcess.run(["status", "--json", ...both])).outputLines[0])
@@ -209,7 +212,8 @@ describe("the commands of a client", () => {
       yield* client("put", "k", "v")
       const { code, errorLines, outputLines } = yield* client("status")
       expect(code).toBe(0)
-      expect(String(outputLines[0]).split("\n").slice(1)).toEqual([
+      const [nodeTable = ""] = String(outputLines[0]).split("\n\n")
+      expect(nodeTable.split("\n").slice(1)).toEqual([
         expect.stringMatching(new RegExp(`^${first!.url} +n1 +voter +(Leader|Follower) `)),
         expect.stringMatching(new RegExp(`^${second!.url} +n2 +voter +(Leader|Follower) `)),
         expect.stringMatching(new RegExp(`^${third!.url} +n3 +voter +no answer$`)),

@@ -153,7 +153,7 @@ describe("effect-raft member", () => {
         "--endpoint",
         place!.url,
         "--timeout",
-        "1"
+        "1000"
       ])
       expect(ended.code).toBe(3)
       expect(ended.errorLines.join()).toMatch(/No leader found: .*ECONNREFUSED/)

@@ -94,6 +94,7 @@ for (const { machine, read } of machines)
       const { commands, queries, streams } = Payloads.encoded(implementation, new Values(seed, hints), 1)
       const values = new Values(seed, [
         ...hints,
+        machine.key,
         ...[commands[0], queries[0]].filter(Predicate.isNotUndefined),
         implementation.machine.command.decode(commands[0]!),
         ...[streams[0], { from: "" }, ...new Values(seed).derive(Schema.Uint8Array)].map(

@@ -5,6 +5,7 @@
  */
 import { expect } from "@effect/vitest"
 import type { Kv } from "@effect-raft/kv/Kv"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as Console from "effect/Console"
@@ -69,7 +70,7 @@ const fill = Effect.fnUntraced(function* (kv: Kv["Service"]) {
 })
 
 /** No id of a member, because a valid change of the membership could leave the cluster without a quorum. */
-const values = new Values(seed, ["n9", "large/0", "large/", "small0", "127.0.0.1:1", 1, 5000])
+const values = new Values(seed, ["n9", KvMachine.key, "large/0", "large/", "small0", "127.0.0.1:1", 1, 5000])
 
 /** Sends each request to a random node, and on to the leader if that node says so. Returns the GETs that succeeded. */
 const fuzzRoutes = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {

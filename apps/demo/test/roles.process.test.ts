@@ -110,6 +110,8 @@ describe("a client", () => {
       const reader = issue("rita", "reader")
       const questions = yield* Requests.httpQuestions
       const readable = /^(GET|HEAD|OPTIONS) /
+      // Keys and errors of scheduled items may contain the application's data.
+      const forOperators = /^(GET|HEAD) \/(schedule|machines|leader\/machines)$/
       for (const { clientsPort, httpPort } of places) {
         const asReader = Requests.makeHttp(httpPort, reader)
         yield* Effect.forEach(
@@ -117,7 +119,8 @@ describe("a client", () => {
           (question) =>
             Effect.map(asReader(question), ({ status, text }) => {
               const name = `${question.method} ${question.path}`
-              if (readable.test(name)) expect(status, name).not.toBe(403)
+              if (forOperators.test(name)) expect(status, name).toBe(403)
+              else if (readable.test(name)) expect(status, name).not.toBe(403)
               // The path does not accept the method or the type of the body, so nothing was done either.
               else expect([403, 405, 415], `${name}: ${text}`).toContain(status)
             }),

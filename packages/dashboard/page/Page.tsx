@@ -5,6 +5,7 @@ import * as Actions from "./actions.ts"
 import { leaderOf } from "./frames.ts"
 import { Keys } from "./Keys.tsx"
 import { Logs } from "./Logs.tsx"
+import { Machines } from "./Machines.tsx"
 import { NodeDialog } from "./NodeDialog.tsx"
 import { Past } from "./Past.tsx"
 import { obstacleTo } from "./sentences.ts"
@@ -61,6 +62,7 @@ export const Page = () => {
               </div>
             </section>
             <Past frame={frame} />
+            {frame.machines !== undefined && <Machines machines={frame.machines} role={hello.role} />}
             {frame.keys !== null && <Keys obstacle={obstacleTo("change keys", hello)} />}
             <NodeDialog frame={frame} hello={hello} />
           </>

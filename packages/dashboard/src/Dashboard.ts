@@ -1,6 +1,6 @@
 /**
- * The web page of a node, for any state machine: who leads, how many nodes may fail, the logs, and the rate and latency of
- * writes. Where the node serves the key-value store, the page also shows the keys, and with
+ * The web page of a node, for any state machine: who leads, how many nodes may fail, the logs, the rate and latency of
+ * writes, and the schedule of each machine. Where the node serves the key-value store, the page also shows the keys, and with
  * `RaftWorkflowsHttp` the workflows.
  *
  * Until a page is opened, it costs a node one fiber, which wakes up at elections and membership changes. Everything else is
@@ -64,7 +64,7 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
     )
     // After a failure, the next request tries again: the process may only have had too many open files.
     const handlers = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
-    for (const name of ["page", "files", "events", "reports", "leader"] as const)
+    for (const name of ["page", "files", "events", "reports", "leader", "machines"] as const)
       yield* Routes.add(
         name,
         Effect.flatMap(handlers, (loaded) => loaded[name])

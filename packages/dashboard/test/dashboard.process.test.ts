@@ -33,7 +33,7 @@ it.live("a node reports the name of its machine and its writes, and no keys", ()
     yield* Effect.repeat(counter.Increment(), { times: 2 })
     const { url } = yield* NodeHttp.Server
     const report = Option.getOrThrow(yield* Stream.runHead(Remote.reports(url)))
-    assert.deepInclude(report, { machine: "test/Counter", keys: null })
+    assert.deepStrictEqual([report.machines.map(({ name }) => name), report.keys], [["test/Counter"], null])
     assert.strictEqual(
       report.writes.reduce((sum, count) => sum + count),
       3

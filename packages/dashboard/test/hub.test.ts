@@ -11,9 +11,16 @@ import type { Report } from "../src/internal/Report.ts"
 
 const members = ["n1", "n2", "n3"].map((id) => ({ id, url: `http://${id}`, membership: "voter" as const }))
 
+const shop = (failingJobs: number): Report["machines"][number] => ({
+  name: "test/Shop",
+  state: "Active",
+  version: 0,
+  schedule: { count: 1, bytes: 80, oldestOverdue: null, overdueMillis: 0, failingJobs, mostFailed: null }
+})
+
 const report = (id: string, changes: Partial<Report["node"]> = {}, others: Partial<Report> = {}): Report => ({
   clusterName: "shop",
-  machine: "test/Shop",
+  machines: [shop(0)],
   node: {
     id,
     state: "up",
@@ -86,6 +93,15 @@ describe("a hub", () => {
       assert.deepInclude(frame.nodes[2], { term: 0, last: 0 })
       assert.strictEqual(frame.keys, 4)
       assert.deepStrictEqual(notes.after(0), [], "nothing has happened since the page was opened")
+    })
+  )
+
+  it.effect("shows the machines as the leader has them, also if a follower has reported later", () =>
+    Effect.gen(function* () {
+      const machines = [shop(1)]
+      const later = { commit: 14, applied: 14, last: 14 }
+      const { hub } = yield* start([report("n2", {}, { machines }), report("n1", later), report("n3", later)])
+      assert.deepStrictEqual(hub.picture().frame.machines, machines)
     })
   )
 

@@ -1,11 +1,12 @@
 /**
- * The admin API that every node with the option `http` serves, and its client: status, membership, leadership transfer
- * and backup, for any state machine. The `effect-raft` command is built on it.
+ * The admin API that every node with the option `http` serves, and its client: status, membership, leadership transfer,
+ * the schedule and backup, for any state machines. The `effect-raft` command is built on it.
  *
  * @since 0.1.0
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { MembershipChange } from "@effect-raft/core/Membership"
+import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
 import * as Data from "effect/Data"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -16,6 +17,7 @@ import * as Endpoint from "./Endpoint.ts"
 import { api, type Member, type Status } from "./internal/admin/Api.ts"
 
 export { api, Member, Status } from "./internal/admin/Api.ts"
+export { redactMachine } from "./internal/admin/Machines.ts"
 export { toMembers } from "./internal/admin/Members.ts"
 
 /**
@@ -73,6 +75,17 @@ export interface Admin {
   ) => Effect.Effect<ReadonlyArray<Member>, AdminError>
   /** Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader. */
   readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, AdminError>
+  /** The state machines as in the leader's status, with the keys and last errors that a status leaves out. */
+  readonly machines: Effect.Effect<ReadonlyArray<MachineStatus>, AdminError>
+  /** Deletes a state machine for good (see `RaftNode.removeMachine`). `Invalid` for one that is unknown, waiting or the last. */
+  readonly removeMachine: (name: string) => Effect.Effect<void, AdminError>
+  /** The scheduled commands and jobs, the earliest first. `limit` is 100 by default, and at most 10,000. */
+  readonly scheduled: (options?: {
+    readonly machine?: string | undefined
+    readonly limit?: number | undefined
+  }) => Effect.Effect<ReadonlyArray<ScheduledItem>, AdminError>
+  /** Removes an item from the schedule, and returns whether it was there. `Invalid` for one that is not `cancellable`. */
+  readonly cancelScheduled: (id: string) => Effect.Effect<boolean, AdminError>
   /** The bytes of a backup (see `Backup`), from the first endpoint that can make one. */
   readonly backup: Stream.Stream<Uint8Array, AdminError>
 }
@@ -214,6 +227,16 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
         )
       })
 
+    /** A read without an answer has changed nothing, so it is repeated. */
+    const readAtLeader = <A>(call: (operator: Operator) => Effect.Effect<A, OperatorFailure>) =>
+      retry((deadlineMillis) =>
+        Effect.mapError(atLeader(call)(deadlineMillis), (error) =>
+          error.kind === "OutcomeUnknown"
+            ? new AdminError({ kind: "Unavailable", message: error.message })
+            : error
+        )
+      )
+
     const status = Effect.fnUntraced(function* (deadlineMillis: number) {
       const node = yield* leader(deadlineMillis)
       const limitMillis = Math.min(statusTimeoutMillis, yield* remainingUntil(deadlineMillis))
@@ -237,6 +260,17 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
       transferLeadership: (payload = {}) =>
         retry(
           atLeader((operator) => Effect.map(operator.transferLeadership({ payload }), ({ leader }) => leader))
+        ),
+      machines: readAtLeader((operator) => Effect.map(operator.machines({}), ({ machines }) => machines)),
+      removeMachine: (name) =>
+        retry(atLeader((operator) => Effect.asVoid(operator.removeMachine({ payload: { name } })))),
+      scheduled: (query = {}) =>
+        readAtLeader((operator) => Effect.map(operator.scheduled({ query }), ({ items }) => items)),
+      cancelScheduled: (id) =>
+        retry(
+          atLeader((operator) =>
+            Effect.map(operator.cancelScheduled({ payload: { id } }), ({ cancelled }) => cancelled)
+          )
         ),
       backup: Stream.unwrap(retry(backup))
     }

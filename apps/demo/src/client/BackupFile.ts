@@ -14,13 +14,14 @@ import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import * as Hex from "effect/encoding/Hex"
 import { type CommandFailed, fail, fileErrorText } from "./ExitCode.ts"
+import * as MachinesText from "./MachinesText.ts"
 import * as MembersText from "./MembersText.ts"
 
 /** The contents of a backup that was checked completely. */
 export const BackupReport = Schema.Struct({
   file: Schema.String,
   header: BackupHeader,
-  /** Bytes of the machine's snapshot in it. */
+  /** Bytes of the machines' snapshot in it. */
   contentsBytes: Schema.Natural,
   /** SHA-256, in hexadecimal. It identifies the backup. */
   digest: Schema.String
@@ -139,10 +140,10 @@ export const toJson = Schema.encodeSync(Schema.fromJsonString(Schema.toCodecJson
 /** A report as text. */
 export const of = ({ contentsBytes, digest, file, header }: BackupReport): string => {
   const { clusterName, groupId, nodeId, snapshot, takenAtMillis } = header
-  const machines = (snapshot.machines ?? []).map(({ name }) => name).join(", ") || "none"
   return [
     `backup: ${file}, ${contentsBytes} bytes of data, all checksums correct`,
-    `of: cluster ${clusterName}, group ${groupId}, machines ${machines}`,
+    `of: cluster ${clusterName}, group ${groupId}`,
+    ...MachinesText.formatStored(snapshot),
     `as of: index ${snapshot.lastIndex} of term ${snapshot.lastTerm}, taken by ${nodeId} on ${new Date(takenAtMillis).toISOString()}`,
     `members then: ${MembersText.of(snapshot.membership)}`,
     `sha-256: ${digest}`

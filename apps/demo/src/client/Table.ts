@@ -2,6 +2,8 @@
  * Text in columns.
  */
 import * as NodeUtil from "node:util"
+import * as DateTime from "effect/DateTime"
+import * as Option from "effect/Option"
 
 /** Rows of cells as lines, each column as wide as its widest cell. Cells can have colours. */
 export const format = (rows: ReadonlyArray<ReadonlyArray<string>>): string => {
@@ -18,5 +20,18 @@ export const format = (rows: ReadonlyArray<ReadonlyArray<string>>): string => {
     )
     .join("\n")
 }
+
+/** Errors, keys and names come from applications, and must not break lines or control the terminal. */
+export const sanitize = (text: string): string => text.replaceAll(/\p{Cc}+/gu, " ")
+
+export const formatUntrusted = (rows: ReadonlyArray<ReadonlyArray<string>>): string =>
+  format(rows.map((row) => row.map(sanitize)))
+
+/** Times are in UTC. */
+export const formatTime = (millis: number): string =>
+  Option.match(DateTime.make(millis), {
+    onNone: () => String(millis),
+    onSome: (at) => DateTime.formatIso(at).replace(/\.\d+Z$/, "Z")
+  })
 
 const widthOf = (cell: string): number => NodeUtil.stripVTControlCharacters(cell).length

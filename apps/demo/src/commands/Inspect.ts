@@ -15,6 +15,7 @@ import * as Flag from "effect/cli/Flag"
 import * as BackupFile from "../client/BackupFile.ts"
 import { CommandFailed, fail, failed } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import * as MachinesText from "../client/MachinesText.ts"
 import * as MembersText from "../client/MembersText.ts"
 import * as Table from "../client/Table.ts"
 
@@ -29,7 +30,7 @@ export const inspect = Command.make(
     json: Flags.json("Print one JSON object"),
     sqlite: Flag.String("sqlite").pipe(
       Flag.withMetavar("FILE"),
-      Flag.withDescription("Write the database in the backup of a SqlMachine to this new, plain SQLite file"),
+      Flag.withDescription("Write the database of the backup's SqlMachine to this new, plain SQLite file"),
       Flag.optional
     )
   },
@@ -39,7 +40,7 @@ export const inspect = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Show the contents of a node's directory or of a backup: its node and cluster, term and vote, log segments, snapshots, " +
+    "Show the contents of a node's directory or of a backup: its node and cluster, state machines, term and vote, log segments, snapshots, " +
       "checksums, and whether a node can start on it. Nothing is changed, so the directory may be damaged or in use. " +
       "Exit codes: 0 a node can start on it; 1 a node would refuse it, or it cannot be read; 2 wrong usage."
   ),
@@ -79,6 +80,7 @@ const ofDirectory = Effect.fnUntraced(function* (path: string, json: boolean) {
 const of = (report: InspectionReport): string =>
   [
     ...about(report),
+    ...MachinesText.formatStored(report.snapshots.at(-1)?.meta ?? {}, report.machines),
     ...section(
       "segments",
       report.segments.map(({ name, records, entries, usedBytes, fileBytes, isSealed, problem }) => [

@@ -14,6 +14,7 @@ import * as Flag from "effect/cli/Flag"
 import * as BackupFile from "../client/BackupFile.ts"
 import { fail, misuse } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import * as MachinesText from "../client/MachinesText.ts"
 
 /** The state machines whose state this command can load. */
 const knownMachines = [KvMachine, ClusterMachine]
@@ -42,7 +43,7 @@ const flags = {
     Flag.optional
   ),
   json: Flags.json(
-    'Print {"directory":DIRECTORY,"owner":{"clusterName":NAME,"groupId":NAME,"nodeId":NAME},"lastIndex":N,"lastTerm":N,"continuesAfter":N}'
+    'Print {"directory":DIRECTORY,"owner":{"clusterName":NAME,"groupId":NAME,"nodeId":NAME},"machines":[NAME],"lastIndex":N,"lastTerm":N,"continuesAfter":N}'
   )
 }
 
@@ -77,11 +78,14 @@ export const restore = Command.make(
     const machines = (header.snapshot.machines ?? []).map(({ name }) => name)
     const unknown = machines.filter((name) => !knownMachines.some(({ key }) => key === name))
     if (json)
-      return yield* Console.log(JSON.stringify({ directory, owner, lastIndex, lastTerm, continuesAfter }))
+      return yield* Console.log(
+        JSON.stringify({ directory, owner, machines, lastIndex, lastTerm, continuesAfter })
+      )
     yield* Console.log(
       [
         `restored: ${directory}, as of index ${lastIndex} of term ${lastTerm}`,
         `owner: node ${nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
+        ...MachinesText.formatStored(header.snapshot),
         ...(unknown.length === 0
           ? []
           : [

@@ -11,8 +11,10 @@ import * as Colours from "../client/Colours.ts"
 import * as EndpointFlags from "../client/EndpointFlags.ts"
 import { CommandFailed, unavailable } from "../client/ExitCode.ts"
 import * as Flags from "../client/Flags.ts"
+import * as MachinesText from "../client/MachinesText.ts"
 import * as Operator from "../client/Operator.ts"
 import * as Table from "../client/Table.ts"
+import * as UserFlag from "../client/UserFlag.ts"
 
 interface Answer {
   /** The URL of the node; `null` if no node knows it. */
@@ -35,19 +37,20 @@ export const status = Command.make(
       Flag.withDefault(Operator.statusMillis)
     ),
     tls: EndpointFlags.httpNodes.tls,
+    user: EndpointFlags.httpNodes.user,
     json: Flags.json(
       "Print JSON: an array with endpoint and status of each node. If a node does not answer, status is null and problem " +
         "has the reason. Nodes that were found through another node also have member"
     )
   },
-  Effect.fnUntraced(function* ({ clusterId, endpoints, json, timeoutMillis, tls }) {
+  Effect.fnUntraced(function* ({ clusterId, endpoints, json, timeoutMillis, tls, user }) {
     const answers = yield* Effect.gen(function* () {
       const named = yield* Effect.forEach(endpoints, ask(timeoutMillis), { concurrency: 16 })
       const others = yield* Effect.forEach(otherMembers(named), askMember(timeoutMillis), { concurrency: 16 })
-      return [...named, ...others]
+      return yield* Effect.forEach([...named, ...others], addJobDetails(timeoutMillis, user))
     }).pipe(Effect.provide(ClientEndpoint.layerHttp(tls)))
     yield* Console.log(
-      json ? JSON.stringify(answers, undefined, 2) : tableOf(answers, yield* Colours.forOutput)
+      json ? JSON.stringify(answers, undefined, 2) : formatAll(answers, yield* Colours.forOutput)
     )
     for (const { endpoint, member, problem, status } of answers) {
       const node = [member?.id, endpoint].filter((name) => typeof name === "string").join(" at ")
@@ -70,9 +73,10 @@ export const status = Command.make(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
       "HEALTH is Healthy, NoLeader, Lagging or DiskStalled (docs/guides/operating.md). " +
+      "Then each state machine with its version and schedule. Only an operator sees the last error of a failing job. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
   ),
-  Command.withShortDescription("Show the state of the nodes")
+  Command.withShortDescription("Show the state of the nodes and state machines")
 )
 
 const ask = (timeoutMillis: number) => (text: string) =>
@@ -118,6 +122,35 @@ const askMember = (timeoutMillis: number) => (member: Admin.Member) =>
         ),
         Effect.map((answer): Answer => ({ ...answer, member }))
       )
+
+/** A status has no keys and no errors of scheduled items. The leader tells them to operators; others keep what they have. */
+const addJobDetails = (timeoutMillis: number, user: UserFlag.Credentials | undefined) => (answer: Answer) => {
+  const { endpoint, status } = answer
+  const hasItem = status?.machines.some(
+    ({ schedule }) => (schedule.oldestOverdue ?? schedule.mostFailed) !== null
+  )
+  if (endpoint === null || status?.role !== "Leader" || hasItem !== true) return Effect.succeed(answer)
+  return Admin.make({ endpoints: [endpoint], timeout: timeoutMillis }).pipe(
+    Effect.flatMap((admin) => admin.machines),
+    Effect.map((machines): Answer => ({ ...answer, status: { ...status, machines } })),
+    Effect.catch(({ message }) =>
+      Effect.as(
+        Console.error(`effect-raft: the keys and errors of scheduled items are not shown: ${message}`),
+        answer
+      )
+    ),
+    Effect.provide(UserFlag.layer(user))
+  )
+}
+
+const formatAll = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): string => {
+  // The leader first, because only it knows the failing jobs.
+  const statuses = answers
+    .flatMap(({ status }) => status ?? [])
+    .toSorted((a, b) => b.term - a.term || Number(b.role === "Leader") - Number(a.role === "Leader"))
+  const nodes = tableOf(answers, colours)
+  return statuses.length === 0 ? nodes : `${nodes}\n\n${MachinesText.formatRunning(statuses)}`
+}
 
 const heading = [
   "ENDPOINT",

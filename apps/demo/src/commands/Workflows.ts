@@ -11,7 +11,6 @@ import {
 } from "@effect-raft/cluster/RaftWorkflows"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Console from "effect/Console"
-import * as DateTime from "effect/DateTime"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -181,35 +180,24 @@ export const workflows = Command.make("workflows").pipe(
   ])
 )
 
-/** Errors and names come from applications, and must not break lines or control the terminal. */
-const formatTable = (rows: ReadonlyArray<ReadonlyArray<string>>): string =>
-  Table.format(rows.map((row) => row.map((cell) => cell.replaceAll(/\p{Cc}+/gu, " "))))
-
-/** Times are in UTC. */
-const formatTime = (millis: number): string =>
-  Option.match(DateTime.make(millis), {
-    onNone: () => String(millis),
-    onSome: (at) => DateTime.formatIso(at).replace(/\.\d+Z$/, "Z")
-  })
-
 const formatDuration = ({ endedMillis, startedMillis }: Step | Summary): string =>
   endedMillis === null ? "-" : Duration.format(Duration.millis(Math.round(endedMillis - startedMillis)))
 
 const formatList = (workflows: ReadonlyArray<Summary>): string =>
-  formatTable([
+  Table.formatUntrusted([
     ["ID", "NAME", "STATE", "STARTED", "TOOK", "ERROR"],
     ...workflows.map((one) => [
       one.id,
       one.name,
       one.state,
-      formatTime(one.startedMillis),
+      Table.formatTime(one.startedMillis),
       formatDuration(one),
       one.error ?? ""
     ])
   ])
 
 const formatNote = ({ childId, dueMillis, error, result }: Step): string =>
-  [childId, dueMillis === null ? null : `due ${formatTime(dueMillis)}`, error ?? result]
+  [childId, dueMillis === null ? null : `due ${Table.formatTime(dueMillis)}`, error ?? result]
     .filter((part) => part !== null)
     .join(" ")
 
@@ -219,15 +207,15 @@ const formatDetails = (details: Details): string => {
     id: details.id,
     name: details.name,
     state: details.isInterrupting ? `${details.state}, being interrupted` : details.state,
-    started: formatTime(details.startedMillis),
-    ended: endedMillis === null ? null : formatTime(endedMillis),
+    started: Table.formatTime(details.startedMillis),
+    ended: endedMillis === null ? null : Table.formatTime(endedMillis),
     parent: parent && `${parent.name} ${parent.id}`,
     runner: `${details.runner ?? "none"} (shard ${details.shard})`,
     payload: details.payload,
     result: details.result,
     error: details.error
   }
-  const head = formatTable(
+  const head = Table.formatUntrusted(
     Object.entries(facts).flatMap(([name, value]) => (value === null ? [] : [[name, value]]))
   )
   if (steps.length === 0) return head
@@ -236,10 +224,10 @@ const formatDetails = (details: Details): string => {
     one.kind,
     String(one.attempt),
     one.state,
-    formatTime(one.startedMillis),
+    Table.formatTime(one.startedMillis),
     formatDuration(one),
     formatNote(one)
   ])
   const omitted = omittedSteps === 0 ? "" : `(${omittedSteps} earlier steps are not shown)\n`
-  return `${head}\n\n${omitted}${formatTable([["STEP", "KIND", "ATTEMPT", "STATE", "STARTED", "TOOK", "DETAILS"], ...rows])}`
+  return `${head}\n\n${omitted}${Table.formatUntrusted([["STEP", "KIND", "ATTEMPT", "STATE", "STARTED", "TOOK", "DETAILS"], ...rows])}`
 }

@@ -68,6 +68,7 @@ const json = (body: unknown) => ({ type: "application/json", body: JSON.stringif
 const bodies = [
   json({ _tag: "Remove", nodeId: "n2" }),
   json({}),
+  json({ name: KvMachine.key, id: "1" }),
   { type: "application/octet-stream", body: put }
 ]
 

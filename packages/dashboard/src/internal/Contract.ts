@@ -8,7 +8,7 @@
  * Keys and workflows are read and changed with their own routes, as in `/docs`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
-import { Health, Role } from "@effect-raft/core/RaftNode"
+import { Health, MachineStatus, Role } from "@effect-raft/core/RaftNode"
 import * as Schema from "effect/Schema"
 
 const Id = Schema.String.annotate({ description: "The id of a node" })
@@ -36,7 +36,7 @@ export type Member = typeof Member.Type
 /** The first event, which is sent again when members or their addresses have changed. */
 export const Hello = Schema.Struct({
   clusterName: Schema.String,
-  /** The name of the state machine. */
+  /** The names of the state machines, separated by commas. */
   machine: Schema.String,
   /** `null` while it is not known. With another id, nothing that the page shows is true any more. */
   clusterId: Schema.NullOr(Schema.String),
@@ -94,6 +94,8 @@ export const Frame = Schema.Struct({
   atMillis: Schema.Natural,
   /** Sorted by id, as in `Hello`. A leader's `commit` and `last` include what later reports of its followers prove. */
   nodes: Schema.Array(NodeFrame),
+  /** The state machines as in `/status` of the leader, or without one, of the node that is furthest. Absent before the first report. */
+  machines: Schema.optionalKey(Schema.Array(MachineStatus)),
   /** The number of keys in the store; `null` if the nodes do not serve it. */
   keys: Schema.NullOr(Schema.Natural),
   /**
@@ -175,7 +177,7 @@ export const faultsPath = "/faults"
 
 /**
  * `POST /leader/membership` and `POST /leader/leadership` take and answer the same as `/membership` and `/leadership` in `/docs`, but on
- * every node: it passes the request on to the leader. `Content-Type: application/json`.
+ * every node: it passes the request on to the leader. `Content-Type: application/json`. `GET /leader/machines` does the same for `/machines`.
  */
 export const leaderPath = "/leader"
 

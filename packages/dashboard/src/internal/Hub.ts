@@ -141,6 +141,11 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
 
   const picture = (): Picture => {
     const newest = Array.from(seen.values()).toSorted(byProgress).at(-1)?.report
+    // Only the leader knows the failing jobs.
+    const leader = Array.from(seen.values()).find(
+      ({ report, state }) =>
+        state === "up" && report?.node.role === "Leader" && report.node.term === newest?.node.term
+    )?.report
     const members = newest?.members ?? []
     const ids = Array.from(new Set([...seen.keys(), ...members.map(({ id }) => id)])).toSorted(byName)
     const nodes = ids.map((id) => ({ ...(seen.get(id)?.report?.node ?? unseen(id)), state: stateOf(id) }))
@@ -148,7 +153,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
       hello: {
         ...about,
         clusterName: newest?.clusterName ?? "",
-        machine: newest?.machine ?? "",
+        machine: newest?.machines.map(({ name }) => name).join(", ") ?? "",
         clusterId: newest?.clusterId ?? null,
         members: ids.map(
           (id) => members.find((member) => member.id === id) ?? { id, url: null, membership: "none" }
@@ -157,6 +162,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
       },
       frame: {
         nodes: nodes.map((node) => (node.role === "Leader" ? nodes.reduce(withEvidenceOf, node) : node)),
+        ...(newest && { machines: (leader ?? newest).machines }),
         keys: newest?.keys ?? null,
         writes: counts.writes(),
         links: counts.links(),

@@ -32,7 +32,7 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
   const own = Events.observe(
     Report.read({ raft, notes, server, sent: yield* SentMessages }),
     // Its time and its messages always change.
-    ({ keys, members, node, notes, writes }) => [keys, members, node, notes, writes]
+    ({ keys, machines, members, node, notes, writes }) => [keys, machines, members, node, notes, writes]
   )
   const hub = yield* RcRef.make({
     acquire: Effect.flatMap(Layer.build(Layer.fresh(server.client)), (connections) =>
@@ -55,7 +55,8 @@ export const make = Effect.fnUntraced(function* (notes: Notes) {
     events: Events.make(server, hub),
     // A limit of its own: many open pages here must not make other nodes take this one for down.
     reports: Events.limited(Effect.sync(() => server.stream(lines, "application/x-ndjson"))),
-    leader: atLeader(raft, server)
+    leader: operate(raft, server),
+    machines: atLeader(raft, server, "machines")
   }
 })
 
@@ -95,15 +96,21 @@ const operations: ReadonlyArray<string> = ["membership", "leadership"]
 /** An operation takes at most this time; the leader answers sooner. */
 const operationTimeout = "30 seconds"
 
-const atLeader = (raft: RaftNode["Service"], { client, stopping, url: ownUrl }: Server) =>
+const operate = (raft: RaftNode["Service"], server: Server) =>
   Effect.gen(function* () {
-    const request = yield* HttpServerRequest
     const { operation = "" } = yield* HttpRouter.params
     if (!operations.includes(operation)) {
       const message = `${leaderPath}/${operation} does not exist; there are ${operations.join(" and ")}`
       const body = { error: "NoSuchPath", message, outcome: "none" } satisfies Refusal
       return HttpServerResponse.jsonUnsafe(body, { status: 404 })
     }
+    return yield* atLeader(raft, server, operation)
+  })
+
+const atLeader = (raft: RaftNode["Service"], { client, stopping, url: ownUrl }: Server, operation: string) =>
+  Effect.gen(function* () {
+    const request = yield* HttpServerRequest
+    const isRead = Remote.isRead(request.method)
     const status = yield* raft.status
     const { leader } = status
     const url = Admin.toMembers(raft, ownUrl, status).find(({ id }) => id === leader)?.http ?? null
@@ -115,13 +122,14 @@ const atLeader = (raft: RaftNode["Service"], { client, stopping, url: ownUrl }: 
         "none"
       )
     }
-    const body = HttpBody.text(yield* request.text, "application/json")
+    const body = isRead ? HttpBody.empty : HttpBody.text(yield* request.text, "application/json")
     // In the scope of the request, because the answer is read after this effect.
     const connections = yield* Layer.build(Layer.fresh(client))
     return yield* Remote.passOn(request, url, `/${operation}`, body, stopping).pipe(
       Effect.timeoutOrElse({
         duration: operationTimeout,
-        orElse: () => Effect.succeed(Remote.unreachable(`${leader} has not answered`, "unknown"))
+        orElse: () =>
+          Effect.succeed(Remote.unreachable(`${leader} has not answered`, isRead ? "none" : "unknown"))
       }),
       Effect.provideServiceEffect(HttpClient, ofOwnCluster(raft)),
       Effect.provideContext(connections)

@@ -2,7 +2,7 @@
  * What a node tells about itself, to its own page and to the nodes whose pages show it too: `GET /reports`, one JSON text in each line.
  */
 import { RaftMetrics } from "@effect-raft/core/unstable"
-import type * as RaftNode from "@effect-raft/core/RaftNode"
+import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
 import type * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
@@ -14,12 +14,12 @@ import type { Notes } from "./Notes.ts"
 /** Numbers of events are counted since the node started. */
 export const Report = Schema.Struct({
   clusterName: Schema.String,
-  machine: Schema.String,
   clusterId: Schema.optionalKey(Schema.NullOr(Schema.String)),
   /** The time of the report by the clock of `notes`, which differs from that of the other nodes. */
   atMillis: Schema.optionalKey(Schema.Natural),
   node: Contract.NodeFrame,
   members: Schema.Array(Contract.Member),
+  machines: Schema.Array(RaftNode.MachineStatus),
   keys: Schema.NullOr(Schema.Natural),
   /** As `writes` in `Frame`. */
   writes: Schema.Array(Schema.Natural),
@@ -54,7 +54,6 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
     )
     return {
       clusterName: status.clusterName,
-      machine: raft.machineNames.join(", "),
       clusterId: status.clusterId,
       atMillis: notes.nowMillis(),
       node: {
@@ -72,6 +71,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
         terms: log.terms.map(({ firstIndex, term }) => [term, firstIndex] as const)
       },
       members: members.map(({ http, id, membership }) => ({ id, url: http, membership })),
+      machines: status.machines.map(Admin.redactMachine),
       keys: server.hasRoute("GET", "/kv") ? keysIn(metrics) : null,
       writes: writesIn(metrics),
       sent: sent(),

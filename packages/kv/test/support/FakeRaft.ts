@@ -2,6 +2,7 @@
  * A node without a cluster: one copy of the machine in memory behind a `RaftNode` and its channel. The test selects its errors.
  * It goes through the machine's codecs, as a log would.
  */
+import * as Backup from "@effect-raft/core/Backup"
 import * as Authorization from "@effect-raft/core/internal/machine/Authorization"
 import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
@@ -22,6 +23,7 @@ import {
 import type { Subscription } from "@effect-raft/core/internal/model/Machine"
 import type { LocalChannel } from "@effect-raft/core/internal/server/LocalChannel"
 import * as Cause from "effect/Cause"
+import * as Digest from "effect/crypto/Digest"
 import * as Duration from "effect/Duration"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -166,10 +168,23 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     catchUp: attempt(() => undefined),
     transferLeadership: () => unsupported,
     changeMembership: () => unsupported,
-    scheduled: () => unsupported,
+    scheduled: () => attempt(() => []),
     cancelScheduled: () => unsupported,
     removeMachine: () => unsupported,
-    backup: unsupported,
+    // Of no machine: `kv-backup.test.ts` tests the contents, on a real node.
+    backup: attempt(() => {
+      const { appliedIndex: lastIndex, clusterName, groupId, membership, term: lastTerm } = status()
+      const snapshot = {
+        id: "fake",
+        lastIndex,
+        lastTerm,
+        lastTimestampMillis: 1,
+        termStartMillis: 1,
+        membership
+      }
+      const header = { clusterName, groupId, nodeId, takenAtMillis: 1, snapshot }
+      return { header, bytes: Stream.provide(Backup.encode(header, Stream.empty), Digest.layerWebCrypto) }
+    }),
     "~runJobs": () => unsupported,
     status: Effect.sync(status),
     log: Effect.sync(() => {

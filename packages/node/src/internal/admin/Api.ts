@@ -3,6 +3,7 @@
  */
 import { MembershipChange } from "@effect-raft/core/Membership"
 import * as RaftNode from "@effect-raft/core/RaftNode"
+import * as Context from "effect/Context"
 import * as Schema from "effect/Schema"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
@@ -55,7 +56,7 @@ export const Status = Schema.Struct({
   appliedIndex: Schema.Natural,
   lastIndex: Schema.Natural,
   health: RaftNode.Health,
-  /** The state machines, each with its version and its schedule. */
+  /** The state machines, each with its version and its schedule. The `key` and `lastError` of its items are always `null` here. */
   machines: Schema.Array(RaftNode.MachineStatus),
   members: Schema.Array(Member)
 }).annotate({ identifier: "Status" })
@@ -148,9 +149,50 @@ const transferLeadership = HttpApiEndpoint.post("transferLeadership", "/leadersh
   error: operationErrors
 }).annotate(OpenApi.Summary, "Transfer the leadership. Returns the new leader")
 
+/** Keys and error messages come from the application, and may contain its data. */
+const operatorsOnly = Context.make(Role, "operator").pipe(Context.add(CrossSite, false))
+
+const machines = HttpApiEndpoint.get("machines", "/machines", {
+  success: Schema.Struct({ machines: Schema.Array(RaftNode.MachineStatus) }),
+  error: operationErrors
+})
+  .annotate(
+    OpenApi.Summary,
+    "The state machines as in `/status`, with the keys and last errors of their items"
+  )
+  .annotateMerge(operatorsOnly)
+
+const removeMachine = HttpApiEndpoint.post("removeMachine", "/machines/remove", {
+  payload: Schema.Struct({ name: Schema.String }),
+  success: Schema.Struct({ removed: Schema.String }),
+  error: operationErrors
+}).annotate(OpenApi.Summary, "Delete a state machine with its state and schedule. It cannot be undone")
+
+const scheduled = HttpApiEndpoint.get("scheduled", "/schedule", {
+  query: {
+    machine: Schema.optional(Schema.String.annotate({ description: "Only the items of this state machine" })),
+    limit: Schema.optional(
+      Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 10_000 })).annotate({
+        description: "100 by default"
+      })
+    )
+  },
+  success: Schema.Struct({ items: Schema.Array(RaftNode.ScheduledItem) }),
+  error: operationErrors
+})
+  .annotate(OpenApi.Summary, "The scheduled commands and jobs, the earliest first, without their payloads")
+  .annotateMerge(operatorsOnly)
+
+const cancelScheduled = HttpApiEndpoint.post("cancelScheduled", "/schedule/cancel", {
+  payload: Schema.Struct({ id: Schema.String }),
+  success: Schema.Struct({ cancelled: Schema.Boolean }),
+  error: operationErrors
+}).annotate(OpenApi.Summary, "Remove an item from the schedule. Returns whether it was there")
+
 /**
- * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`; `POST /membership` and `/leadership`. The last
- * two need the role `operator`, and only the leader accepts them.
+ * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`. The others need the role `operator`, and only the
+ * leader accepts them: `GET /machines` and `/schedule`; `POST /membership`, `/leadership`, `/machines/remove` and
+ * `/schedule/cancel`.
  *
  * @category api
  * @since 0.1.0
@@ -158,6 +200,6 @@ const transferLeadership = HttpApiEndpoint.post("transferLeadership", "/leadersh
 export const api = HttpApi.make("effect-raft-admin").add(
   HttpApiGroup.make("node").add(status, health, livez, readyz, metrics, backup),
   HttpApiGroup.make("operator")
-    .add(changeMembership, transferLeadership)
+    .add(changeMembership, transferLeadership, machines, removeMachine, scheduled, cancelScheduled)
     .middleware(ApiError.RefuseBadRequests)
 )

@@ -1,7 +1,7 @@
 /**
  * The handlers for the node's status, metrics and backups, and for operators.
  */
-import type { RaftError } from "@effect-raft/core/RaftError"
+import { NotLeader, RaftError } from "@effect-raft/core/RaftError"
 import { isMember } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
@@ -11,6 +11,7 @@ import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import * as ApiError from "../http/ApiError.ts"
 import * as Api from "./Api.ts"
 import * as Backups from "./Backups.ts"
+import { redactMachine } from "./Machines.ts"
 import { toMembers, urlOf } from "./Members.ts"
 
 export interface Options {
@@ -46,6 +47,7 @@ const layerNode = ({ node, scrape, url }: Options) =>
         status: () =>
           Effect.map(node.status, (status) => ({
             ...status,
+            machines: status.machines.map(redactMachine),
             members: toMembers(node, url(), status)
           })),
         health: () =>
@@ -97,7 +99,7 @@ const reasonsOf = (refusals: RaftNode.RaftStatus["refusals"]): string =>
 
 /** Requests are not forwarded; other nodes answer with the leader's URL. */
 const layerOperator = ({ node, url }: Options) => {
-  const toFailure = (error: RaftError) => {
+  const toFailure = (error: RaftError, part: "body" | "query" = "body") => {
     const { message, outcome, reason } = error
     // First, so that no reason can be mapped to "no effect" by mistake.
     if (outcome === "unknown") return ApiError.outcomeUnknown(error)
@@ -108,7 +110,7 @@ const layerOperator = ({ node, url }: Options) => {
         return ApiError.NotLeader.make({ message, leader, url: at })
       }
       case "InvalidArgument":
-        return ApiError.BadRequest.make({ message, in: "body" })
+        return ApiError.BadRequest.make({ message, in: part })
       case "MembershipRejected":
         return ApiError.OperationRefused.make({ message, reason: reason.rejection._tag })
       case "TransferFailed":
@@ -117,6 +119,14 @@ const layerOperator = ({ node, url }: Options) => {
         return ApiError.unavailable(error)
     }
   }
+  /** Only the leader knows the failed attempts of jobs. */
+  const readAsLeader = <A>(read: Effect.Effect<A, RaftError>) =>
+    Effect.gen(function* () {
+      const { leader, role } = yield* node.status
+      if (role !== "Leader") return yield* new RaftError({ reason: new NotLeader({ leader }) })
+      yield* node.catchUp
+      return yield* read
+    }).pipe(Effect.mapError((error) => toFailure(error, "query")))
   return HttpApiBuilder.group(Api.api, "operator", (handlers) =>
     handlers.handleAll({
       changeMembership: ({ payload }) =>
@@ -126,6 +136,18 @@ const layerOperator = ({ node, url }: Options) => {
       transferLeadership: ({ payload }) =>
         Effect.mapBoth(node.transferLeadership(payload), {
           onSuccess: (leader) => ({ leader }),
+          onFailure: toFailure
+        }),
+      machines: () => readAsLeader(Effect.map(node.status, ({ machines }) => ({ machines }))),
+      removeMachine: ({ payload: { name } }) =>
+        Effect.mapBoth(node.removeMachine(name), {
+          onSuccess: () => ({ removed: name }),
+          onFailure: toFailure
+        }),
+      scheduled: ({ query }) => readAsLeader(Effect.map(node.scheduled(query), (items) => ({ items }))),
+      cancelScheduled: ({ payload: { id } }) =>
+        Effect.mapBoth(node.cancelScheduled(id), {
+          onSuccess: (cancelled) => ({ cancelled }),
           onFailure: toFailure
         })
     })

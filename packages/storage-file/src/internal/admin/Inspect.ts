@@ -61,6 +61,7 @@ const scanAll = Effect.fnUntraced(function* (directory: ReadableDirectory, names
     lastOpenedBy: yield* ownerOf(directory, names),
     owner,
     ids: ids.found === undefined ? null : { storeId: ids.found.storeId, cluster: ids.found.cluster },
+    machines: ids.found?.machines?.map(({ name }) => name) ?? [],
     log: log.found === undefined ? null : summaryOf(log.found.state),
     segments: segments.map((look) => look.report),
     snapshots: snapshots.map((look) => look.report),
@@ -355,6 +356,8 @@ export const InspectionReport = Schema.Struct({
   owner: Schema.NullOr(StoreOwner),
   /** The ids of the store and of its cluster, and the first members of the cluster; `null` if they cannot be read, or are not there. */
   ids: Schema.NullOr(StoredIdentity),
+  /** The names of the state machines with which the node has run. The newest snapshot says which of them were removed. */
+  machines: Schema.Array(Schema.String),
   /** The state of the whole log; `null` if it cannot be read. */
   log: Schema.NullOr(
     Schema.Struct({

@@ -1,0 +1,63 @@
+/** The state machines of a cluster, a directory or a backup, as text. */
+import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
+import type { MachineStatus } from "@effect-raft/core/RaftNode"
+import * as Duration from "effect/Duration"
+import * as Table from "./Table.ts"
+
+interface Node {
+  readonly nodeId: string
+  readonly machines: ReadonlyArray<MachineStatus>
+}
+
+/** During a rollout the lists of the nodes differ. Each machine is shown as the first node that has it knows it. */
+export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
+  const all = nodes.flatMap(({ machines }) => machines)
+  const machines = all.filter((machine) => all.find(({ name }) => name === machine.name) === machine)
+  const formatState = ({ name, state }: MachineStatus) => {
+    const lacking = nodes.filter((node) => node.machines.every((each) => each.name !== name))
+    return state === "Waiting" && lacking.length > 0
+      ? `Waiting for ${lacking.map(({ nodeId }) => nodeId).join(", ")}`
+      : state
+  }
+  const table = Table.formatUntrusted([
+    ["MACHINE", "STATE", "VERSION", "SCHEDULED", "BYTES", "OLDEST OVERDUE"],
+    ...machines.map((machine) => {
+      const { name, schedule, state, version } = machine
+      const details = [...[version, schedule.count, schedule.bytes].map(String), formatOverdue(schedule)]
+      return [name, formatState(machine), ...(state === "Active" ? details : [])]
+    })
+  ])
+  return [table, ...machines.flatMap(formatFailing)].join("\n")
+}
+
+const formatOverdue = ({ oldestOverdue: item, overdueMillis }: MachineStatus["schedule"]): string => {
+  if (item === null) return "-"
+  const rounded = overdueMillis < 1000 ? overdueMillis : overdueMillis - (overdueMillis % 1000)
+  return `${item.name} (${item.id}) for ${Duration.format(Duration.millis(rounded))}`
+}
+
+const formatFailing = ({
+  name,
+  schedule: { failingJobs, mostFailed: job }
+}: MachineStatus): ReadonlyArray<string> =>
+  job === null
+    ? []
+    : [
+        Table.sanitize(
+          `failing jobs of ${name}: ${failingJobs}; attempt ${job.attempts} of ${job.name} (${job.id}) has failed: ` +
+            (job.lastError ?? "its error is not shown")
+        )
+      ]
+
+/** One line for each machine of a snapshot, and for those of `names` that have had no entry up to it. */
+export const formatStored = (
+  { machines = [], removed = [] }: Pick<SnapshotMeta, "machines" | "removed">,
+  names: ReadonlyArray<string> = []
+): ReadonlyArray<string> => {
+  const known = new Set([...machines, ...removed].map(({ name }) => name))
+  return [
+    ...machines.map(({ name, version }) => `${name}, version ${version}`),
+    ...names.filter((name) => !known.has(name)).map((name) => `${name}, in no snapshot yet`),
+    ...removed.map(({ index, name }) => `${name}, removed at index ${index}`)
+  ].map((line) => Table.sanitize(`machine: ${line}`))
+}

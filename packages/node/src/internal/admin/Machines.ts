@@ -1,0 +1,20 @@
+/** The state machines of a node as the admin API shows them to clients that are not operators. */
+import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
+
+const redactItem = (item: ScheduledItem | null) => item && { ...item, key: null, lastError: null }
+
+/**
+ * The status of a state machine without the keys and last errors of its scheduled items, which may contain the
+ * application's data.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const redactMachine = ({ schedule, ...machine }: MachineStatus): MachineStatus => ({
+  ...machine,
+  schedule: {
+    ...schedule,
+    oldestOverdue: redactItem(schedule.oldestOverdue),
+    mostFailed: redactItem(schedule.mostFailed)
+  }
+})
