@@ -180,9 +180,10 @@ class Recursive extends StateMachine.Service<Recursive>()("test/Recursive", {
     /** The stack ends within `meta.schedule`. */
     Plan: {
       apply: (state, _, meta) => {
+        const descend = (depth: number): number => descend(depth + 1) + 1
         const options = {
-          get after(): number {
-            return this.after + 1
+          get after() {
+            return descend(state)
           }
         }
         meta.schedule("Descend", {}, options)
