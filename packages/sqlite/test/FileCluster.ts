@@ -1,5 +1,5 @@
 /** Nodes in this process with real directories, which are connected by the transport in memory. */
-import { type RaftConfig, RaftNode, RaftTransport, StateMachine } from "@effect-raft/core"
+import { type RaftConfig, RaftNode, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
 import { FileStorage } from "@effect-raft/storage-file"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -29,6 +29,20 @@ export const make = Effect.fnUntraced(function* (
   >()
   const directoryOf = (nodeId: string) => NodePath.join(root, nodeId)
 
+  /** The nodes whose writes to the log do not return. */
+  const hanging = new Set<string>()
+  const storageOf = (nodeId: string) =>
+    Layer.effect(
+      RaftStorage.RaftStorage,
+      Effect.map(RaftStorage.RaftStorage, ({ open }) => ({
+        open: (owner) =>
+          Effect.map(open(owner), (store) => ({
+            ...store,
+            write: (batch) => Effect.suspend(() => (hanging.has(nodeId) ? Effect.never : store.write(batch)))
+          }))
+      }))
+    ).pipe(Layer.provide(FileStorage.layer({ directory: directoryOf(nodeId) })))
+
   const stop = (nodeId: string) =>
     Effect.suspend(() => {
       const found = running.get(nodeId)
@@ -45,7 +59,7 @@ export const make = Effect.fnUntraced(function* (
         nodeId,
         ...(nodeId in members ? { members } : { join: true, address: nodeId }),
         config: { electionTimeout: "2 seconds", requestTimeout: "1 minute", ...config }
-      }).pipe(Layer.provide([transport, FileStorage.layer({ directory: directoryOf(nodeId) })]))
+      }).pipe(Layer.provide([transport, storageOf(nodeId)]))
       const context = yield* Layer.buildWithScope(Layer.fresh(layer), scope).pipe(
         Effect.provideService(Metric.MetricRegistry, new Map()),
         Effect.onError(() => Scope.close(scope, Exit.void))
@@ -63,5 +77,5 @@ export const make = Effect.fnUntraced(function* (
     (id) => running.get(id!)!.node
   )
 
-  return { directoryOf, start, stop, leader }
+  return { directoryOf, hanging, start, stop, leader }
 })

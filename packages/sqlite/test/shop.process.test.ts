@@ -2,6 +2,7 @@
 import { Backup, RaftNode } from "@effect-raft/core"
 import { FileAdmin } from "@effect-raft/storage-file"
 import { assert, describe, it } from "@effect/vitest"
+import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -170,6 +171,25 @@ describe.concurrent("the shop in real files", () => {
         assert.lengthOf(db.prepare("SELECT id FROM orders").all(), orders.length)
       }
     }).pipe(Effect.provide(Digest.layerWebCrypto))
+  )
+
+  it.live("a backup that waits for the log of a hanging disk fails when the node stops", () =>
+    Effect.gen(function* () {
+      const cluster = yield* FileCluster.make(three)
+      const [leader, follower] = yield* startAll(cluster, (id) => cluster.start(id, machines))
+      const node = Context.get(follower!.services, RaftNode.RaftNode)
+      const hold = Context.get(leader!.services, Shop).Hold({ seat: 1, millis: 3_600_000 })
+      yield* hold
+      const { lastIndex } = yield* (yield* cluster.leader).status
+      yield* waitUntil(node.log, ({ durableIndex }) => durableIndex >= lastIndex)
+      cluster.hanging.add(follower!.id)
+      yield* hold
+      const backup = yield* Effect.forkChild(Effect.flip(node.backup), { startImmediately: true })
+      // Reads are answered in order, so the backup is past its own.
+      yield* node.catchUp
+      yield* cluster.stop(follower!.id)
+      assert.nestedPropertyVal(yield* Fiber.join(backup), "reason._tag", "ShuttingDown")
+    })
   )
 
   it.live.each([

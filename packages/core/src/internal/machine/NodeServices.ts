@@ -156,7 +156,8 @@ export const toRaftNode = (
     }),
     backup: Effect.gen(function* () {
       yield* confirmRead
-      const { meta, chunks } = yield* node.backup
+      // A state on disk waits for the log and the applier, which a stopped node no longer runs.
+      const { meta, chunks } = yield* Effect.raceFirst(node.backup, node.ended)
       const header = { ...owner, takenAtMillis: yield* Clock.currentTimeMillis, snapshot: meta }
       return { header, bytes: Stream.provide(Backup.encode(header, chunks), Digest.layerWebCrypto) }
     }),
