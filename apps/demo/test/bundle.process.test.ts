@@ -74,6 +74,10 @@ scenario("every command of the bundle works without the sources", () =>
     tried.add("watch")
     yield* expectDone(["status", ...client], /n1 [^]* Leader [^]*n3 /)
     yield* expectDone(["member", "list", ...client], /^n3 +voter /m)
+    yield* expectDone(["schedule", "list", ...client], /^ID +MACHINE /)
+    const removal = yield* run(["machine", "remove", "app/Other", "--force", ...client], "", { program })
+    expect([removal.code, removal.stderr]).toEqual([2, expect.stringContaining("no state machine app/Other")])
+    tried.add("machine")
     yield* expectDone(["transfer", ...client], /^n\d is the leader\n$/)
     yield* expectDone(["backup", backup, ...client], /^as of: index \d+/m)
     const etcd = ["--from-etcd", `https://127.0.0.1:${places[0]!.etcdPort}`, ...tlsOf("client")]

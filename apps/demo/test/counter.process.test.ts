@@ -69,7 +69,7 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
 
     const packageReadme = yield* Shell.page("packages/node/README.md")
     const { output, started } = yield* paste(packageReadme.next())
-    expect(output).toMatch(/n4 is a voter[^]*n4 is the leader[^]*machine app\/Counter/)
+    expect(output).toMatch(/n4 is a voter[^]*n4 is the leader[^]*machine: app\/Counter/)
     nodes.push(...started)
     const file = NodePath.join(directory, "monday.backup")
     expect(yield* increment(100)).toBe(105)
@@ -120,7 +120,7 @@ Command.scenario("status, member add, transfer, backup and restore work on the c
     expect([refused.code, refused.errorLines.join()]).toEqual([
       1,
       expect.stringContaining(
-        "a backup of the state machine app/Counter, but this node runs effect-raft/kv/KvMachine"
+        "data of the state machine app/Counter, but this node runs effect-raft/kv/KvMachine"
       )
     ])
   }).pipe(Effect.provide(FetchHttpClient.layer))

@@ -21,9 +21,8 @@ const published: typeof fetch = (input) => {
   const cluster = {
     clusterName: "effect-raft",
     clusterId: null,
-    machineVersion: 0,
     groupId: "default",
-    machine: "test/Machine",
+    machines: [],
     health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
     term: 1,
     leader: "n2",

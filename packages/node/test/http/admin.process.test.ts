@@ -14,7 +14,6 @@ describe("the node", () => {
         assert.strictEqual(answer.status, 200)
         assert.deepStrictEqual(answer.json, {
           clusterName: "effect-raft",
-          machine: "test/Total",
           clusterId: "c".repeat(32),
           health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
           nodeId: "n1",
@@ -24,7 +23,21 @@ describe("the node", () => {
           commitIndex: 1,
           appliedIndex: 1,
           lastIndex: 1,
-          machineVersion: 0,
+          machines: [
+            {
+              name: "test/Total",
+              state: "Active",
+              version: 0,
+              schedule: {
+                count: 0,
+                bytes: 0,
+                overdueMillis: 0,
+                oldestOverdue: null,
+                failingJobs: 0,
+                mostFailed: null
+              }
+            }
+          ],
           groupId: "default",
           members
         })

@@ -13,12 +13,17 @@ import { serving } from "../support/FakeNode.ts"
 
 describe("GET /backup", () => {
   it.live("returns a complete backup, with the names of the cluster and the machine", () =>
-    serving(({ ask }) =>
+    serving(({ ask, total }) =>
       Effect.gen(function* () {
+        yield* total.Add({ by: 1 })
         const answer = yield* ask("GET", "/backup")
         assert.strictEqual(answer.headers["content-type"], "application/vnd.effect-raft.backup")
         const { contents, header } = yield* Backup.open(Stream.succeed(answer.bytes))
         assert.deepInclude(header, { clusterName: "effect-raft" })
+        assert.deepStrictEqual(
+          header.snapshot.machines?.map(({ name }) => name),
+          ["test/Total"]
+        )
         assert.isNotEmpty(yield* Stream.runCollect(contents))
       }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
     )

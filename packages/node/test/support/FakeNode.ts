@@ -9,6 +9,7 @@ import * as Layer from "effect/Layer"
 import * as NodeHttp from "../../src/NodeHttp.ts"
 import * as HttpProbe from "./HttpProbe.ts"
 import { layerNode } from "./Serving.ts"
+import { Total } from "./Total.ts"
 
 export interface FakeNode {
   /** The error of every call from now on, if any. */
@@ -29,6 +30,7 @@ export interface Serving {
     options?: Omit<HttpProbe.Question, "port" | "method" | "path">
   ) => Effect.Effect<HttpProbe.Answer>
   readonly raft: FakeNode
+  readonly total: Total["Service"]
   readonly port: number
 }
 
@@ -86,13 +88,18 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
       failure: Deferred.await(failure)
     })
   )
-  return NodeHttp.Server.use(({ port }) =>
-    test({ ask: (method, path, options) => HttpProbe.ask({ port, method, path, ...options }), raft, port })
+  return Effect.flatMap(Effect.all([NodeHttp.Server, Total]), ([{ port }, total]) =>
+    test({
+      ask: (method, path, options) => HttpProbe.ask({ port, method, path, ...options }),
+      raft,
+      total,
+      port
+    })
   ).pipe(
     Effect.provide(
       NodeHttp.layer({ listen: "127.0.0.1:0", url: "http://self" }).pipe(
         Layer.provide(Layer.effect(RaftNode.RaftNode, node)),
-        Layer.provide(layerNode)
+        Layer.provideMerge(layerNode)
       )
     )
   )
