@@ -19,6 +19,9 @@ export const mainModule = NodePath.resolve(import.meta.dirname, "../src/main.ts"
 /** See tools/vitest/Bundle.ts. Tests with a `preload` get the sources, because it may replace their modules. */
 export const bundle = process.env["TEST_BUNDLE"] ?? mainModule
 
+/** Compiling Effect takes a third of each start. */
+export const compileCache = NodePath.resolve(import.meta.dirname, "../node_modules/.cache/compiled")
+
 /** A running `effect-raft`. */
 export interface Running {
   readonly pid: number
@@ -101,7 +104,7 @@ export const startExample = (directory: string, program: string, args: ReadonlyA
   start(args, "", {
     program: NodePath.resolve(import.meta.dirname, "../examples", program),
     shell: 'cd "$DIRECTORY" && exec "$@"',
-    env: { DIRECTORY: directory }
+    env: { DIRECTORY: directory, NODE_COMPILE_CACHE: compileCache }
   })
 
 /** Runs the command to its end. The test fails if it does not read an exit code other than 0. */

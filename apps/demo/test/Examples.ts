@@ -8,9 +8,6 @@ import * as Http from "./Http.ts"
 
 const demo = NodePath.resolve(import.meta.dirname, "..")
 
-/** Compiling Effect takes a third of each start. */
-export const compileCache = NodePath.join(demo, "node_modules/.cache/compiled")
-
 /** Copies these files of `examples` into one directory. */
 export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>) {
   const directory = yield* Command.temporaryDirectory
@@ -36,7 +33,7 @@ export const install = Effect.fnUntraced(function* (files: ReadonlyArray<string>
       Command.start(args, "", {
         program: NodePath.join(directory, file),
         shell: 'cd "$DIRECTORY" && exec "$@"',
-        env: { DIRECTORY: directory, NODE_COMPILE_CACHE: compileCache }
+        env: { DIRECTORY: directory, NODE_COMPILE_CACHE: Command.compileCache }
       }),
     untilReady: (n: number) =>
       Command.until(

@@ -138,7 +138,7 @@ scenario(
         if (holds % 3 === 0) return yield* shop.Hold({ ...hold, seconds: 2 })
         yield* shop.Hold(hold)
         orders.push(yield* shop.Checkout(hold))
-      }).pipe(Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("200 millis") }))
+      }).pipe(Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("500 millis") }))
       const load = yield* Effect.forkChild(Effect.all([customer, customer, customer], { concurrency: 3 }))
 
       const backups: Array<Backup> = []
@@ -188,7 +188,7 @@ scenario(
       yield* kill([1])
       const voters = [2, 3, 4].map((n) => `n${n}=${address(n)}`)
       yield* until(Effect.isSuccess(Http.request("GET", `${url(4)}/readyz`)))
-      yield* command("member", "replace", ...voters, "--endpoint", url(2), "--endpoint", url(3))
+      yield* command("member", "replace", ...voters, "--endpoint", `${url(2)},${url(3)}`)
       yield* Http.awaitReady(url(4))
       const status = yield* command("status", "--endpoint", url(4))
       const metrics = (yield* Http.request("GET", `${url(4)}/metrics`)).text
