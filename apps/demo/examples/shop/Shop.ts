@@ -35,7 +35,9 @@ export class Shop extends SqlMachine.Service<Shop>()("tickets/Shop", {
     },
     Release: {
       payload: { seat: Schema.String },
-      apply: (sql, { seat }) => void sql.run`DELETE FROM seats WHERE seat = ${seat} AND status = 'held'`
+      apply: (sql, { seat }) => {
+        sql.run`DELETE FROM seats WHERE seat = ${seat} AND status = 'held'`
+      }
     },
     Checkout: {
       payload: hold,
