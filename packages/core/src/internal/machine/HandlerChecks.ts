@@ -35,8 +35,12 @@ export const around = (
 ): Instance => {
   const deterministic = <A>(handler: string, handle: () => A): A => {
     const sources: Array<Nondeterminism.Source> = []
+    const before = instance.view().current
     try {
-      return Nondeterminism.observe(handle, sources)
+      return Nondeterminism.observe(handle, (source) => {
+        // Publishing the new state resumes the fibers of `changes` at once. They are no part of the handler.
+        if (instance.view().current === before) sources.push(source)
+      })
     } finally {
       const [source] = sources
       if (source !== undefined)

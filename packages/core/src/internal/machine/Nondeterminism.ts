@@ -3,8 +3,8 @@
  * the handler runs. They return their usual results, so a handler cannot hide the mistake in a `catch`.
  */
 
-/** What the running handler has used; `undefined` while none runs. */
-let used: Array<Source> | undefined
+/** Reports what the running handler uses; `undefined` while none runs. */
+let report: ((source: Source) => void) | undefined
 
 export interface Source {
   readonly name: string
@@ -35,12 +35,12 @@ const isHashing = (): boolean => {
 const noting = (original: Callable, source: Source): Callable =>
   new Proxy(original, {
     apply: (target, self, args: Array<unknown>) => {
-      if (used !== undefined && !isHashing()) used.push(source)
+      if (report !== undefined && !isHashing()) report(source)
       return Reflect.apply(target, self, args)
     },
     construct: (target, args, newTarget) => {
       // `new Date(millis)` is deterministic.
-      if (args.length === 0) used?.push(source)
+      if (args.length === 0) report?.(source)
       return Reflect.construct(target, args, newTarget) as object
     }
   })
@@ -82,8 +82,8 @@ const trapNodeFunctions = (): void => {
 
 const proxies = new WeakMap<Callable, Callable>()
 
-/** Runs a handler, and adds what it has used to `sources`, also if it throws. */
-export const observe = <A>(handle: () => A, sources: Array<Source>): A => {
+/** Runs a handler, and calls `onUse` for each clock or random number that it uses. */
+export const observe = <A>(handle: () => A, onUse: (source: Source) => void): A => {
   if (!areNodeFunctionsTrapped) trapNodeFunctions()
   // Looked up each time, because a test may have installed fake timers.
   const traps = [
@@ -104,12 +104,12 @@ export const observe = <A>(handle: () => A, sources: Array<Source>): A => {
     owner[key] = proxies.get(original)
     return original
   })
-  const outer = used
-  used = sources
+  const outer = report
+  report = onUse
   try {
     return handle()
   } finally {
-    used = outer
+    report = outer
     traps.forEach(({ key, owner }, at) => (owner[key] = originals[at]))
   }
 }
