@@ -152,6 +152,17 @@ describe("a machine that is added", () => {
 })
 
 describe("a machine that is removed", () => {
+  it.effect("is never the last one, also when both are removed at once", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(both)
+      yield* cluster.client(Pears).Add({ by: 1 })
+      const leader = cluster.node(yield* cluster.awaitLeader())
+      const removals = both.map(({ key }) => Effect.isSuccess(leader.removeMachine(key)))
+      assert.deepEqual(yield* cluster.drive(Effect.all(removals, { concurrency: 2 })), [true, false])
+      assert.strictEqual(yield* cluster.client(Pears).state(), 1)
+    })
+  )
+
   it.effect("ends its calls, streams and timers for good, and nodes start and join without it", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make([Apples, Orders], { spares: 1 })

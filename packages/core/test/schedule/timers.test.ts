@@ -1,9 +1,11 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import * as Leadership from "../../src/Leadership.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
 import { invalidCalls, Orders } from "./Orders.ts"
 
 const inMemory = Effect.provide(Orders.layerMemory)
@@ -167,4 +169,28 @@ it.live("layerMemory works on the real clock", () =>
     yield* orders.Plan({ name: "a", after: 5 })
     yield* Stream.runHead(Stream.filter(orders.Fired.changes(), (names) => names.length > 0))
   }).pipe(inMemory)
+)
+
+const rounds = 20_000
+
+class Loop extends StateMachine.Service<Loop>()("test/Loop", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Again: {
+      apply: (done, _, meta) => {
+        if (done < rounds) meta.schedule("Again", {})
+        return { state: done + 1 }
+      }
+    }
+  }
+}) {}
+
+it.live("a command that schedules itself at once does not block the event loop of layerMemory", () =>
+  Effect.gen(function* () {
+    const loop = yield* Loop
+    yield* loop.Again()
+    yield* Effect.sleep(1)
+    assert.isBelow(yield* loop.state(), rounds)
+  }).pipe(Effect.provide(Loop.layerMemory))
 )

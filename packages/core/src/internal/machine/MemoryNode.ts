@@ -27,11 +27,22 @@ const config = {
   consistencyCheckIntervalMillis: Number.MAX_SAFE_INTEGER
 }
 
+const nextTurn = new Scheduler.MixedScheduler("async").setImmediate
+const nextMicrotask = new Scheduler.MixedScheduler("sync").setImmediate
+/** Without a limit, a command that always schedules itself at once would block the event loop. */
+const maxMicrotasksPerTurn = 10_000
+
 /**
  * `TestClock.adjust` waits only one turn of the event loop for work that was pending before it, but a new timer or job passes
  * several fibers. In microtasks they all run within that turn, so the clock does not move past them.
  */
-const inMicrotasks = new Scheduler.MixedScheduler("async", new Scheduler.MixedScheduler("sync").setImmediate)
+const inMicrotasks = (): Scheduler.Scheduler => {
+  let inThisTurn = 0
+  return new Scheduler.MixedScheduler("async", (task) => {
+    if (inThisTurn++ === 0) nextTurn(() => (inThisTurn = 0))
+    return inThisTurn > maxMicrotasksPerTurn ? nextTurn(task) : nextMicrotask(task)
+  })
+}
 
 /** Returns when all machines run their newest version. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
 export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray<Implementation>) {
@@ -48,7 +59,7 @@ export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray
   const current = yield* Scheduler.Scheduler
   const withScheduler = Effect.provideService(
     Scheduler.Scheduler,
-    current.executionMode === "async" ? inMicrotasks : current
+    current.executionMode === "async" ? inMicrotasks() : current
   )
   const ports = yield* Layer.build(Layer.fresh(Layer.merge(MemoryStorage.layer, MemoryTransport.layer)))
   const node = yield* LocalNode.start(machines, {

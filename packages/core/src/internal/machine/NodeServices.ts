@@ -7,6 +7,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Digest from "effect/crypto/Digest"
 import { constVoid } from "effect/Function"
+import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Backup from "../../Backup.ts"
@@ -50,6 +51,8 @@ export const toRaftNode = (
   const { config, owner } = node
   const all = Array.from(machines.values())
   const present = () => all.filter(({ replica }) => replica.lifecycle() !== "Removed")
+  /** Two removals at once would each count on the other machine to remain. */
+  const removals = Semaphore.makeUnsafe(1)
 
   const toStatus = (announced: AnnouncedStatus): RaftStatus => ({
     ...announced,
@@ -153,7 +156,7 @@ export const toRaftNode = (
         return yield* invalid("removeMachine", `${name} is the only state machine of the cluster`)
       const payload = UpgradeEntry.toPayload(UpgradeEntry.removed)
       yield* Effect.mapError(node.propose({ kind: "Upgrade", machine: id, payload }), fromReason)
-    }),
+    }, Semaphore.withPermit(removals)),
     backup: Effect.gen(function* () {
       yield* confirmRead
       // A state on disk waits for the log and the applier, which a stopped node no longer runs.
