@@ -67,7 +67,9 @@ const cancel = Command.make(
   Effect.fnUntraced(function* ({ id, json, nodes }) {
     const lookAt = "effect-raft schedule list"
     if (!(yield* Operator.use(nodes, ({ cancelScheduled }) => cancelScheduled(id), lookAt)))
-      return yield* fail(`The schedule has no item ${id}. It may have run already; see \`${lookAt}\``)
+      return yield* fail(
+        `The schedule has no item with the ID ${id}. It may have run already; see the column ID of \`${lookAt}\``
+      )
     yield* Console.log(json ? JSON.stringify({ cancelled: id }) : `cancelled ${id}`)
   })
 ).pipe(

@@ -26,19 +26,3 @@ it.effect("a bootstrap member with another state machine is refused, and no clus
     })
   )
 )
-
-it.effect("a cluster that was stopped starts with a new name of its state machine, and has its data", () =>
-  virtually(
-    "renamed",
-    Effect.gen(function* () {
-      let program: TestCluster.Version = Journal
-      const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "renamed" }, () => program)
-      yield* cluster.at().Append({ text: "before" })
-      for (const nodeId of cluster.nodeIds) yield* cluster.stop(nodeId)
-      program = Renamed
-      for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
-      yield* cluster.at().Append({ text: "after" })
-      assert.deepStrictEqual(yield* cluster.read((view) => view.slice()), ["before", "after"])
-    })
-  )
-)

@@ -2,6 +2,7 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
 import * as TestClock from "effect/testing/TestClock"
 import { RaftNode } from "../../src/RaftNode.ts"
 import { Orders } from "./Orders.ts"
@@ -118,6 +119,27 @@ it.effect("without layerJobs a job waits and shows as overdue, and runs once the
     yield* TestClock.adjust(1)
     assert.strictEqual((yield* schedule).count, 0)
   }).pipe(inMemory)
+)
+
+it.effect.each([true, false])(
+  "the leader warns once of a forgotten layerJobs (forgotten: %s)",
+  (isForgotten) =>
+    Effect.gen(function* () {
+      const lines: Array<string> = []
+      yield* Effect.gen(function* () {
+        yield* Orders.use((orders) => orders.Send({ to: ["ann", "bob"] }))
+        yield* TestClock.adjust("5 seconds")
+        if (!isForgotten) yield* Layer.build(Orders.layerJobs({ Pay, Mail: () => Effect.never }))
+        yield* TestClock.adjust("1 hour")
+      }).pipe(
+        inMemory,
+        Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(`${message}`))]))
+      )
+      assert.lengthOf(
+        lines.filter((line) => line.includes("Provide the machine's layerJobs")),
+        isForgotten ? 1 : 0
+      )
+    })
 )
 
 it.effect("a missing or misspelt handler does not compile, and fails the layer", () =>

@@ -66,9 +66,12 @@ const retryMillis = 100
 const initialBackoffMillis = 1_000
 const maxBackoffMillis = 60_000
 const maxErrorLength = 500
+/** `layerJobs` is built after the node, so a due job may have to wait for it at a start. */
+const handlerGraceMillis = 10_000
 
 export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTable): Scheduler => {
   let failures = new WeakMap<Item, JobFailure>()
+  let hasHandlers = false
 
   const logMillis = (): number => {
     const { role } = node.state()
@@ -109,6 +112,17 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
       if (hasFailed && left.length > 0) yield* Effect.sleep(retryMillis)
     }
   }).pipe(Effect.scoped)
+
+  const warnWithoutHandlers = Effect.gen(function* () {
+    if (hasHandlers) return
+    const dueJobs = DueQueue.make(table, logMillis, ({ isJob }) => isJob)
+    yield* Effect.scoped(Effect.flatMap(dueJobs, (queue) => queue.take(1)))
+    yield* Effect.sleep(handlerGraceMillis)
+    if (!hasHandlers)
+      yield* Effect.logWarning(
+        `${machine.name}: a job is due, but this leader has no handlers. Provide the machine's layerJobs on every node`
+      )
+  })
 
   const onFailure = (queue: DueQueue.DueQueue, name: string, item: Item, cause: Cause.Cause<unknown>) => {
     const attempts = (failures.get(item)?.attempts ?? 0) + 1
@@ -151,14 +165,16 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
   }, Effect.scoped)
 
   return {
-    runCommands: whileLeading(fireCommands),
-    runJobs: (handlers, concurrency) =>
-      whileLeading(
+    runCommands: whileLeading(Effect.andThen(Effect.forkChild(warnWithoutHandlers), fireCommands)),
+    runJobs: (handlers, concurrency) => {
+      hasHandlers = true
+      return whileLeading(
         Effect.forEach(Object.entries(handlers), ([name, handler]) => runNamed(name, handler, concurrency), {
           concurrency: "unbounded",
           discard: true
         }).pipe(Effect.andThen(Effect.never), Effect.ensuring(Effect.sync(() => (failures = new WeakMap()))))
-      ),
+      )
+    },
     failureOf: (item) => failures.get(item)
   }
 }
