@@ -103,16 +103,17 @@ export class DiskState {
 
   /** Makes the commits durable, and begins a snapshot that says so, if it has this machine. */
   markWriter(meta: SnapshotMeta): Effect.Effect<SnapshotWriter, StorageError, Scope.Scope> {
+    const { snapshots } = this
     return Effect.gen({ self: this }, function* () {
       yield* Effect.acquireRelease(this.marking.take(1), () => this.marking.release(1), {
         interruptible: true
       })
-      if (!isIn(meta, this.machine)) return yield* this.snapshots.writer({ meta, purpose: "Take" })
+      if (!isIn(meta, this.machine)) return yield* snapshots.writer({ meta, purpose: "Take" })
       // The commit was left out because a leader's snapshot is about to replace the state. That one is newer anyway.
       if (this.index < meta.lastIndex)
         return { offset: () => 0, write: () => Effect.void, commit: Effect.void }
       yield* Effect.tapError(this.files.flush, this.stop)
-      return yield* openMark(this.snapshots, this.files, meta)
+      return yield* openMark(snapshots, this.files, meta)
     })
   }
 
