@@ -61,6 +61,22 @@ const refuse = (reason: string | undefined): void => {
   if (reason !== undefined) throw new Error(reason)
 }
 
+interface Preparing {
+  /** Set while a statement of a handler or migration is prepared. */
+  findings: Rules.Findings | undefined
+}
+
+/** A connection holds its authorizer outside the heap. If that led back to the connection, it would never be collected. */
+const authorizer = (preparing: Preparing): Parameters<DatabaseSync["setAuthorizer"]>[0] => {
+  const { SQLITE_DENY, SQLITE_OK } = Sqlite.load().constants
+  return (action, first, second, schema, context) => {
+    const { findings } = preparing
+    if (findings === undefined) return SQLITE_OK
+    findings.refusal ??= Rules.ofAction(findings, action, first, second, schema, context)
+    return findings.refusal === undefined ? SQLITE_OK : SQLITE_DENY
+  }
+}
+
 export class Database implements ReadSql {
   /** For the node's own statements, which are not checked. */
   db!: DatabaseSync
@@ -69,8 +85,7 @@ export class Database implements ReadSql {
   private cachedChars = 0
   private hiddenTables: ReadonlySet<string> = new Set()
   private readonly environment: Functions.Environment = { entry: undefined, draws: 0, stored: new Set() }
-  /** Set while a statement of a handler or migration is prepared. */
-  private findings: Rules.Findings | undefined
+  private readonly preparing: Preparing = { findings: undefined }
   private onPrepared: OnPrepared | undefined
   private checkVirtualRowids!: () => void
   private hasSavepoint = false
@@ -83,17 +98,11 @@ export class Database implements ReadSql {
 
   /** Continues with another connection, which has no open transaction. The caller closes the previous one. */
   use(db: DatabaseSync): void {
-    const { SQLITE_DENY, SQLITE_OK } = Sqlite.load().constants
     this.db = db
     db.exec("PRAGMA foreign_keys = ON; PRAGMA temp_store = MEMORY")
     db.limits.length = Functions.maxValueBytes
     Functions.replace(db, this.environment)
-    db.setAuthorizer((action, first, second, schema, context) => {
-      const { findings } = this
-      if (findings === undefined) return SQLITE_OK
-      findings.refusal ??= Rules.ofAction(findings, action, first, second, schema, context)
-      return findings.refusal === undefined ? SQLITE_OK : SQLITE_DENY
-    })
+    db.setAuthorizer(authorizer(this.preparing))
     this.own = {
       begin: db.prepare("BEGIN IMMEDIATE"),
       commit: db.prepare("COMMIT"),
@@ -291,10 +300,10 @@ export class Database implements ReadSql {
       writes: false,
       refusal: undefined
     }
-    this.findings = findings
+    this.preparing.findings = findings
     try {
       const statement = this.db.prepare(text)
-      this.findings = undefined
+      this.preparing.findings = undefined
       for (const name of findings.recursions) {
         const schema = Catalog.definitionsOf(this.db).map(({ sql }) => sql)
         refuse(Rules.ofRecursion(name, [statement.sourceSQL, ...schema]))
@@ -307,7 +316,7 @@ export class Database implements ReadSql {
     } catch (cause) {
       throw findings.refusal === undefined ? cause : new Error(findings.refusal, { cause })
     } finally {
-      this.findings = undefined
+      this.preparing.findings = undefined
     }
   }
 
