@@ -1,6 +1,6 @@
 import { HashMap, Schema } from "effect"
 import { StateMachine } from "@effect-raft/core"
-import { find, isTaken, NotHeld, Seat, SeatsV0, SeatTaken } from "./SeatsV0.ts"
+import { find, NotHeld, Seat, SeatsV0, SeatTaken } from "./SeatsV0.ts"
 
 export class Seats extends StateMachine.Service<Seats>()("app/Seats", {
   previous: SeatsV0,
@@ -11,9 +11,9 @@ export class Seats extends StateMachine.Service<Seats>()("app/Seats", {
       payload: { id: Schema.String, user: Schema.String },
       error: SeatTaken,
       apply: (state, { id, user }, meta) => {
-        if (isTaken(find(state.seats, id), meta)) return { error: new SeatTaken() }
-        const seat = { user, isSold: false, renewedMillis: meta.uptimeMillis }
-        return { state: { ...state, seats: HashMap.set(state.seats, id, seat) } }
+        if (HashMap.has(state.seats, id)) return { error: new SeatTaken() }
+        meta.schedule("Release", { id }, { after: "10 minutes", key: id })
+        return { state: { ...state, seats: HashMap.set(state.seats, id, { user, isSold: false }) } }
       }
     },
     Buy: {
@@ -21,14 +21,14 @@ export class Seats extends StateMachine.Service<Seats>()("app/Seats", {
       error: NotHeld,
       apply: (state, { id, user }, meta) => {
         const seat = find(state.seats, id)
-        if (!isTaken(seat, meta) || seat.isSold || seat.user !== user) return { error: new NotHeld() }
+        if (seat?.user !== user || seat.isSold) return { error: new NotHeld() }
+        meta.cancel(id)
         return { state: { ...state, seats: HashMap.set(state.seats, id, { ...seat, isSold: true }) } }
       }
     },
-    Sweep: {
-      apply: (state, _, meta) => ({
-        state: { ...state, seats: HashMap.filter(state.seats, (seat) => isTaken(seat, meta)) }
-      })
+    Release: {
+      payload: { id: Schema.String },
+      apply: (state, { id }) => ({ state: { ...state, seats: HashMap.remove(state.seats, id) } })
     },
     Refund: {
       payload: { id: Schema.String },

@@ -1,5 +1,3 @@
-import { Effect, Layer, Schedule } from "effect"
-import { Leadership } from "@effect-raft/core"
 import { NodeRaft } from "@effect-raft/node"
 import { NodeRuntime } from "@effect/platform-node"
 import { Seats } from "./Seats.ts"
@@ -13,9 +11,4 @@ const node = NodeRaft.layer(Seats, {
   http: `127.0.0.1:${7100 + n}`,
   clients: `127.0.0.1:${7200 + n}`
 })
-
-const sweep = Seats.use((seats) => seats.Sweep()).pipe(Effect.ignore({ log: "Warn" }))
-const sweeper = Leadership.run(() => Effect.repeat(sweep, Schedule.spaced("1 minute")))
-
-const app = Layer.provideMerge(Layer.effectDiscard(Effect.forkScoped(sweeper)), node)
-NodeRuntime.runMain(NodeRaft.launch(app))
+NodeRuntime.runMain(NodeRaft.launch(node))
