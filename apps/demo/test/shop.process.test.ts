@@ -4,6 +4,7 @@
  * How long the work of a killed process waits depends on the machine, so it is printed and not checked.
  */
 import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as Console from "effect/Console"
@@ -49,12 +50,15 @@ const command = (...args: Array<string>) =>
     return outputLines.join("\n")
   })
 
-/** Waits until every hold is released or sold, and returns the seats. */
-const awaitSettled = (shop: Shop["Service"]) =>
-  Effect.repeat(shop.Seats(), {
-    until: (seats) => seats.every(({ status }) => status === "sold"),
-    schedule: Schedule.spaced("250 millis")
-  })
+/** Waits until every hold is released or sold, and returns the seats. The seats `stillHeld` are left out. */
+const awaitSettled = (shop: Shop["Service"], stillHeld: ReadonlyArray<string | null> = []) =>
+  Effect.repeat(
+    Effect.map(shop.Seats(), (seats) => seats.filter(({ seat }) => !stillHeld.includes(seat))),
+    {
+      until: (seats) => seats.every(({ status }) => status === "sold"),
+      schedule: Schedule.spaced("250 millis")
+    }
+  )
 
 interface Backup {
   readonly file: string
@@ -74,6 +78,12 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
   )
   const shop = yield* Effect.provide(Shop, node)
   const restored = (yield* shop.Seats()).filter(({ orderId }) => orderId !== null)
+  // A backup between a customer's Hold and Checkout has a hold that lasts for minutes. Its timer must be there.
+  const timers = yield* Effect.provide(
+    RaftNode.use(({ scheduled }) => scheduled({ limit: 10_000 })),
+    node
+  )
+  const stillHeld = timers.filter(({ dueMillis }) => dueMillis > Date.now() + 10_000).map(({ key }) => key)
 
   const allCharges = [...charges]
   const providers = Layer.succeed(Providers, {
@@ -85,7 +95,7 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
     sharding: { shardLockExpiration: "6 seconds" }
   })
   yield* Effect.provide(Layer.build(Layer.fresh(Layer.provide(App, [runner, providers]))), node)
-  const sold = (yield* awaitSettled(shop)).map(({ orderId }) => orderId)
+  const sold = (yield* awaitSettled(shop, stillHeld)).map(({ orderId }) => orderId)
   expect(sold).toEqual(restored.map(({ orderId }) => orderId))
   expect(sold).toEqual(expect.arrayContaining([...orders]))
   expect(sold.filter((orderId) => countKeys(allCharges, orderId) !== 1)).toEqual([])
@@ -139,6 +149,8 @@ scenario(
         yield* shop.Hold(hold)
         orders.push(yield* shop.Checkout(hold))
       }).pipe(Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("500 millis") }))
+      // So each backup has a long hold.
+      yield* shop.Hold({ seat: "undecided", user: "bob" })
       const load = yield* Effect.forkChild(Effect.all([customer, customer, customer], { concurrency: 3 }))
 
       const backups: Array<Backup> = []
@@ -169,6 +181,7 @@ scenario(
       yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
       isOpen = false
       yield* Fiber.join(load)
+      yield* shop.Release({ seat: "undecided" })
 
       const seats = yield* awaitSettled(shop)
       expect(new Set(seats.map(({ orderId }) => orderId))).toEqual(new Set(orders))

@@ -133,7 +133,7 @@ it.effect.each([true, false])(
         yield* TestClock.adjust("1 hour")
       }).pipe(
         inMemory,
-        Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(`${message}`))]))
+        Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))]))
       )
       assert.lengthOf(
         lines.filter((line) => line.includes("Provide the machine's layerJobs")),
