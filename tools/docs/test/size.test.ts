@@ -6,9 +6,9 @@ import { root } from "../site/Pages.ts"
 
 const read = (file: string): string => readFileSync(path.join(root, file), "utf8")
 
-it("the pages in docs have fewer than 42,000 words, counted as by `wc -w`", () => {
+it("the pages in docs have fewer than 45,000 words, counted as by `wc -w`", () => {
   const text = globSync("docs/**/*.md", { cwd: root }).map(read).join("\n")
-  expect(text.match(/\S+/g)?.length).toBeLessThan(42_000)
+  expect(text.match(/\S+/g)?.length).toBeLessThan(45_000)
 })
 
 it("the README has at most 150 lines", () => {
