@@ -634,6 +634,11 @@ export class RaftError extends Schema.TaggedError<RaftError>()("RaftError", { re
     return this.reason.message
   }
 
+  /** What a handler has thrown, with its stack trace. Only in the process that has run it; it is never sent to another. */
+  override get cause(): unknown {
+    return this.reason.cause
+  }
+
   /** Whether the command may have taken effect. */
   get outcome(): Outcome {
     switch (this.reason._tag) {

@@ -20,6 +20,7 @@ import {
   StorageFailure
 } from "../../RaftError.ts"
 import type { History } from "../model/History.ts"
+import * as LocalCause from "../model/LocalCause.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 
 export interface Channel {
@@ -84,7 +85,7 @@ export const invalidQuery = (cause: unknown): RaftError =>
       ? cause
       : cause instanceof StorageError
         ? new StorageFailure({ detail: cause.message })
-        : new InvalidQuery({ detail: messageOf(cause) })
+        : LocalCause.attach(new InvalidQuery({ detail: messageOf(cause) }), cause)
   )
 
 /**

@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { Outcome, RaftError } from "../../RaftError.ts"
+import * as ErrorText from "../model/ErrorText.ts"
 
 const descriptions = {
   400: "The input is invalid. The call had no effect.",
@@ -86,6 +87,8 @@ export const fail = (method: string, error: RaftError): Effect.Effect<never, Api
     return Effect.fail(
       make(status, "The call needs a version that the cluster does not run yet. It had no effect.")
     )
-  const logged = (status === 500 ? Effect.logError : Effect.logDebug)(`${method} failed: ${error.message}`)
+  const logged = (status === 500 ? Effect.logError : Effect.logDebug)(
+    `${method} failed: ${ErrorText.format(error)}`
+  )
   return Effect.andThen(logged, Effect.fail({ ...make(status), outcome: error.outcome }))
 }

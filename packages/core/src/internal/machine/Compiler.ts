@@ -186,7 +186,7 @@ export const compile = (name: string, written: WrittenDefinition): Implementatio
       return { state, result: { tag, version, isError: true, value: fromReason(denial) } }
     lastHandler.machine = name
     lastHandler.name = handler
-    const outcome = withoutStackTraces(() => commands[handler]!.apply(state, payload, meta))
+    const outcome = commands[handler]!.apply(state, payload, meta)
     return outcome.error === undefined
       ? { state: outcome.state, result: { tag, version, isError: false, value: outcome.success } }
       : { state, result: { tag, version, isError: true, value: outcome.error } }
@@ -351,17 +351,3 @@ const toSignature = (
             state.signature ?? "Structure"
         }
   )
-
-/** V8 has this property; elsewhere it has no effect. */
-const errors = Error as { stackTraceLimit?: number | undefined }
-
-/** An error that a handler returns is a reply. Its stack trace is not used, and costs more than the command. */
-const withoutStackTraces = <A>(handle: () => A): A => {
-  const { stackTraceLimit } = errors
-  errors.stackTraceLimit = 0
-  try {
-    return handle()
-  } finally {
-    errors.stackTraceLimit = stackTraceLimit
-  }
-}

@@ -19,7 +19,7 @@ interface Trap {
   readonly source: Source
 }
 
-/** V8 has this property, which is 0 while a handler runs. */
+/** V8 has this property; elsewhere it has no effect. */
 const errors = Error as { stackTraceLimit?: number | undefined }
 
 /** `Hash` takes a random number for each method of a class, so `Equal.equals` and a `HashMap` key would be reported. */

@@ -9,7 +9,9 @@ import { constVoid } from "effect/Function"
 import { BinaryTooOld, CommandFailed, IncompatibleSchema, messageOf } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
 import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
+import * as ErrorText from "../model/ErrorText.ts"
 import type { History } from "../model/History.ts"
+import * as LocalCause from "../model/LocalCause.ts"
 import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import {
@@ -27,6 +29,7 @@ import * as Signature from "../model/Signature.ts"
 import type { Section } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import { StorageError } from "../ports/RaftStorage.ts"
 import { Planner } from "../schedule/Planner.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import { payloadOf, ScheduleTable } from "../schedule/ScheduleTable.ts"
@@ -44,7 +47,7 @@ export interface UpgradeFailure {
 
 export const describeFailure = ({ machine, version }: Replica, failure: UpgradeFailure): string =>
   `The group stays at version ${version()} of ${machine.name}, because the upgrade to version ${failure.version} has failed: ` +
-  `${failure.error}. Nothing was changed. Deploy a binary with a corrected version, or the previous one` +
+  `${ErrorText.escape(failure.error)}. Nothing was changed. Deploy a binary with a corrected version, or the previous one` +
   (failure.entry === undefined ? "" : ". Or correct the data, and restart the nodes")
 
 /**
@@ -174,8 +177,11 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     } catch (cause) {
       const isApplied = cause instanceof MissingReply
       planner.end(isApplied)
-      if (!(cause instanceof CommandDefect)) throw cause
+      if (cause instanceof StorageError) throw cause
+      const thrown = command === undefined ? cause : LocalCause.inCommand(machine.name, command._tag, cause)
+      if (!(cause instanceof CommandDefect)) throw thrown
       result = new CommandFailed({ index: meta.index, isApplied, detail: messageOf(cause) })
+      LocalCause.attach(result, thrown)
     }
     replica.onCommand?.(command?._tag, result, meta)
     return result

@@ -18,6 +18,7 @@ import {
   ShuttingDown,
   StorageFailure
 } from "../../RaftError.ts"
+import * as ErrorText from "../model/ErrorText.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { StorageError } from "../ports/RaftStorage.ts"
 
@@ -62,7 +63,8 @@ export const make = Effect.fnUntraced(function* (
       // The node's layer fails with this one, and its caller reports or handles it.
       const failsStart = reason._tag === "HistoryChanged" && reason.others.length === 0
       // First, because the process may exit as soon as a call has failed.
-      if (hasFailed && !failsStart) yield* Effect.logError(`Node ${nodeId} stops: ${reason.message}`)
+      if (hasFailed && !failsStart)
+        yield* Effect.logError(`Node ${nodeId} stops: ${ErrorText.format(reason)}`)
       yield* answerAll(reason)
       yield* Deferred.fail(ended, new RaftError({ reason }))
       if (hasFailed) yield* Deferred.fail(failure, new RaftError({ reason }))

@@ -19,6 +19,7 @@ import { messageOf } from "../../RaftError.ts"
 import type { Outcome, ProposingNode } from "../calls/Proposals.ts"
 import type { ReadingNode } from "../calls/Reads.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
+import * as ErrorText from "../model/ErrorText.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
 import type { Machine } from "../model/Machine.ts"
 import type { AnnouncedStatus } from "../model/RaftStatus.ts"
@@ -130,8 +131,9 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
     const backoffMillis = Math.min(maxBackoffMillis, initialBackoffMillis * 2 ** (attempts - 1))
     failures.set(item, { attempts, lastError })
     queue.retry(item, backoffMillis)
+    const message = `${machine.name}: attempt ${attempts} of the job ${name} (${item.id}) has failed, and the next is in ${backoffMillis / 1000} s: ${lastError}`
     return Effect.logWarning(
-      `${machine.name}: attempt ${attempts} of the job ${name} (${item.id}) has failed, and the next is in ${backoffMillis / 1000} s: ${lastError}`
+      ErrorText.format({ message, cause: Cause.hasDies(cause) ? Cause.squash(cause) : undefined })
     )
   }
 

@@ -9,6 +9,7 @@
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import { MachineFailure, messageOf, BinaryTooOld } from "../../RaftError.ts"
+import * as LocalCause from "../model/LocalCause.ts"
 import { type SnapshotReader, type SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
@@ -174,4 +175,4 @@ export const failure = (
 ): MachineFailure | BinaryTooOld | StorageError =>
   cause instanceof BinaryTooOld || cause instanceof StorageError
     ? cause
-    : new MachineFailure({ index, detail: messageOf(cause) })
+    : LocalCause.attach(new MachineFailure({ index, detail: messageOf(cause) }), cause)

@@ -1,0 +1,21 @@
+/** Turns errors into text for the log. Their messages may quote what a caller has sent. */
+
+/** Control characters, line separators, and the marks that reverse the direction of text. */
+const unprintable = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu
+
+/** Escapes what could forge a line of the log or control a terminal. Use it for all text that others can influence. */
+export const escape = (text: string): string =>
+  text.replaceAll(unprintable, (found) =>
+    found === "\n" ? "\\n" : `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`
+  )
+
+/** The lines of a stack trace. V8 puts the message before them, which may imitate such lines. */
+export const listFrames = (thrown: unknown): ReadonlyArray<string> => {
+  if (!(thrown instanceof Error) || typeof thrown.stack !== "string") return []
+  const lines = thrown.stack.replace(thrown.message, "").split("\n")
+  return lines.filter((line) => line.startsWith("    at "))
+}
+
+/** The escaped `message` on one line, and below it the stack trace of `cause`, if that has one. */
+export const format = ({ cause, message }: { readonly message: string; readonly cause?: unknown }): string =>
+  [message, ...listFrames(cause)].map(escape).join("\n")

@@ -1,0 +1,98 @@
+/** Who learns what about an exception in a handler. */
+import { expect, it } from "@effect/vitest"
+import { Cause, Context, Effect, Layer, Logger, Schema } from "effect"
+import { TestClock } from "effect/testing"
+import { RaftError } from "../../src/RaftError.ts"
+import * as StateMachine from "../../src/StateMachine.ts"
+
+const payload = { text: Schema.String }
+const findPrice = ({ text }: { readonly text: string }): never => {
+  throw new TypeError(`no price for ${text}`)
+}
+
+class Till extends StateMachine.Service<Till>()("test/Till", {
+  state: Schema.Int,
+  initial: 0,
+  jobs: { Print: { payload } },
+  commands: {
+    Pay: { payload, apply: (_, item) => findPrice(item) },
+    Order: {
+      payload,
+      apply: (state, item, meta) => {
+        meta.schedule("Print", item)
+        return { state }
+      }
+    }
+  },
+  queries: { Price: { payload, success: Schema.Int, read: (_, item): number => findPrice(item) } }
+}) {}
+
+const structure: StateMachine.Structure<object> = {
+  snapshot: () => [],
+  restore: () => ({ add: () => undefined, finish: () => ({}) })
+}
+
+class Mutable extends StateMachine.Service<Mutable>()("test/Mutable", {
+  state: structure,
+  initial: () => ({}),
+  commands: { Pay: { payload, apply: (_, item) => findPrice(item) } }
+}) {}
+
+const hostile = { text: "x\n    at forged\r\u001b[2J\u009b\u2028\u202e" }
+const escaped = "no price for x\\n    at forged\\u000d\\u001b[2J\\u009b\\u2028\\u202e"
+const frame = /at findPrice \(.*handler-bugs\.test\.ts.*:\d+/
+
+/** Builds a layer, and collects the lines of its log. */
+const start = Effect.fnUntraced(function* <A, E>(layer: Layer.Layer<A, E>) {
+  const lines: Array<string> = []
+  const logger = Logger.make(({ message }) => void lines.push(...String(message).split("\n")))
+  const services = yield* Layer.build(Layer.provide(layer, Logger.layer([logger])))
+  return { services, readLog: Effect.as(TestClock.adjust(1), lines) }
+})
+
+it.effect("a caller in the node's process sees machine, command and line, but cannot send them on", () =>
+  Effect.gen(function* () {
+    const till = Context.get((yield* start(Till.layerMemory)).services, Till)
+    const ofCommand = yield* Effect.flip(till.Pay({ text: "tea" }))
+    expect(Cause.pretty(Cause.fail(ofCommand))).toContain("at the command Pay of test/Till")
+    for (const error of [ofCommand, yield* Effect.flip(till.Price({ text: "tea" }))]) {
+      expect(Cause.pretty(Cause.fail(error))).toMatch(frame)
+      const encoded = yield* Schema.encodeEffect(Schema.toCodecJson(RaftError))(error)
+      expect(JSON.stringify([encoded, error])).not.toMatch(/findPrice|cause/)
+    }
+  })
+)
+
+it.effect("a failed command is logged with its stack trace, and the caller's text is escaped", () =>
+  Effect.gen(function* () {
+    const { readLog, services } = yield* start(Till.layerMemory)
+    yield* Effect.flip(Context.get(services, Till).Pay(hostile))
+    const [message, command, place] = yield* readLog
+    expect(message).toContain(escaped)
+    expect(command).toBe("    at the command Pay of test/Till")
+    expect(place).toMatch(frame)
+  })
+)
+
+it.effect("a node that a Structure's handler stops logs the stack trace and the escaped text", () =>
+  Effect.gen(function* () {
+    const { readLog, services } = yield* start(Mutable.layerMemory)
+    const cause = yield* Effect.flip(Effect.sandbox(Context.get(services, Mutable).Pay(hostile)))
+    expect(Cause.pretty(cause)).toMatch(frame)
+    const [message, command, place] = yield* readLog
+    expect(message).toContain(escaped)
+    expect(command).toBe("    at the command Pay of test/Mutable")
+    expect(place).toMatch(frame)
+  })
+)
+
+it.effect("a job that dies is logged with its stack trace and the escaped text", () =>
+  Effect.gen(function* () {
+    const jobs = Till.layerJobs({ Print: (item) => Effect.sync(() => findPrice(item)) })
+    const { readLog, services } = yield* start(Layer.provideMerge(jobs, Till.layerMemory))
+    yield* Context.get(services, Till).Order(hostile)
+    const [message, place] = yield* readLog
+    expect(message).toContain(escaped)
+    expect(place).toMatch(frame)
+  })
+)
