@@ -78,13 +78,13 @@ tests:
   - name: a database that fills up is reported twice
     interval: 1m
     input_series:
-      - { series: 'raft_disk_state_bytes{job="effect-raft",machine="Shop",node="n1"}', values: 85x10 99x10 }
-      - { series: 'raft_disk_quota_bytes{job="effect-raft",machine="Shop",node="n1"}', values: 100x21 }
+      - { series: 'raft_quota_used_bytes{job="effect-raft",machine="Shop",node="n1"}', values: 85x10 99x10 }
+      - { series: 'raft_quota_bytes{job="effect-raft",machine="Shop",node="n1"}', values: 100x21 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 8m
-        exp_samples: [{ labels: '{alertname="DatabaseAlmostFull"}', value: 1 }]
-      - expr: count(ALERTS{alertstate="firing",alertname="DatabaseFull"})
+        exp_samples: [{ labels: '{alertname="MachineAlmostFull"}', value: 1 }]
+      - expr: count(ALERTS{alertstate="firing",alertname="MachineFull"})
         eval_time: 12m
         exp_samples: [{ labels: "{}", value: 1 }]
 

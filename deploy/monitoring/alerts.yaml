@@ -99,18 +99,18 @@ groups:
         annotations:
           summary: The store of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses new keys and locks
 
-      - alert: DatabaseAlmostFull
-        expr: max by (job, machine) (raft_disk_state_bytes / raft_disk_quota_bytes) > 0.8
+      - alert: MachineAlmostFull
+        expr: max by (job, machine) (raft_quota_used_bytes / raft_quota_bytes) > 0.8
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.machine }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota"
 
-      - alert: DatabaseFull
-        expr: max by (job, machine) (raft_disk_state_bytes / raft_disk_quota_bytes) > 0.95
+      - alert: MachineFull
+        expr: max by (job, machine) (raft_quota_used_bytes / raft_quota_bytes) > 0.95
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.machine }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses new rows"
+          summary: "{{ $labels.machine }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses commands that need space"
 
       - alert: MessagesAlmostFull
         expr: max by (job) (cluster_messages_bytes / cluster_messages_limit_bytes) > 0.8

@@ -62,11 +62,13 @@ Command.scenario(
   () =>
     Effect.gen(function* () {
       const { expectServing, files, nodes, operate, places, ready, start, stop } = yield* underWrites
-      expect((yield* Effect.flip(Effect.forever(files.Add())))._tag).toBe("QuotaExceeded")
+      expect(yield* Effect.flip(Effect.forever(files.Add()))).toMatchObject({
+        reason: { _tag: "QuotaExceeded" }
+      })
       for (const node of nodes)
         yield* node.waitForOutput(/test\/Files uses .* of its quota of 2 MiB.* is full/)
       const { text } = yield* Http.request("GET", `${places[0]!.url}/metrics`)
-      expect(text).toMatch(/^raft_disk_quota_bytes{.*machine="test\/Files".*} 2097152$/m)
+      expect(text).toMatch(/^raft_quota_bytes{.*machine="test\/Files".*} 2097152$/m)
       yield* files.Keep({ count: 4 })
       for (const node of nodes) yield* node.waitForOutput(/test\/Files is below its quota again/)
       yield* files.Add()

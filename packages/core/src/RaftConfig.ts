@@ -94,6 +94,11 @@ export interface RaftConfig {
    * count, so give all nodes the same. Default: a quarter of the disk.
    */
   readonly diskQuotaBytes?: ByteSize.Input | undefined
+  /**
+   * The size of the heap beyond which machines in memory reject commands without `freesSpace`. The leader's setting and
+   * heap count. It needs a `RaftNode.Heap`, which `NodeRaft` provides. Default: 40 % of the heap's limit.
+   */
+  readonly memoryQuotaBytes?: ByteSize.Input | undefined
 }
 
 /**

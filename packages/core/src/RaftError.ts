@@ -101,6 +101,31 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
   }
 }
 
+const quotaAdvice = {
+  disk: "The state on disk is over its quota. Delete data, or raise diskQuotaBytes",
+  memory:
+    "The leader's heap is over its quota. Delete data with a command that has freesSpace, or give the nodes a larger heap (--max-old-space-size, memoryQuotaBytes)",
+  schedule: "The schedule is full. Check that jobs are run and succeed, or cancel items",
+  store:
+    "The write does not fit into the store's quota. Delete keys, write smaller values, or raise the quota"
+}
+
+/**
+ * The command needs space that its state machine does not have. It had no effect. Queries, backups and commands that free
+ * space continue. A handler may throw it before it has changed anything.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class QuotaExceeded extends Schema.TaggedError<QuotaExceeded>()("QuotaExceeded", {
+  /** What is full. "store" is a state that counts its own size, as the key-value store does. */
+  resource: Schema.Literals(["disk", "memory", "schedule", "store"])
+}) {
+  override get message() {
+    return quotaAdvice[this.resource]
+  }
+}
+
 /**
  * The command was committed, but its handler threw or returned no valid result, and the state is unchanged. With
  * `isApplied` the command took effect, but its reply is missing, does not match the schema, or was too large to be kept.
@@ -611,7 +636,8 @@ export const RaftErrorReason = Schema.Union([
   AccessDenied,
   InvalidArgument,
   QueryTooExpensive,
-  QueryStalled
+  QueryStalled,
+  QuotaExceeded
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 

@@ -34,6 +34,7 @@ import type { StorageError } from "./internal/ports/RaftStorage.ts"
 import type { TransportError } from "./internal/ports/RaftTransport.ts"
 import type { Scheduler } from "./internal/schedule/Scheduler.ts"
 
+export { Heap } from "./internal/ports/Heap.ts"
 export type { LogSummary } from "./internal/node/LogSummary.ts"
 export {
   describeHealth,

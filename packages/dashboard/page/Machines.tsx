@@ -100,7 +100,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
           failedUpgrade.error
         )}
       {isFull &&
-        alarm("It has reached its quota. Commands that make it grow fail: delete data, or raise the quota.")}
+        alarm("It has reached its quota. Commands that need space fail: delete data, or raise the quota.")}
       {job !== null &&
         alarm(`${others}Attempt ${job.attempts} of ${job.name} (${job.id}) has failed.`, job.lastError)}
       {oldestOverdue !== null && overdueMillis >= minOverdueMillis && (

@@ -32,6 +32,7 @@ import * as Dev from "./internal/Dev.ts"
 import * as Launch from "./internal/Launch.ts"
 import * as OptionTypes from "./internal/Options.ts"
 import { IsStarting } from "./internal/Starting.ts"
+import * as V8Heap from "./internal/V8Heap.ts"
 import * as HttpSettings from "./internal/http/Settings.ts"
 
 /**
@@ -165,6 +166,15 @@ export const layerDev = <const M extends StateMachine.Machines>(
   ) as never
 }
 
+/**
+ * V8's heap, which gives machines in memory their quota. {@link layer} includes it; provide it to a node that you assemble
+ * from its ports.
+ *
+ * @category layers
+ * @since 0.1.0
+ */
+export const layerHeap: Layer.Layer<RaftNode.Heap> = V8Heap.layer
+
 const assemble = (
   machines: StateMachine.Machines,
   { clients, directory, http, insecure, listen, mapTransport, tls, ...options }: Options,
@@ -218,7 +228,7 @@ const layerServices = (
   { clients, directory, insecure, tls }: Pick<Options, "clients" | "directory" | "insecure" | "tls">,
   peers: Layer.Layer<RaftTransport, InvalidOptions | TransportError>
 ): Layer.Layer<RaftStorage | RaftTransport, InvalidOptions | TransportError> => {
-  const node = Layer.merge(peers, FileStorage.layer({ directory }))
+  const node = Layer.mergeAll(peers, FileStorage.layer({ directory }), layerHeap)
   if (clients === undefined) return node
   const limits = {
     maxTotalUnsentBytes: ClientMemory.atMost(256 * mebibyte),

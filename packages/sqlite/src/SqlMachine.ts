@@ -19,17 +19,10 @@ import type * as Schema from "effect/Schema"
 import * as Drizzle from "./internal/sql/Drizzle.ts"
 import * as Machine from "./internal/sql/Machine.ts"
 import type { FullScan } from "./internal/sql/Scans.ts"
-import type { ConstraintViolated, QuotaExceeded, ReadSql, Sql, Value } from "./internal/sql/Sql.ts"
+import type { ConstraintViolated, ReadSql, Sql, Value } from "./internal/sql/Sql.ts"
 
 export type { FullScan } from "./internal/sql/Scans.ts"
-export {
-  ConstraintViolated,
-  QuotaExceeded,
-  type ReadSql,
-  type Row,
-  type Sql,
-  type Value
-} from "./internal/sql/Sql.ts"
+export { ConstraintViolated, type ReadSql, type Row, type Sql, type Value } from "./internal/sql/Sql.ts"
 
 /**
  * The result of `apply`: nothing or the reply, or an error, which undoes the command's statements.
@@ -58,17 +51,14 @@ export interface Version {
 }
 
 /**
- * The Schemas of the commands' errors, each with {@link ConstraintViolated} and {@link QuotaExceeded}. The compiler infers it, and names it in
+ * The Schemas of the commands' errors, each with {@link ConstraintViolated}. The compiler infers it, and names it in
  * declaration files.
  *
  * @category models
  * @since 0.1.0
  */
 export type Errors<Out, E> = {
-  readonly [K in keyof Out]: Schema.Codec<
-    StateMachine.ErrorAt<E, K> | ConstraintViolated | QuotaExceeded,
-    unknown
-  >
+  readonly [K in keyof Out]: Schema.Codec<StateMachine.ErrorAt<E, K> | ConstraintViolated, unknown>
 }
 
 /**
@@ -76,7 +66,7 @@ export type Errors<Out, E> = {
  *
  * A command is a transaction. If its handler returns an `error`, violates a constraint or throws, it changes nothing, and
  * the caller gets that error, a {@link ConstraintViolated} or a `RaftError` with `CommandFailed`. One that would make a full
- * database grow fails with {@link QuotaExceeded}. Damage, an I/O error or a full disk stops the node. A statement blocks the event loop until it ends; see {@link fullScans}.
+ * database grow fails with the reason `QuotaExceeded`. Damage, an I/O error or a full disk stops the node. A statement blocks the event loop until it ends; see {@link fullScans}.
  *
  * Once a cluster has data, change the schema, the commands or their handlers only in a new version. That names this class
  * as `previous`, may have a `migration`, and inherits the commands, jobs, queries and `authorize` that it does not define again.

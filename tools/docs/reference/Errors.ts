@@ -11,6 +11,7 @@ const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
   Lagging: "Use another node.",
   ShuttingDown: "Use another node.",
   Overloaded: "Retry with backoff.",
+  QuotaExceeded: "Delete data, or raise the quota.",
   OutcomeUnknown: "Read before you retry.",
   SessionExpired: "Read before you retry.",
   AlreadyAcknowledged: "Fix the client.",

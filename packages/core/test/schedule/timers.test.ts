@@ -102,7 +102,10 @@ describe("a timer in layerMemory", () => {
         const plan = (key: string) => orders.Plan({ name: "a".repeat(65_000), after: 1_000, key })
         const fitting = 128
         for (let at = 0; at < fitting; at++) yield* plan(`${at}`)
-        assert.include((yield* Effect.flip(plan("more"))).message, "the schedule is full")
+        assert.nestedInclude(yield* Effect.flip(plan("more")), {
+          "reason._tag": "QuotaExceeded",
+          "reason.resource": "schedule"
+        })
         yield* plan("0")
         yield* orders.Cancel({ key: "1" })
         yield* plan("more")

@@ -31,7 +31,7 @@ it.effect("over HTTP, a violated constraint is 409 and a full quota 507", () =>
     yield* cluster.advance("1 second")
     for (const [name, status, tag] of [
       ["a", 409, "ConstraintViolated"],
-      ["b", 507, "QuotaExceeded"]
+      ["b", 507, "ApiError"]
     ] as const) {
       const payload = { name }
       assert.strictEqual((yield* files.Add({ payload, responseMode: "response-only" })).status, status)

@@ -83,9 +83,7 @@ it.effect("an error, a violated constraint and an exception reach the caller, an
     expect(yield* add("crash")).toMatchObject({ reason: { _tag: "CommandFailed", detail: "a bug" } })
     expect(yield* cluster.client(Users).All()).toEqual([{ id: 1, name: "ann" }])
     type Errors = Effect.Error<ReturnType<typeof users.Add>>
-    expectTypeOf<Errors["_tag"]>().toEqualTypeOf<
-      "Banned" | "ConstraintViolated" | "QuotaExceeded" | "RaftError"
-    >()
+    expectTypeOf<Errors["_tag"]>().toEqualTypeOf<"Banned" | "ConstraintViolated" | "RaftError">()
   })
 )
 

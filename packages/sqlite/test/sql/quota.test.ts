@@ -1,4 +1,5 @@
 /** Over its quota, a database refuses to grow, and does everything else. */
+import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -29,7 +30,8 @@ it.each([
     }).error
   const rows = () => [database.all`SELECT * FROM t`, database.all`SELECT * FROM words`]
   const before = rows()
-  assert.strictEqual(run("Refuse") instanceof SqlMachine.QuotaExceeded, isRefused)
+  if (isRefused) assert.throws(() => run("Refuse"), QuotaExceeded)
+  else assert.isUndefined(run("Refuse"))
   if (isRefused) assert.deepStrictEqual(rows(), before)
   else assert.notDeepEqual(rows(), before)
   assert.deepStrictEqual([run("Allow"), run()], [undefined, undefined])
@@ -40,11 +42,12 @@ it("over the quota, a DELETE that has failed makes no room", () => {
     `CREATE TABLE t (id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES (1, zeroblob(1000));
      CREATE TABLE child (id REFERENCES t); INSERT INTO child VALUES (1)`
   ])
-  const { error } = database.command({ index: 1, timestampMillis: 0, overQuota: "Refuse" }, (sql) => {
-    assert.throws(() => sql.run`DELETE FROM t`)
-    return { success: sql.run`INSERT INTO t VALUES (2, zeroblob(500))` }
-  })
-  assert.instanceOf(error, SqlMachine.QuotaExceeded)
+  const run = () =>
+    database.command({ index: 1, timestampMillis: 0, overQuota: "Refuse" }, (sql) => {
+      assert.throws(() => sql.run`DELETE FROM t`)
+      return { success: sql.run`INSERT INTO t VALUES (2, zeroblob(500))` }
+    })
+  assert.throws(run, QuotaExceeded)
 })
 
 class Files extends SqlMachine.Service<Files>()("test/Files", {
@@ -73,11 +76,11 @@ it.effect("the alarm is replicated, lets timers pass, and ends after a delete", 
     const files = cluster.client(Files)
     for (let added = 0; added < 3; added++) yield* files.Add()
     yield* cluster.advance("1 second")
-    assert.strictEqual((yield* Effect.flip(files.Add()))._tag, "QuotaExceeded")
+    assert.nestedPropertyVal(yield* Effect.flip(files.Add()), "reason._tag", "QuotaExceeded")
 
     // Each node finds the alarm in its snapshot. The test cluster compares their replies.
     for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-    assert.strictEqual((yield* Effect.flip(files.Add()))._tag, "QuotaExceeded")
+    assert.nestedPropertyVal(yield* Effect.flip(files.Add()), "reason._tag", "QuotaExceeded")
     yield* files.AddLater()
     yield* cluster.advance("2 seconds")
     assert.strictEqual(yield* files.Count(), 4)

@@ -12,6 +12,8 @@ const headerBytes = 4
 const chunkBytes = 64 * 1024
 
 export const structure: Structure<ClusterState> = {
+  // Its limits refuse only new work. The alarm of the heap would also stop the running workflows, whose end makes room.
+  hasOwnQuota: true,
   snapshot: (state) => {
     const records = state.records()
     // They are encoded while the iterator is consumed, not now.

@@ -12,7 +12,8 @@ const descriptions = {
   415: "The body is not application/json. The call had no effect.",
   500: "The call failed in the server, whose log has the cause.",
   503: "The cluster is unavailable. The call had no effect; retry it, here or at another server.",
-  504: "The command may have been applied, or may still be. Retry it only if it is idempotent."
+  504: "The command may have been applied, or may still be. Retry it only if it is idempotent.",
+  507: "The storage is full. The call had no effect."
 }
 
 /**
@@ -25,7 +26,7 @@ export interface ApiError {
   readonly _tag: "ApiError"
   /**
    * That of the response. 400, 413, 415: the input is invalid, too large, or not JSON. 401, 403: denied by `authorize`. 500: a
-   * handler has failed. 503: no leader, or overloaded; retry. 504: no result in time.
+   * handler has failed. 503: no leader, or overloaded; retry. 504: no result in time. 507: over the quota.
    */
   readonly status: keyof typeof descriptions
   /** "unknown" if the command may have been applied. */
@@ -65,6 +66,8 @@ export const toStatus = ({ outcome, reason }: RaftError): ApiError["status"] => 
       return 400
     case "CommandTooLarge":
       return 413
+    case "QuotaExceeded":
+      return 507
     case "AccessDenied":
       return reason.kind === "PermissionDenied" ? 403 : 401
     // The payload of a query was validated before, so its handler has thrown. The certificate is the server's own.

@@ -15,7 +15,8 @@ import * as Bytes from "effect/Bytes"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
-import { fromReason, VersionNotActive } from "../../RaftError.ts"
+import { fromReason, QuotaExceeded, VersionNotActive } from "../../RaftError.ts"
+import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import * as MachineId from "../model/MachineId.ts"
 import * as SchemaSignature from "./SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
@@ -186,10 +187,16 @@ export const compile = (name: string, written: WrittenDefinition): Implementatio
       return { state, result: { tag, version, isError: true, value: fromReason(denial) } }
     lastHandler.machine = name
     lastHandler.name = handler
-    const outcome = commands[handler]!.apply(state, payload, meta)
-    return outcome.error === undefined
-      ? { state: outcome.state, result: { tag, version, isError: false, value: outcome.success } }
-      : { state, result: { tag, version, isError: true, value: outcome.error } }
+    try {
+      const given = meta.overQuota === "Refuse" ? admitOverQuota(definition, handler, meta) : meta
+      const outcome = commands[handler]!.apply(state, payload, given)
+      return outcome.error === undefined
+        ? { state: outcome.state, result: { tag, version, isError: false, value: outcome.success } }
+        : { state, result: { tag, version, isError: true, value: outcome.error } }
+    } catch (cause) {
+      if (!(cause instanceof QuotaExceeded)) throw cause
+      return { state, result: { tag, version, isError: true, value: fromReason(cause) } }
+    }
   }
 
   const encodeReply = (result: CommandResult): Uint8Array =>
@@ -325,6 +332,7 @@ export const compile = (name: string, written: WrittenDefinition): Implementatio
       onDisk: onDiskOf(definition),
       migrations: onDiskOf(definition)?.migrations,
       usedBytes: onDiskOf(definition)?.usedBytes,
+      hasMemoryQuota: hasMemoryQuota(definition),
       scrub: onDiskOf(definition)?.scrub,
       make: () => Instance.make(implementation)
     }
@@ -333,6 +341,16 @@ export const compile = (name: string, written: WrittenDefinition): Implementatio
 }
 
 const onDiskOf = ({ state }: AnyDefinition) => (Instance.isSchema(state) ? undefined : state.onDisk)
+
+const hasMemoryQuota = ({ state }: AnyDefinition): boolean =>
+  Instance.isSchema(state) || (state.onDisk === undefined && state.hasOwnQuota !== true)
+
+/** Returns the `meta` for a command while the alarm is raised, or throws. Only a state on disk can tell whether it has grown. */
+const admitOverQuota = (definition: AnyDefinition, command: string, meta: ApplyMeta): ApplyMeta => {
+  if (definition.commands[command]!.freesSpace === true) return { ...meta, overQuota: "Allow" }
+  if (hasMemoryQuota(definition)) throw new QuotaExceeded({ resource: "memory" })
+  return meta
+}
 
 /** Queries and streams are not replicated, so they may change within a version. */
 const toSignature = (

@@ -19,7 +19,7 @@ export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
 
 /**
  * A state in a mutable data structure, instead of an immutable value with a Schema. Its handlers must not throw, except a
- * `CommandDefect` before they have changed anything: after any other exception the state is unknown, and every node stops.
+ * `CommandDefect` or `QuotaExceeded` before they have changed anything: after any other exception the state is unknown, and every node stops.
  * So does a handler that returns a Promise. After any other invalid result its changes stay, and the command fails with `isApplied`.
  *
  * @category models
@@ -50,6 +50,8 @@ export interface Structure<State> {
    * its `migrations` change the state in place; until then, a query that only the new version has fails with `VersionNotActive`.
    */
   readonly onDisk?: OnDisk<State>
+  /** The handlers count the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply. Default: `false`. */
+  readonly hasOwnQuota?: boolean
   /**
    * What must not change within a version, besides the Schemas of the commands: for example the hash of a SQL schema. A
    * node whose data was written with another one fails to start with `IncompatibleSchema`.
@@ -332,6 +334,11 @@ type Appliers<State, P, A, Out, Meta> = {
     readonly codecs?: CodecsAt<P, A, K>
     /** The role that a client's certificate needs for this command. Default: that of the previous version, or `writer`. */
     readonly role?: CertificateRole
+    /**
+     * The command also runs while the machine is over its quota, when others fail with `QuotaExceeded`. Like the handler, it may
+     * change only in a new version. Default: `false`.
+     */
+    readonly freesSpace?: boolean
     readonly apply: (state: State, payload: Payload<At<P, K>>, meta: Meta) => Out[K]
   }
 }

@@ -31,7 +31,7 @@ const handlerNames = { commands: "apply", queries: "read", streams: "open" } as 
 export const formatIssue = (issue: SchemaIssue.Issue): string =>
   SchemaIssue.makeFormatterDefault()(issue).replaceAll(/\s*\n\s*/g, " ")
 
-const methodKeys = ["payload", "success", "error", "codecs", "role", "apply", "read", "open"]
+const methodKeys = ["payload", "success", "error", "codecs", "role", "freesSpace", "apply", "read", "open"]
 
 const checkKeys = (where: string, value: object, known: ReadonlyArray<string>): void => {
   const unknown = Object.keys(value).find((key) => !known.includes(key))

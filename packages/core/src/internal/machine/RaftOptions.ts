@@ -86,7 +86,8 @@ export const configNames: ReadonlyArray<keyof typeof ResolvedConfig.fields> = [
   "sessionTimeoutMillis",
   "consistencyCheckIntervalMillis",
   "maxMachineVersion",
-  "diskQuotaBytes"
+  "diskQuotaBytes",
+  "memoryQuotaBytes"
 ]
 
 /** Converts the `config` of a node to numbers. */

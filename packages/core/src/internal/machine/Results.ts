@@ -249,9 +249,10 @@ const returningState = <Args extends Array<unknown>>(
 
 /** A wrong snapshot would be found only when it is restored, after the log that it replaces was deleted. */
 const checkedStructure = (name: string, structure: Structure<unknown>): Structure<unknown> => {
-  const { onDisk, signature, trackReads, validate } = structure
+  const { hasOwnQuota, onDisk, signature, trackReads, validate } = structure
   return {
     ...(onDisk && { onDisk }),
+    ...(hasOwnQuota && { hasOwnQuota }),
     ...(signature !== undefined && { signature }),
     ...(trackReads && { trackReads }),
     ...(validate && { validate }),

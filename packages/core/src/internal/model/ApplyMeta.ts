@@ -30,8 +30,8 @@ export interface ApplyMeta {
   readonly machineVersion: number
 
   /**
-   * Only while a state on disk is over its quota. With "Refuse", a command that makes the state grow must fail. A scheduled
-   * command gets "Allow", because it would not be repeated.
+   * Only while the machine is over its quota. With "Refuse", a command that makes a state on disk grow must throw
+   * `QuotaExceeded`. A scheduled command gets "Allow", because it would not be repeated, and so does one with `freesSpace`.
    */
   readonly overQuota?: "Refuse" | "Allow"
 }

@@ -128,6 +128,11 @@ export class History<State = unknown> {
     this.notify()
   }
 
+  /** Drops the earlier states, which keep deleted data in memory. A follower that is behind continues with the current one. */
+  compact(): void {
+    this.segments = [begin(this.current)]
+  }
+
   since({ after, hasState }: Position): Update<State> {
     const first = this.segments.findLastIndex((segment) => segment.first.index <= after)
     if (first === -1) return { from: this.current, commands: [] }

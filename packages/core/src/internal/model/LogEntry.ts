@@ -26,7 +26,7 @@ import type { Term } from "./Term.ts"
  * The purpose of an entry: nothing (the first entry of a term), a command of the state machine, a membership, a
  * client's session (see `sessions/SessionRecord`), another version of the state machine (see
  * `node/MachineUpgrade`), an item of its schedule that ends (see `schedule/ScheduleEntry`), the place at which the
- * members compare their states (see `node/StartCheck`), or the alarm of a quota (see `node/DiskQuota`).
+ * members compare their states (see `node/StartCheck`), or the alarm of a quota (see `node/Quotas`).
  */
 export const EntryKind = Schema.Literals([
   "NoOp",

@@ -212,6 +212,8 @@ export interface Machine {
   readonly onDisk?: OnDisk<unknown> | undefined
   readonly migrations?: Migrations<unknown> | undefined
   readonly usedBytes?: OnDisk<unknown>["usedBytes"] | undefined
+  /** Whether the alarm of the heap applies to it. */
+  readonly hasMemoryQuota?: boolean
   readonly scrub?: OnDisk<unknown>["scrub"] | undefined
   /** Throws if this process cannot run the machine. A node calls it before it starts. */
   readonly validate?: (() => void) | undefined

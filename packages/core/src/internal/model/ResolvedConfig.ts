@@ -82,6 +82,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     consistencyCheckIntervalMillis: positive(600_000),
     maxMachineVersion: natural(Number.MAX_SAFE_INTEGER),
     diskQuotaBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0))),
+    memoryQuotaBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0))),
     /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. */
     maxSessions: positive(4096),
     /** Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first. */

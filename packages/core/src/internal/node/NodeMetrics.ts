@@ -59,7 +59,6 @@ export const register = Effect.fnUntraced(function* (
   machines: ReadonlyArray<HostedMachine>,
   { connected, initialTerm, proposals, snapshotBytes }: Sources
 ) {
-  const { quota } = node
   const context = yield* Effect.context()
   const elections = yield* countElections(node, initialTerm)
   const gauge = (metric: Metric.Gauge<number>, read: () => number) =>
@@ -113,14 +112,15 @@ export const register = Effect.fnUntraced(function* (
     gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds),
     gauge(RaftMetrics.snapshotBytes, snapshotBytes),
     ...machines.flatMap(({ machine, replica, status }) => {
+      const quota = node.quotaOf(replica)
       const ofMachine = (metric: Metric.Gauge<number>, read: () => number) =>
         gauge(Metric.withAttributes(metric, { machine: machine.name }), read)
       return [
         ofMachine(RaftMetrics.machineVersion, replica.version),
-        ...(quota?.replica === replica && Number.isFinite(quota.quotaBytes)
+        ...(quota !== undefined && Number.isFinite(quota.quotaBytes)
           ? [
-              ofMachine(RaftMetrics.diskStateBytes, quota.usedBytes),
-              ofMachine(RaftMetrics.diskQuotaBytes, () => quota.quotaBytes)
+              ofMachine(RaftMetrics.quotaUsedBytes, quota.usedBytes),
+              ofMachine(RaftMetrics.quotaBytes, () => quota.quotaBytes)
             ]
           : []),
         ofMachine(RaftMetrics.scheduledItems, () => replica.schedule.size),

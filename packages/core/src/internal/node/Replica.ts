@@ -5,7 +5,9 @@
  * Sessions belong to a machine, not to the log. Their limits depend on the sizes of replies, and a node that replays the
  * log past a state on disk lacks those.
  */
+import type * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
+import * as Latch from "effect/Latch"
 import { BinaryTooOld, CommandFailed, IncompatibleSchema, messageOf } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
 import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
@@ -71,6 +73,8 @@ export interface Replica {
     | undefined
   /** Whether the alarm of its quota is raised. */
   readonly isFull: () => boolean
+  /** Waits until that alarm is raised for the first time. */
+  readonly firstAlarm: Effect.Effect<void>
   /** Called for every entry of the log, with the clock of the one before it. */
   readonly advance: (from: LogClock, to: LogClock) => void
   /**
@@ -108,6 +112,12 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
   let upgradeIndex: LogIndex | undefined
   let isFull = false
   let lifecycle: ReturnType<Replica["lifecycle"]> = "Absent"
+  const firstAlarm = Latch.makeUnsafe()
+
+  const setFull = (isRaised: boolean): void => {
+    isFull = isRaised
+    if (isRaised) firstAlarm.openUnsafe()
+  }
 
   const toMeta = ({
     index,
@@ -218,6 +228,7 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     version: () => version,
     upgradeIndex: () => upgradeIndex,
     isFull: () => isFull,
+    firstAlarm: firstAlarm.await,
     advance: (from, to) => {
       sessions.passTime(from, to)
       instance.onEntry(to.index)
@@ -244,7 +255,7 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
         case "Upgrade":
           return upgrade(clock, UpgradeEntry.fromPayload(payload), payload)
         case "Alarm":
-          isFull = payload[0] === 1
+          setFull(payload[0] === 1)
           return undefined
         case "Check":
         case "Configuration":
@@ -336,7 +347,7 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
           schedule.restore(tables.slice(sessionBytes))
           restoration.finish()
           version = to
-          isFull = section.isFull === true
+          setFull(section.isFull === true)
           upgradeIndex = section.upgradeIndex
           lifecycle = "Present"
         }

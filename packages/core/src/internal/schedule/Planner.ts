@@ -5,7 +5,7 @@
 import * as Duration from "effect/Duration"
 import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
-import { messageOf } from "../../RaftError.ts"
+import { messageOf, QuotaExceeded } from "../../RaftError.ts"
 import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
 import { CommandDefect, isShortage, type Machine } from "../model/Machine.ts"
 import { type Item, makeItem, maxTableBytes, type ScheduleTable } from "./ScheduleTable.ts"
@@ -71,7 +71,7 @@ export class Planner {
       const dueMillis = timestampMillis + toDelayMillis(after)
       this.add(makeItem({ id, dueMillis, key, isJob, isCancellable: cancellable }, bytes))
     } catch (cause) {
-      if (isShortage(cause)) throw cause
+      if (isShortage(cause) || cause instanceof QuotaExceeded) throw cause
       throw new CommandDefect(`cannot schedule ${Formatter.format(name)}: ${messageOf(cause)}`)
     }
   }
@@ -102,11 +102,7 @@ export class Planner {
   private add(item: Item): void {
     const { key, record } = item
     const addedBytes = this.addedBytes + record.byteLength - (key === undefined ? 0 : this.bytesOfKey(key))
-    if (this.table.bytes + addedBytes > maxTableBytes)
-      throw new Error(
-        `the schedule is full: its ${this.table.size} items take ${this.table.bytes} of ${maxTableBytes} bytes. ` +
-          "Check that jobs are run and succeed, or cancel items"
-      )
+    if (this.table.bytes + addedBytes > maxTableBytes) throw new QuotaExceeded({ resource: "schedule" })
     this.addedBytes = addedBytes
     if (key !== undefined) this.bytesByKey.set(key, record.byteLength)
     this.steps.push(item)

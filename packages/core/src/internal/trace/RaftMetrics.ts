@@ -136,12 +136,12 @@ export const machineVersion = Metric.gauge("raft_machine_version", {
   description: "Version of the state machine that the group runs"
 })
 
-export const diskStateBytes = Metric.gauge("raft_disk_state_bytes", {
-  description: "Size of the data of a state on disk"
+export const quotaUsedBytes = Metric.gauge("raft_quota_used_bytes", {
+  description: "Size that counts toward a machine's quota: its data on disk, or the heap"
 })
 
-export const diskQuotaBytes = Metric.gauge("raft_disk_quota_bytes", {
-  description: "Size of a state on disk beyond which commands that make it grow fail"
+export const quotaBytes = Metric.gauge("raft_quota_bytes", {
+  description: "Size beyond which commands that need space fail"
 })
 
 export const scheduledItems = Metric.gauge("raft_scheduled_items", {

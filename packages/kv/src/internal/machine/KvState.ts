@@ -78,6 +78,8 @@ export class KvState {
 }
 
 export const structure: Structure<KvState> = {
+  // The records are outside the heap.
+  hasOwnQuota: true,
   snapshot: ({ store, watches }) => {
     watches.snapshotTaken()
     const preamble = KvSnapshot.makePreamble(store)

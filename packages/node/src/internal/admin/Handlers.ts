@@ -162,8 +162,8 @@ const toCallFailure = (error: RaftError) => {
   const { message, outcome, reason } = error
   const status = JsonCall.toStatus(error)
   if (outcome === "none" && status === 413) return ApiError.BadRequest.make({ message, in: "body" })
-  // A handler that has thrown would do so again, so the client must not retry.
-  return outcome === "none" && status === 500
+  // A handler that has thrown would do so again, and a full machine stays full, so the client must not retry.
+  return outcome === "none" && (status === 500 || status === 507)
     ? ApiError.OperationRefused.make({ message, reason: reason._tag })
     : ApiError.toFailure(error)
 }

@@ -10,7 +10,7 @@ import { type Database, inMemory, type Outcome } from "./Database.ts"
 import type * as Functions from "./Functions.ts"
 import { defaultMaxRows } from "./RowBudget.ts"
 import * as Scans from "./Scans.ts"
-import { ConstraintViolated, QuotaExceeded, type ReadSql, type Sql, type Value } from "./Sql.ts"
+import { ConstraintViolated, type ReadSql, type Sql, type Value } from "./Sql.ts"
 import { type Handler, maxStatements } from "./Statements.ts"
 import * as Structure from "./Structure.ts"
 
@@ -174,9 +174,9 @@ const emptyMigrations = (firstVersion = 0): ReadonlyArray<string> =>
 /** What is not a Schema is left for the core to report. */
 const withOwnErrors = (error: Schema.Top | undefined) =>
   error === undefined
-    ? Schema.Union([ConstraintViolated, QuotaExceeded])
+    ? ConstraintViolated
     : Schema.isSchema(error)
-      ? Schema.Union([ConstraintViolated, QuotaExceeded, error])
+      ? Schema.Union([ConstraintViolated, error])
       : error
 
 /** The core cannot tell a fault of the disk, which stops the node, from a statement that fails, which denies access. */

@@ -72,20 +72,3 @@ export class ConstraintViolated extends Schema.TaggedError<ConstraintViolated>()
     return `${this.kind} constraint violated${this.constraint === "" ? "" : `: ${this.constraint}`}`
   }
 }
-
-/**
- * The database is over its quota (`diskQuotaBytes` in the node's `config`), and the command would have made its rows grow. It
- * has changed nothing. Queries, and commands that delete at least as much as they add, continue.
- *
- * @category errors
- * @since 0.1.0
- */
-export class QuotaExceeded extends Schema.TaggedError<QuotaExceeded>()(
-  "QuotaExceeded",
-  {},
-  { httpApiStatus: 507 }
-) {
-  override get message() {
-    return "The database is over its quota, so the command was not applied. Delete rows, or raise diskQuotaBytes"
-  }
-}

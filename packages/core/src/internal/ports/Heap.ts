@@ -1,0 +1,21 @@
+import * as Context from "effect/Context"
+import type * as Effect from "effect/Effect"
+
+/**
+ * The heap of this process, which is the measure for `RaftConfig.memoryQuotaBytes`. `NodeRaft.layer` provides that of V8. In a
+ * node without one, states in memory have no quota.
+ *
+ * @category services
+ * @since 0.1.0
+ */
+export class Heap extends Context.Service<
+  Heap,
+  {
+    /** The size at which the process aborts. */
+    readonly limitBytes: number
+    /** The size without garbage, as of the last collection. Must be fast. */
+    readonly usedBytes: () => number
+    /** Asks for a garbage collection, and does not wait for it. Called often while the heap is near its quota. */
+    readonly requestCollection: Effect.Effect<void>
+  }
+>()("@effect-raft/core/Heap") {}

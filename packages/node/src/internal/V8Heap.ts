@@ -1,0 +1,48 @@
+/**
+ * Measures V8's heap after each major collection. At other times most of it may be garbage. V8 collects at the latest
+ * halfway between the last size and its limit, so a growing state is seen before the process aborts.
+ */
+import { Heap } from "@effect-raft/core/RaftNode"
+import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
+import * as Layer from "effect/Layer"
+import { getHeapStatistics } from "node:v8"
+import { measureMemory } from "node:vm"
+
+/** `heap_size_limit` includes the young generation, which cannot hold a state, and which the flag does not shrink. */
+const readLimitBytes = (): number => {
+  const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(" ")
+  const mebibytes = Array.from(flags.matchAll(/--max[-_]old[-_]space[-_]size=([1-9]\d*)/g)).at(-1)?.[1]
+  return Math.min(getHeapStatistics().heap_size_limit, Number(mebibytes ?? Infinity) * 1024 * 1024)
+}
+
+const make = Effect.gen(function* () {
+  let usedBytes = 0
+  // Only a major collection finalizes objects. A `PerformanceObserver` would also be called for every minor one.
+  const collections = new FinalizationRegistry<void>(() => {
+    usedBytes = getHeapStatistics().used_heap_size
+    watchNextCollection()
+  })
+  const watchNextCollection = (): void => collections.register({}, undefined, collections)
+  yield* Effect.acquireRelease(Effect.sync(watchNextCollection), () =>
+    Effect.sync(() => collections.unregister(collections))
+  )
+
+  // `measureMemory` starts an incremental collection within 20 seconds. `gc()` would block a large heap for seconds, and cause
+  // an election.
+  const requested = yield* Latch.make()
+  yield* requested.await.pipe(
+    Effect.andThen(Effect.promise(() => measureMemory())),
+    Effect.andThen(requested.close),
+    Effect.forever,
+    Effect.forkScoped
+  )
+
+  return Heap.of({
+    limitBytes: readLimitBytes(),
+    usedBytes: () => usedBytes,
+    requestCollection: Effect.asVoid(requested.open)
+  })
+})
+
+export const layer: Layer.Layer<Heap> = Layer.effect(Heap, make)
