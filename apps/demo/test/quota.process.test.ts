@@ -22,7 +22,7 @@ scenario("a node refuses writes above --quota, and has gauges for its size, leas
 
     const value = "x".repeat(600_000)
     yield* Http.put(url, "first", value)
-    expect((yield* Http.request("PUT", `${url}/kv/second`, value)).text).toContain("StoreFull")
+    expect((yield* Http.request("PUT", `${url}/kv/second`, value)).text).toContain("QuotaExceeded")
     expect(yield* gauge("kv_size_bytes")).toBeGreaterThan(600_000)
 
     const kv = yield* Serving.connect(place!)

@@ -60,7 +60,7 @@ export interface Options {
    */
   readonly maxValueBytes?: ByteSize.Input | undefined
   /**
-   * On a node: the size of all records above which writes fail with `StoreFull`, from 1 byte to 2 GiB. The cluster has
+   * On a node: the size of all records above which writes fail with `QuotaExceeded`, from 1 byte to 2 GiB. The cluster has
    * one quota, which this node sets while it is the leader. Default: it stays as it is, 2 GiB in a new cluster.
    */
   readonly quotaBytes?: ByteSize.Input | undefined

@@ -2,7 +2,13 @@
  * The error of key-value operations: `KvError`, with a tagged `reason`, as `RaftError`. `outcome` says whether a failed write may have
  * taken effect.
  */
-import { AccessDenied, Forbidden, type Outcome, RaftErrorReason } from "@effect-raft/core/RaftError"
+import {
+  AccessDenied,
+  Forbidden,
+  type Outcome,
+  QuotaExceeded,
+  RaftErrorReason
+} from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
 import { maxResultBytes, maxScannedKeys } from "./internal/machine/RangeRequest.ts"
 import { maxRemovedKeys } from "./internal/machine/TxnCommand.ts"
@@ -300,18 +306,6 @@ export class ResultTooLarge extends Schema.TaggedError<ResultTooLarge>()("Result
 }
 
 /**
- * The store has no room for a value that is new or has grown. Nothing was changed.
- *
- * @category errors
- * @since 0.1.0
- */
-export class StoreFull extends Schema.TaggedError<StoreFull>()("StoreFull", {}) {
-  override get message() {
-    return "The write does not fit into the store's quota. Delete keys, write smaller values, or raise the quota"
-  }
-}
-
-/**
  * A key or value does not match the schema of a `KvSchema`.
  *
  * @category errors
@@ -399,7 +393,7 @@ export const KvErrorReason = Schema.Union([
   KeyNotFound,
   RangeTooLarge,
   ResultTooLarge,
-  StoreFull,
+  QuotaExceeded,
   SchemaMismatch,
   Forbidden,
   AccessDenied,

@@ -4,6 +4,7 @@
  *
  * @since 0.1.0
  */
+import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import * as Backup from "@effect-raft/core/Backup"
 import { LogIndex } from "@effect-raft/core/LogEntry"
 import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -66,7 +67,7 @@ export const make = (revision: number): KvImport => {
         if (invalid !== undefined) return Errors.invalidRevision(invalid)
         const refusal = store.hasCapacityFor([entry])
           ? LeaseCommand.checkKeys(store, [entry])
-          : new KvError.StoreFull()
+          : new QuotaExceeded({ resource: "store" })
         return refusal === undefined ? Effect.sync(() => store.putEntry(entry)) : Errors.fail(refusal)
       }),
     backup: Stream.unwrap(backupOf(store, revision)).pipe(Stream.provide(Digest.layerWebCrypto), Stream.orDie)

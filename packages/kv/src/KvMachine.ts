@@ -84,12 +84,7 @@ const define = <Self>(historyBytes: number) =>
       Put: {
         payload: KeyCommand.Put,
         success: Revision,
-        error: Schema.Union([
-          KvError.ConditionFailed,
-          KvError.LeaseNotFound,
-          KvError.LeaseFull,
-          KvError.StoreFull
-        ]),
+        error: Schema.Union([KvError.ConditionFailed, KvError.LeaseNotFound, KvError.LeaseFull]),
         codecs: { payload: KeyCodecs.put, success: KeyCodecs.revision },
         apply: (state, put, { index }) => resultOf(state, KeyCommand.put(state.store, put, index))
       },

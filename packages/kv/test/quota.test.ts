@@ -35,12 +35,12 @@ const start = Effect.gen(function* () {
 it.effect("all nodes refuse the same writes whatever their settings are, also after a snapshot", () =>
   Effect.gen(function* () {
     const { advance, drive, fill, large, nodeIds, put, node, read, restart, small, unset } = yield* start
-    assert.deepStrictEqual((yield* fill).slice(9), ["Done", "StoreFull", "StoreFull"])
+    assert.deepStrictEqual((yield* fill).slice(9), ["Done", "QuotaExceeded", "QuotaExceeded"])
     yield* advance("1 second")
     yield* restart(unset)
     yield* advance("1 second")
     assert.isAbove((yield* node(unset).log).baseIndex, 2, "only its snapshot has the quota")
-    assert.strictEqual(yield* put("more"), "StoreFull")
+    assert.strictEqual(yield* put("more"), "QuotaExceeded")
     for (const nodeId of nodeIds)
       assert.deepStrictEqual(yield* read((view) => [view.size, view.usage().quotaBytes], nodeId), [
         10,

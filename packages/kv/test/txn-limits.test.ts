@@ -1,4 +1,5 @@
 /** The limits of transactions and ranges: what is above them is refused, and nothing is changed. */
+import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"
 import { metaAt } from "../../core/test/cluster/Meta.ts"
 import type { KvCommand } from "../src/KvMachine.ts"
@@ -143,9 +144,9 @@ describe("a transaction changes nothing", () => {
     }
     for (let key = 0; key < 19; key++) assert.strictEqual(tag(put(`k${key}`, 1000)), "Done")
     const free = 20_000 - store.current.index.byteLength
-    assert.strictEqual(tag(put("é", free - 39)), "StoreFull")
+    assert.throws(() => tag(put("é", free - 39)), QuotaExceeded)
     assert.strictEqual(tag(put("é", free - 41)), "Done")
-    assert.strictEqual(tag(put("k1", 1002)), "StoreFull")
+    assert.throws(() => tag(put("k1", 1002)), QuotaExceeded)
     assert.strictEqual(tag(put("k1", 1001)), "Done")
     assert.strictEqual(store.current.index.byteLength, 20_000)
     store.quotaBytes = 19_000

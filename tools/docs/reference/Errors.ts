@@ -59,7 +59,7 @@ const kvAdvice: Record<KvErrorReason["_tag"], string> = {
   LeaseExists: reread,
   LeaseLost: regrant,
   LeaseNotFound: regrant,
-  StoreFull: room,
+  QuotaExceeded: room,
   LeaseFull: room,
   TooManyLeases: room,
   ValueTooLarge: split,

@@ -30,7 +30,7 @@ export const limits = (): string =>
       ["pending commands per session", format(settings.maxSessionReplies), "waits, then `Overloaded`"],
       ["key size", limit("kv/store/KvKey", "maxKeyBytes"), "`KeyInvalid`"],
       ["value size, by default", formatBytes(defaultMaxValueBytes), "`ValueTooLarge`"],
-      ["highest and default quota", limit("kv/store/KvStore", "maxQuotaBytes"), "`StoreFull`"],
+      ["highest and default quota", limit("kv/store/KvStore", "maxQuotaBytes"), "`QuotaExceeded`"],
       ["leases", limit("kv/store/Leases", "maxLeases"), "`TooManyLeases`"],
       ["keys per lease", limit("kv/store/Leases", "maxLeaseKeys"), "`LeaseFull`"],
       [

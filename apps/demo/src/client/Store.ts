@@ -173,7 +173,7 @@ const exitCodes: Readonly<Record<KvError["reason"]["_tag"], number>> = {
   KeyNotFound: ExitCode.failed,
   RangeTooLarge: ExitCode.failed,
   ResultTooLarge: ExitCode.failed,
-  StoreFull: ExitCode.failed,
+  QuotaExceeded: ExitCode.failed,
   SchemaMismatch: ExitCode.failed,
   Forbidden: ExitCode.usage,
   AccessDenied: ExitCode.usage,

@@ -12,7 +12,8 @@ export const fail = (reason: KvError.KvErrorReason): Effect.Effect<never, KvErro
 
 /** The error of a failed read, or of a write without effect. */
 export const ofRead = ({ message, reason }: RaftError): KvError.KvError => {
-  if (reason._tag === "Forbidden" || reason._tag === "AccessDenied") return because(reason)
+  if (reason._tag === "Forbidden" || reason._tag === "AccessDenied" || reason._tag === "QuotaExceeded")
+    return because(reason)
   if (reason._tag === "Unreachable" && reason.waitedMillis === 0)
     return because(new KvError.Refused({ detail: reason.detail }))
   return reason._tag === "InvalidQuery" ||

@@ -1,4 +1,5 @@
 /** `KvMachine` below its methods: one copy without a node, and its services on a node of a test. */
+import { RaftError } from "@effect-raft/core/RaftError"
 import { type MachineNode, RaftNode } from "@effect-raft/core/RaftNode"
 import type { ApplyMeta, CommandMeta } from "@effect-raft/core/StateMachine"
 import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -24,7 +25,8 @@ export interface Reply {
 /** The reply to a command, as plain data. */
 export const replyOf = (command: KvCommand, reply: Uint8Array): Reply => {
   const { isError, value } = internals.implementation.decodeReply(command._tag, reply)
-  return isError ? { ...(value as Reply) } : { _tag: "Done", value }
+  const error = value instanceof RaftError ? value.reason : value
+  return isError ? { ...(error as Reply) } : { _tag: "Done", value }
 }
 
 /** The bytes with which a client opens a watch. */

@@ -138,7 +138,7 @@ export const ofKv = ({ message, reason }: KvError): EtcdError.EtcdError => {
       return EtcdError.tooManyOperations
     case "ValueTooLarge":
       return EtcdError.requestTooLarge
-    case "StoreFull":
+    case "QuotaExceeded":
       return EtcdError.noSpace
     case "LeaseNotFound":
     case "LeaseIdInvalid":

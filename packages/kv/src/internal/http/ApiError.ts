@@ -57,7 +57,7 @@ const LimitReached = Schema.Struct({
     "TooManyOperations",
     "RangeTooLarge",
     "ResultTooLarge",
-    "StoreFull"
+    "QuotaExceeded"
   ]),
   message: Schema.String
 })

@@ -78,7 +78,7 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
     case "TooManyOperations":
     case "RangeTooLarge":
     case "ResultTooLarge":
-    case "StoreFull":
+    case "QuotaExceeded":
       return { error: reason._tag, message: error.message }
     case "KeyNotFound":
       return { error: "NotFound", message: error.message, key: reason.key }

@@ -1,4 +1,5 @@
 /** The commands that write or delete one key, and compaction. */
+import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
 import { Key, Revision } from "../store/Entry.ts"
@@ -33,7 +34,7 @@ export const put = (store: KvStore, command: Put, index: number) => {
   if (failed !== undefined) return failed
   const problem = lease === null ? undefined : LeaseCommand.checkKeys(store, [{ key, lease }])
   if (problem !== undefined) return problem
-  if (!store.hasCapacityFor([command])) return new KvError.StoreFull()
+  if (!store.hasCapacityFor([command])) throw new QuotaExceeded({ resource: "store" })
   store.put(key, value, index, lease)
   return index
 }

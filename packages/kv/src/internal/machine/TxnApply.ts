@@ -1,4 +1,5 @@
 /** How a transaction is applied: first its path is found, then its limits are checked and its results computed, and only then is anything written. */
+import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
 import type { Entry } from "../store/Entry.ts"
@@ -17,7 +18,6 @@ export const TxnError = Schema.Union([
   KvError.KeyNotFound,
   KvError.RangeTooLarge,
   KvError.ResultTooLarge,
-  KvError.StoreFull,
   KvError.LeaseNotFound,
   KvError.LeaseFull
 ])
@@ -123,7 +123,7 @@ const checkWrites = (store: KvStore, writes: ReadonlyArray<Write>): typeof TxnEr
   }
   if (removed > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: removed })
   const puts = writes.filter((write) => write._tag === "Put")
-  if (!store.hasCapacityFor(puts)) return new KvError.StoreFull()
+  if (!store.hasCapacityFor(puts)) throw new QuotaExceeded({ resource: "store" })
   return LeaseCommand.checkKeys(
     store,
     puts.flatMap(({ key, lease }) => (lease === "keep" ? [] : [{ key, lease }]))
