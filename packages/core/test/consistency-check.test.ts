@@ -128,6 +128,19 @@ it.effect("a single member with another state is logged by name and counted, onc
   )
 )
 
+it.effect("a member that lags by many intervals still compares its state", () =>
+  Effect.gen(function* () {
+    const { apply, confirmed, receive } = yield* start()
+    const lag = 20
+    for (let index = 1; index <= 2 * lag; index++) {
+      if (index > lag) apply(index - lag, index * 1000)
+      yield* settle
+      yield* receive(n2, index, checked(1))
+    }
+    assert.deepStrictEqual(confirmed, [1, 13])
+  })
+)
+
 it.effect("other fibers run between two portions of a digest", () =>
   Effect.gen(function* () {
     let portions = 0

@@ -1,5 +1,5 @@
 /** A node that starts with an edited handler stops before it has saved anything, and no other node does. */
-import { assert, describe, it } from "@effect/vitest"
+import { assert, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
@@ -7,6 +7,7 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
 import { NodeId } from "../../src/Identity.ts"
 import { LogIndex } from "../../src/internal/model/LogIndex.ts"
+import { DiskState } from "../../src/internal/snapshots/DiskState.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { virtually } from "./ClusterTest.ts"
 
@@ -199,6 +200,56 @@ describe.each([
         yield* bank.ready(n1, n3)
         assert.strictEqual(yield* bank.balanceAt(n3), 230)
       })
+  )
+})
+
+describe("a restarted follower that keeps lagging by more than a request timeout", () => {
+  const options = () => ({
+    ...inFiles(),
+    config: { requestTimeoutMillis: 1000, snapshotEveryEntries: 5 }
+  })
+
+  /** Restarts n3 under load. A handler takes no virtual time, so each batch is delayed where it takes the state's lock. */
+  const restartSlow = Effect.fnUntraced(function* (
+    { cluster, deposit, start }: Effect.Success<ReturnType<typeof setUp>>,
+    binary: typeof Bank
+  ) {
+    yield* cluster.awaitLeader()
+    yield* cluster.kill(n3)
+    const change = yield* Effect.acquireRelease(
+      Effect.sync(() => vi.spyOn(DiskState.prototype, "change")),
+      (spy) => Effect.sync(() => spy.mockRestore())
+    )
+    yield* deposit(3)
+    const fast = new Set(change.mock.contexts)
+    assert.strictEqual(fast.size, 2)
+    change.mockImplementation(function (this: DiskState, batch) {
+      return this.betweenEntries(fast.has(this) ? batch : Effect.delay(batch, "4 seconds"))
+    })
+    yield* start(n3, binary)
+    const { running } = cluster.local(n3)
+    const leader = cluster.local(yield* cluster.awaitLeader()).running
+    const firstIndex = leader.appliedIndex()
+    const deposits = 100
+    for (let i = 0; i < deposits; i++) yield* Effect.andThen(deposit(1), cluster.advance("200 millis"))
+    return { running, firstIndex, checkEntries: leader.appliedIndex() - firstIndex - deposits }
+  })
+
+  test("takes snapshots, and does not keep asking for checks", options, (bank) =>
+    Effect.gen(function* () {
+      const { checkEntries, firstIndex, running } = yield* restartSlow(bank, Bank)
+      assert.strictEqual(bank.healthOf(n3), "Lagging")
+      assert.isAbove(running.state().snapshot?.lastIndex ?? 0, firstIndex)
+      assert.isAtMost(checkEntries, 3)
+    })
+  )
+
+  test("stops without a snapshot if its handler was edited", options, (bank) =>
+    Effect.gen(function* () {
+      const { firstIndex, running } = yield* restartSlow(bank, WithFee)
+      assert.strictEqual(running.stopped()?._tag, "HistoryChanged")
+      assert.isBelow(running.state().snapshot?.lastIndex ?? 0, firstIndex)
+    })
   )
 })
 

@@ -68,6 +68,8 @@ export class PendingReads {
   private readonly byId = new PendingCalls<PendingRead>()
   private readonly timeoutMillis: number
   private confirmed: Array<ConfirmedReads> = []
+  /** The latest index that a quorum has confirmed for a read, whether or not it was applied in time. */
+  lastReadIndex: LogIndex | undefined
 
   constructor(timeoutMillis: number) {
     this.timeoutMillis = timeoutMillis
@@ -96,6 +98,7 @@ export class PendingReads {
 
   /** A quorum has confirmed the reads. They may run when `readIndex` is applied (thesis, section 6.4). */
   confirm(readIds: ReadonlyArray<number>, readIndex: LogIndex, appliedIndex: LogIndex): void {
+    this.lastReadIndex = readIndex
     this.confirmed.push({ readIndex, readIds })
     this.onApplied(appliedIndex)
   }

@@ -150,7 +150,13 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
     },
     onReport: (from, report) => {
       const earlier = received.get(from)?.filter(({ index }) => index !== report.index) ?? []
-      received.set(from, [...earlier, report].slice(-keptRounds))
+      const reports = [...earlier, report]
+      // A node that lags by more than the kept rounds would compare nothing, so the next one that it will reach stays.
+      const next = reports.find(({ index }) => index > (own.at(-1)?.index ?? 0))
+      received.set(
+        from,
+        reports.filter((each, at) => each === next || at >= reports.length - keptRounds)
+      )
       if (own.some(({ index }) => index === report.index)) changed.openUnsafe()
     },
     onChecked: sendLast,

@@ -62,6 +62,9 @@ export class HealthMonitor {
     if (lastTicket > this.unflushed.end) this.unflushed.add(lastTicket, nowMillis)
   }
 
+  /** The highest commit index that a leader has reported. It may be beyond the end of this node's log. */
+  readonly leaderCommitIndex = (): number => this.unapplied.end
+
   /** The age of the applied state; infinite if the node has not been up to date since it started. */
   readonly lagMillis = (): number => {
     const nowMillis = this.node.nowMillis()

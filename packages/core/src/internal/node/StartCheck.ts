@@ -4,7 +4,8 @@
  *
  * 1. Its replay of the log must reach the digests that it has recorded: at its last stop, or when a majority last
  *    confirmed them.
- * 2. When it has caught up, it asks the leader for a `Check` entry, and its digests there must be those of its peers.
+ * 2. When it has caught up, or has tried to for a request timeout, it asks the leader for a `Check` entry, and its
+ *    digests there must be those of its peers.
  *
  * Until then it is not ready and saves no state, so the previous binary finds the directory as it has left it.
  */
@@ -39,7 +40,7 @@ export interface StartCheck {
 }
 
 export interface Peers extends Pick<ConsistencyCheck.ConsistencyCheck, "isComputing" | "rounds"> {
-  /** Succeeds when this node has applied everything that is committed. */
+  /** A linearizable read: succeeds if this node applies everything that is committed within the request timeout. */
   readonly catchUp: Effect.Effect<void, RaftErrorReason>
   /** Asks the leader for a `Check` entry. The request may be lost. */
   readonly requestCheck: () => void
@@ -92,16 +93,23 @@ export const make = (node: Node, replicas: Replicas): StartCheck => {
   }
 
   const checkPeers = Effect.fnUntraced(function* (peers: Peers) {
-    while (!isOnlyVoter() && !(yield* Effect.isSuccess(peers.catchUp)))
+    while (!isOnlyVoter() && !(yield* Effect.isSuccess(peers.catchUp))) {
+      // On a node that keeps lagging every read times out, but it tells how far the log was committed.
+      if (node.reads.lastReadIndex !== undefined) break
       yield* Effect.sleep(config.heartbeatIntervalMillis)
+    }
     // An earlier round would not cover all the entries that this node has missed.
-    const caughtUpIndex = replicas.clock.index
-    const rounds = () => SubscriptionRef.getUnsafe(peers.rounds).filter(({ index }) => index > caughtUpIndex)
+    const missedIndex = Math.max(replicas.clock.index, node.reads.lastReadIndex ?? 0)
+    const rounds = () => SubscriptionRef.getUnsafe(peers.rounds).filter(({ index }) => index > missedIndex)
     const findVerdict = () => rounds().flatMap(judge).at(0)
+    // Each request costs every member a digest. The last one is not lost while its entry may be in this node's backlog.
+    let backlogIndex = 0
     while (!isOnlyVoter() && findVerdict() === undefined) {
-      if (!peers.isComputing() && rounds().every(isOver)) peers.requestCheck()
+      const isDue = replicas.clock.index >= backlogIndex && !peers.isComputing() && rounds().every(isOver)
+      if (isDue) peers.requestCheck()
       const judged = until(peers.rounds, () => findVerdict() !== undefined)
       yield* Effect.timeoutOption(judged, config.electionTimeoutMillis)
+      if (isDue) backlogIndex = node.health.leaderCommitIndex()
     }
     const verdict = findVerdict()
     if (verdict === undefined || verdict.isSame || (recovered.history === "Accept" && !verdict.isOutvoted))
