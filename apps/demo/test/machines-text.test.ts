@@ -1,3 +1,4 @@
+import { NodeId } from "@effect-raft/core/Identity"
 import { expect, it } from "vitest"
 import * as MachinesText from "../src/client/MachinesText.ts"
 
@@ -29,4 +30,16 @@ it("status tells why an upgrade has failed", () => {
   expect(MachinesText.formatRunning([{ nodeId: "n1", machines: [{ ...machine, failedUpgrade }] }])).toContain(
     "app/Bank: the upgrade to version 3 has failed, and changed nothing: UNIQUE constraint failed"
   )
+})
+
+it("status names the members for which a version waits, until the leader has switched", () => {
+  const pendingUpgrade = { version: 3, waitingFor: [NodeId.make("n1"), NodeId.make("n3")] }
+  const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
+  const withLeaderAt = (version: number) =>
+    MachinesText.formatRunning([
+      { nodeId: "n1", machines: [{ ...machine, version }] },
+      { nodeId: "n2", machines: [{ ...machine, pendingUpgrade }] }
+    ])
+  expect(withLeaderAt(2)).toContain("app/Bank: version 3 waits for n1, n3")
+  expect(withLeaderAt(3)).not.toContain("waits")
 })

@@ -34,8 +34,19 @@ export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
       ? [Table.sanitize(`${name}: versions before ${oldest} are not needed by ${ids.join(", ")}`)]
       : []
   }
+  // A node with the previous binary, which may be the leader, does not know that there is a new version.
+  const formatPending = ({ name, state, version }: MachineStatus) => {
+    const pending = all.find(
+      (each) => each.name === name && each.pendingUpgrade !== undefined
+    )?.pendingUpgrade
+    if (pending === undefined || (state !== "Waiting" && pending.version <= version)) return []
+    return Table.sanitize(
+      `${name}: version ${pending.version} waits for ${pending.waitingFor.join(", ")}; every member must be up and support it`
+    )
+  }
   return [
     table,
+    ...machines.flatMap(formatPending),
     ...machines.flatMap(formatOldest),
     ...machines.flatMap(formatFailedUpgrade),
     ...machines.flatMap(formatFailing)

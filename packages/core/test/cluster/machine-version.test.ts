@@ -4,6 +4,7 @@
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as StateMachine from "../../src/StateMachine.ts"
@@ -277,3 +278,27 @@ for (const [what, faulty] of [
       })
   )
 }
+
+it.effect(
+  "a switch that waits for a member that is down names it in the status, and once in each log",
+  () => {
+    const lines: Array<string> = []
+    const logger = Logger.make(({ message }) => void lines.push(String(message)))
+    const test = Effect.gen(function* () {
+      const cluster = yield* TestCluster.make(New, { size: 3, seed: "1", startDown: true })
+      const [first, second, third] = cluster.nodeIds
+      const pending = () => cluster.hosted(first!).status().pendingUpgrade
+      yield* cluster.start(first!)
+      yield* cluster.start(second!)
+      yield* cluster.advance("10 seconds")
+      assert.deepStrictEqual(pending(), { version: 1, waitingFor: [third!] })
+      yield* cluster.start(third!)
+      yield* cluster.advance("3 seconds")
+      assert.isUndefined(pending())
+      const waits = lines.filter((line) => line.includes("waits for"))
+      assert.lengthOf(waits, 2)
+      assert.include(waits[0], "Version 1 of the state machine test/Versioned waits for n3.")
+    })
+    return virtually("1", Effect.provide(test, Logger.layer([logger])))
+  }
+)

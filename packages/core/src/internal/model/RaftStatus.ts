@@ -102,6 +102,13 @@ export const MachineStatus = Schema.Struct({
   failedUpgrade: Schema.optionalKey(
     Schema.Struct({ version: Schema.Natural, error: Schema.NullOr(Schema.String) })
   ),
+  /**
+   * Present while this node supports a version that the group cannot run yet. The members in `waitingFor` have not
+   * announced it to this node: they are down, or have an older binary, a lower `maxMachineVersion` or other migrations.
+   */
+  pendingUpgrade: Schema.optionalKey(
+    Schema.Struct({ version: Schema.Natural, waitingFor: Schema.Array(NodeId) })
+  ),
   schedule: ScheduleStatus
 })
 export type MachineStatus = typeof MachineStatus.Type

@@ -7,6 +7,7 @@
 import * as NodeState from "../consensus/NodeState.ts"
 import type { Machine } from "../model/Machine.ts"
 import type { NodeId } from "../model/NodeId.ts"
+import type { MachineStatus } from "../model/RaftStatus.ts"
 import * as SupportedVersion from "../model/SupportedVersion.ts"
 import type { Replica } from "./Replica.ts"
 
@@ -19,6 +20,8 @@ export interface Admission {
   readonly lacking: (machine: Machine) => ReadonlyArray<NodeId>
   /** False while a corrected migration is rolled out. A member could not start with it after it has run the other one. */
   readonly hasSameScripts: (machine: Machine) => boolean
+  /** The members that keep the group from the highest version that this node supports, if there are any. */
+  readonly pendingUpgrade: (replica: Replica) => MachineStatus["pendingUpgrade"]
 }
 
 export const make = (options: {
@@ -29,9 +32,12 @@ export const make = (options: {
   const { attributesOf, bootstrapMachines, state } = options
   const versionOf = (peer: NodeId, machine: Machine) =>
     SupportedVersion.fromAttributes(attributesOf(peer), machine)
+  const hasOtherScripts = (peer: NodeId, machine: Machine) =>
+    SupportedVersion.hasOtherScripts(attributesOf(peer), machine, state().config)
+  const isWaiting = ({ lifecycle, machine }: Replica) =>
+    lifecycle() === "Absent" && (machine.firstVersion > 0 || !bootstrapMachines.includes(machine.name))
   return {
-    isWaiting: ({ lifecycle, machine }) =>
-      lifecycle() === "Absent" && (machine.firstVersion > 0 || !bootstrapMachines.includes(machine.name)),
+    isWaiting,
     commonVersion: (machine) =>
       Math.min(
         SupportedVersion.highest(machine, state().config),
@@ -39,9 +45,15 @@ export const make = (options: {
       ),
     lacking: (machine) =>
       NodeState.peersOf(state()).filter((peer) => versionOf(peer, machine) < machine.firstVersion),
-    hasSameScripts: (machine) =>
-      !NodeState.peersOf(state()).some((peer) =>
-        SupportedVersion.hasOtherScripts(attributesOf(peer), machine, state().config)
+    hasSameScripts: (machine) => !NodeState.peersOf(state()).some((peer) => hasOtherScripts(peer, machine)),
+    pendingUpgrade: (replica) => {
+      const { lifecycle, machine } = replica
+      const version = SupportedVersion.highest(machine, state().config)
+      if (lifecycle() === "Removed" || (!isWaiting(replica) && replica.version() >= version)) return undefined
+      const waitingFor = NodeState.peersOf(state()).filter(
+        (peer) => versionOf(peer, machine) < version || hasOtherScripts(peer, machine)
       )
+      return waitingFor.length === 0 ? undefined : { version, waitingFor }
+    }
   }
 }

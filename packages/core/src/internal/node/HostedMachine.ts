@@ -35,6 +35,10 @@ export const make = (node: RunningNode, replica: Replica): HostedMachine => {
     const isPending = lifecycle() !== "Removed" && replica.version() < version && version <= machine.version
     return isPending && { failedUpgrade: { version, error } }
   }
+  const findPendingUpgrade = () => {
+    const pendingUpgrade = node.admission.pendingUpgrade(replica)
+    return pendingUpgrade && { pendingUpgrade }
+  }
   return {
     node,
     machine,
@@ -54,6 +58,7 @@ export const make = (node: RunningNode, replica: Replica): HostedMachine => {
         node.state().snapshot?.machines?.find(({ name }) => name === machine.name)?.version ??
         machine.firstVersion,
       ...findFailedUpgrade(),
+      ...findPendingUpgrade(),
       schedule: ScheduleReport.status(sources, node.wallMillis())
     }),
     scheduled: (limit) => ScheduleReport.list(sources, limit)

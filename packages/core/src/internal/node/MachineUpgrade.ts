@@ -34,7 +34,13 @@ export const run = Effect.fnUntraced(function* (node: RunningNode, replica: Repl
     const entry = replica.upgradeFailure?.entry
     return entry !== undefined && entry.index > startIndex && Bytes.Equivalence(entry.payload, payload)
   }
+  // Peers get an election timeout to connect before the log names them.
+  const quietUntilMillis = node.nowMillis() + node.config.electionTimeoutMillis
+  let loggedWait: string | undefined
   while (lifecycle() !== "Removed" && current() < supported) {
+    const wait = node.nowMillis() < quietUntilMillis ? undefined : describeWait(node, replica)
+    if (wait !== undefined && wait !== loggedWait) yield* Effect.logInfo(wait)
+    loggedWait = wait
     // With a timeout, because a peer may restart with a newer binary, which changes nothing in the status.
     const changed = node.nextStatus(node.nowMillis() + node.config.electionTimeoutMillis)
     const common = node.admission.commonVersion(machine)
@@ -66,6 +72,16 @@ export const run = Effect.fnUntraced(function* (node: RunningNode, replica: Repl
     yield* changed
   }
 })
+
+const describeWait = ({ admission }: RunningNode, replica: Replica.Replica): string | undefined => {
+  const pending = admission.pendingUpgrade(replica)
+  return (
+    pending &&
+    `Version ${pending.version} of the state machine ${replica.machine.name} waits for ${pending.waitingFor.join(", ")}. ` +
+      "Every member must be up, with a binary that has this version and without a lower maxMachineVersion. " +
+      "Remove a member that will not come back"
+  )
+}
 
 /** Fails with the reason why the upgrade must not be proposed. */
 const check = Effect.fnUntraced(function* (
