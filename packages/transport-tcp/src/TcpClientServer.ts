@@ -60,8 +60,8 @@ export interface Options {
   /** While this many bytes of answers to one client are unsent, its further queries wait. Default: 1 MiB. */
   readonly maxUnsentBytes?: ByteSize.Input | undefined
   /**
-   * While this many bytes of answers to all clients together are unsent, queries fail with `Overloaded`. Default: 256
-   * MiB.
+   * While this many bytes of answers to all clients together are unsent, queries fail with `Overloaded`, and commands
+   * with large replies with `OutcomeUnknown`. One client may take an eighth. Default: 256 MiB.
    */
   readonly maxTotalUnsentBytes?: ByteSize.Input | undefined
   /**

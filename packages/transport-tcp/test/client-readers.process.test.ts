@@ -174,6 +174,41 @@ describe("a client that does not read", () => {
   )
 })
 
+describe("unread replies to commands", () => {
+  it.live("take an eighth of the limit for one client and the limit for all, and small ones still pass", () =>
+    Effect.gen(function* () {
+      const accepted = yield* Queue.unbounded<AcceptOptions>()
+      const drained = yield* Queue.unbounded<AcceptOptions>()
+      const bytes = new Uint8Array(2 * answerBytes)
+      const address = yield* listen(
+        { maxTotalUnsentBytes: 16 * bytes.byteLength },
+        {
+          ...clientService,
+          accept: (client) => {
+            Queue.offerUnsafe(accepted, client)
+            const resume = () => void Queue.offerUnsafe(drained, client)
+            return { take: () => undefined, resume, end: () => undefined }
+          }
+        }
+      )
+      const port = Number(address.slice(address.lastIndexOf(":") + 1))
+      const sockets = yield* Effect.replicateEffect(connect(port), 10)
+      const [modest, ...greedy] = yield* Effect.replicateEffect(Queue.take(accepted), 10)
+      const admitted = greedy.map(({ admitReply, answer }) => {
+        let id = 0
+        while (id < 100 && admitReply!(bytes.byteLength)) answer({ _tag: "Done", id: id++, bytes })
+        return id
+      })
+      assert.deepStrictEqual(admitted, [2, 2, 2, 2, 2, 2, 2, 2, 0])
+      assert.isFalse(greedy[8]!.admitReply!(0), "its further replies are not encoded")
+      assert.isTrue(modest!.admitReply!(100))
+
+      for (const socket of sockets) socket.resume()
+      assert.isTrue((yield* Queue.take(drained)).admitReply!(bytes.byteLength))
+    })
+  )
+})
+
 describe("clients that send incomplete requests", () => {
   it.live("the connection with the largest incomplete request is closed when the limit is reached", () =>
     Effect.gen(function* () {

@@ -150,6 +150,12 @@ export interface AcceptOptions {
    * `true`.
    */
   readonly isDrained?: () => boolean
+  /**
+   * Whether there is memory for a command's reply of this size. A committed command cannot wait for its client as a query
+   * does, so after `false` the reply is dropped, and the request fails with `OutcomeUnknown`. Also called with 0 before
+   * the reply is encoded. Default: always `true`.
+   */
+  readonly admitReply?: (sizeBytes: number) => boolean
   /** The largest reply, answer or item. The request or stream of a larger one fails. Default: no limit. */
   readonly maxAnswerBytes?: number
   /**
