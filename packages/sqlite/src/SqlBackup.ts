@@ -37,8 +37,8 @@ export class NotADatabase extends Schema.TaggedError<NotADatabase>()("NotADataba
 }
 
 /**
- * Writes the database in a backup to the new file `path`, which only its owner can read. Memory use is bounded, and
- * `node:sqlite` is not needed. The file appears only when it is complete, verified and durable. Fails with
+ * Writes the database in a backup to the new file `path`, which only its owner can read. It has none of the node's
+ * own tables. Memory use is bounded. The file appears only when it is complete, verified and durable. Fails with
  * `StorageError` if it exists already or cannot be written, and with `BackupError` if the backup is damaged.
  *
  * @example
@@ -76,6 +76,7 @@ export const toFile = <E>(
       part,
       (detail) => new NotADatabase({ machine, detail })
     )
+    yield* Copies.dropInternalTables(part)
     yield* refuseOverwriting(path)
     yield* Disk.rename(part, path)
     return yield* Disk.sync(Disk.join(path, ".."))

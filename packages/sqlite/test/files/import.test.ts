@@ -72,6 +72,7 @@ describe("SqlBackup.fromFile", () => {
     ["it is damaged", damage],
     ["malformed", cutOff],
     ["UTF-8", write("PRAGMA encoding = 'UTF-16'; CREATE TABLE t (a)")],
+    ["it has raft_trips", write("CREATE TABLE t (a); CREATE TABLE raft_trips (a)")],
     ["use ABORT", write("CREATE TABLE t (a UNIQUE ON CONFLICT ROLLBACK)")],
     [
       "smaller ids",

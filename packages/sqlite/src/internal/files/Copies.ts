@@ -3,6 +3,7 @@ import type { Copy } from "@effect-raft/core/OnDisk"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import { scrubTable } from "../sql/Digest.ts"
 import * as CopyFormat from "./CopyFormat.ts"
 import * as Disk from "./Disk.ts"
 import { damaged, ioFailed, messageOf } from "./FileErrors.ts"
@@ -101,6 +102,13 @@ export const writeImage = Effect.fnUntraced(function* <E, R, Invalid>(
   })
   yield* decode(finish)
   yield* file.sync
+}, Effect.scoped)
+
+/** Leaves only the machine's tables in an image. A snapshot has no position, but has the scrub, which is replicated state. */
+export const dropInternalTables = Effect.fnUntraced(function* (path: string) {
+  const thread = yield* Thread.open(path)
+  yield* thread.exec(`${asScratch}; DROP TABLE IF EXISTS ${scrubTable}`)
+  yield* Disk.sync(path)
 }, Effect.scoped)
 
 /** Stores a snapshot durably as a database with one commit, in a single file that can be renamed. */

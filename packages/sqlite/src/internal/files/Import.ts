@@ -4,6 +4,7 @@ import * as Catalog from "../sql/Catalog.ts"
 import { inMemory } from "../sql/Database.ts"
 import { scrubTable } from "../sql/Digest.ts"
 import * as Migration from "../sql/Migration.ts"
+import { reservedNames } from "../sql/Rules.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import * as Position from "./Position.ts"
 
@@ -30,10 +31,11 @@ export const copy = (source: string, target: string): void => {
   })
   withConnection(target, {}, (db) => {
     // Statistics would make the plans differ from those in tests and in `fullScans`.
-    db.exec(`DROP TABLE IF EXISTS sqlite_stat1; DROP TABLE IF EXISTS sqlite_stat4; ${Position.create}`)
-    // The export of a large database has it.
-    db.exec(`DROP TABLE IF EXISTS ${scrubTable}`)
+    db.exec(`DROP TABLE IF EXISTS sqlite_stat1; DROP TABLE IF EXISTS sqlite_stat4`)
+    // A file from a node's directory has these tables.
+    db.exec(`DROP TABLE IF EXISTS ${scrubTable}; ${Position.drop}`)
     checkRules(db)
+    db.exec(Position.create)
   })
 }
 
@@ -54,6 +56,8 @@ const withConnection = (
 const checkRules = (db: DatabaseSync): void => {
   if (db.prepare("PRAGMA encoding").get()?.["encoding"] !== "UTF-8")
     throw new Error("its encoding is not UTF-8; convert it with .dump of sqlite3")
+  for (const { name } of db.prepare("SELECT name FROM sqlite_schema").all() as Array<{ name: string }>)
+    if (Catalog.isReserved(name)) throw new Error(`it has ${name}, but ${reservedNames}`)
   const objects = Catalog.listObjects(db)
   if (objects.length === 0) throw new Error("it has no tables")
   inMemory([objects.map(({ sql }) => sql).join("\n;")]).db.close()

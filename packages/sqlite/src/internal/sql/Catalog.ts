@@ -31,14 +31,16 @@ export const definitionsOf = (db: DatabaseSync) =>
     readonly sql: string
   }>
 
-/** The tables, indexes, views and triggers that statements have made, in an order in which they can be made again. */
+/** The state machine's tables, indexes, views and triggers, in an order in which they can be made again. */
 export const listObjects = (db: DatabaseSync) =>
-  db
-    .prepare(
-      `SELECT type, name, sql FROM sqlite_schema WHERE sql NOT NULL AND name NOT GLOB 'sqlite_*' AND name <> 'raft_position'
+  (
+    db
+      .prepare(
+        `SELECT type, name, sql FROM sqlite_schema WHERE sql NOT NULL AND name NOT GLOB 'sqlite_*'
        AND name NOT IN (SELECT name FROM pragma_table_list WHERE type = 'shadow') ORDER BY type <> 'table', rowid`
-    )
-    .all() as Array<{ readonly type: string; readonly name: string; readonly sql: string }>
+      )
+      .all() as Array<{ readonly type: string; readonly name: string; readonly sql: string }>
+  ).filter(({ name }) => !isReserved(name))
 
 /** Quoted, and without the virtual generated ones, whose expression can fail for a row. */
 export const storedColumnsOf = (db: DatabaseSync, table: string): ReadonlyArray<string> =>
