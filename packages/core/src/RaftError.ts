@@ -201,7 +201,9 @@ export class Forbidden extends Schema.TaggedError<Forbidden>()("Forbidden", {
 export class AccessDenied extends Schema.TaggedError<AccessDenied>()("AccessDenied", {
   /** The client has not said who it is; its credentials are wrong or have expired; or it lacks a permission. */
   kind: Schema.Literals(["Unauthenticated", "InvalidCredentials", "PermissionDenied"]),
-  detail: Schema.String
+  detail: Schema.String,
+  /** Set if `authorize` threw or returned no valid result. Then `detail` is about the application's code. */
+  isDefect: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
     return `Access denied: ${this.detail}`

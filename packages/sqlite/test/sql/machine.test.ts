@@ -169,7 +169,7 @@ it.effect("authorize reads the database, and denies access if it fails", () =>
     const leader = cluster.at(Guarded, yield* cluster.awaitLeader())
     const clear = (name: string | null) => Effect.provideService(leader.Clear(), Caller.Current, { id: name })
     expect((yield* Effect.flip(clear("ann"))).message).toContain("not an admin")
-    expect((yield* Effect.flip(clear(null))).message).toContain("authorize has failed")
+    expect((yield* Effect.flip(clear(null))).message).toContain("authorize of Guarded has failed")
     yield* clear("root")
     expect((yield* Effect.flip(clear("root"))).message).toContain("not an admin")
   })

@@ -69,6 +69,7 @@ export const toStatus = ({ outcome, reason }: RaftError): ApiError["status"] => 
     case "QuotaExceeded":
       return 507
     case "AccessDenied":
+      if (reason.isDefect === true) return 500
       return reason.kind === "PermissionDenied" ? 403 : 401
     // The payload of a query was validated before, so its handler has thrown. The certificate is the server's own.
     case "InvalidQuery":

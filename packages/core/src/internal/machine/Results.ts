@@ -11,6 +11,7 @@ import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import { AccessDenied, messageOf } from "../../RaftError.ts"
+import * as LocalCause from "../model/LocalCause.ts"
 import { CommandDefect, isShortage, MissingReply } from "../model/Machine.ts"
 import type { PlainSchema, Structure } from "./Definition.ts"
 import type { AnyDefinition } from "./Implementation.ts"
@@ -215,7 +216,7 @@ type Authorize = NonNullable<AnyDefinition["authorize"]>
  */
 const failingClosed = (where: string, authorize: Authorize, isOnDisk: boolean): Authorize => {
   const decide = synchronous(where, authorize)
-  const deny = (detail: string) => new AccessDenied({ kind: "PermissionDenied", detail })
+  const deny = (detail: string) => new AccessDenied({ kind: "PermissionDenied", detail, isDefect: true })
   return (state, caller, call) => {
     try {
       const denial: unknown = decide(state, caller, call)
@@ -225,7 +226,10 @@ const failingClosed = (where: string, authorize: Authorize, isOnDisk: boolean): 
     } catch (cause) {
       if (cause instanceof AccessDenied) return cause
       if (isShortage(cause) || (isOnDisk && !(cause instanceof CommandDefect))) throw cause
-      return deny(`${where} has failed: ${messageOf(cause)}`)
+      return LocalCause.attach(
+        deny(`${where} has failed: ${messageOf(cause)}`),
+        cause instanceof CommandDefect ? cause.cause : cause
+      )
     }
   }
 }

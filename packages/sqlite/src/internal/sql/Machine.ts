@@ -1,6 +1,6 @@
 /** Turns the definition of a `SqlMachine` into that of a `StateMachine`. */
 import type { Caller } from "@effect-raft/core/Caller"
-import { AccessDenied, messageOf } from "@effect-raft/core/RaftError"
+import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
@@ -188,10 +188,7 @@ const failingClosed =
     } catch (cause) {
       database.checkFault()
       if (cause instanceof AccessDenied) return cause
-      return new AccessDenied({
-        kind: "PermissionDenied",
-        detail: `authorize has failed: ${messageOf(cause)}`
-      })
+      throw new StateMachine.CommandDefect(cause)
     }
   }
 

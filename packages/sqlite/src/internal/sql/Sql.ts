@@ -71,4 +71,9 @@ export class ConstraintViolated extends Schema.TaggedError<ConstraintViolated>()
   override get message() {
     return `${this.kind} constraint violated${this.constraint === "" ? "" : `: ${this.constraint}`}`
   }
+
+  /** What `MachineApi` sends. Its callers may be anyone, so they get the `kind`, but no names or text of the schema. */
+  toPublic(): ConstraintViolated {
+    return new ConstraintViolated({ kind: this.kind, constraint: "" })
+  }
 }

@@ -1,0 +1,75 @@
+/** The schema does not reach the callers of an HTTP API, and their control characters do not reach the log. */
+import * as Caller from "@effect-raft/core/Caller"
+import * as MachineApi from "@effect-raft/core/MachineApi"
+import { expect, it } from "@effect/vitest"
+import { Effect, Layer, Logger, Schema } from "effect"
+import { HttpServer } from "effect/http"
+import { HttpApi, HttpApiTest } from "effect/http-api"
+import * as SqlMachine from "../../src/SqlMachine.ts"
+
+class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
+  schema:
+    "CREATE TABLE notes (text UNIQUE CHECK (text <> 'secret')); CREATE VIRTUAL TABLE words USING fts5(text)",
+  authorize: (sql) => {
+    sql.get`SELECT 1 FROM secret_admins`
+    return undefined
+  },
+  commands: {
+    Add: {
+      payload: { text: Schema.String },
+      apply: (sql, { text }) => {
+        sql.run`INSERT INTO notes VALUES (${text})`
+      }
+    }
+  },
+  queries: {
+    Search: {
+      payload: { text: Schema.String },
+      success: Schema.Int,
+      read: (sql, { text }) => sql.all`SELECT text FROM words WHERE words MATCH ${text}`.length
+    }
+  }
+}) {}
+
+const Api = HttpApi.make("test").add(MachineApi.group("notes", Notes, ["Add", "Search"]))
+const layer = Layer.merge(
+  Layer.provideMerge(MachineApi.layer(Api, "notes", Notes), Notes.layerMemory),
+  HttpServer.layerServices
+)
+const logTo = (lines: Array<string>) =>
+  Logger.layer([Logger.make(({ message }) => void lines.push(...String(message).split("\n")))])
+
+it.effect("a violated constraint is named to the application, but not over HTTP", () =>
+  Effect.gen(function* () {
+    const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
+    const add = (text: string) => notes.Add({ payload: { text } })
+    yield* add("a")
+    expect(yield* Effect.flip(add("a"))).toMatchObject({ kind: "Unique", constraint: "" })
+    expect(yield* Effect.flip(add("secret"))).toMatchObject({ kind: "Check", constraint: "" })
+    expect(yield* Effect.flip((yield* Notes).Add({ text: "a" }))).toMatchObject({ constraint: "notes.text" })
+  }).pipe(Effect.provide(layer))
+)
+
+it.effect("an error of FTS5 that quotes the search is logged escaped, with the line of the query", () => {
+  const lines: Array<string> = []
+  return Effect.gen(function* () {
+    const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
+    yield* Effect.flip(notes.Search({ payload: { text: '"a\nforged\u001b[2J": b' } }))
+    expect(lines[0]).toContain("a\\nforged\\u001b[2J")
+    expect(lines.join()).toContain("public-errors.test.ts")
+  }).pipe(Effect.provide(Layer.provideMerge(layer, logTo(lines))))
+})
+
+it.effect("what authorize throws is logged with its line, and not sent", () => {
+  const lines: Array<string> = []
+  return Effect.gen(function* () {
+    const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
+    const error = yield* Effect.flip(notes.Add({ payload: { text: "a" } }))
+    expect(error).toMatchObject({ status: 500, outcome: "none" })
+    expect(JSON.stringify(error)).not.toContain("secret_admins")
+    expect(lines.join()).toMatch(/secret_admins.*public-errors\.test\.ts/)
+  }).pipe(
+    Effect.provideService(Caller.Current, { id: "ann" }),
+    Effect.provide(Layer.provideMerge(layer, logTo(lines)))
+  )
+})
