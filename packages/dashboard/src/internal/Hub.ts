@@ -1,6 +1,7 @@
 /**
  * The reports of all nodes as one picture of the cluster. It asks the nodes only while a page is open.
  */
+import { ErrorText } from "@effect-raft/core/unstable"
 import type { Frame, Hello, Link, NodeFrame } from "./Contract.ts"
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
@@ -100,7 +101,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
     // The process that started the nodes knows better, and its terminal shows it.
     return isNews && processes === undefined
       ? Effect.logInfo(
-          `The dashboard gets no report of ${id}: ${reason}. Nodes must reach each other's HTTP URLs`
+          `The dashboard gets no report of ${id}: ${ErrorText.escape(reason)}. Nodes must reach each other's HTTP URLs`
         )
       : Effect.void
   }

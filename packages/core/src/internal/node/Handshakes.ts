@@ -13,6 +13,7 @@ import type { ClusterId, Introduction, StoredCluster, StoredIdentity } from "../
 import * as ClusterCreation from "../consensus/ClusterCreation.ts"
 import * as Configurations from "../consensus/Configurations.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
+import * as ErrorText from "../model/ErrorText.ts"
 import * as Membership from "../model/Membership.ts"
 import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -280,7 +281,7 @@ const reportMissing = Effect.fnUntraced(function* (options: Options, known: Know
     yield* Effect.sleep(reportMillis)
     const missing = missingBootstrapMembers(options, known)
     const text = missing.length === 0 ? "" : describe(missing, known.refusals.of)
-    if (text !== reported && text !== "") yield* Effect.logWarning(text)
+    if (text !== reported && text !== "") yield* Effect.logWarning(ErrorText.escape(text))
     reported = text
   }
 })

@@ -1,6 +1,7 @@
 /** What holds for every call, in gRPC and in JSON: the role, the bounds, the leader, the shutdown and the metrics. */
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { Forbidden } from "@effect-raft/core/RaftError"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -98,9 +99,11 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
         return undefined
       }
       count(EtcdError.nameOf(statusOf(exit.cause).code))
-      return Cause.hasDies(exit.cause)
-        ? Effect.logError(`The etcd call ${name} has failed`, exit.cause)
-        : undefined
+      if (!Cause.hasDies(exit.cause)) return undefined
+      const cause = Cause.squash(exit.cause)
+      return Effect.logError(
+        ErrorText.format({ message: `The etcd call ${name} has failed: ${String(cause)}`, cause })
+      )
     }
     const endOf = (call: Call): Effect.Effect<never, EtcdError.EtcdError> =>
       Effect.raceFirst(

@@ -3,6 +3,7 @@
  * scanner connects even more often.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 
@@ -10,6 +11,7 @@ const maxRemembered = 256
 
 /**
  * Returns a function that logs a warning, unless it logged the same text within `interval`. Default: one minute.
+ * Control characters are escaped, because the text may quote a handshake or a certificate.
  *
  * @category constructors
  * @since 0.1.0
@@ -23,6 +25,6 @@ export const make = (interval: Duration.Input = "1 minute"): ((message: string) 
       if (last !== undefined && nowMillis - last < quietMillis) return Effect.void
       if (loggedAtMillis.size >= maxRemembered) loggedAtMillis.clear()
       loggedAtMillis.set(message, nowMillis)
-      return Effect.logWarning(message)
+      return Effect.logWarning(ErrorText.escape(message))
     })
 }

@@ -4,6 +4,7 @@
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { HandshakeRefusal, TransportHandler } from "@effect-raft/core/RaftTransport"
 import type { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import type * as Latch from "effect/Latch"
 import * as Schedule from "effect/Schedule"
@@ -159,7 +160,9 @@ export class PeerDialler {
     return Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {
       this.failingSinceMillis ??= nowMillis
       const isLong = nowMillis - this.failingSinceMillis >= this.options.tcp.silenceMillis
-      return isLong && !this.link.isConnected ? this.options.warn(message) : Effect.logDebug(message)
+      return isLong && !this.link.isConnected
+        ? this.options.warn(message)
+        : Effect.logDebug(ErrorText.escape(message))
     })
   }
 }

@@ -15,6 +15,7 @@
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { HandshakeRefusal, TransportHandler } from "@effect-raft/core/RaftTransport"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Host from "effect/net/Host"
@@ -182,6 +183,6 @@ export class PeerLink implements DialledLink {
     if (this.isClosed) return Effect.void
     this.handler?.onPeerLost(this.peer)
     if (this.isConnected) this.handler?.onPeerFound?.(this.peer)
-    return Effect.logInfo(`Lost the connection with ${this.name}: ${lost.message}`)
+    return Effect.logInfo(`Lost the connection with ${this.name}: ${ErrorText.escape(lost.message)}`)
   }
 }

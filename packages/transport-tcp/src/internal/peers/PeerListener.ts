@@ -4,6 +4,7 @@
  * Any process can connect: a peer, a peer of another cluster, a browser, a port scanner. Until it has completed the
  * handshake, its time and memory are limited, and a failure is logged in one line.
  */
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Handshake from "../net/Handshake.ts"
 import type { Accepted } from "../net/Listener.ts"
@@ -44,7 +45,7 @@ const logRefusal = (host: string, error: PeerError, warn: HandlerOptions["warn"]
       return warn(`Closed a connection from ${host}: ${error.message}`)
     case "NotOpenYet":
       // Normal while a cluster starts.
-      return Effect.logDebug(`Closed a connection from ${host}: ${error.message}`)
+      return Effect.logDebug(`Closed a connection from ${host}: ${ErrorText.escape(error.message)}`)
     case "ConnectionLost":
     case "DialFailed":
       return warn(`A connection from ${host} ended during the handshake: ${error.message}`)

@@ -6,6 +6,7 @@
  * certificate does not belong to the node, it is an error. After each read, connections are closed whose other end has a
  * certificate that has expired, or whose authority was removed.
  */
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as NodeCrypto from "node:crypto"
 import type { X509Certificate } from "node:crypto"
 import * as NodeFs from "node:fs/promises"
@@ -178,7 +179,7 @@ const closeUntrusted = Effect.fnUntraced(function* (
     const problem = check(authorities, nowMillis)
     if (problem === undefined) continue
     // Not a warning: it also happens after each renewal, and the other end then connects with its new certificate.
-    yield* Effect.logInfo(`Closing the connection with ${socket.remoteAddress}: ${problem}`)
+    yield* Effect.logInfo(`Closing the connection with ${socket.remoteAddress}: ${ErrorText.escape(problem)}`)
     socket.destroy()
   }
 })
