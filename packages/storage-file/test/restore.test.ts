@@ -129,6 +129,17 @@ describe("a restore", () => {
       })
   )
 
+  it.effect("of a log that is a year ahead takes the current time, and continues later at each restore", () =>
+    Effect.gen(function* () {
+      const now = Date.UTC(2027, 0, 1)
+      yield* TestClock.setTime(now)
+      const ahead = { ...meta, lastTimestampMillis: Date.UTC(2028, 0, 1) }
+      const first = yield* restoreAt(42, { meta: ahead, continueAfter: now / 1000 })
+      yield* TestClock.adjust("1 second")
+      assert.strictEqual(yield* restoreAt(42, { meta: ahead }), first + 100_000)
+    })
+  )
+
   it.effect("in 2057 still continues below 10^14, the most that Lua clients keep", () =>
     Effect.gen(function* () {
       yield* TestClock.setTime(Date.UTC(2057, 0, 1))

@@ -4,7 +4,9 @@ import * as Membership from "@effect-raft/core/Membership"
 import { ClusterName, NodeId } from "@effect-raft/core/Identity"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
+import * as Clock from "effect/Clock"
 import * as Console from "effect/Console"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Argument from "effect/cli/Argument"
@@ -75,7 +77,13 @@ export const restore = Command.make(
           : (error._tag === "ContinueAfterInvalid" ? misuse : fail)(error.message)
       )
     )
-    const { lastIndex, lastTerm } = header.snapshot
+    const { lastIndex, lastTerm, lastTimestampMillis } = header.snapshot
+    const aheadMinutes = Math.floor((lastTimestampMillis - (yield* Clock.currentTimeMillis)) / 60_000)
+    if (aheadMinutes > 0)
+      yield* Console.error(
+        `effect-raft: the backup's log is ${Duration.format(Duration.minutes(aheadMinutes))} ahead of this machine's clock. ` +
+          "If this clock is wrong, correct it and restore again, or fencing tokens may repeat"
+      )
     const machines = (header.snapshot.machines ?? []).map(({ name }) => name)
     const unknown = machines.filter((name) => !knownMachines.some(({ key }) => key === name))
     if (json)

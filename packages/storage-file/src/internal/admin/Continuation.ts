@@ -19,12 +19,12 @@ const gap = 1_000_000_000
 /** The index after which a log continues without a clock. */
 export const skipFrom = (lastIndex: number): LogIndex => LogIndex.make(lastIndex + gap)
 
-/** The index after which a log continues. `wallMillis` is the time of the restore or recovery. */
-export const indexAfter = (
-  { lastIndex, lastTimestampMillis }: { readonly lastIndex: number; readonly lastTimestampMillis: number },
-  wallMillis: number
-): LogIndex => {
-  const index = Math.floor(Math.max(wallMillis, lastTimestampMillis) - epochMillis) * indexesPerMilli
+/**
+ * The index after which a log continues. `wallMillis` is the time of the restore or recovery. The log's time does not
+ * count: if it is ahead, every restore of one backup would continue at the same index.
+ */
+export const indexAfter = (lastIndex: number, wallMillis: number): LogIndex => {
+  const index = Math.floor(wallMillis - epochMillis) * indexesPerMilli
   return index > lastIndex ? LogIndex.make(index) : skipFrom(lastIndex)
 }
 

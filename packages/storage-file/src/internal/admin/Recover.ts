@@ -160,10 +160,7 @@ const planOf = Effect.fnUntraced(function* (
     )
   }
   const index = addToIndex(lastIndex, 1)
-  const continuesAfter = Continuation.indexAfter(
-    { lastIndex: index, lastTimestampMillis: lastTimestampMillis(recovered) },
-    yield* Clock.currentTimeMillis
-  )
+  const continuesAfter = Continuation.indexAfter(index, yield* Clock.currentTimeMillis)
   const plan: Recovery = {
     owner,
     lastIndex,

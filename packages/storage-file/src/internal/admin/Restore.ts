@@ -77,7 +77,8 @@ export interface RestoreOptions<E, R> {
   /**
    * The current time in whole seconds since 1970. The index after which the new log continues is derived from it, so that
    * no revision or fencing token is issued twice. Default: the clock. Several members need the same value, so there it is
-   * required. A time before the backup or more than 30 minutes from now is rejected.
+   * required. A time more than 30 minutes from now is rejected, and so is one before the backup, unless the backup's log is
+   * ahead of the clock.
    */
   readonly continueAfter?: number | undefined
   /** `isImport` of the backup's header: `meta` has the last revision of another system, so no time is needed. */
@@ -110,17 +111,19 @@ const chooseIndex = Effect.fnUntraced(function* ({
   isImport,
   meta
 }: Pick<RestoreOptions<never, never>, "continueAfter" | "isImport" | "meta">) {
-  const nowMillis = Math.max(yield* Clock.currentTimeMillis, meta.lastTimestampMillis)
+  const nowMillis = yield* Clock.currentTimeMillis
+  // After a leader with a wrong clock, the log's time does not tell when the backup was taken.
+  const isLogAhead = meta.lastTimestampMillis > nowMillis
   const suggested = Math.floor(nowMillis / 1000)
   if (continueAfter === undefined) {
     if (isImport === true) return Continuation.skipFrom(meta.lastIndex)
-    if (allMembers(meta.membership).length === 1) return Continuation.indexAfter(meta, nowMillis)
+    if (allMembers(meta.membership).length === 1) return Continuation.indexAfter(meta.lastIndex, nowMillis)
   } else if (
     Number.isInteger(continueAfter) &&
-    continueAfter >= Math.floor(meta.lastTimestampMillis / 1000) &&
+    (isLogAhead || continueAfter >= Math.floor(meta.lastTimestampMillis / 1000)) &&
     Math.abs(continueAfter - suggested) <= toleranceMinutes * 60
   ) {
-    return Continuation.indexAfter(meta, continueAfter * 1000)
+    return Continuation.indexAfter(meta.lastIndex, continueAfter * 1000)
   }
   return yield* new ContinueAfterInvalid({ continueAfter, suggested })
 })
