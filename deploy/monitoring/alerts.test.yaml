@@ -212,6 +212,27 @@ tests:
         exp_samples: [{ labels: '{alertname="MessagesFull"}', value: 1 }]
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: [] }
 
+  - name: a clock that is behind and a log that is ahead are reported, but not one late reading
+    interval: 30s
+    input_series:
+      - { series: 'raft_healthy{job="effect-raft",group="default",node="n1"}', values: 1x40 }
+      - {
+          series: 'raft_clock_skew_seconds{job="effect-raft",group="default",node="n1"}',
+          values: 0 -60 0x8 -60x15 0x13
+        }
+      - {
+          series: 'raft_log_ahead_seconds{job="effect-raft",group="default",node="n1"}',
+          values: 0x10 300x15 0x13
+        }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ClockSkew"}', value: 1 }
+          - { labels: '{alertname="LogTimeAhead"}', value: 1 }
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 18m, exp_samples: [] }
+
   - name: an overdue item, a schedule that fills, and a job that fails under two leaders are reported until they are gone
     interval: 30s
     input_series:

@@ -140,6 +140,20 @@ groups:
         annotations:
           summary: "Failed workflows in {{ $labels.job }}: {{ $value }}"
 
+      - alert: ClockSkew
+        expr: max by (job, node) (abs(raft_clock_skew_seconds)) > 10
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The clock of {{ $labels.node }} in {{ $labels.job }} differs from its peers' by {{ $value | humanizeDuration }}
+
+      - alert: LogTimeAhead
+        expr: max by (job, group) (raft_log_ahead_seconds and on (job, group, node) raft_healthy == 1) > 10
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The log's time in {{ $labels.job }} is {{ $value | humanizeDuration }} ahead of the clocks, so timers and leases take twice as long
+
       - alert: ScheduleOverdue
         # A node that is cut off sees no item run, so its value grows. A job counts while it runs: raise the limit above the longest one.
         expr: max by (job, group, machine) (raft_schedule_overdue_seconds and on (job, group, node) raft_healthy == 1) > 600

@@ -56,7 +56,14 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
     commitIndex: commit,
     appliedIndex: commit,
     lastIndex: commit,
-    health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
+    health: {
+      state: "Healthy",
+      lagMillis: 0,
+      unflushedMillis: 0,
+      fsyncMillis: 1,
+      clockSkewSeconds: 0,
+      logAheadSeconds: 0
+    },
     groupId: "default",
     members
   }

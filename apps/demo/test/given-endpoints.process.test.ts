@@ -23,7 +23,14 @@ const published: typeof fetch = (input) => {
     clusterId: null,
     groupId: "default",
     machines: [],
-    health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
+    health: {
+      state: "Healthy",
+      lagMillis: 0,
+      unflushedMillis: 0,
+      fsyncMillis: 1,
+      clockSkewSeconds: 0,
+      logAheadSeconds: 0
+    },
     term: 1,
     leader: "n2",
     members

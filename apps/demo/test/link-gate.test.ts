@@ -19,6 +19,7 @@ const notice: RaftMessage = { _tag: "CommitNotice", term: Term.zero, leaderCommi
 const question: RaftMessage = {
   _tag: "PreVote",
   term: Term.zero,
+  wallMillis: 0,
   lastLogIndex: LogIndex.zero,
   lastLogTerm: Term.zero
 }

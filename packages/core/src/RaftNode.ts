@@ -37,6 +37,7 @@ import type { Scheduler } from "./internal/schedule/Scheduler.ts"
 export { Heap } from "./internal/ports/Heap.ts"
 export type { LogSummary } from "./internal/node/LogSummary.ts"
 export {
+  describeClock,
   describeHealth,
   Health,
   MachineStatus,

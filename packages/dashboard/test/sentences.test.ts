@@ -38,7 +38,14 @@ describe("the headline", () => {
 
   it("counts only healthy nodes, and names the others", () => {
     const sick = (state: "DiskStalled" | "Lagging" | "Checking") => ({
-      health: { state, lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 }
+      health: {
+        state,
+        lagMillis: 0,
+        unflushedMillis: 0,
+        fsyncMillis: 1,
+        clockSkewSeconds: 0,
+        logAheadSeconds: 0
+      }
     })
     assert.strictEqual(
       headline(frameOf(leads, {}, sick("DiskStalled"))),

@@ -22,6 +22,7 @@ const allNodes = [n1, n2, n3]
 const request = (term: number): RaftMessage => ({
   _tag: "RequestVote",
   term: Term.make(term),
+  wallMillis: 0,
   lastLogIndex: LogIndex.make(0),
   lastLogTerm: Term.make(0),
   leadershipTransfer: false

@@ -18,6 +18,7 @@ const cuts = Arbitrary.array(Arbitrary.schema(Schema.Natural), { maxLength: 20 }
 const heartbeat: RaftMessage = {
   _tag: "AppendEntries",
   term: Term.make(1),
+  clockSkewSeconds: 0,
   prevLogIndex: LogIndex.make(0),
   prevLogTerm: Term.make(0),
   blocks: [],
@@ -104,7 +105,7 @@ describe("MessageFrame", () => {
       /NaN is not a natural number/
     )
     assert.match(
-      detailOf((bytes) => bytes.writeUInt8(2, 49)),
+      detailOf((bytes) => bytes.writeUInt8(2, 53)),
       /neither 0 nor 1/
     )
     assert.match(

@@ -1,5 +1,5 @@
 /** `effect-raft status`: shows the state of the nodes. */
-import { describeHealth } from "@effect-raft/core/RaftNode"
+import { describeClock, describeHealth } from "@effect-raft/core/RaftNode"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Endpoint from "@effect-raft/node/Endpoint"
 import * as Console from "effect/Console"
@@ -57,6 +57,9 @@ export const status = Command.make(
       if (problem !== undefined) yield* Console.error(`effect-raft: ${node} does not answer: ${problem}`)
       if (status !== null && status.health.state !== "Healthy")
         yield* Console.error(`effect-raft: ${status.nodeId} is unhealthy: ${describeHealth(status.health)}`)
+      const clockProblem = status === null ? undefined : describeClock(status.health)
+      if (clockProblem !== undefined)
+        yield* Console.error(`effect-raft: the time is wrong on ${status?.nodeId}: ${clockProblem}`)
     }
     const nodes = answers.flatMap(({ endpoint, status }) =>
       status === null ? [] : [{ url: endpoint ?? "", clusterId: status.clusterId }]

@@ -118,21 +118,24 @@ type Examples = { readonly [Tag in RaftMessage["_tag"]]: Omit<Extract<RaftMessag
 
 const traceParent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
+const wallMillis = 1_797_850_000_002
+
 const examples: Examples = {
-  PreVote: { term, lastLogIndex: at(40), lastLogTerm: term, configuration },
+  PreVote: { term, wallMillis, lastLogIndex: at(40), lastLogTerm: term, configuration },
   PreVoteReply: { term, requestedTerm: Term.make(4), granted: true },
-  RequestVote: { term, lastLogIndex: at(40), lastLogTerm: term, leadershipTransfer: true },
+  RequestVote: { term, wallMillis, lastLogIndex: at(40), lastLogTerm: term, leadershipTransfer: true },
   RequestVoteReply: { term, granted: false },
   AppendEntries: {
     term,
     prevLogIndex: at(40),
     prevLogTerm: term,
     blocks: [block],
+    clockSkewSeconds: -3,
     leaderCommit: at(39),
     round: 17,
     configuration
   },
-  AppendEntriesAccepted: { term, matchIndex: at(45), appliedIndex: at(43), round: 17 },
+  AppendEntriesAccepted: { term, wallMillis, matchIndex: at(45), appliedIndex: at(43), round: 17 },
   AppendEntriesRejected: {
     term,
     prevLogIndex: at(40),

@@ -57,6 +57,7 @@ for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
         fake.send(voter, {
           _tag: "RequestVote",
           term: currentTerm,
+          wallMillis: 0,
           lastLogIndex: LogIndex.plus(LogIndex.zero, 9),
           lastLogTerm: Term.zero,
           leadershipTransfer: false

@@ -52,8 +52,14 @@ clusterTest("a very high term does not depose a healthy leader", { size: 3 }, (c
     const fake = yield* FakeNode.start(cluster, gone)
     const last = { lastLogIndex: LogIndex.plus(LogIndex.zero, 1e6), lastLogTerm: 999_999 as Term }
     for (const to of [leader, follower]) {
-      fake.send(to, { _tag: "PreVote", term: 1_000_000 as Term, ...last })
-      fake.send(to, { _tag: "RequestVote", term: 1_000_000 as Term, ...last, leadershipTransfer: false })
+      fake.send(to, { _tag: "PreVote", term: 1_000_000 as Term, wallMillis: 0, ...last })
+      fake.send(to, {
+        _tag: "RequestVote",
+        term: 1_000_000 as Term,
+        wallMillis: 0,
+        ...last,
+        leadershipTransfer: false
+      })
     }
     yield* staysStable(cluster, leader, 2)
     assert.deepStrictEqual(terms(cluster), before)

@@ -265,11 +265,24 @@ clusterTest(
       const last = { lastLogIndex: LogIndex.plus(LogIndex.zero, 9), lastLogTerm: Term.zero }
       const term = (Number.MAX_SAFE_INTEGER - 1) as Term.Term
       for (const nodeId of cluster.nodeIds) {
-        const vote: RaftMessage = { _tag: "RequestVote", term, ...last, leadershipTransfer: true }
+        const vote: RaftMessage = {
+          _tag: "RequestVote",
+          term,
+          wallMillis: 0,
+          ...last,
+          leadershipTransfer: true
+        }
         cluster.network.inject(Outsider.outsider, nodeId, vote)
         const { currentTerm } = cluster.state(nodeId)
         const head = { prevLogIndex: LogIndex.zero, prevLogTerm: Term.zero, leaderCommit: LogIndex.zero }
-        const append = { _tag: "AppendEntries", term: currentTerm, ...head, blocks: [], round: 0 } as const
+        const append = {
+          _tag: "AppendEntries",
+          term: currentTerm,
+          clockSkewSeconds: 0,
+          ...head,
+          blocks: [],
+          round: 0
+        } as const
         cluster.network.inject(Outsider.outsider, nodeId, append)
       }
       yield* cluster.advance("1 second")

@@ -29,7 +29,11 @@ export interface Catch {
 const durationMillis = 5_000
 
 const drawPlan = (bug: Bug | undefined, seed: number): Plan.Plan => {
-  const drawn = DrawPlan.draw(String(seed), { durationMillis, stateOnDisk: bug?.stateOnDisk ?? false })
+  const drawn = DrawPlan.draw(String(seed), {
+    durationMillis,
+    stateOnDisk: bug?.stateOnDisk ?? false,
+    wrongClocks: false
+  })
   return bug?.aim?.(drawn) ?? drawn
 }
 

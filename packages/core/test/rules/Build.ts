@@ -51,6 +51,7 @@ export const termsOf = (of: ReadonlyArray<LogEntry.EntryBlock>): Array<number> =
 export const preVote = (options: { readonly term: number; readonly last: Place }): RaftMessage.PreVote => ({
   _tag: "PreVote",
   term: options.term as Term,
+  wallMillis: 0,
   lastLogIndex: options.last.index as LogIndex,
   lastLogTerm: options.last.term as Term
 })
@@ -73,6 +74,7 @@ export const requestVote = (options: {
 }): RaftMessage.RequestVote => ({
   _tag: "RequestVote",
   term: options.term as Term,
+  wallMillis: 0,
   lastLogIndex: options.last.index as LogIndex,
   lastLogTerm: options.last.term as Term,
   leadershipTransfer: options.leadershipTransfer ?? false
@@ -99,6 +101,7 @@ export const appendEntries = (options: {
 }): RaftMessage.AppendEntries => ({
   _tag: "AppendEntries",
   term: options.term as Term,
+  clockSkewSeconds: 0,
   prevLogIndex: options.prev.index as LogIndex,
   prevLogTerm: options.prev.term as Term,
   blocks: options.blocks ?? blocks(options.entries ?? [], options.prev.index + 1),
@@ -123,6 +126,7 @@ export const accepted = (options: {
 }): RaftMessage.AppendEntriesAccepted => ({
   _tag: "AppendEntriesAccepted",
   term: options.term as Term,
+  wallMillis: 0,
   matchIndex: options.match as LogIndex,
   appliedIndex: (options.applied ?? 0) as LogIndex,
   round: options.round ?? 0

@@ -59,8 +59,14 @@ describe("candidates (section 5.2)", () => {
     expect(node.role).toBe("Candidate")
     expect(node.state.currentTerm).toBe(4)
     expect(node.state.votedFor).toBe("n1")
-    expect(node.requestsTo("n2")).toEqual(Build.requestVote({ term: 4, last: { index: 2, term: 3 } }))
-    expect(node.requestsTo("n3")).toEqual(Build.requestVote({ term: 4, last: { index: 2, term: 3 } }))
+    expect(node.requestsTo("n2")).toEqual({
+      ...Build.requestVote({ term: 4, last: { index: 2, term: 3 } }),
+      wallMillis: 100
+    })
+    expect(node.requestsTo("n3")).toEqual({
+      ...Build.requestVote({ term: 4, last: { index: 2, term: 3 } }),
+      wallMillis: 100
+    })
   })
 
   it("a node without a leader draws a new election timeout from [t, 2t) each time", () => {
@@ -218,7 +224,7 @@ describe("candidates (section 5.2)", () => {
     )
     expect(node.state.role).toMatchObject({ _tag: "Follower", leader: "n3" })
     expect(node.state.votedFor).toBe("n1")
-    expect(node.sent).toEqual([["n3", Build.accepted({ term: 4, match: 1 })]])
+    expect(node.sent).toEqual([["n3", { ...Build.accepted({ term: 4, match: 1 }), wallMillis: 100 }]])
   })
 
   it("a leader drops an append from another node that claims to lead its term (Election Safety)", () => {

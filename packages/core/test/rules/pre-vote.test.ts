@@ -22,7 +22,7 @@ describe("a pre-vote changes nothing", () => {
     expect(node.state.currentTerm).toBe(3)
     expect(node.state.votedFor).toBe("n2")
     expect(node.actionsOf("Persist")).toEqual([])
-    expect(node.requestsTo("n2")).toEqual(ask(4))
+    expect(node.requestsTo("n2")).toEqual({ ...ask(4), wallMillis: node.nowMillis })
   })
 
   it.each([
@@ -135,7 +135,7 @@ describe("a pre-candidate", () => {
 
   it("repeats its request after a refusal, because the peer may only still have a leader", () => {
     const node = preCandidate({ term: 3 }).receives("n2", refused({ by: 3, requestedTerm: 4 }))
-    expect(node.requestsTo("n2")).toEqual(ask(4))
+    expect(node.requestsTo("n2")).toEqual({ ...ask(4), wallMillis: node.nowMillis })
     node.receives("n3", granted({ by: 3, requestedTerm: 4 }))
     expect(node.role).toBe("Candidate")
   })
@@ -157,7 +157,7 @@ describe("a pre-candidate", () => {
   it("counts the pre-vote of a voter with a lower term", () => {
     // n1 won pre-votes and began term 6, but its requests for votes were lost: n2 and n3 are still in term 5.
     const node = candidate({ term: 6 }).timesOut()
-    expect(node.requestsTo("n2")).toEqual(ask(7))
+    expect(node.requestsTo("n2")).toEqual({ ...ask(7), wallMillis: node.nowMillis })
     node.receives("n2", granted({ by: 5, requestedTerm: 7 }))
     expect([node.role, node.state.currentTerm]).toEqual(["Candidate", 7])
   })

@@ -119,7 +119,14 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     commands: [],
     reads: [],
     leader: nodeId,
-    health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
+    health: {
+      state: "Healthy",
+      lagMillis: 0,
+      unflushedMillis: 0,
+      fsyncMillis: 1,
+      clockSkewSeconds: 0,
+      logAheadSeconds: 0
+    },
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error)),
     layer: Layer.suspend(() => Fixture.layerWith(internals.makeMethods(channel), () => node))
   }

@@ -15,7 +15,14 @@ describe("the node", () => {
         assert.deepStrictEqual(answer.json, {
           clusterName: "effect-raft",
           clusterId: "c".repeat(32),
-          health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
+          health: {
+            state: "Healthy",
+            lagMillis: 0,
+            unflushedMillis: 0,
+            fsyncMillis: 1,
+            clockSkewSeconds: 0,
+            logAheadSeconds: 0
+          },
           nodeId: "n1",
           role: "Leader",
           term: 1,

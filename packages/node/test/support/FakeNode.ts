@@ -59,7 +59,14 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
   const raft: FakeNode = {
     failWith: undefined,
     leader: nodeId,
-    health: { state: "Healthy", lagMillis: 0, unflushedMillis: 0, fsyncMillis: 1 },
+    health: {
+      state: "Healthy",
+      lagMillis: 0,
+      unflushedMillis: 0,
+      fsyncMillis: 1,
+      clockSkewSeconds: 0,
+      logAheadSeconds: 0
+    },
     catchUps: 0,
     changes: [],
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error))

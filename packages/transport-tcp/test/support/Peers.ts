@@ -24,6 +24,7 @@ export const b = NodeId.make("b")
 export const message = (round: number): RaftMessage => ({
   _tag: "AppendEntriesAccepted",
   term: Term.make(1),
+  wallMillis: 0,
   matchIndex: LogIndex.make(0),
   appliedIndex: LogIndex.make(0),
   round

@@ -79,8 +79,14 @@ export interface TransferBegun {
   readonly to: NodeId
 }
 
-/** Why a leadership transfer did not begin. `NoSuccessor`: the leader is in contact with no other voter. */
-export type TransferRefusal = "NotLeader" | "InProgress" | "NoSuccessor" | "AlreadyLeader" | "NotAVoter"
+/** Why a leadership transfer did not begin. `NoSuccessor`: the leader is in contact with no other voter that could win. */
+export type TransferRefusal =
+  | "NotLeader"
+  | "InProgress"
+  | "NoSuccessor"
+  | "AlreadyLeader"
+  | "NotAVoter"
+  | "ClockAhead"
 
 export interface TransferRefused {
   readonly _tag: "TransferRefused"
@@ -164,6 +170,14 @@ export interface SteppedDown {
   readonly reason: StepDownReason
 }
 
+/** A candidate's wall clock is far ahead. This node has begun to refuse it, or has given in. The actor logs a warning. */
+export interface CandidateClockAhead {
+  readonly _tag: "CandidateClockAhead"
+  readonly candidate: NodeId
+  readonly aheadMillis: number
+  readonly granted: boolean
+}
+
 export type Action =
   | Persist
   | SendNow
@@ -183,6 +197,7 @@ export type Action =
   | PeerLostEntries
   | MessageDropped
   | SteppedDown
+  | CandidateClockAhead
 
 /** Collects the actions of one step, in order. */
 export type Emit = (action: Action) => void

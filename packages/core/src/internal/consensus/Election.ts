@@ -13,6 +13,7 @@ import type {
   RequestVoteReply
 } from "../model/RaftMessage.ts"
 import * as Term from "../model/Term.ts"
+import * as ClockSkew from "./ClockSkew.ts"
 import * as Configurations from "./Configurations.ts"
 import type { StepDownReason } from "./Action.ts"
 import * as ElectionTimeout from "./ElectionTimeout.ts"
@@ -139,7 +140,8 @@ const becomePreCandidate = (state: NodeState, context: StepContext): NodeState =
       _tag: "PreCandidate",
       votes: new Map([[state.self, true]]),
       electionDeadlineMillis: electionDeadline(state, context),
-      attempt
+      attempt,
+      wallMillis: ClockSkew.reportedMillis(context)
     }
   }
   return countPreVotes(asking, context)
@@ -160,6 +162,7 @@ export const becomeCandidate = (
       votes: new Map(),
       electionDeadlineMillis: electionDeadline(state, context),
       leadershipTransfer,
+      wallMillis: ClockSkew.reportedMillis(context),
       voteTicket: inTerm.durability.hardStateTicket
     }
   }
@@ -187,11 +190,11 @@ export const voteRequestFor = (state: NodeState, peer: NodeId): RaftMessage | un
   }
   if (role._tag === "PreCandidate") {
     if (role.votes.get(peer) === true) return undefined
-    return { _tag: "PreVote", term: Term.next(state.currentTerm), ...ours }
+    return { _tag: "PreVote", term: Term.next(state.currentTerm), ...ours, wallMillis: role.wallMillis }
   }
   if (role._tag === "Candidate" && role.votes.has(state.self) && !role.votes.has(peer)) {
-    const { leadershipTransfer } = role
-    return { _tag: "RequestVote", term: state.currentTerm, ...ours, leadershipTransfer }
+    const { leadershipTransfer, wallMillis } = role
+    return { _tag: "RequestVote", term: state.currentTerm, ...ours, leadershipTransfer, wallMillis }
   }
   return undefined
 }
@@ -222,12 +225,15 @@ export const onPreVote = (
   message: PreVote,
   context: StepContext
 ): NodeState => {
-  const granted =
+  const isEligible =
     message.term > state.currentTerm &&
     hasReachedJoinedIndex(state) &&
     RaftLog.isCandidateUpToDate(state.log, message) &&
     !protectsLeader(state, context) &&
     !hasPriorityOver(state, from, message)
+  const { granted, state: checked } = isEligible
+    ? ClockSkew.checkCandidate(state, from, message, context)
+    : { state, granted: false }
   StableStorage.sendWhenTermAndVoteAreDurable(
     state,
     from,
@@ -235,7 +241,7 @@ export const onPreVote = (
     context.emit
   )
   const { role } = state
-  if (!granted) return campaignIfLearnerWithNewerLog(state, message, context)
+  if (!granted) return campaignIfLearnerWithNewerLog(checked, message, context)
   if (role._tag !== "Follower") return state
   const electionDeadlineMillis = ElectionTimeout.deadlineAfterPreVote(
     state,
@@ -277,12 +283,15 @@ export const onRequestVote = (
   // `Transition` calls `protectsLeader`, which includes the lease, only for a request of a higher term. This node may already be in
   // the term of the request.
   const mustNotVote = !message.leadershipTransfer && Lease.hasPromisedNotToVote(state, context)
-  const granted =
+  const isEligible =
     !mustNotVote &&
     hasReachedJoinedIndex(state) &&
     (state.votedFor === null || state.votedFor === from) &&
     RaftLog.isCandidateUpToDate(state.log, message)
-  const voted = granted ? grantVote(state, from, context) : state
+  const { granted, state: checked } = isEligible
+    ? ClockSkew.checkCandidate(state, from, message, context)
+    : { state, granted: false }
+  const voted = granted ? grantVote(checked, from, context) : checked
   StableStorage.sendWhenTermAndVoteAreDurable(
     voted,
     from,

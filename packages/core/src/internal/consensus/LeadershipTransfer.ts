@@ -10,6 +10,7 @@ import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { TimeoutNow } from "../model/RaftMessage.ts"
 import type { Emit, TransferRefusal } from "./Action.ts"
+import * as ClockSkew from "./ClockSkew.ts"
 import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
 import {
@@ -34,7 +35,7 @@ export const onRequested = (
   const { requestId } = request
   const { role } = state
   const to = request.to ?? bestSuccessor(state, context)
-  const reason = refusal(state, to)
+  const reason = refusal(state, to, context)
   if (reason !== undefined || to === undefined || role._tag !== "Leader") {
     context.emit({ _tag: "TransferRefused", requestId, to: request.to, reason: reason ?? "NoSuccessor" })
     return state
@@ -56,13 +57,18 @@ export const begin = (state: LeaderState, to: NodeId, context: StepContext): Nod
 export const isBusy = ({ commitIndex, configurations, role }: LeaderState): boolean =>
   role.transfer !== undefined || Configurations.latest(configurations).index > commitIndex
 
-const refusal = (state: NodeState, to: NodeId | undefined): TransferRefusal | undefined => {
+const refusal = (
+  state: NodeState,
+  to: NodeId | undefined,
+  context: Readings
+): TransferRefusal | undefined => {
   const { role } = state
   if (role._tag !== "Leader") return "NotLeader"
   if (role.transfer !== undefined) return "InProgress"
   if (to === undefined) return "NoSuccessor"
   if (to === state.self) return "AlreadyLeader"
-  return Membership.isVoter(state.membership, to) ? undefined : "NotAVoter"
+  if (!Membership.isVoter(state.membership, to)) return "NotAVoter"
+  return ClockSkew.isFarAhead(state, to, context) ? "ClockAhead" : undefined
 }
 
 /**
@@ -75,7 +81,7 @@ export const bestSuccessor = (state: NodeState, context: Readings): NodeId | und
 const byApplied = (one: Progress, other: Progress): number => one.appliedIndex - other.appliedIndex
 const byMatch = (one: Progress, other: Progress): number => one.matchIndex - other.matchIndex
 
-/** The responding voter with the greatest progress, by `Succession` among equals. */
+/** The responding voter with the greatest progress, by `Succession` among equals. Its clock is not far ahead. */
 const bestVoter = (
   state: NodeState,
   context: Readings,
@@ -87,6 +93,7 @@ const bestVoter = (
     const progress = state.role.progress.get(voter)
     if (progress === undefined || progress.isLost || progress.matchIndex === 0) continue
     if (context.nowMillis - progress.contactMillis >= state.config.electionTimeoutMillis) continue
+    if (ClockSkew.isFarAhead(state, voter, context)) continue
     const order = best === undefined ? 1 : compare(progress, best.progress)
     if (order > 0 || (order === 0 && Succession.precedes(state.succession, voter, best!.voter)))
       best = { voter, progress }
@@ -98,14 +105,16 @@ const bestVoter = (
  * Runs after every event: sends `TimeoutNow` as soon as the target has the whole log and all of it is committed. Then
  * the target can win, and no command has an unknown outcome. Repeated with each heartbeat, because it may be lost.
  */
-export const proceed = (state: NodeState, emit: Emit): NodeState => {
+export const proceed = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Leader" || role.transfer === undefined) return state
   const { to, timeoutNowHeartbeat } = role.transfer
+  // The target may have reported its clock only after the transfer began. The transfer then times out.
+  if (ClockSkew.isFarAhead(state, to, context)) return state
   const isReady =
     role.progress.get(to)?.matchIndex === state.log.lastIndex && state.commitIndex === state.log.lastIndex
   return isReady && timeoutNowHeartbeat < role.heartbeatCount
-    ? sendTimeoutNow(state, role, role.transfer, emit)
+    ? sendTimeoutNow(state, role, role.transfer, context.emit)
     : state
 }
 

@@ -11,6 +11,7 @@ import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { AppendEntries, AppendEntriesRejected, CommitNotice } from "../model/RaftMessage.ts"
 import type { Emit } from "./Action.ts"
+import * as ClockSkew from "./ClockSkew.ts"
 import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
 import type { NodeState, StepContext } from "./NodeState.ts"
@@ -46,7 +47,9 @@ export const onAppendEntries = (
   message: AppendEntries,
   context: StepContext
 ): NodeState => {
-  const following = Election.onLeaderContact(state, from, context)
+  const { clockSkewSeconds } = message
+  const measured = clockSkewSeconds === state.clockSkewSeconds ? state : { ...state, clockSkewSeconds }
+  const following = Election.onLeaderContact(measured, from, context)
   const rejection = toRejection(following, message)
   if (rejection !== undefined) {
     StableStorage.sendWhenTermAndVoteAreDurable(following, from, rejection, context.emit)
@@ -185,8 +188,16 @@ const acknowledge = (
   const { emit, isUnchecked } = context
   const isUncheckedLearner = isUnchecked === true && !Membership.isVoter(state.membership, state.self)
   const appliedIndex = isUncheckedLearner ? LogIndex.zero : context.appliedIndex
+  const wallMillis = ClockSkew.reportedMillis(context)
   const accepted = (matchIndex: LogIndex.LogIndex) =>
-    ({ _tag: "AppendEntriesAccepted", term: state.currentTerm, matchIndex, appliedIndex, round }) as const
+    ({
+      _tag: "AppendEntriesAccepted",
+      term: state.currentTerm,
+      matchIndex,
+      appliedIndex,
+      round,
+      wallMillis
+    }) as const
   const durableIndex = LogIndex.min(verifiedIndex, state.durability.durableIndex)
   if (!isNew) StableStorage.sendWhenTermAndVoteAreDurable(state, to, accepted(durableIndex), emit)
   if (durableIndex < verifiedIndex) {

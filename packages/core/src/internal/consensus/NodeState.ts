@@ -50,6 +50,8 @@ export interface PreCandidate {
   readonly electionDeadlineMillis: number
   /** The number of consecutive attempts, from 1. After another role it begins again. */
   readonly attempt: number
+  /** The wall clock when this attempt began, for the voters (see `ClockSkew`). */
+  readonly wallMillis: number
 }
 
 /** Requests votes in a new term. */
@@ -62,6 +64,8 @@ export interface Candidate {
   readonly leadershipTransfer: boolean
   /** The write that makes the new term and the node's own vote durable. */
   readonly voteTicket: number
+  /** The wall clock when this attempt began, for the voters (see `ClockSkew`). */
+  readonly wallMillis: number
 }
 
 /** Replicates its log. There is at most one leader in a term. */
@@ -201,6 +205,10 @@ export interface NodeState {
   readonly nextRequestId: number
   /** When this node last received a message of any leader, or `-Infinity`. Kept when the role changes. */
   readonly lastLeaderContactMillis: number
+  /** When this node began to refuse candidates for their clocks. A later contact with a leader makes it obsolete. */
+  readonly clockRefusalMillis: number | undefined
+  /** How far this node's wall clock is ahead of the majority's, as a leader last measured it; negative if it is behind. */
+  readonly clockSkewSeconds: number
   /** When the node started. */
   readonly startMillis: number
   readonly role: RoleState
@@ -278,6 +286,8 @@ export const initial = (options: {
     },
     nextRequestId: options.firstRequestId,
     lastLeaderContactMillis: Number.NEGATIVE_INFINITY,
+    clockRefusalMillis: undefined,
+    clockSkewSeconds: 0,
     startMillis: options.readings.nowMillis,
     role: {
       _tag: "Follower",

@@ -14,6 +14,7 @@
  */
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
+import * as ClockSkew from "./ClockSkew.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
 import {
   type CatchUp,
@@ -51,6 +52,7 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
   const waitMillis = firstWait * 2 ** Math.min(recent, maxDoublings) * electionTimeoutMillis
   if (nowMillis - Math.max(next.role.catchUp.sinceMillis, lastMillis) < waitMillis) return next
   if (next.role.catchUp.keepsLeadership || LeadershipTransfer.isBusy(next)) return next
+  if (ClockSkew.isFarAhead(next, to, context)) return next
   const counted = { ...next, handBacks: { attempts: recent + 1, lastMillis: nowMillis } }
   return LeadershipTransfer.begin(counted, to, context)
 }
@@ -63,7 +65,7 @@ export const onPeerLost = (state: NodeState, peer: NodeId, context: Readings): N
 export const ifCaughtUp = (state: NodeState, context: Readings): NodeId | null => {
   const to = state.succession.preferredLeader
   if (!isLeader(state) || to === undefined || !isReplicatingVoter(state, to)) return null
-  return isRoundOverdue(state, context) ? null : to
+  return isRoundOverdue(state, context) || ClockSkew.isFarAhead(state, to, context) ? null : to
 }
 
 const isReplicatingVoter = ({ membership, role }: LeaderState, peer: NodeId): boolean =>

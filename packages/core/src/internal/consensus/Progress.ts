@@ -14,6 +14,10 @@ export interface Progress {
   readonly matchIndex: LogIndex.LogIndex
   /** The applied index in the peer's last acknowledgement. Decreases when the peer restarts. */
   readonly appliedIndex: LogIndex.LogIndex
+  /** The wall clock in the peer's last acknowledgement, minus the leader's monotonic clock when that arrived. */
+  readonly wallOffsetMillis: number | undefined
+  /** How far the peer's wall clock was ahead of the majority's at the last heartbeat (see ClockSkew). */
+  readonly clockSkewSeconds: number
   /** The next entry to send. */
   readonly nextIndex: LogIndex.LogIndex
   /** The leader's `heartbeatCount` when the last probe was sent; -1 if the next probe may be sent at once. */
@@ -58,6 +62,8 @@ export const initial = (options: {
   matchIndex: LogIndex.zero,
   nextIndex: options.nextIndex,
   appliedIndex: LogIndex.zero,
+  wallOffsetMillis: undefined,
+  clockSkewSeconds: 0,
   probedHeartbeat: -1,
   sentRound: -1,
   sentCommitIndex: LogIndex.zero,
@@ -81,10 +87,6 @@ export const contacted = (progress: Progress, nowMillis: number, round: number):
 /** The peer has confirmed a round that began at `startMillis`. */
 export const confirmed = (progress: Progress, startMillis: number): Progress =>
   startMillis > progress.confirmedMillis ? { ...progress, confirmedMillis: startMillis } : progress
-
-/** The peer reports how far its state machine is. */
-export const applied = (progress: Progress, appliedIndex: LogIndex.LogIndex): Progress =>
-  appliedIndex === progress.appliedIndex ? progress : { ...progress, appliedIndex }
 
 /** The peer's log matches up to `matchIndex`. A delayed reply with a lower index changes nothing. */
 export const accepted = (progress: Progress, matchIndex: LogIndex.LogIndex): Progress => {

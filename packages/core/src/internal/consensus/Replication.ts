@@ -36,6 +36,7 @@ export const becomeLeader = (state: NodeState, context: StepContext): NodeState 
   const progress = Progress.initial({ nextIndex: noOpIndex, nowMillis: context.nowMillis })
   const leading: LeaderState = {
     ...state,
+    clockRefusalMillis: undefined,
     role: {
       _tag: "Leader",
       termStartIndex: noOpIndex,
@@ -120,12 +121,11 @@ export const onAccepted = (
   message: AppendEntriesAccepted,
   context: StepContext
 ): NodeState =>
-  onReply(state, from, message.round, context, (progress) =>
-    Progress.applied(
-      Progress.accepted(progress, LogIndex.min(message.matchIndex, state.log.lastIndex)),
-      message.appliedIndex
-    )
-  )
+  onReply(state, from, message.round, context, (progress) => ({
+    ...Progress.accepted(progress, LogIndex.min(message.matchIndex, state.log.lastIndex)),
+    appliedIndex: message.appliedIndex,
+    wallOffsetMillis: message.wallMillis - context.nowMillis
+  }))
 
 /** A peer's log does not match at `prevLogIndex`. The next attempt skips a whole term (section 5.3, end). */
 export const onRejected = (
@@ -334,6 +334,7 @@ const appendEntries = (
     blocks,
     leaderCommit: state.commitIndex,
     round: state.role.round,
+    clockSkewSeconds: progress.clockSkewSeconds,
     ...(configuration !== undefined && { configuration })
   }
 }

@@ -10,10 +10,13 @@
  * the allowance of lease reads, and allows more.
  *
  * Only the first entry of a new leader may be far ahead of the entry before it, because the time without a leader is
- * unknown. Leases and sessions do not count that gap (`ApplyMeta.uptimeMillis`).
+ * unknown. Leases and sessions do not count that gap (`ApplyMeta.uptimeMillis`), and `ClockSkew` keeps a wrong clock
+ * from causing one.
  */
 import type { LogTime, NodeState, Readings } from "./NodeState.ts"
 import * as RaftLog from "./RaftLog.ts"
+
+type Clocks = Pick<Readings, "nowMillis" | "wallMillis">
 
 const slowest = 1 / 2
 export const fastest = 11 / 10
@@ -25,13 +28,19 @@ export const atTermStart = (state: NodeState, { nowMillis, wallMillis }: Reading
 })
 
 /** The log's time at the leader's next entries. */
-export const next = (last: LogTime, { nowMillis, wallMillis }: Readings): LogTime => {
+export const next = (last: LogTime, { nowMillis, wallMillis }: Clocks): LogTime => {
   const passedMillis = nowMillis - last.nowMillis
   const earliest = last.logMillis + passedMillis * slowest
   const latest = last.logMillis + passedMillis * fastest
   return { logMillis: Math.min(Math.max(wallMillis, earliest), latest), nowMillis }
 }
 
+/** The log's time now. Only the leader knows it; others estimate it from the majority's clock and their last entry. */
+export const current = (state: NodeState, clocks: Clocks): number =>
+  state.role._tag === "Leader"
+    ? next(state.role.logTime, clocks).logMillis
+    : Math.max(clocks.wallMillis - state.clockSkewSeconds * 1000, lastTimestampMillis(state))
+
 /** The timestamp of the last entry, which may be covered by a snapshot. */
-const lastTimestampMillis = (state: NodeState): number =>
+export const lastTimestampMillis = (state: NodeState): number =>
   Math.max(RaftLog.lastTimestampMillis(state.log), state.snapshot?.lastTimestampMillis ?? 0)

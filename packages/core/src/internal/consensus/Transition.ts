@@ -7,6 +7,7 @@
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 import type { Emit } from "./Action.ts"
+import * as ClockSkew from "./ClockSkew.ts"
 import * as ClusterCreation from "./ClusterCreation.ts"
 import * as Election from "./Election.ts"
 import type { Event, Persisted } from "./Event.ts"
@@ -33,7 +34,7 @@ export const apply = (state: NodeState, event: Event, context: StepContext): Nod
     next.commitIndex === state.commitIndex
       ? next
       : Reconfiguration.onCommitted(state.commitIndex, next, context)
-  return LeadershipTransfer.proceed(committed, context.emit)
+  return LeadershipTransfer.proceed(committed, context)
 }
 
 const onEvent = (state: NodeState, event: Event, context: StepContext): NodeState => {
@@ -81,7 +82,8 @@ const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const checked = StepDown.checkDisk(StepDown.onHeartbeatDue(state, context), context)
   const transferring = LeadershipTransfer.onHeartbeatDue(Lease.onRoundBegun(checked, context), context)
   const next = ReadIndex.dropOverdue(Reconfiguration.onHeartbeatDue(transferring, context), context)
-  return PreferredLeader.onHeartbeatDue(Replay.onHeartbeatDue(next, context), context)
+  const measured = ClockSkew.onHeartbeatDue(next, context)
+  return PreferredLeader.onHeartbeatDue(Replay.onHeartbeatDue(measured, context), context)
 }
 
 const onPersisted = (state: NodeState, event: Persisted, context: StepContext): NodeState => {

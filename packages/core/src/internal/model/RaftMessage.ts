@@ -60,6 +60,9 @@ const Block = Schema.declare(
  */
 const configuration = Schema.optionalKey(Configuration)
 
+/** The sender's wall clock, in milliseconds since the epoch (see `consensus/ClockSkew`). */
+const wallMillis = Schema.Natural
+
 /**
  * Asks whether the receiver would vote for the sender in `term`. The receiver neither enters `term` nor stores a vote for
  * the sender (thesis, section 9.6).
@@ -69,6 +72,7 @@ export const PreVote = Schema.TaggedStruct("PreVote", {
   term: Term,
   lastLogIndex: LogIndex,
   lastLogTerm: Term,
+  wallMillis,
   configuration
 })
 export type PreVote = typeof PreVote.Type
@@ -92,6 +96,7 @@ export const RequestVote = Schema.TaggedStruct("RequestVote", {
    * (thesis, section 3.10).
    */
   leadershipTransfer: Schema.Boolean,
+  wallMillis,
   configuration
 })
 export type RequestVote = typeof RequestVote.Type
@@ -112,6 +117,8 @@ export const AppendEntries = Schema.TaggedStruct("AppendEntries", {
   leaderCommit: LogIndex,
   /** Repeated in the reply. The leader uses it to confirm its leadership for reads (section 8; see consensus/ReadIndex). */
   round: Schema.Natural,
+  /** How far the receiver's wall clock is ahead of the majority's; negative if it is behind. */
+  clockSkewSeconds: Schema.Int.check(Schema.isInt32()),
   configuration
 })
 export type AppendEntries = typeof AppendEntries.Type
@@ -132,7 +139,8 @@ export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted"
    * the check of its start, and is not promoted before that.
    */
   appliedIndex: LogIndex,
-  round: Schema.Natural
+  round: Schema.Natural,
+  wallMillis
 })
 export type AppendEntriesAccepted = typeof AppendEntriesAccepted.Type
 

@@ -1,6 +1,7 @@
 /**
  * The status of a node and its group, as the node knows it.
  */
+import * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 import { ClusterId } from "./ClusterIdentity.ts"
 import { LogIndex } from "./LogIndex.ts"
@@ -34,7 +35,14 @@ export const Health = Schema.Struct({
   /** The age of the oldest write to the log that is not durable; 0 if there is none. */
   unflushedMillis: Schema.Natural,
   /** The duration of the last completed write to the log, with its fsync. */
-  fsyncMillis: Schema.Finite
+  fsyncMillis: Schema.Finite,
+  /**
+   * How far this node's wall clock is ahead of the median of the voters' clocks, as a leader last measured it; negative if it
+   * is behind. It does not affect `state`.
+   */
+  clockSkewSeconds: Schema.Int,
+  /** How far the log's time is ahead of that median, because a node with a wrong clock has led. */
+  logAheadSeconds: Schema.Natural
 })
 export type Health = typeof Health.Type
 
@@ -54,6 +62,25 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
     case "Checking":
       return "it has not yet compared its state with that of its peers"
   }
+}
+
+/** Smaller differences may be delays of messages. The alerts have the same limit. */
+const toleratedSkewSeconds = 10
+
+/** The size of a difference between clocks, such as "365d 2h". */
+export const formatSkew = (seconds: number): string =>
+  Duration.format(Duration.seconds(Math.round(Math.abs(seconds))))
+
+/** What is wrong with a node's clock or else with the log's time, as a phrase for operators; `undefined` if nothing is. */
+export const describeClock = ({ clockSkewSeconds, logAheadSeconds }: Health): string | undefined => {
+  if (Math.abs(clockSkewSeconds) > toleratedSkewSeconds)
+    return `its clock is ${formatSkew(clockSkewSeconds)} ${clockSkewSeconds > 0 ? "ahead of" : "behind"} its peers' clocks. Check the time service of the machines`
+  if (logAheadSeconds > toleratedSkewSeconds)
+    return (
+      `the log's time is ${formatSkew(logAheadSeconds)} ahead of the clock. Check the clock. If it is right, a node with a ` +
+      "wrong one has led, and timers and leases take twice as long until the clock has caught up"
+    )
+  return undefined
 }
 
 /** A command or job in the schedule of a state machine. */
@@ -77,7 +104,7 @@ export const ScheduleStatus = Schema.Struct({
   count: Schema.Natural,
   /** Of at most 8 MiB. */
   bytes: Schema.Natural,
-  /** For how long `oldestOverdue` has been due by this node's clock; 0 if nothing is. It grows if nobody runs the jobs. */
+  /** For how long `oldestOverdue` has been due by the log's time; 0 if nothing is. It grows if nobody runs the jobs. */
   overdueMillis: Schema.Natural,
   oldestOverdue: Schema.NullOr(ScheduledItem),
   /** The jobs whose last attempt has failed, and the one with the most attempts. Only the leader knows them. */

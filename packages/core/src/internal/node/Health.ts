@@ -1,5 +1,5 @@
 /**
- * Whether a node is up to date, and whether its disk works. Streams, the status and the metrics all ask here.
+ * Whether a node is up to date, and whether its disk and its clock work. Streams, the status and the metrics all ask here.
  *
  * The *lag* is the age of the applied state: the time since the last contact with a leader whose commit index this node
  * has applied. So it grows without a leader, and also while a follower hears the leader but does not keep up, whatever
@@ -11,18 +11,23 @@ import { Lagging, NoLeader } from "../../RaftError.ts"
 import type { Event } from "../consensus/Event.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import * as StepDown from "../consensus/StepDown.ts"
-import { describeHealth, type Health } from "../model/RaftStatus.ts"
+import * as Timestamps from "../consensus/Timestamps.ts"
+import { describeClock, describeHealth, type Health } from "../model/RaftStatus.ts"
 import type { Turn } from "../trace/RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
 
 /** The limit for the lag and for the age of a write that waits for fsync, in election timeouts. An election takes less. */
 const limitInElectionTimeouts = 4
 
+/** How often the warning about a wrong clock is repeated. */
+const clockWarningIntervalMillis = 3_600_000
+
 export interface Sources {
   readonly state: () => NodeState
   readonly appliedIndex: () => number
   readonly isChecked: () => boolean
   readonly nowMillis: () => number
+  readonly wallMillis: () => number
 }
 
 export class HealthMonitor {
@@ -86,18 +91,24 @@ export class HealthMonitor {
     const lagMillis = this.lagMillis()
     const unflushedMillis = nowMillis - (this.unflushed.sinceMillis() ?? nowMillis)
     const upToDate = this.node.isChecked() ? "Healthy" : "Checking"
+    const state = this.node.state()
+    const wallMillis = this.node.wallMillis()
+    const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
     return {
       // The disk comes first, because it causes the others.
       state: unflushedMillis > this.limitMillis ? "DiskStalled" : (this.lagProblem()?._tag ?? upToDate),
       lagMillis: Number.isFinite(lagMillis) ? Math.round(lagMillis) : null,
       unflushedMillis: Math.round(unflushedMillis),
-      fsyncMillis: Math.round(this.fsyncMillis * 1000) / 1000
+      fsyncMillis: Math.round(this.fsyncMillis * 1000) / 1000,
+      clockSkewSeconds: state.clockSkewSeconds,
+      logAheadSeconds: Math.max(0, Math.floor(aheadOfOwnClockMillis / 1000) + state.clockSkewSeconds)
     }
   }
 
   /** Ends the waits of {@link untilOutdated}, and logs when the node falls behind or its disk stalls, and when that ends. */
   readonly run: Effect.Effect<never> = Effect.gen({ self: this }, function* () {
     const { electionTimeoutMillis } = this.node.state().config
+    const warnOfClock = makeClockWarning(this.node.nowMillis)
     let logged: Health["state"] = "Healthy"
     yield* Effect.sleep(this.limitMillis)
     while (true) {
@@ -109,6 +120,7 @@ export class HealthMonitor {
         yield* Deferred.fail(waiting, reason)
       }
       const health = this.current()
+      yield* warnOfClock(health)
       // Lost connections and elections have their own lines.
       if (health.state === logged || health.state === "NoLeader") continue
       logged = health.state
@@ -135,6 +147,21 @@ export class HealthMonitor {
 
   private contactMillis(state: NodeState, nowMillis: number): number {
     return Math.max(this.quorumContactMillis, StepDown.lastContactMillis(state, nowMillis))
+  }
+}
+
+/** Warns only at the second check in a row: after a pause, a leader reads old clocks from the messages that have waited. */
+const makeClockWarning = (nowMillis: () => number) => {
+  let dueMillis: number | undefined
+  return (health: Health): Effect.Effect<void> => {
+    const problem = describeClock(health)
+    if (problem === undefined) dueMillis = undefined
+    else if (dueMillis === undefined) dueMillis = nowMillis()
+    else if (nowMillis() >= dueMillis) {
+      dueMillis = nowMillis() + clockWarningIntervalMillis
+      return Effect.logWarning(`The time is wrong on this node: ${problem}`)
+    }
+    return Effect.void
   }
 }
 

@@ -2,6 +2,7 @@
 import type * as Effect from "effect/Effect"
 import { MachineNotActive, type RaftErrorReason } from "../../RaftError.ts"
 import * as Reads from "../calls/Reads.ts"
+import * as Timestamps from "../consensus/Timestamps.ts"
 import type { History } from "../model/History.ts"
 import type { Machine } from "../model/Machine.ts"
 import type { MachineStatus, ScheduledItem } from "../model/RaftStatus.ts"
@@ -26,6 +27,8 @@ export const make = (node: RunningNode, replica: Replica): HostedMachine => {
   const { lifecycle, machine, schedule: table, view } = replica
   const scheduler = Scheduler.make(node, machine, table)
   const sources = { machine, table, failureOf: scheduler.failureOf }
+  const logMillis = () =>
+    Timestamps.current(node.state(), { nowMillis: node.nowMillis(), wallMillis: node.wallMillis() })
   const checkRemoved = () =>
     lifecycle() === "Removed"
       ? new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] })
@@ -59,7 +62,7 @@ export const make = (node: RunningNode, replica: Replica): HostedMachine => {
         machine.firstVersion,
       ...findFailedUpgrade(),
       ...findPendingUpgrade(),
-      schedule: ScheduleReport.status(sources, node.wallMillis())
+      schedule: ScheduleReport.status(sources, logMillis())
     }),
     scheduled: (limit) => ScheduleReport.list(sources, limit)
   }

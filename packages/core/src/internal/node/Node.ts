@@ -74,6 +74,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
   const tracer = (yield* RaftTrace)(nodeId)
 
   const nowMillis = () => Monotonic.millisOf(clock)
+  const wallMillis = () => clock.currentTimeMillisUnsafe()
   const takeReadings = (): NodeState.Readings => ({
     nowMillis: nowMillis(),
     wallMillis: clock.currentTimeMillisUnsafe(),
@@ -119,7 +120,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     /** The monotonic clock, in milliseconds. */
     nowMillis,
     /** The wall clock, in milliseconds since the epoch. */
-    wallMillis: () => clock.currentTimeMillisUnsafe(),
+    wallMillis,
     takeReadings,
     /** A random number, so that no earlier run of the node has used it. */
     randomNumber,
@@ -144,7 +145,8 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
       state: () => MutableRef.get(stateRef),
       appliedIndex: () => SubscriptionRef.getUnsafe(applied),
       isChecked: () => checked.isOpen(),
-      nowMillis
+      nowMillis,
+      wallMillis
     }),
     proposals: new AppendedProposals(),
     reads: new PendingReads(config.requestTimeoutMillis)

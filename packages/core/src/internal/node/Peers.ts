@@ -159,7 +159,9 @@ const report = (
           ? dropped.onFailedCheck(action)
           : action._tag === "SteppedDown"
             ? Reasons.logStepDown(action)
-            : catchUpLog(action, after)
+            : action._tag === "CandidateClockAhead"
+              ? Effect.logWarning(Reasons.describeCandidateClock(action))
+              : catchUpLog(action, after)
     if (log !== undefined) logs = Effect.andThen(logs, log)
   }
   return logs

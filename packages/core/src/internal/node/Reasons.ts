@@ -3,8 +3,14 @@
  */
 import * as Effect from "effect/Effect"
 import { NotLeader, Overloaded, type RaftErrorReason } from "../../RaftError.ts"
-import type { PeerLostEntries, ProposalRefusal, SteppedDown } from "../consensus/Action.ts"
+import type {
+  CandidateClockAhead,
+  PeerLostEntries,
+  ProposalRefusal,
+  SteppedDown
+} from "../consensus/Action.ts"
 import * as NodeState from "../consensus/NodeState.ts"
+import { formatSkew } from "../model/RaftStatus.ts"
 
 /** Why the rules refused proposals. */
 export const refusal = (reason: ProposalRefusal, state: NodeState.NodeState): RaftErrorReason => {
@@ -22,6 +28,13 @@ export const refusal = (reason: ProposalRefusal, state: NodeState.NodeState): Ra
 export const describeLostLog = ({ acknowledged, peer }: PeerLostEntries): string =>
   `${peer} has lost entries that it had acknowledged, up to index ${acknowledged}: its data was removed or replaced by ` +
   "an old copy. The leader sends them again. Do not stop another node before this one has caught up"
+
+/** A voter's log message about a candidate whose clock is far ahead. */
+export const describeCandidateClock = ({ aheadMillis, candidate, granted }: CandidateClockAhead): string =>
+  `The clock of ${candidate} is ${formatSkew(aheadMillis / 1000)} ahead of this node's clock and log. ` +
+  (granted
+    ? "This node votes for it all the same, because no other leader was elected. If that clock is wrong, timers fire early"
+    : "This node refuses to vote for it. Check both clocks")
 
 /** Logs why a leader has stepped down: as a warning if it has noticed a fault. */
 export const logStepDown = ({ reason, term }: SteppedDown): Effect.Effect<void> => {

@@ -22,13 +22,13 @@ const describe = ({ failureOf, machine }: Sources, item: Item): ScheduledItem =>
   lastError: failureOf(item)?.lastError ?? null
 })
 
-/** `wallMillis` stands for the log's time, which only the leader knows. */
-export const status = (sources: Sources, wallMillis: number): ScheduleStatus => {
+/** Items are due by the log's time, which may differ from the wall clock. */
+export const status = (sources: Sources, logMillis: number): ScheduleStatus => {
   const { failureOf, table } = sources
   let [oldest, worst]: Array<Item | undefined> = []
   let [failing, mostAttempts] = [0, 0]
   for (const item of table.all()) {
-    if (item.dueMillis < (oldest?.dueMillis ?? wallMillis)) oldest = item
+    if (item.dueMillis < (oldest?.dueMillis ?? logMillis)) oldest = item
     const attempts = item.isJob ? (failureOf(item)?.attempts ?? 0) : 0
     if (attempts > 0) failing += 1
     if (attempts > mostAttempts) [worst, mostAttempts] = [item, attempts]
@@ -36,7 +36,7 @@ export const status = (sources: Sources, wallMillis: number): ScheduleStatus => 
   return {
     count: table.size,
     bytes: table.bytes,
-    overdueMillis: oldest === undefined ? 0 : Math.ceil(wallMillis - oldest.dueMillis),
+    overdueMillis: oldest === undefined ? 0 : Math.ceil(logMillis - oldest.dueMillis),
     oldestOverdue: oldest === undefined ? null : describe(sources, oldest),
     failingJobs: failing,
     mostFailed: worst === undefined ? null : describe(sources, worst)

@@ -77,7 +77,7 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
   const logMillis = (): number => {
     const { role } = node.state()
     if (role._tag !== "Leader") return -Infinity
-    const readings = { nowMillis: node.nowMillis(), wallMillis: node.wallMillis(), jitter: 0 }
+    const readings = { nowMillis: node.nowMillis(), wallMillis: node.wallMillis() }
     return Math.floor(Timestamps.next(role.logTime, readings).logMillis)
   }
 

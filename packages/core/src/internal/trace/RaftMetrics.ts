@@ -47,6 +47,14 @@ export const fsyncSeconds = Metric.histogram("raft_fsync_duration_seconds", {
   boundaries: boundsSeconds
 })
 
+export const clockSkewSeconds = Metric.gauge("raft_clock_skew_seconds", {
+  description: "This node's wall clock minus the median of the voters' clocks"
+})
+
+export const logAheadSeconds = Metric.gauge("raft_log_ahead_seconds", {
+  description: "How far the log's time is ahead of the voters' clocks"
+})
+
 export const peers = Metric.gauge("raft_peers", { description: "Other members of the group" })
 
 export const connectedPeers = Metric.gauge("raft_connected_peers", {

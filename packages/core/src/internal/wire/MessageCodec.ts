@@ -88,11 +88,11 @@ const snapshotHeader = schemaCodec(
  */
 export const encodedBytes = (message: RaftMessage): number => 1 + bodyBytes(message)
 
-/** The size without the type: 8 bytes for each number, including the term, and 4 for a length or a count. */
+/** The size without the type: 8 bytes for each number, including the term, and 4 for a length, a count or a skew. */
 const bodyBytes = (message: RaftMessage): number => {
   switch (message._tag) {
     case "AppendEntries": {
-      let bytes = 44 + configurationBytes(message)
+      let bytes = 48 + configurationBytes(message)
       for (const block of message.blocks) bytes += 4 + block.bytes.byteLength
       return bytes
     }
@@ -100,7 +100,7 @@ const bodyBytes = (message: RaftMessage): number => {
     case "ReadIndex":
       return 16
     case "AppendEntriesAccepted":
-      return 32
+      return 40
     case "ReadIndexReply":
       return 24
     case "AppendEntriesRejected":
@@ -173,6 +173,7 @@ const write = (writer: Writer, message: RaftMessage): void => {
       writer.natural(message.prevLogTerm)
       writer.natural(message.leaderCommit)
       writer.natural(message.round)
+      writer.uint32(message.clockSkewSeconds)
       encodeConfiguration(writer, message)
       writer.uint32(message.blocks.length)
       for (const block of message.blocks) writer.bytestring(block.bytes)
@@ -182,6 +183,7 @@ const write = (writer: Writer, message: RaftMessage): void => {
     case "AppendEntriesAccepted":
       writer.natural(message.matchIndex)
       writer.natural(message.appliedIndex)
+      writer.natural(message.wallMillis)
       return writer.natural(message.round)
     case "AppendEntriesRejected":
       writer.natural(message.prevLogIndex)
@@ -263,6 +265,7 @@ const decodeBody = (reader: Reader): RaftMessage => {
         term: reader.term(),
         matchIndex: reader.logIndex(),
         appliedIndex: reader.logIndex(),
+        wallMillis: reader.natural(),
         round: reader.natural()
       }
     case types.AppendEntriesRejected:
@@ -304,6 +307,8 @@ const decodeAppendEntries = (reader: Reader): RaftMessage => {
   const prevLogTerm = reader.term()
   const leaderCommit = reader.logIndex()
   const round = reader.natural()
+  // The skew is signed.
+  const clockSkewSeconds = reader.uint32() | 0
   const attached = decodeConfiguration(reader)
   let nextIndex = LogIndex.plus(prevLogIndex, 1)
   const blocks: Array<LogEntry.EntryBlock> = []
@@ -315,7 +320,17 @@ const decodeAppendEntries = (reader: Reader): RaftMessage => {
       throw new MalformedMessage({ detail: "entries beyond the last index" })
     blocks.push(block)
   }
-  return { _tag: "AppendEntries", term, prevLogIndex, prevLogTerm, blocks, leaderCommit, round, ...attached }
+  return {
+    _tag: "AppendEntries",
+    term,
+    prevLogIndex,
+    prevLogTerm,
+    blocks,
+    leaderCommit,
+    round,
+    clockSkewSeconds,
+    ...attached
+  }
 }
 
 const decodeConfiguration = (reader: Reader): WithConfiguration => {

@@ -168,6 +168,7 @@ export const expectSame = (
 export const numbered = (round: number): RaftMessage => ({
   _tag: "AppendEntriesAccepted",
   term: Term.make(1),
+  wallMillis: 0,
   matchIndex: LogIndex.LogIndex.make(1),
   appliedIndex: LogIndex.zero,
   round
@@ -186,6 +187,7 @@ export const append = (round: number, payloadBytes: number): AppendEntries => {
   return {
     _tag: "AppendEntries",
     term: Term.make(1),
+    clockSkewSeconds: 0,
     prevLogIndex,
     prevLogTerm: Term.make(1),
     blocks,

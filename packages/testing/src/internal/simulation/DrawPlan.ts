@@ -17,6 +17,8 @@ export interface Bounds {
   readonly faults?: "swarm" | "none" | undefined
   /** Whether the nodes keep their states in simulated files. Default: in a quarter of the runs with faults. */
   readonly stateOnDisk?: boolean | undefined
+  /** Whether wall clocks are wrong by up to a year. Default: in a tenth of the runs with faults. */
+  readonly wrongClocks?: boolean | undefined
 }
 
 /** The plan for a seed. The same seed and bounds give the same plan. */
@@ -72,7 +74,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     notifyLost: rng.happens(0.5),
     faults: drawFaults(rng, nodes, durationMillis)
   }
-  return withBackups(withRestarts(withOutsiders(withOperators(plan))))
+  return withWrongClocks(withBackups(withRestarts(withOutsiders(withOperators(plan)))), bounds)
 }
 
 /** Without pre-vote and check-quorum, elections are frequent; with small appends a log is repaired entry by entry. */
@@ -332,6 +334,36 @@ const withBackups = (plan: Plan): Plan => {
     fault: { _tag: "Backup", node: rng.happens(0.5) ? "leader" : pick(rng, namesOf(plan.size)) }
   }))
   const faults = [...plan.faults, ...backups].sort((one, other) => one.atMillis - other.atMillis)
+  return { ...plan, faults }
+}
+
+// --- wrong clocks --------------------------------------------------------------------------------------
+
+const hourMillis = 3_600_000
+
+/**
+ * Sets the clocks of one or more nodes so wrong that voters refuse candidates. Half of them are never corrected, and the
+ * cluster must recover all the same.
+ */
+const withWrongClocks = (plan: Plan, { wrongClocks }: Bounds): Plan => {
+  const rng = makeRng(`${plan.seed}/clocks`)
+  const isDrawn = rng.happens(0.1)
+  if (!(wrongClocks ?? isDrawn)) return plan
+  const first = rng.within([0, plan.size - 1])
+  const jumps = namesOf(plan.size)
+    .filter((_, at) => at === first || rng.happens(0.25))
+    .flatMap((node) => {
+      const jump = (atMillis: number, byMillis: number): ScheduledFault => ({
+        atMillis,
+        forMillis: 0,
+        fault: { _tag: "ClockJump", node, byMillis }
+      })
+      const byMillis = rng.oneOf([-24, 1, 365 * 24, 365 * 24]) * hourMillis
+      const atMillis = rng.happens(0.5) ? 0 : rng.within([0, plan.durationMillis])
+      const correction = jump(rng.within([atMillis, plan.durationMillis]), -byMillis)
+      return rng.happens(0.5) ? [jump(atMillis, byMillis), correction] : [jump(atMillis, byMillis)]
+    })
+  const faults = [...plan.faults, ...jumps].sort((one, other) => one.atMillis - other.atMillis)
   return { ...plan, faults }
 }
 

@@ -53,13 +53,20 @@ export const message = (draw: Draw, state: NodeState.NodeState): RaftMessage => 
 
   switch (draw(15)) {
     case 0:
-      return { _tag: "PreVote", term, lastLogIndex: drawIndex(), lastLogTerm: drawTerm(), ...attached }
+      return {
+        _tag: "PreVote",
+        term,
+        wallMillis: 0,
+        lastLogIndex: drawIndex(),
+        lastLogTerm: drawTerm(),
+        ...attached
+      }
     case 1:
       return { _tag: "PreVoteReply", term, requestedTerm: drawTerm(), granted: draw(2) === 0 }
     case 2: {
       const leadershipTransfer = draw(2) === 0
       const last = { lastLogIndex: drawIndex(), lastLogTerm: drawTerm() }
-      return { _tag: "RequestVote", term, ...last, leadershipTransfer, ...attached }
+      return { _tag: "RequestVote", term, wallMillis: 0, ...last, leadershipTransfer, ...attached }
     }
     case 3:
       return { _tag: "RequestVoteReply", term, granted: draw(2) === 0 }
@@ -73,6 +80,7 @@ export const message = (draw: Draw, state: NodeState.NodeState): RaftMessage => 
       return {
         _tag: "AppendEntries",
         term,
+        clockSkewSeconds: 0,
         ...prev,
         blocks,
         leaderCommit: drawIndex(),
@@ -86,6 +94,7 @@ export const message = (draw: Draw, state: NodeState.NodeState): RaftMessage => 
       return {
         _tag: "AppendEntriesAccepted",
         term,
+        wallMillis: 0,
         matchIndex: drawIndex(),
         appliedIndex: drawIndex(),
         round: round()
