@@ -7,6 +7,7 @@ import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/mo
 import * as ClusterIdentity from "@effect-raft/core/internal/model/ClusterIdentity"
 import * as Membership from "@effect-raft/core/internal/model/Membership"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { onDisk } from "@effect-raft/sqlite/internal/files/Files"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import { InspectionReport } from "@effect-raft/storage-file/internal/admin/Inspect"
 import { describe, expect, it } from "@effect/vitest"
@@ -113,6 +114,23 @@ describe("inspect", () => {
       const json = yield* inspect(directory, "--json")
       expect(json.code).toBe(1)
       expect(JSON.parse(json.text)).toMatchObject({ verdict: { _tag: "Damaged" } })
+    })
+  )
+
+  it.live("reports a flipped bit in the position record of a database", () =>
+    Effect.gen(function* () {
+      const directory = yield* storeDirectory
+      const open = onDisk("CREATE TABLE notes (id INTEGER PRIMARY KEY)").open(directory)
+      yield* Effect.scoped(Effect.map(open, (files) => files.commit(Buffer.from("a timer"))))
+      expect((yield* inspect(directory)).code).toBe(0)
+
+      const path = NodePath.join(directory, "state.0.db")
+      const bytes = NodeFs.readFileSync(path)
+      bytes.write("A", bytes.indexOf("a timer"))
+      NodeFs.writeFileSync(path, bytes)
+      const { code, text } = yield* inspect(directory)
+      expect(code).toBe(1)
+      expect(text).toMatch(/verdict: damaged: .*state\.0\.db .*does not match its checksum/)
     })
   )
 

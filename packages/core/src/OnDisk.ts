@@ -85,7 +85,10 @@ export interface Migrations<State> {
 export interface Files<State> {
   /** The same object until the files are closed. Commands, migrations and `install` change it in place. */
   readonly state: State
-  /** The position of the commit that was found, which is durable now; `undefined` for the initial state. */
+  /**
+   * The position of the commit that was found, which is durable now; `undefined` for the initial state. The node trusts these
+   * bytes, so store them with a checksum, and fail `open` with `DamagedStore` if they have changed.
+   */
   readonly recovered: Uint8Array | undefined
   /** The approximate size of a copy. Must be fast. */
   readonly sizeBytes: () => number

@@ -1,4 +1,9 @@
 /**
+ * Checks the database in a node's directory.
+ */
+export * as SqlAdmin from "./SqlAdmin.ts"
+
+/**
  * Turns the backup of a `SqlMachine` into a plain SQLite file.
  */
 export * as SqlBackup from "./SqlBackup.ts"

@@ -36,8 +36,17 @@ export { errnoMessage } from "./internal/fs/FileErrors.ts"
  * @category functions
  * @since 0.1.0
  */
-export const inspect = (directory: string): Effect.Effect<Inspect.InspectionReport, StorageError> =>
-  Effect.provide(Inspect.inspect(directory), NodeLogFileSystem.layer)
+export const inspect = (
+  directory: string,
+  options?: {
+    /** Checks the files of a state on disk, such as `SqlAdmin.verify(directory)`. Damage becomes the verdict. Default: no check. */
+    readonly verifyState?: Effect.Effect<void, StorageError> | undefined
+  }
+): Effect.Effect<Inspect.InspectionReport, StorageError> =>
+  Inspect.inspect(directory).pipe(
+    Effect.flatMap((report) => Inspect.addStateVerdict(report, options?.verifyState ?? Effect.void)),
+    Effect.provide(NodeLogFileSystem.layer)
+  )
 
 /**
  * Makes the stopped node of this directory the only member of a new cluster, durably. Use it only when a majority of the

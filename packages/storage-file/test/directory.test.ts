@@ -18,6 +18,7 @@ import { append, block, vote } from "@effect-raft/testing/internal/contracts/Sto
 import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
 import * as FsyncPolicy from "../src/internal/fs/FsyncPolicy.ts"
 import * as NodeLogFileSystem from "../src/internal/fs/NodeLogFileSystem.ts"
+import { addChecksum } from "../src/internal/fs/StoreDirectory.ts"
 import * as SegmentHeader from "../src/internal/log/SegmentHeader.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -310,6 +311,24 @@ describe("the directory", () => {
     })
   )
 
+  it.effect("whose identity file has a flipped bit in any byte is refused as damaged", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const saved = yield* ClusterIdentity.newStore
+      yield* withStore(NodeLogFileSystem.layer, (store) => store.saveIdentity(saved), {
+        directory,
+        segmentBytes
+      })
+      const path = join(directory, "store.identity")
+      const intact = readFileSync(path)
+      for (const [offset, byte] of intact.entries()) {
+        writeFileSync(path, intact.with(offset, byte ^ 1))
+        const { reason } = yield* openFailure(directory)
+        assert.deepInclude(reason, { _tag: "DamagedStore", location: path }, `byte ${offset}`)
+      }
+    })
+  )
+
   it.effect("whose identity file has another format version is refused and not changed", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
@@ -319,7 +338,7 @@ describe("the directory", () => {
         segmentBytes
       })
       const path = join(directory, "store.identity")
-      writeFileSync(path, readFileSync(path, "utf8").replace('"formatVersion":1', '"formatVersion":2'))
+      writeFileSync(path, addChecksum('{"formatVersion":2}'))
       const before = filesOf(directory)
       const { reason } = yield* openFailure(directory)
       assert.deepInclude(reason, { _tag: "UnsupportedFormat", location: path, found: 2, supported: 1 })

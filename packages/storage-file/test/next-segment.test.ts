@@ -7,6 +7,7 @@ import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContrac
 import { append, beginAfter, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { inspect } from "../src/internal/admin/Inspect.ts"
 import * as MemoryLogFileSystem from "../src/internal/testing/MemoryLogFileSystem.ts"
+import { addChecksum } from "../src/internal/fs/StoreDirectory.ts"
 import { offsetOf } from "../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -231,7 +232,7 @@ describe("a log whose next segment was begun", () => {
     files.replace(directory, "00000001.wal", first.slice())
     files.replace(directory, "00000002.wal", second.slice())
     const identity = { formatVersion: 1, storeId: "5".repeat(32), cluster: null }
-    files.replace(directory, "store.identity", new TextEncoder().encode(JSON.stringify(identity)))
+    files.replace(directory, "store.identity", addChecksum(JSON.stringify(identity)))
     return files
   }
 

@@ -1,6 +1,7 @@
 /**
  * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It changes neither.
  */
+import * as SqlAdmin from "@effect-raft/sqlite/SqlAdmin"
 import * as SqlBackup from "@effect-raft/sqlite/SqlBackup"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import { InspectionReport } from "@effect-raft/storage-file/FileAdmin"
@@ -68,7 +69,13 @@ const toSqlite = Effect.fnUntraced(function* (path: string, target: string, json
 })
 
 const ofDirectory = Effect.fnUntraced(function* (path: string, json: boolean) {
-  const report = yield* FileAdmin.inspect(path).pipe(Effect.mapError((error) => fail(error.message)))
+  // The report on the log is useful also on a Node.js that is too old to open the database.
+  const verifyState = Effect.catchReason(SqlAdmin.verify(path), "StorageError", "IoFailed", ({ detail }) =>
+    Console.error(`The database was not checked: ${detail}`)
+  )
+  const report = yield* FileAdmin.inspect(path, { verifyState }).pipe(
+    Effect.mapError((error) => fail(error.message))
+  )
   yield* Console.log(json ? toJson(report) : of(report))
   const { verdict } = report
   if (verdict._tag === "Damaged" || verdict._tag === "UnsupportedFormat") {
@@ -110,7 +117,7 @@ const of = (report: InspectionReport): string =>
       report.parts.map(({ name, wholeBytes }) => [name, `${wholeBytes} bytes`])
     ),
     ...section(
-      "state on disk (contents not checked)",
+      "state on disk (the application's rows are not checked)",
       report.stateFiles.map((name) => [name])
     ),
     `verdict: ${ofVerdict(report)}`

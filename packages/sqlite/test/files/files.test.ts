@@ -8,6 +8,7 @@ import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { vi } from "vitest"
+import * as SqlAdmin from "../../src/SqlAdmin.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { onDisk } from "../../src/internal/files/Files.ts"
 import { bytesOf, commitRow, countRows, filesOf, namesIn, schema, temporaryDirectory } from "./support.ts"
@@ -78,6 +79,39 @@ describe("the files", () => {
       else assert.throws(() => files.state.read((sql) => sql.all`SELECT value FROM rows`), message)
       assert.match((yield* Effect.flip(files.failure!)).message, message)
     })
+  )
+
+  it.effect.each(["position = x'03'", "checksum = checksum + 1", "id = 0"])(
+    "are not copied, verified or opened after the position record has changed to %s",
+    (change) =>
+      Effect.gen(function* () {
+        const { directory, files } = yield* withRows(2)
+        files.state.db.exec(`UPDATE raft_position SET ${change}`)
+        const crashed = yield* afterCrash(directory)
+        const message = /state\.0\.db is damaged.*does not match its checksum/
+        assert.match((yield* Effect.flip(files.export(Effect.void))).message, message)
+        assert.match((yield* Effect.flip(SqlAdmin.verify(crashed))).message, message)
+        assert.match((yield* Effect.flip(open(crashed))).message, message)
+      })
+  )
+
+  it.effect.each([0, 2])(
+    "with %d commits are verified while in use, and unchanged after a crash or a stop",
+    (commits) =>
+      Effect.gen(function* () {
+        const { directory, files } = yield* withRows(commits)
+        const [crashed, stopped] = [yield* afterCrash(directory), yield* afterCrash(directory)]
+        yield* Effect.scoped(open(stopped))
+        yield* SqlAdmin.verify(directory)
+        yield* commitRow(files)
+        for (const copy of [crashed, stopped]) {
+          const readAll = () =>
+            namesIn(copy).map((name) => NodeFs.readFileSync(NodePath.join(copy, name), "hex"))
+          const before = readAll()
+          yield* SqlAdmin.verify(copy)
+          assert.deepStrictEqual(readAll(), before)
+        }
+      })
   )
 
   it.effect("are copied although their schema calls functions that the check does not have", () =>

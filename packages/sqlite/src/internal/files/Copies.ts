@@ -29,7 +29,7 @@ export const copyLastCommit = Effect.fnUntraced(function* (
   yield* Disk.create(target)
   const thread = yield* Thread.open(source)
   yield* thread.exec("BEGIN")
-  const position = Position.ofRow(yield* thread.get(Position.read))
+  const position = yield* Position.verifyRow(yield* thread.get(Position.read), source)
   // The first read has begun the transaction.
   yield* onPinned
   yield* thread.copy(target)
@@ -122,7 +122,7 @@ export const receive = Effect.fnUntraced(function* (
     Effect.gen(function* () {
       const thread = yield* Thread.open(path)
       yield* thread.exec(`${asScratch}; ${Position.create}`)
-      yield* thread.get(Position.write, position)
+      yield* thread.get(Position.write, ...Position.toValues(position))
       yield* thread.exec("PRAGMA journal_mode = WAL")
     })
   )

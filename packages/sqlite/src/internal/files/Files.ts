@@ -17,7 +17,7 @@ import { Database } from "../sql/Database.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import * as Copies from "./Copies.ts"
 import * as Disk from "./Disk.ts"
-import { attempt, damaged, ioFailed, isUnreadable, toStorageError } from "./FileErrors.ts"
+import { attempt, damaged, isUnreadable, toStorageError } from "./FileErrors.ts"
 import * as Generation from "./Generation.ts"
 import * as Position from "./Position.ts"
 
@@ -31,12 +31,15 @@ export const onDisk = (
   engine: typeof process === "undefined" ? undefined : `SQLite ${process.versions["sqlite"]}`
 })
 
-const nameOf = (generation: number) => `state.${generation}.db`
+export const nameOf = (generation: number) => `state.${generation}.db`
+
+export const findGenerations = (names: ReadonlyArray<string>): ReadonlyArray<number> =>
+  names.flatMap((name) => /^state\.(\d+)\.db$/.exec(name)?.slice(1) ?? []).map(Number)
 
 /** Returns the highest generation, which is created if there is none. */
 const removeLeftovers = Effect.fnUntraced(function* (directory: string) {
   const names = (yield* Disk.list(directory)).filter((name) => name.startsWith("state"))
-  const found = names.flatMap((name) => /^state\.(\d+)\.db$/.exec(name)?.slice(1) ?? []).map(Number)
+  const found = findGenerations(names)
   const highest = Math.max(0, ...found)
   const orphan = names.find((name) => /^state\.\d+\.db-wal$/.test(name))
   // Removing it would lose commits, although the database may only have been moved.
@@ -79,19 +82,15 @@ const open = Effect.fnUntraced(function* (directory: string, schema: string, lim
     stop(error)
     return error
   }
-  const read = (text: string) => attempt("open", current.path, () => current.db.prepare(text).get())
 
-  if (highest === 0 && (yield* read("SELECT 1 FROM sqlite_schema")) === undefined) {
+  const recovered = yield* Position.load(current.db, current.path, highest)
+  if (recovered === undefined) {
     // Committed only with the first position: until then the node may be started with another schema.
     yield* attempt("creating the first schema", current.path, () => {
       database.migrate([schema])
       current.db.exec(Position.create)
     })
   }
-  if ((yield* read(Position.exists)) === undefined) {
-    return yield* damaged(current.path, "it has no position in the log, so a node did not write it")
-  }
-  const recovered = Position.ofRow(yield* read(Position.read))
   // After a crash of the process, the last commits may be only in the page cache.
   yield* current.flush
   let sizeBytes = yield* attempt("open", current.path, current.sizeBytes)
@@ -155,7 +154,7 @@ const open = Effect.fnUntraced(function* (directory: string, schema: string, lim
         throw new Error(`cannot commit: ${installed.path} is about to replace the state`)
       try {
         database.begin()
-        current.db.prepare(Position.write).get(position)
+        current.db.prepare(Position.write).get(...Position.toValues(position))
         current.shrink()
         database.commit()
         sizeBytes = current.sizeBytes()
@@ -171,7 +170,6 @@ const open = Effect.fnUntraced(function* (directory: string, schema: string, lim
       return yield* Effect.gen(function* () {
         const path = yield* temporary("export")
         const position = yield* copyTo(path, onPinned)
-        if (position === undefined) return yield* ioFailed("copy", current.path, "nothing is committed yet")
         return yield* Copies.serve(path, position)
       }).pipe(
         Scope.provide(scope),

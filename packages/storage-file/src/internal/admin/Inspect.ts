@@ -28,6 +28,17 @@ const maxAttempts = 5
 export const inspect = (path: string): Effect.Effect<InspectionReport, StorageError, LogFileSystem> =>
   Effect.flatMap(LogFileSystem, (files) => Effect.flatMap(files.openReadOnly(path), inspectStore))
 
+/** Adds the damage that `verifyState` finds to the report on an otherwise intact store. */
+export const addStateVerdict = (
+  report: InspectionReport,
+  verifyState: Effect.Effect<void, StorageError>
+): Effect.Effect<InspectionReport, StorageError> =>
+  report.verdict._tag === "Sound" || report.verdict._tag === "TornTail"
+    ? Effect.map(orProblem(verifyState), ({ problem }) =>
+        problem === undefined ? report : { ...report, verdict: refusal(problem) }
+      )
+    : Effect.succeed(report)
+
 const inspectStore = Effect.fnUntraced(function* (directory: ReadableDirectory) {
   for (let attempt = 1; ; attempt++) {
     const names = (yield* directory.list).toSorted()

@@ -16,6 +16,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SegmentHeader from "../log/SegmentHeader.ts"
 import * as SnapshotFormat from "../snapshots/SnapshotFormat.ts"
+import { checksum } from "./Checksum.ts"
 import * as FileErrors from "./FileErrors.ts"
 import { type LogDirectory, ownerFileName, type ReadableDirectory } from "./LogFileSystem.ts"
 
@@ -91,11 +92,29 @@ const codec = Schema.fromJsonString(
 const encode = Schema.encodeSync(codec)
 const decode = Schema.decodeEffect(codec)
 
+/**
+ * The last field of the file is the checksum of all bytes before it. It must stay in every later version, because it is
+ * verified first: a damaged version number would look like another format.
+ */
+const makeTrailer = (body: Uint8Array): string =>
+  `,"checksum":"${checksum(body).toString(16).padStart(8, "0")}"}\n`
+const trailerBytes = ',"checksum":"00000000"}\n'.length
+
+/** Returns the contents of an identity file with the fields of this JSON object. */
+export const addChecksum = (json: string): Uint8Array => {
+  const encoder = new TextEncoder()
+  const body = json.slice(0, -1)
+  return encoder.encode(body + makeTrailer(encoder.encode(body)))
+}
+
 /** The identity of the store; `undefined` if it has none. */
 export const read = Effect.fnUntraced(function* (directory: ReadableDirectory) {
   if (!(yield* directory.list).includes(identityFileName)) return undefined
   const location = join(directory.path, identityFileName)
-  const text = new TextDecoder().decode(yield* directory.read(identityFileName))
+  const bytes = yield* directory.read(identityFileName)
+  const text = new TextDecoder().decode(bytes)
+  if (!text.endsWith(makeTrailer(bytes.subarray(0, -trailerBytes))))
+    return yield* FileErrors.damaged(location, 0, "the file does not match its checksum")
   const orDamaged = Effect.mapError(({ message }: Schema.SchemaError) =>
     FileErrors.damaged(location, 0, message)
   )
@@ -113,7 +132,7 @@ export const write = (directory: LogDirectory, identity: StoredIdentity): Effect
   Effect.gen(function* () {
     if ((yield* directory.list).includes(unfinishedFileName)) yield* directory.remove(unfinishedFileName)
     const file = yield* directory.create(unfinishedFileName, 0)
-    const bytes = new TextEncoder().encode(`${encode({ formatVersion, ...identity })}\n`)
+    const bytes = addChecksum(encode({ formatVersion, ...identity }))
     yield* Effect.ensuring(Effect.andThen(file.write([bytes], 0), file.sync), file.close)
     yield* directory.rename(unfinishedFileName, identityFileName)
     yield* directory.sync

@@ -1,0 +1,42 @@
+/**
+ * Checks the database in a node's directory. `effect-raft inspect` calls it.
+ *
+ * @since 0.1.0
+ */
+import type { StorageError } from "@effect-raft/core/RaftStorage"
+import * as Effect from "effect/Effect"
+import * as Disk from "./internal/files/Disk.ts"
+import { attempt } from "./internal/files/FileErrors.ts"
+import * as Files from "./internal/files/Files.ts"
+import * as Position from "./internal/files/Position.ts"
+import * as Sqlite from "./internal/sql/Sqlite.ts"
+
+/**
+ * Verifies the checksum of the node's own record in the database: its log position, sessions and schedule. The rows of the
+ * application are not read. It changes no data, works while the node runs, and succeeds if there is no database.
+ *
+ * Fails with `DamagedStore`, or with `IoFailed` if the file cannot be read or this runtime has no suitable SQLite.
+ *
+ * @category functions
+ * @since 0.1.0
+ */
+export const verify = (directory: string): Effect.Effect<void, StorageError> =>
+  Effect.gen(function* () {
+    const generations = Files.findGenerations(yield* Disk.list(directory))
+    if (generations.length === 0) return
+    const highest = Math.max(...generations)
+    const path = Disk.join(directory, Files.nameOf(highest))
+    const db = yield* Effect.acquireRelease(
+      attempt("open", path, () => openReadOnly(path)),
+      (opened) => Disk.orWarn(attempt("close", path, () => opened.close()))
+    )
+    yield* Position.load(db, path, highest)
+  }).pipe(Effect.scoped)
+
+/** Without these parameters, even a read-only connection creates a WAL and rewrites its index, the `-shm` file. */
+const openReadOnly = (path: string) => {
+  const url = process.getBuiltinModule("node:url").pathToFileURL(path)
+  if (!Disk.exists(`${path}-wal`)) url.searchParams.set("immutable", "1")
+  else if (Disk.exists(`${path}-shm`)) url.searchParams.set("readonly_shm", "1")
+  return new (Sqlite.load().DatabaseSync)(url.href, { readOnly: true, timeout: 10_000 })
+}
