@@ -14,6 +14,7 @@ import { describe, MembershipRejection } from "./internal/model/Membership.ts"
 import { NodeId } from "./internal/model/NodeId.ts"
 import { SessionId, show } from "./internal/model/SessionId.ts"
 import { Term } from "./internal/model/Term.ts"
+import * as V8Version from "./internal/model/V8Version.ts"
 
 /**
  * This node is not the leader, or is transferring its leadership. The call had no effect.
@@ -529,6 +530,12 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
   }
 }
 
+/** Every step concerns only the node that has stopped, because the quorum may now need all the others. */
+const majorityAdvice =
+  "The majority's state is the cluster's, even if an edited handler has made it. Leave those nodes running as they are: a rollback of one can end the quorum. " +
+  "Start this node with their binary and version of Node.js. If it had those already, or stops again, its saved state is wrong or damaged: " +
+  "remove it from the cluster and add it again with an empty directory"
+
 /**
  * The node stopped because its state differs from that of a majority.
  *
@@ -539,11 +546,13 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
   machine: Schema.String,
   /** The states after this entry were compared. */
   index: LogIndex,
-  /** The members with another state than this node. */
-  others: Schema.Array(NodeId)
+  /** The members that share another state: a majority. */
+  others: Schema.Array(NodeId),
+  /** The versions of V8, if the other state was computed on another one. */
+  v8: Schema.optional(V8Version.Difference)
 }) {
   override get message() {
-    return `At index ${this.index} the state of ${this.machine} on this node differs from that on ${this.others.join(", ")}, a majority. If a handler was edited, undo that, and make the change in a new version. This node has saved its state, so remove it from the cluster and add it again with an empty directory`
+    return `At index ${this.index} the state of ${this.machine} on this node differs from that on ${this.others.join(", ")}, a majority: ${V8Version.describeCause(this.v8)}. ${majorityAdvice}`
   }
 }
 
@@ -559,15 +568,28 @@ export class HistoryChanged extends Schema.TaggedError<HistoryChanged>()("Histor
   fromIndex: LogIndex,
   toIndex: LogIndex,
   /** The members with another state; empty if it differs from what this node has recorded itself. */
-  others: Schema.Array(NodeId)
+  others: Schema.Array(NodeId),
+  /** Whether `others` share one state and are a majority. */
+  isOutvoted: Schema.Boolean,
+  /** The versions of V8, if the other state was computed on another one. */
+  v8: Schema.optional(V8Version.Difference)
 }) {
   override get message() {
-    const than = this.others.length === 0 ? "before this start" : `on ${this.others.join(", ")}`
+    const finding = `The entries ${this.fromIndex} to ${this.toIndex} give ${this.machine} another state than`
+    const cause = V8Version.describeCause(this.v8)
+    const others = this.others.join(", ")
+    if (this.isOutvoted) return `${finding} on ${others}, a majority: ${cause}. ${majorityAdvice}`
+    if (this.others.length > 0)
+      return (
+        `${finding} on ${others}: ${cause}. No majority has confirmed a state, so leave the running nodes as they are, and keep all directories. ` +
+        `Start this node, and any other that is down, with the binary and version of Node.js of ${this.others.join(" or ")}. ` +
+        'If it stops again, see "An edited handler" in docs/guides/rolling-upgrade.md'
+      )
     return (
-      `The entries ${this.fromIndex} to ${this.toIndex} give ${this.machine} another state than ${than}: a handler was edited, or is not deterministic. ` +
-      "Start the previous binary, or undo the edit and make it in a new version that names this one as previous. " +
-      "If the unedited handlers fail too, the difference is already saved: remove this node from the cluster and add it again with an empty directory. " +
-      "As a last resort, start all nodes once with acceptHistory, which changes what clients were told"
+      `${finding} before this start: ${cause}. ` +
+      "Start this node with the binary and version of Node.js with which it last ran, even if this start was a rollback, and leave any other nodes running as they are. " +
+      "Change a handler only in a new version that names this one as previous. " +
+      "As a last resort, a cluster of one node can start once with acceptHistory, which changes what clients were told"
     )
   }
 }

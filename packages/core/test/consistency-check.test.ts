@@ -1,5 +1,6 @@
 /** Members whose states differ at the same index detect it, and the one that differs from the majority stops. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
@@ -37,15 +38,22 @@ describe("a node with the digest 1", () => {
     DigestComparison.compare(n1, digestsOf(1), reportsOf(digests.map(checked)), among)
 
   it("is confirmed by a majority, although one member differs", () => {
-    const found = { agreeing: [n2], differing: [n3], machine: "Bank", isConfirmed: true, isOutvoted: false }
+    const found = {
+      agreeing: [n2],
+      differing: [n3],
+      machine: "Bank",
+      isConfirmed: true,
+      outvotedBy: undefined
+    }
     assert.deepStrictEqual(compare([1, 2]), found)
     assert.isFalse(compare([]).isConfirmed)
   })
 
   it("is outvoted only by an equal majority", () => {
-    assert.isTrue(compare([2, 2]).isOutvoted)
-    assert.isFalse(compare([2, 3]).isOutvoted, "three states")
-    assert.isFalse(compare([2], votersOf(2)).isOutvoted, "two members")
+    assert.deepStrictEqual(compare([2, 2]).outvotedBy, [n2, n3])
+    assert.deepStrictEqual(compare([2, 2, 3, 2], votersOf(5)).outvotedBy, [n2, n3, NodeId.make("n5")])
+    assert.isUndefined(compare([2, 3]).outvotedBy, "three states")
+    assert.isUndefined(compare([2], votersOf(2)).outvotedBy, "two members")
   })
 
   it("does not compare a machine of which a peer has no digest", () => {
@@ -86,6 +94,10 @@ const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Opt
     nowMillis: () => 0,
     self: n1,
     intervalMillis: 1000,
+    electionTimeoutMillis: 500,
+    setDiverged: () => {},
+    requestCheck: () => {},
+    compareV8: () => undefined,
     replayedIndex: 0,
     membership: () => membership,
     isChecked: () => true,
@@ -118,7 +130,10 @@ it.effect("a single member with another state is logged by name and counted, onc
     yield* receive(n2, 6, checked(1))
     assert.deepStrictEqual(confirmed, [6])
     assert.lengthOf(lines, 1)
-    assert.match(lines[0]!, /^At index 6 the state of Bank on n3 differs from that on n1\. A handler is not/)
+    assert.match(
+      lines[0]!,
+      /^At index 6 the state of Bank on n3 differs from that on n1: .* Do not stop or roll back/
+    )
     assert.strictEqual((yield* Metric.value(RaftMetrics.stateDifferences)).count, 1)
   }).pipe(
     Effect.provideServiceEffect(
@@ -200,4 +215,33 @@ it.effect("after a slow portion of a digest, the node has three times as long fo
     yield* TestClock.adjust(1)
     assert.strictEqual(portions, 2)
   })
+)
+
+it.effect(
+  "a node that differs from a voter is diverged after a timeout, and asks again until it is confirmed",
+  () =>
+    Effect.gen(function* () {
+      const clock = yield* Clock.Clock
+      const seen = { isDiverged: false, requests: 0 }
+      const { apply, receive } = yield* start({
+        nowMillis: () => clock.currentTimeMillisUnsafe(),
+        setDiverged: (isDiverged) => void (seen.isDiverged = isDiverged),
+        requestCheck: () => void (seen.requests += 1)
+      })
+      apply(5, 1000)
+      yield* receive(NodeId.make("learner"), 5, checked(2))
+      yield* TestClock.adjust("2 seconds")
+      assert.isFalse(seen.isDiverged, "only a learner differs")
+
+      apply(6, 2000)
+      yield* receive(n3, 6, checked(2))
+      assert.isFalse(seen.isDiverged, "n2 may still answer")
+      yield* TestClock.adjust("70 seconds")
+      assert.deepStrictEqual(seen, { isDiverged: true, requests: 1 })
+
+      apply(7, 3000)
+      yield* receive(n2, 7, checked(1))
+      yield* TestClock.adjust("70 seconds")
+      assert.deepStrictEqual(seen, { isDiverged: false, requests: 1 })
+    })
 )

@@ -75,6 +75,7 @@ const isUp = ({ state }: NodeFrame): boolean => state === "up"
 const ailments: Readonly<Record<string, string>> = {
   DiskStalled: "has a stalled disk",
   Lagging: "lags behind",
+  Diverged: "has a state that no majority shares",
   Checking: "is checking its state"
 }
 

@@ -34,8 +34,8 @@ const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
   StorageFailure: "Fix the disk; restart.",
   MachineFailure: "Fix the state machine.",
   BinaryTooOld: "Start a newer binary.",
-  StateDiverged: "Undo handler changes, and replace the node.",
-  HistoryChanged: "Undo the edit, or make it a new version.",
+  StateDiverged: "Start it with the majority's binary, or replace it.",
+  HistoryChanged: "Start only this node with the binary that the message names.",
   DuplicateNode: "Stop the copy.",
   InvariantBroken: "Report it."
 }

@@ -166,7 +166,7 @@ describe.each([
       yield* bank.start(n3, WithFee)
       const reason = yield* bank.failureOf(n3)
       assert.deepInclude(reason, { _tag: "HistoryChanged", machine: "test/Bank" })
-      assert.match(reason.message, /another state than on n[12], n[12]: a handler was edited/)
+      assert.match(reason.message, /another state than on n[12], n[12], a majority: a handler was edited/)
 
       yield* bank.deposit(1)
       yield* bank.cluster.stop(n3)
@@ -272,7 +272,11 @@ test("two nodes that start with the same edit do not outvote the third", inMemor
     yield* bank.cluster.advance("1 second")
     for (const nodeId of [n2, n3]) yield* bank.cluster.kill(nodeId)
     for (const nodeId of [n2, n3]) yield* bank.start(nodeId, WithFee)
-    for (const nodeId of [n2, n3]) assert.deepInclude(yield* bank.failureOf(nodeId), { others: [n1] })
+    for (const nodeId of [n2, n3]) {
+      const reason = yield* bank.failureOf(nodeId)
+      assert.deepInclude(reason, { others: [n1], isOutvoted: false })
+      assert.match(reason.message, /keep all directories.* with the binary and version of Node.js of n1\./)
+    }
     assert.isUndefined(bank.cluster.local(n1).running.stopped())
   })
 )
@@ -350,3 +354,91 @@ test(
       assert.deepInclude(yield* Effect.flip(bank.start(n1, Broken)), { _tag: "HistoryChanged" })
     })
 )
+
+/** Deploys edits before their command has ever run, so that they pass the start check. Then it runs, and digests are compared. */
+const diverge = Effect.fnUntraced(function* (
+  bank: Effect.Success<ReturnType<typeof setUp>>,
+  edits: ReadonlyArray<readonly [NodeId, typeof Bank]>
+) {
+  yield* bank.ready(n1, n2, n3)
+  for (const [nodeId, binary] of edits) {
+    yield* bank.cluster.stop(nodeId)
+    yield* bank.start(nodeId, binary)
+    yield* bank.ready(n1, n2, n3)
+  }
+  yield* bank.cluster.advance("1 second")
+  yield* bank.deposit(1)
+})
+const everySecond = () => ({ config: { consistencyCheckIntervalMillis: 1000 } })
+
+test(
+  "the unedited one of three nodes is told to follow the majority, and that cures it",
+  everySecond,
+  (bank) =>
+    Effect.gen(function* () {
+      const advice =
+        /n[12], n[12], a majority: .* Leave those nodes running.* Start this node with their binary/
+      yield* diverge(bank, [
+        [n1, WithFee],
+        [n2, WithFee]
+      ])
+      assert.match((yield* bank.failureOf(n3)).message, advice)
+      // As its supervisor would.
+      yield* bank.cluster.stop(n3)
+      yield* bank.start(n3, Bank)
+      assert.match((yield* bank.failureOf(n3)).message, advice)
+
+      yield* bank.cluster.stop(n3)
+      yield* bank.start(n3, WithFee)
+      yield* bank.ready(n1, n2, n3)
+      assert.strictEqual(yield* bank.balanceAt(n3), 9)
+    })
+)
+
+test("three nodes with three states are not ready, until two of them agree", everySecond, (bank) =>
+  Effect.gen(function* () {
+    yield* diverge(bank, [
+      [n1, WithFee],
+      [n2, bankWith((balance, amount) => balance + amount - 2)]
+    ])
+    yield* bank.cluster.until("none is ready", () =>
+      [n1, n2, n3].every((nodeId) => bank.healthOf(nodeId) === "Diverged")
+    )
+    yield* bank.cluster.stop(n2)
+    yield* bank.start(n2, Bank)
+    yield* bank.ready(n2, n3)
+    assert.deepInclude(yield* bank.failureOf(n1), { _tag: "StateDiverged" })
+  })
+)
+
+describe("after an upgrade of Node.js, the error names both versions of V8", () => {
+  const { v8 } = process.versions
+  const setV8 = (value: string) => Effect.sync(() => Object.defineProperty(process.versions, "v8", { value }))
+  const upgrade = Effect.acquireRelease(setV8("99.1"), () => setV8(v8))
+  const versions = new RegExp(`runs on V8 99.1 \\(Node.js \\d+\\), but .* computed on V8 ${v8}`)
+
+  test(
+    "if the state differs from the node's own record",
+    () => ({ size: 1 }),
+    (bank) =>
+      Effect.gen(function* () {
+        yield* bank.deposit(1)
+        yield* bank.cluster.stop(n1)
+        assert.notInclude((yield* Effect.flip(bank.start(n1, WithFee))).message, "V8")
+        yield* upgrade
+        assert.match((yield* Effect.flip(bank.start(n1, WithFee))).message, versions)
+        yield* bank.start(n1, Bank)
+      })
+  )
+
+  test("if it differs from that of the peers, while the node runs and when it starts", everySecond, (bank) =>
+    Effect.gen(function* () {
+      yield* upgrade
+      yield* diverge(bank, [[n3, WithFee]])
+      assert.match((yield* bank.failureOf(n3)).message, versions)
+      yield* bank.cluster.stop(n3)
+      yield* bank.start(n3, WithFee)
+      assert.match((yield* bank.failureOf(n3)).message, versions)
+    })
+  )
+})

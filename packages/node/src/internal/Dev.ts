@@ -90,6 +90,8 @@ const describeEdit = (error: RaftNode.StartError): string | undefined => {
     case "IncompatibleSchema":
       return `version ${error.version} of ${error.machine} has changed: ${error.detail}`
     case "HistoryChanged":
+      if (error.v8 !== undefined)
+        return `V8 has changed from ${error.v8.other} to ${error.v8.own}, and the log now gives ${error.machine} another state`
       return `a handler of ${error.machine} was edited, or is not deterministic: the log now gives another state`
     case "BinaryTooOld":
       return `the data has version ${error.version} of ${error.machine}, but the code only version ${error.supported}`

@@ -24,9 +24,10 @@ export const Health = Schema.Struct({
   /**
    * `NoLeader`: the lag is above the limit, because there is no contact with a leader. `Lagging`: it is above the limit
    * in spite of contact. `DiskStalled`: a write waits for fsync for longer than the limit. `Checking`: the node has
-   * started, and its state is not yet compared with that of its peers.
+   * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
+   * voter, and no majority has confirmed it.
    */
-  state: Schema.Literals(["Healthy", "NoLeader", "Lagging", "DiskStalled", "Checking"]),
+  state: Schema.Literals(["Healthy", "NoLeader", "Lagging", "DiskStalled", "Checking", "Diverged"]),
   /**
    * The age of the applied state: this node has applied everything that a leader had reported as committed so long ago.
    * `null` if it has not been up to date since it started.
@@ -59,6 +60,11 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
         : `it lags ${lagMillis} ms behind the leader`
     case "DiskStalled":
       return `a write has waited for fsync for ${unflushedMillis} ms`
+    case "Diverged":
+      return (
+        "no majority shares its state. Stop no node, and start those that are down. " +
+        "If all are running, restore a backup of the node with the right state as a new cluster"
+      )
     case "Checking":
       return "it has not yet compared its state with that of its peers"
   }

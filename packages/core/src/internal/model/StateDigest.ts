@@ -11,7 +11,13 @@ export const MachineDigests = Schema.Array(Schema.Struct({ machine: Schema.Strin
 export type MachineDigests = typeof MachineDigests.Type
 
 /** The digests after an entry, which a replay of the log must reach again. */
-export const RecordedDigests = Schema.Struct({ index: LogIndex, term: Term, digests: MachineDigests })
+export const RecordedDigests = Schema.Struct({
+  index: LogIndex,
+  term: Term,
+  digests: MachineDigests,
+  /** The version of V8 that has computed the state. */
+  v8: Schema.optionalKey(Schema.String)
+})
 export type RecordedDigests = typeof RecordedDigests.Type
 
 /** The states of machines after one entry, whose digests are still to be computed. */

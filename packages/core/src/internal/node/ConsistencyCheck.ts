@@ -5,7 +5,9 @@
  * a state machine is not deterministic, its code was changed without a new version, or a copy is damaged. Nothing else
  * would detect this. So each member computes a digest of each machine, and sends them to the others: whenever the
  * timestamps in the log enter a new interval, and at a `Check` entry, for which a node asks when it starts (see
- * StartCheck). A member stops if its state differs from that of a majority. Other differences are logged and counted.
+ * StartCheck). A member stops if its state differs from that of a majority. Other differences are logged and counted,
+ * and a member that differs from a voter is not ready until a majority confirms its state. It keeps running, because its
+ * state may be the right one.
  *
  * Lost digests are not sent again, and digests for different indexes are not compared.
  */
@@ -17,10 +19,11 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import { StateDiverged } from "../../RaftError.ts"
 import type { EntryId, LogEntry } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
-import type * as Membership from "../model/Membership.ts"
+import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { Captured, MachineDigests, RecordedDigests } from "../model/StateDigest.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
+import * as V8Version from "../model/V8Version.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 
@@ -54,6 +57,7 @@ export interface ConsistencyCheck {
 export interface Options {
   readonly self: NodeId
   readonly intervalMillis: number
+  readonly electionTimeoutMillis: number
   /** The entries up to it were committed before this node started, so its peers no longer have digests for them. */
   readonly replayedIndex: number
   readonly nowMillis: () => number
@@ -63,13 +67,28 @@ export interface Options {
   readonly broadcast: (report: ReportAt) => void
   /** A majority has these digests. */
   readonly onConfirmed: (digests: RecordedDigests) => void
+  /** Whether this node differs from a voter, and no majority shares its state. */
+  readonly setDiverged: (isDiverged: boolean) => void
+  /** Asks the leader for a `Check` entry. The request may be lost. */
+  readonly requestCheck: () => void
+  readonly compareV8: (peers: ReadonlyArray<NodeId>) => V8Version.Difference | undefined
 }
 
 /** When several nodes start at once, a slow member answers for one entry while the others are at a later one. */
 const keptRounds = 8
 
+/** A node that is not ready gets no commands that would begin a new round, and the digests that confirm it may just be lost. */
+const recheckMillis = 60_000
+
+/** Whether the wait for the peers has timed out. A peer may need longer than this node for its digests. */
+export const isOver = (
+  { beganMillis, endedMillis }: Round,
+  nowMillis: number,
+  electionTimeoutMillis: number
+): boolean => nowMillis - endedMillis >= 2 * Math.max(electionTimeoutMillis, endedMillis - beganMillis)
+
 export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Return<ConsistencyCheck> {
-  const { intervalMillis, isChecked, nowMillis, self } = options
+  const { electionTimeoutMillis, intervalMillis, isChecked, nowMillis, self } = options
   const captured = yield* Queue.sliding<EntryId & { readonly state: Captured }>(1)
   const rounds = yield* SubscriptionRef.make<ReadonlyArray<Round>>([])
   const changed = Latch.makeUnsafe(false)
@@ -80,6 +99,9 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
   /** The last index at which a difference from each peer was logged. */
   const logged = new Map<NodeId, number>()
   let confirmedIndex = 0
+  /** The first round after `confirmedIndex` in which a voter differs. */
+  let disputed: Round | undefined
+  let recheckedMillis = Number.NEGATIVE_INFINITY
 
   const nextAfter = (timestampMillis: number): number =>
     (Math.floor(timestampMillis / intervalMillis) + 1) * intervalMillis
@@ -107,8 +129,9 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
       )
     )
 
-  const judge = Effect.fnUntraced(function* ({ digests, index, reports, term }: Round) {
-    const { differing, isConfirmed, isOutvoted, machine } = DigestComparison.compare(
+  const judge = Effect.fnUntraced(function* (round: Round) {
+    const { digests, index, reports, term } = round
+    const { differing, isConfirmed, machine, outvotedBy } = DigestComparison.compare(
       self,
       digests,
       DigestComparison.onlyChecked(reports),
@@ -116,24 +139,43 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
     )
     if (isConfirmed && index > confirmedIndex) {
       confirmedIndex = index
+      disputed = undefined
       options.onConfirmed({ index, term, digests })
     }
     if (machine === undefined) return
+    if (index > confirmedIndex && differing.some((peer) => Membership.isVoter(options.membership(), peer)))
+      disputed ??= round
     const unlogged = differing.filter((peer) => (logged.get(peer) ?? 0) < index)
     for (const peer of unlogged) logged.set(peer, index)
     yield* Metric.update(RaftMetrics.stateDifferences, unlogged.length)
-    if (isOutvoted) return yield* new StateDiverged({ machine, index, others: differing })
+    if (outvotedBy !== undefined)
+      return yield* new StateDiverged({
+        machine,
+        index,
+        others: outvotedBy,
+        v8: options.compareV8(outvotedBy)
+      })
     if (unlogged.length > 0)
       yield* Effect.logError(
-        `At index ${index} the state of ${machine} on ${unlogged.join(", ")} differs from that on ${self}. A handler is not deterministic, or is not the same in all binaries`
+        `At index ${index} the state of ${machine} on ${unlogged.join(", ")} differs from that on ${self}: ${V8Version.describeCause(options.compareV8(unlogged))}. ` +
+          "Do not stop or roll back a running node, which can end the quorum. A node that differs from a majority stops by itself, and says what to do"
       )
   })
 
+  const recheckIfDue = ({ endedMillis }: Round): void => {
+    if (isComputing || nowMillis() - Math.max(endedMillis, recheckedMillis) < recheckMillis) return
+    recheckedMillis = nowMillis()
+    options.requestCheck()
+  }
+
   const compareNext = Effect.gen(function* () {
-    yield* changed.await
+    yield* disputed === undefined ? changed.await : Effect.timeoutOption(changed.await, electionTimeoutMillis)
     changed.closeUnsafe()
     const current = own.map((round) => ({ ...round, reports: reportsAt(round.index) }))
     if (isChecked()) yield* Effect.forEach(current, judge, { discard: true })
+    // Not at the first difference: the digests of the members that agree may still be under way.
+    options.setDiverged(disputed !== undefined && isOver(disputed, nowMillis(), electionTimeoutMillis))
+    if (disputed !== undefined) recheckIfDue(current.at(-1)!)
     yield* SubscriptionRef.set(rounds, current)
   })
 

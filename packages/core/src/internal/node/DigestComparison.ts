@@ -22,8 +22,8 @@ export interface Comparison {
   readonly machine: string | undefined
   /** A majority, with this node, has its state. */
   readonly isConfirmed: boolean
-  /** A majority agrees on another state. */
-  readonly isOutvoted: boolean
+  /** The members that share another state, if they are a majority. */
+  readonly outvotedBy: ReadonlyArray<NodeId> | undefined
 }
 
 /** The first machine with different digests. One that has a digest only on one side is not compared. */
@@ -43,15 +43,16 @@ export const compare = (
     Quorum.isWon(Membership.votingSets(membership), new Map(members.map((member) => [member, true])))
   const agreeing = peersWith(own)
   const differing = Array.from(reports.keys()).filter((peer) => !agreeing.includes(peer))
-  const others = differing.map((peer) => reports.get(peer)!.digests)
+  const outvotedBy = differing
+    .map((peer) => peersWith(reports.get(peer)!.digests).filter((id) => differing.includes(id)))
+    .find(isMajority)
+  const [other] = outvotedBy ?? differing
   return {
     agreeing,
     differing,
-    machine: others[0] && findDifference(own, others[0]),
+    machine: other && findDifference(own, reports.get(other)!.digests),
     isConfirmed: isMajority([self, ...agreeing]),
-    isOutvoted: others.some((digests) =>
-      isMajority(peersWith(digests).filter((id) => differing.includes(id)))
-    )
+    outvotedBy
   }
 }
 
@@ -72,11 +73,11 @@ export const judgeStart = (
   const voters = Membership.votingSets(membership).flat()
   const reports = new Map(Array.from(all).filter(([peer]) => voters.includes(peer)))
   const comparison = compare(self, own, reports, membership)
-  const { agreeing, differing, isConfirmed, isOutvoted } = comparison
+  const { agreeing, differing, isConfirmed, outvotedBy } = comparison
   const hasChecked = (peers: ReadonlyArray<NodeId>) => peers.some((peer) => reports.get(peer)!.isChecked)
   const verdict = (isSame: boolean) => ({ ...comparison, isSame })
 
-  if (isOutvoted) return verdict(false)
+  if (outvotedBy !== undefined) return verdict(false)
   if (isConfirmed && hasChecked(agreeing)) return verdict(true)
   // A majority of unchecked nodes must first hear the others, of which one may be checked.
   if (!isOver && voters.some((voter) => voter !== self && !reports.has(voter))) return undefined

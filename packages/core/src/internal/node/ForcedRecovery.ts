@@ -16,6 +16,7 @@ import type { Machine } from "../model/Machine.ts"
 import * as Membership from "../model/Membership.ts"
 import type { ReplicasSnapshot } from "../model/Snapshot.ts"
 import type { RecordedDigests } from "../model/StateDigest.ts"
+import * as V8Version from "../model/V8Version.ts"
 import type { LogStore } from "../ports/RaftStorage.ts"
 import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
@@ -50,13 +51,20 @@ export const complete = Effect.fnUntraced(function* (
   if (snapshot !== undefined)
     yield* SnapshotRestorer.make(replicas, snapshots, disk).restore(snapshot.lastIndex, constVoid)
   const savedIndex = (machine: string) => Math.max(snapshotIndex, machine === disk?.machine ? disk.index : 0)
-  const checkReplay = Effect.fnUntraced(function* ({ digests, index }: RecordedDigests) {
+  const checkReplay = Effect.fnUntraced(function* ({ digests, index, v8 }: RecordedDigests) {
     const names = digests.map(({ machine }) => machine).filter((name) => savedIndex(name) < index)
     const state = yield* attempt(index, () => replicas.digest(names))
     const machine = DigestComparison.findDifference(yield* ConsistencyCheck.compute(state, () => 0), digests)
     if (machine === undefined) return
     const fromIndex = LogIndex.LogIndex.make(savedIndex(machine) + 1)
-    return yield* new HistoryChanged({ machine, fromIndex, toIndex: index, others: [] })
+    return yield* new HistoryChanged({
+      machine,
+      fromIndex,
+      toIndex: index,
+      others: [],
+      isOutvoted: false,
+      v8: V8Version.findDifference(V8Version.read(), [v8])
+    })
   })
   for (const each of blocks)
     for (const entry of LogEntry.entries(each)) {

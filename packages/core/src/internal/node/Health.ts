@@ -43,6 +43,8 @@ export class HealthMonitor {
   private outdated = Deferred.makeUnsafe<never, NoLeader | Lagging>()
   /** The duration of the last write to the log, with its fsync. The log writer sets it. */
   fsyncMillis = 0
+  /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
+  isDiverged = false
 
   constructor(node: Sources) {
     const { commitIndex, config, durability, startMillis } = node.state()
@@ -90,7 +92,7 @@ export class HealthMonitor {
     const nowMillis = this.node.nowMillis()
     const lagMillis = this.lagMillis()
     const unflushedMillis = nowMillis - (this.unflushed.sinceMillis() ?? nowMillis)
-    const upToDate = this.node.isChecked() ? "Healthy" : "Checking"
+    const upToDate = this.isDiverged ? "Diverged" : this.node.isChecked() ? "Healthy" : "Checking"
     const state = this.node.state()
     const wallMillis = this.node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis

@@ -25,6 +25,7 @@ import type { Machine } from "../model/Machine.ts"
 import type { Membership, PeerAddress } from "../model/Membership.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/RaftStatus.ts"
+import * as V8Version from "../model/V8Version.ts"
 import { RaftTrace } from "../trace/RaftTrace.ts"
 import { HealthMonitor } from "./Health.ts"
 import * as Mailbox from "./Mailbox.ts"
@@ -126,6 +127,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     randomNumber,
     /** Identifies this run of the node to its peers. */
     runId: randomNumber(),
+    v8: V8Version.read(),
     /** Only a turn assigns it. */
     stateRef,
     /** The state as of the last turn. */

@@ -18,6 +18,7 @@ import {
 } from "../ports/RaftTransport.ts"
 import * as Signature from "../model/Signature.ts"
 import * as SupportedVersion from "../model/SupportedVersion.ts"
+import * as V8Version from "../model/V8Version.ts"
 import * as CatchUpLog from "./CatchUpLog.ts"
 import * as DroppedMessages from "./DroppedMessages.ts"
 import * as EngineCheck from "./EngineCheck.ts"
@@ -109,6 +110,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     attributes: {
       ...attributes,
       ...SupportedVersion.toAttributes(machines, node.config),
+      ...(node.v8 !== undefined && { [V8Version.attribute]: node.v8 }),
       ...EngineCheck.attributesOf(engine)
     },
     peers: directory.peers(),

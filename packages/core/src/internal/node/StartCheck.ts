@@ -25,6 +25,7 @@ import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
 import type { Captured, RecordedDigests } from "../model/StateDigest.ts"
+import * as V8Version from "../model/V8Version.ts"
 import type { StorageError } from "../ports/RaftStorage.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
@@ -39,11 +40,12 @@ export interface StartCheck {
   readonly run: (peers: Peers) => Effect.Effect<void, HistoryChanged>
 }
 
-export interface Peers extends Pick<ConsistencyCheck.ConsistencyCheck, "isComputing" | "rounds"> {
+export interface Peers
+  extends
+    Pick<ConsistencyCheck.ConsistencyCheck, "isComputing" | "rounds">,
+    Pick<ConsistencyCheck.Options, "compareV8" | "requestCheck"> {
   /** A linearizable read: succeeds if this node applies everything that is committed within the request timeout. */
   readonly catchUp: Effect.Effect<void, RaftErrorReason>
-  /** Asks the leader for a `Check` entry. The request may be lost. */
-  readonly requestCheck: () => void
   readonly restoredIndex: () => number
 }
 
@@ -73,7 +75,15 @@ export const make = (node: Node, replicas: Replicas): StartCheck => {
     )
     if (machine === undefined) return
     const fromIndex = LogIndex.LogIndex.make(savedIndex(machine) + 1)
-    return yield* new HistoryChanged({ machine, fromIndex, toIndex: recorded.index, others: [] })
+    const v8 = V8Version.findDifference(node.v8, [recorded.v8])
+    return yield* new HistoryChanged({
+      machine,
+      fromIndex,
+      toIndex: recorded.index,
+      others: [],
+      isOutvoted: false,
+      v8
+    })
   })
 
   const isOnlyVoter = () => {
@@ -81,9 +91,8 @@ export const make = (node: Node, replicas: Replicas): StartCheck => {
     return voters.length > 0 && voters.every((voter) => voter === owner.nodeId)
   }
 
-  /** A peer may need longer than this node for its digests. */
-  const isOver = ({ beganMillis, endedMillis }: ConsistencyCheck.Round) =>
-    nowMillis() - endedMillis >= 2 * Math.max(config.electionTimeoutMillis, endedMillis - beganMillis)
+  const isOver = (round: ConsistencyCheck.Round) =>
+    ConsistencyCheck.isOver(round, nowMillis(), config.electionTimeoutMillis)
 
   const judge = (round: ConsistencyCheck.Round) => {
     const { digests, index, reports } = round
@@ -112,15 +121,18 @@ export const make = (node: Node, replicas: Replicas): StartCheck => {
       if (isDue) backlogIndex = node.health.leaderCommitIndex()
     }
     const verdict = findVerdict()
-    if (verdict === undefined || verdict.isSame || (recovered.history === "Accept" && !verdict.isOutvoted))
-      return
+    const isOutvoted = verdict?.outvotedBy !== undefined
+    if (verdict === undefined || verdict.isSame || (recovered.history === "Accept" && !isOutvoted)) return
     const machine = verdict.machine!
+    const others = verdict.outvotedBy ?? verdict.differing
     const sameIndex = Math.max(savedIndex(machine), peers.restoredIndex())
     return yield* new HistoryChanged({
       machine,
       fromIndex: LogIndex.LogIndex.make(sameIndex + 1),
       toIndex: verdict.index,
-      others: verdict.differing
+      others,
+      isOutvoted,
+      v8: peers.compareV8(others)
     })
   })
 
@@ -159,7 +171,7 @@ export const startRecording = Effect.fnUntraced(function* (
     readonly commit: Effect.Effect<void, StorageError>
   }
 ) {
-  const { recovered } = node
+  const { recovered, v8 } = node
   const records = yield* Queue.sliding<RecordedDigests | undefined, Cause.Done>(1)
   let recordedIndex = recovered.digests?.index ?? 0
 
@@ -176,7 +188,7 @@ export const startRecording = Effect.fnUntraced(function* (
   }
   const record = (digests: RecordedDigests | undefined): void => {
     recordedIndex = digests?.index ?? 0
-    Queue.offerUnsafe(records, digests)
+    Queue.offerUnsafe(records, digests && { ...digests, ...(v8 !== undefined && { v8 }) })
   }
   const recorder = yield* Effect.forkIn(Stream.runForEach(Stream.fromQueue(records), save), scope)
 
@@ -185,7 +197,8 @@ export const startRecording = Effect.fnUntraced(function* (
     const { index, term } = replicas.clock
     // The next start replays only the durable log. And during a replay, a state on disk is ahead of the others.
     const isReplayable = index <= node.state().durability.durableIndex && index >= (node.disk?.index ?? 0)
-    if (node.checked.isOpen() && isReplayable) {
+    // The record of a state that no majority shares would make the next start refuse the correct binary.
+    if (node.checked.isOpen() && !node.health.isDiverged && isReplayable) {
       yield* Effect.catch(parts.commit, warn)
       if (index > Math.max(recordedIndex, node.state().snapshot?.lastIndex ?? 0)) {
         const state = yield* Effect.try(() => replicas.digest())

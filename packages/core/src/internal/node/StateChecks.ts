@@ -7,6 +7,7 @@ import type * as Scope from "effect/Scope"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
+import * as V8Version from "../model/V8Version.ts"
 import type { Applier, Observers } from "./Applier.ts"
 import type { Calls } from "./Calls.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
@@ -41,9 +42,24 @@ export const make = Effect.fnUntraced(function* (parts: {
     identity: peers.handshakes.identity,
     commit: snapshots.onDisk?.commit ?? Effect.void
   })
+
+  /** Requests that arrive together share an entry. If it is refused or lost, the node asks again. */
+  const requests = yield* Queue.dropping<void>(1)
+  const requestCheck = (): void => {
+    const leader = NodeState.leaderOf(node.state())
+    if (leader === self) Queue.offerUnsafe(requests, undefined)
+    else if (leader !== null) peers.send(leader, { _tag: "RequestCheck", term: node.state().currentTerm })
+  }
+  const compareV8 = (others: ReadonlyArray<NodeId>) =>
+    V8Version.findDifference(
+      node.v8,
+      others.map((peer) => peers.endpoint.attributesOf(peer)[V8Version.attribute])
+    )
+
   const consistencyCheck = yield* ConsistencyCheck.make({
     self,
     intervalMillis: node.config.consistencyCheckIntervalMillis,
+    electionTimeoutMillis: node.config.electionTimeoutMillis,
     replayedIndex: node.state().commitIndex,
     nowMillis: node.nowMillis,
     membership: () => node.state().membership,
@@ -52,20 +68,16 @@ export const make = Effect.fnUntraced(function* (parts: {
       const message = { _tag: "StateDigest", term: node.state().currentTerm, ...report } as const
       for (const peer of PeerDirectory.peers(node.state()).keys()) peers.send(peer, message)
     },
-    onConfirmed: record
+    onConfirmed: record,
+    setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
+    requestCheck,
+    compareV8
   })
   yield* fork("consistencyCheck", consistencyCheck.run)
 
-  /** Requests that arrive together share an entry. If it is refused or lost, the node asks again. */
-  const requests = yield* Queue.dropping<void>(1)
   const propose = Effect.result(calls.propose({ kind: "Check", payload: new Uint8Array() }))
   yield* fork("checkEntries", Effect.forever(Effect.andThen(Queue.take(requests), propose)))
 
-  const requestCheck = (): void => {
-    const leader = NodeState.leaderOf(node.state())
-    if (leader === self) Queue.offerUnsafe(requests, undefined)
-    else if (leader !== null) peers.send(leader, { _tag: "RequestCheck", term: node.state().currentTerm })
-  }
   const onChecked = Effect.sync(() => {
     if (node.recovered.history === "Accept") record(undefined)
     consistencyCheck.onChecked()
@@ -83,6 +95,7 @@ export const make = Effect.fnUntraced(function* (parts: {
       const run = startCheck.run({
         ...consistencyCheck,
         catchUp,
+        compareV8,
         requestCheck,
         restoredIndex: applier.restoredIndex
       })
