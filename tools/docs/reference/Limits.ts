@@ -28,6 +28,15 @@ export const limits = (): string =>
       ["streams per connection", format(settings.maxClientStreams), "`Overloaded`"],
       ["sessions", format(settings.maxSessions), "`Overloaded`"],
       ["pending commands per session", format(settings.maxSessionReplies), "waits, then `Overloaded`"],
+      ...[
+        ["nested levels in a payload's field", "maxDepth"],
+        ["digits of a number in a payload", "maxDigits"],
+        ["characters of repeated strings in a payload", "maxRepeatedCharacters"]
+      ].map(([what, name]) => [
+        what!,
+        limit("core/machine/PayloadLimits", name!),
+        "`InvalidCommand`, `InvalidQuery`"
+      ]),
       ["key size", limit("kv/store/KvKey", "maxKeyBytes"), "`KeyInvalid`"],
       ["value size, by default", formatBytes(defaultMaxValueBytes), "`ValueTooLarge`"],
       ["highest and default quota", limit("kv/store/KvStore", "maxQuotaBytes"), "`QuotaExceeded`"],

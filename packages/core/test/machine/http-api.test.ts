@@ -1,4 +1,3 @@
-import * as Payloads from "../../src/internal/http/Payloads.ts"
 import * as MachineApi from "@effect-raft/core/MachineApi"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
@@ -115,16 +114,6 @@ it.effect("a `_tag` in the input of a method without fields does not select anot
     yield* names.Touch(untrusted)
     expect(yield* names.All()).toEqual(["ann"])
   }).pipe(Effect.provide(Names.layerMemory))
-)
-
-it.effect("an integer of more than 1,000 digits is refused with its field, wherever it is", () =>
-  Effect.gen(function* () {
-    const payload = Schema.Struct({ sums: Schema.ReadonlyMap(Schema.String, Schema.Array(Schema.BigInt)) })
-    const validate = (digits: number) =>
-      Payloads.validate(payload, Effect.succeed({ sums: new Map([["a", [-BigInt("9".repeat(digits))]]]) }))
-    yield* validate(1000)
-    expect(yield* Effect.flip(validate(1001))).toMatchObject({ status: 413, field: "sums" })
-  })
 )
 
 it.effect("the typed client sends any field of a query, and may leave out a default", () =>

@@ -49,12 +49,9 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
   if (others.length > 0)
     return yield* invalid(name, `name its machine, one of: ${[found, ...others].map(nameOf).join(", ")}`)
   const schemas = schemasOf(found)[name]!
-  const struct = payloadOf(schemas)
   // Otherwise the misspelled name of an optional field would silently leave its default.
-  const decoded = Schema.decodeUnknownEffect(
-    Schema.toCodecJson(Schema.Struct(Payloads.toBody(struct.fields)))
-  )(request.payload ?? {}, { onExcessProperty: "error" })
-  const payload = yield* Effect.mapError(Payloads.validate(struct, decoded), ({ message }) =>
+  const decode = Payloads.makeDecoder(payloadOf(schemas), { onExcessProperty: "error" })
+  const payload = yield* Effect.mapError(decode(request.payload ?? {}), ({ message }) =>
     invalid(name, message)
   )
   const toAnswer = (isError: boolean, value: unknown): Answer => {

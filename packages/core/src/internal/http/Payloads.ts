@@ -1,10 +1,10 @@
 /** The payload of a method in an HTTP request: a JSON body, or the parameters of a URL. */
 import * as Effect from "effect/Effect"
-import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as SchemaAST from "effect/SchemaAST"
 import * as SchemaIssue from "effect/SchemaIssue"
+import * as PayloadLimits from "../machine/PayloadLimits.ts"
 import * as ApiError from "./ApiError.ts"
 
 type Field = Schema.Codec<unknown>
@@ -42,38 +42,51 @@ const toInvalid = (issue: SchemaIssue.Issue): ApiError.ApiError => {
   return field === "" ? ApiError.make(400, message) : ApiError.make(400, `${field}: ${message}`, field)
 }
 
-/** The time to encode a bigint grows with the square of its length, and every node decodes it. */
-const maxDigits = 1_000
-const integerLimit = 10n ** BigInt(maxDigits)
-
-const hasHugeInteger = (root: unknown): boolean => {
-  // The loop also visits what it adds, and each object once.
-  const values = new Set([root])
-  for (const value of values) {
-    if (typeof value === "bigint" && (value >= integerLimit || value <= -integerLimit)) return true
-    if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) continue
-    for (const child of Predicate.isIterable(value) ? value : Object.values(value))
-      if (typeof child === "object" || typeof child === "bigint") values.add(child)
-  }
-  return false
+const makeParser = (schema: Schema.Codec<unknown, unknown>) => {
+  const decode = Schema.decodeUnknownEffect(schema)
+  return (input: unknown, options?: SchemaAST.ParseOptions) =>
+    Effect.mapError(decode(input, options), ({ issue }) => toInvalid(issue))
 }
 
-/** After `decoded`, the method's own Schema adds the defaults, and has the checks that concern several fields. */
-export const validate = (
-  payload: Schema.Struct<Fields>,
-  decoded: Effect.Effect<Readonly<Record<string, unknown>>, Schema.SchemaError>
-) =>
-  decoded.pipe(
-    Effect.mapError(({ issue }) => issue),
-    Effect.flatMap((fields) => payload.makeEffect(fields)),
-    Effect.mapError(toInvalid),
-    Effect.tap((fields) => {
-      const field = Object.keys(fields).find((name) => hasHugeInteger(fields[name]))
-      return field === undefined
-        ? Effect.void
-        : Effect.fail(ApiError.make(413, `${field}: an integer may have at most ${maxDigits} digits`, field))
-    })
+const JsonText = Schema.fromJsonString(Schema.Unknown)
+
+/** From the text of a body to JSON. */
+export const parseBody = makeParser(JsonText)
+
+/** From the parameters of a URL to the JSON that a body would have. */
+export const makeParameterParser = (fields: Fields) =>
+  makeParser(
+    Schema.Struct(
+      Record.map(fields, ({ ast }) =>
+        Schema.optionalKey(isText(SchemaAST.toEncoded(ast)) ? Schema.String : JsonText)
+      )
+    )
   )
+
+/** From JSON to a valid payload. */
+export const makeDecoder = (payload: Schema.Struct<Fields>, options?: SchemaAST.ParseOptions) => {
+  const { ast } = Schema.toCodecJson(Schema.Struct(toBody(payload.fields)))
+  const decode = makeParser(Schema.make<Field>(PayloadLimits.limitText(ast)))
+  const check = PayloadLimits.makeCheck(payload.fields)
+  const checkLimits = (value: unknown): Effect.Effect<void, ApiError.ApiError> => {
+    try {
+      check?.(value)
+      return Effect.void
+    } catch (cause) {
+      return cause instanceof PayloadLimits.LimitExceeded
+        ? Effect.fail(ApiError.make(400, cause.message, cause.field))
+        : Effect.die(cause)
+    }
+  }
+  return Effect.fnUntraced(function* (json: unknown) {
+    // The depth is checked before the Schema recurses, and the digits once it has made numbers of strings.
+    yield* checkLimits(json)
+    const fields = yield* decode(json, options)
+    yield* checkLimits(fields)
+    // The method's own Schema adds the defaults, and has the checks that concern several fields.
+    return yield* Effect.mapError(payload.makeEffect(fields as Record<string, unknown>), toInvalid)
+  })
+}
 
 /** Names the field that takes the most of `json`, which may be cut off and so cannot be parsed. */
 export const toTooLarge = (json: string, message: string): ApiError.ApiError => {

@@ -89,7 +89,12 @@ export const compile = (name: string, written: WrittenDefinition): Implementatio
     Object.entries<AnySchemas>({ ...commands, ...jobs }).map(([tag, schemas]) => {
       // Compiled at first use, because most commands are never scheduled.
       const schema = Schema.suspend(() => Schema.toType(Codecs.payloadOf(schemas)))
-      return [tag, (payload: unknown) => Schema.decodeUnknownResult(schema)(payload)]
+      const checkLimits = Codecs.makeLimitCheck(schemas)
+      const validate = (payload: unknown) => {
+        checkLimits?.(payload)
+        return Schema.decodeUnknownResult(schema)(payload)
+      }
+      return [tag, validate]
     })
   )
 
@@ -277,10 +282,14 @@ export const compile = (name: string, written: WrittenDefinition): Implementatio
       RemoteStreams.request.encode({ _tag: "Stream", payload: codecs.stream.encode(asked) }),
     decodeReply: (tag, bytes) => replies.get(tag)!.decode(bytes),
     payloadMaker: (tag) => {
-      const schema = Codecs.payloadOf({ ...commands, ...queries, ...streams }[tag]!)
+      const schemas = { ...commands, ...queries, ...streams }[tag]!
+      const schema = Codecs.payloadOf(schemas)
       // A Struct without fields keeps every key, and `_tag` or `~caller` would replace the method or its caller.
       if (Object.keys(schema.fields).length === 0) return () => ({})
+      const checkLimits = Codecs.makeLimitCheck(schemas)
       return (payload = {}) => {
+        // The node checks again, but encoding such a value is as costly as decoding it.
+        checkLimits?.(payload)
         try {
           return schema.make(payload as never)
         } catch (thrown) {

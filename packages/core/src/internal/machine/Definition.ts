@@ -381,7 +381,10 @@ export type CommandUnion<Out, P> = {
 
 type Simplify<T> = { [K in keyof T]: T[K] } & {}
 
-/** Replace the codecs that are derived from the Schemas of a method. Their format must never change. */
+/**
+ * Replace the codecs that are derived from the Schemas of a method. Their format must never change. `payload.decode` gets
+ * a client's bytes unchecked, so it must validate them, and bound the depth of values and the digits of numbers.
+ */
 export interface MethodCodecs<P, A> {
   readonly payload?: BinaryCodec<P>
   readonly success?: BinaryCodec<A>

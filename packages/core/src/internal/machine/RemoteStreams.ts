@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import type { History } from "../model/History.ts"
 import type { LiveAnswer, Subscription } from "../model/Machine.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
+import * as Varints from "./Varints.ts"
 
 /** The changes of the state, after the client's position. `version` is the highest one that the client supports. */
 const ChangesRequest = Schema.TaggedStruct("Changes", {
@@ -24,9 +25,14 @@ const AnswersRequest = Schema.TaggedStruct("Answers", { after: Schema.Int, query
 /** A stream that the machine defines itself. */
 const StreamRequest = Schema.TaggedStruct("Stream", { payload: Schema.Uint8Array })
 
-export const request = BinaryCodec.fromSchema(
+const requestCodec = BinaryCodec.fromSchema(
   Schema.Union([ChangesRequest, StateRequest, AnswersRequest, StreamRequest])
 )
+
+export const request: typeof requestCodec = {
+  encode: requestCodec.encode,
+  decode: (bytes) => Varints.decodeBounded(requestCodec.decode, bytes)
+}
 
 // --- the answers to a query ---------------------------------------------------------------------------
 

@@ -105,7 +105,7 @@ export const withEncoding = (ast: AST.AST, encoding: ReadonlyArray<AST.Link>): A
 type MapAst = (ast: AST.AST) => AST.AST
 
 /** What Effect's ASTs with children have, but do not declare: a copy with other children. */
-interface Parent {
+export interface Parent {
   readonly recur?: (child: MapAst, key: MapAst) => AST.AST
 }
 
