@@ -277,7 +277,8 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
             Effect.map(operator.cancelScheduled({ payload: { id } }), ({ cancelled }) => cancelled)
           )
         ),
-      call: (payload) => retry(atLeader((operator) => operator.call({ payload }))),
+      call: (payload) =>
+        Effect.andThen(checkEncodable(payload), retry(atLeader((operator) => operator.call({ payload })))),
       follow: (payload) =>
         readAtLeader((operator, node) =>
           // However a connection ends, the next request finds out why, or continues.
@@ -285,6 +286,7 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
             Stream.ignore(Stream.interruptWhen(answers, untilSilent(node)))
           )
         ).pipe(
+          (open) => Effect.andThen(checkEncodable(payload), open),
           Stream.unwrap,
           Stream.repeat(Schedule.spaced(backoffMillis)),
           Stream.changes,
@@ -309,6 +311,17 @@ const remainingUntil = (deadlineMillis: number) =>
 
 const ask = ({ request }: Node, timeout: Duration.Input) =>
   request<Status, never>(({ node }) => node.status({}), timeout, { preflight: false })
+
+/** The HTTP client has one error for a request that it cannot encode and an answer that it cannot decode. */
+const checkEncodable = ({ name, payload }: Call) =>
+  Effect.try({
+    try: () => JSON.stringify(payload),
+    catch: () =>
+      new AdminError({
+        kind: "Invalid",
+        message: `The payload of ${name} is nested too deeply, or is not JSON`
+      })
+  })
 
 const livenessTimeout = "5 seconds"
 
