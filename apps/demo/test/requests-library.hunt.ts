@@ -48,7 +48,11 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 0,
   commands: {
-    Increment: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + (by % 1000) }) }
+    Increment: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + (by % 1000) }) },
+    Measure: {
+      payload: { json: Schema.Json, integer: Schema.BigInt },
+      apply: (total, { integer, json }) => ({ state: total + `${JSON.stringify(json)}${integer}`.length })
+    }
   }
 }) {}
 

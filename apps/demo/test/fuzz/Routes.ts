@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 import * as HttpApi from "effect/http-api/HttpApi"
 import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import type { Request } from "./Apis.ts"
-import type { Values } from "./Values.ts"
+import { brackets, deepArray, type Values } from "./Values.ts"
 
 const endpoints: Array<HttpApiEndpoint.Top> = []
 for (const api of [Admin.api, KvHttp.api] as unknown as ReadonlyArray<HttpApi.Top>)
@@ -52,10 +52,17 @@ const onTheWire = (values: Values, schema: Schema.Top): ReadonlyArray<unknown> =
   ]
 }
 
-export const toJson = (value: unknown): string =>
-  JSON.stringify(value, (_, part: unknown) => (typeof part === "bigint" ? Number(part) : part)) ?? ""
+const replace = (_: string, part: unknown) => {
+  if (part === deepArray) return "~deep"
+  return typeof part === "bigint" ? Number(part) : part
+}
 
-const toText = (value: unknown): string => (typeof value === "string" ? value.toWellFormed() : toJson(value))
+export const toJson = (value: unknown, depth = 10_000): string =>
+  (JSON.stringify(value, replace) ?? "").replaceAll('"~deep"', () => brackets(depth))
+
+/** A URL and the headers may have only 16 KiB. */
+const toText = (value: unknown): string =>
+  typeof value === "string" ? value.toWellFormed() : toJson(value, 1000)
 
 const toTexts = (fields: object): Array<[string, string]> =>
   Object.entries(fields).flatMap(([name, value]) => (value === undefined ? [] : [[name, toText(value)]]))

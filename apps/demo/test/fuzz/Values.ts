@@ -15,6 +15,14 @@ const types = [undefined, null, true, 1, 1n, "a", Symbol("a"), {}, [], () => und
 const numbers = [0, -1, 0.5, 2 ** 31, 2 ** 32, 2 ** 53 - 2, 2 ** 53 - 1, 2 ** 53, Infinity, NaN]
 const strings = ["", " ", "-1", "1e99", "a/../b", "%", "\0", "\n", "\ud83d", "😀", "__proto__", "constructor"]
 
+export const brackets = (depth: number): string => "[".repeat(depth) + "]".repeat(depth)
+
+/** It overflows the stack of whatever recurses into it. Below the key "0", even `JSON.stringify` does. */
+export const deepArray: unknown = JSON.parse(brackets(10_000))
+
+/** Values whose cost is not bounded by their size. */
+const costly = [{ 0: deepArray }, 10n ** 5000n, "9".repeat(5000)]
+
 /** `Extremes` sends the large values. */
 const maxLength = 4096
 const maxRecursions = 2
@@ -48,16 +56,17 @@ export class Values {
     return [...this.withTypes(type, 0), ...this.arbitrary(type, 8)]
   }
 
-  /** Copies of an encoded value that are cut off, too long, or changed in one place. */
+  /** Copies of an encoded value that are cut off, too long, changed in one place, or end in an endless varint. */
   damage(bytes: Uint8Array): ReadonlyArray<Uint8Array> {
     const at = () => this.rng.within([0, Math.max(0, bytes.length - 1)])
     const changed = Uint8Array.from(bytes)
     changed[at()] = this.pick([0, 1, 0x7f, 0x80, 0xff])
-    return [bytes.slice(0, at()), Uint8Array.from([...bytes, 0]), changed]
+    const endless = Uint8Array.from(bytes).fill(0xff, at())
+    return [bytes.slice(0, at()), Uint8Array.from([...bytes, 0]), changed, endless]
   }
 
   private withTypes(ast: SchemaAST.AST, recursions: number): ReadonlyArray<unknown> {
-    return [...new Set([...this.vary(ast, recursions), ...types])]
+    return [...new Set([...this.vary(ast, recursions), ...types, ...costly])]
   }
 
   private vary(ast: SchemaAST.AST, recursions: number): ReadonlyArray<unknown> {

@@ -1,0 +1,33 @@
+/** A machine beside the shop, whose own payloads cannot nest or hold a bigint. */
+import * as MachineApi from "@effect-raft/core/MachineApi"
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as Schema from "effect/Schema"
+import * as HttpApi from "effect/http-api/HttpApi"
+
+type Tree = ReadonlyArray<Tree>
+const Tree: Schema.Codec<Tree> = Schema.Array(Schema.suspend(() => Tree))
+
+const Profile = Schema.Struct({
+  settings: Schema.optionalKey(Schema.Json),
+  folders: Schema.optionalKey(Tree),
+  points: Schema.optionalKey(Schema.BigInt)
+})
+
+const measure = ({ settings = null }: typeof Profile.Type) => JSON.stringify(settings).length
+
+export class Profiles extends StateMachine.Service<Profiles>()("test/Profiles", {
+  state: Profile,
+  initial: {},
+  commands: {
+    Save: {
+      payload: Profile,
+      success: Schema.Int,
+      apply: (_, profile) => ({ state: profile, success: measure(profile) })
+    }
+  },
+  queries: { Measure: { payload: Profile, success: Schema.Int, read: (_, profile) => measure(profile) } }
+}) {}
+
+export const Api = HttpApi.make("profiles").add(
+  MachineApi.group("profiles", Profiles, ["Save", "Measure", "Measure.changes"])
+)
