@@ -14,7 +14,7 @@ describe.each([
 ])("a %s", (_, request) => {
   const grants = (node: Subject, wallMillis: number, term = 9) =>
     node
-      .receives("n3", { ...request({ term, last }), wallMillis })
+      .receives("n3", { ...request({ term, last: { ...last, term: term - 1 } }), wallMillis })
       .sent.some(([, reply]) => "granted" in reply && reply.granted)
 
   it("is refused if the candidate's clock is more than five minutes ahead", () => {
