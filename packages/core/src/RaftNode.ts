@@ -22,20 +22,20 @@ import type {
   HistoryChanged,
   RaftError
 } from "./RaftError.ts"
-import type { LogSummary } from "./internal/node/LogSummary.ts"
+import type { LogSummary } from "./internal/trace/LogSummary.ts"
 import type { QueryOptions } from "./internal/machine/Definition.ts"
 import type { MachineService } from "./internal/machine/Implementation.ts"
 import type { EntryId } from "./internal/model/LogEntry.ts"
 import type { Membership, MembershipChange } from "./internal/model/Membership.ts"
 import type { MachineStatus, RaftStatus, ScheduledItem } from "./internal/model/RaftStatus.ts"
-import type { Committed } from "./internal/node/CommittedCommands.ts"
+import type { Committed } from "./internal/replica/CommittedCommands.ts"
 import type { ClientListener, RaftClientService } from "./internal/ports/RaftClientTransport.ts"
 import type { StorageError } from "./internal/ports/RaftStorage.ts"
 import type { TransportError } from "./internal/ports/RaftTransport.ts"
 import type { Scheduler } from "./internal/schedule/Scheduler.ts"
 
 export { Heap } from "./internal/ports/Heap.ts"
-export type { LogSummary } from "./internal/node/LogSummary.ts"
+export type { LogSummary } from "./internal/trace/LogSummary.ts"
 export {
   describeClock,
   describeHealth,
@@ -45,7 +45,7 @@ export {
   Role,
   ScheduledItem
 } from "./internal/model/RaftStatus.ts"
-export type { Committed } from "./internal/node/CommittedCommands.ts"
+export type { Committed } from "./internal/replica/CommittedCommands.ts"
 
 /**
  * The place of a node in its cluster.

@@ -74,13 +74,13 @@ export {
   sliceMillis,
   type Shared as TimeSlices
 } from "./internal/model/TimeSlice.ts"
-export * as CommittedCommands from "./internal/node/CommittedCommands.ts"
-export type { HostedMachine } from "./internal/node/HostedMachine.ts"
+export * as CommittedCommands from "./internal/replica/CommittedCommands.ts"
+export type { HostedMachine } from "./internal/replica/HostedMachine.ts"
 export { RaftRules, type Rules } from "./internal/node/Node.ts"
 export { PriorityQueue } from "./internal/model/PriorityQueue.ts"
-export { Replicas } from "./internal/node/Replicas.ts"
-export * as Replica from "./internal/node/Replica.ts"
-export { encodeReply } from "./internal/node/Replica.ts"
+export { Replicas } from "./internal/replica/Replicas.ts"
+export * as Replica from "./internal/replica/Replica.ts"
+export { encodeReply } from "./internal/replica/Replica.ts"
 export { toItemId } from "./internal/schedule/Planner.ts"
 export * as ScheduleEntry from "./internal/schedule/ScheduleEntry.ts"
 export {

@@ -13,8 +13,8 @@ import * as Membership from "../src/internal/model/Membership.ts"
 import { NodeId } from "../src/internal/model/NodeId.ts"
 import type { Steps } from "../src/internal/model/StateDigest.ts"
 import * as Term from "../src/internal/model/Term.ts"
-import * as ConsistencyCheck from "../src/internal/node/ConsistencyCheck.ts"
-import * as DigestComparison from "../src/internal/node/DigestComparison.ts"
+import * as ConsistencyCheck from "../src/internal/checks/ConsistencyCheck.ts"
+import * as DigestComparison from "../src/internal/checks/DigestComparison.ts"
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((id) => NodeId.make(id)) as [NodeId, NodeId, NodeId]
 const votersOf = (count: number) =>

@@ -1,4 +1,4 @@
-/** What a node makes of its peers' introductions and refusals (`node/Handshakes`). */
+/** What a node makes of its peers' introductions and refusals (`peers/Handshakes`). */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -8,7 +8,7 @@ import * as MemoryTransport from "../src/internal/memory/MemoryTransport.ts"
 import * as ClusterIdentity from "../src/internal/model/ClusterIdentity.ts"
 import * as LogIndex from "../src/internal/model/LogIndex.ts"
 import * as Term from "../src/internal/model/Term.ts"
-import * as Handshakes from "../src/internal/node/Handshakes.ts"
+import * as Handshakes from "../src/internal/peers/Handshakes.ts"
 import { home } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as Build from "./rules/Build.ts"
 import { follower } from "./rules/Harness.ts"

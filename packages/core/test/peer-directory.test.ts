@@ -10,7 +10,7 @@ import * as LogIndex from "../src/internal/model/LogIndex.ts"
 import * as Membership from "../src/internal/model/Membership.ts"
 import { NodeId } from "../src/internal/model/NodeId.ts"
 import * as Term from "../src/internal/model/Term.ts"
-import * as PeerDirectory from "../src/internal/node/PeerDirectory.ts"
+import * as PeerDirectory from "../src/internal/peers/PeerDirectory.ts"
 import { assert, describe, it } from "@effect/vitest"
 
 const addressOf = (id: string) => `memory:${id}`

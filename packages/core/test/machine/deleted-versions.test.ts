@@ -6,7 +6,7 @@ import * as Schema from "effect/Schema"
 import * as StateMachine from "../../src/StateMachine.ts"
 import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
 import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
-import { Replicas } from "../../src/internal/node/Replicas.ts"
+import { Replicas } from "../../src/internal/replica/Replicas.ts"
 
 const define = StateMachine.Service<never>()
 const [name, state] = ["test/Deleted", Schema.Int]

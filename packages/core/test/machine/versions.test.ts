@@ -11,8 +11,8 @@ import * as StateMachine from "../../src/StateMachine.ts"
 import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
 import { ResolvedConfig } from "../../src/internal/model/ResolvedConfig.ts"
 import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
-import * as ProposalCheck from "../../src/internal/node/ProposalCheck.ts"
-import { Replicas } from "../../src/internal/node/Replicas.ts"
+import * as ProposalCheck from "../../src/internal/replica/ProposalCheck.ts"
+import { Replicas } from "../../src/internal/replica/Replicas.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 

@@ -12,7 +12,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the files are committed beyond the durable log",
     seed: 43,
     claim: "the machines in memory reach the position of the files through the log (docs/ARCHITECTURE.md)",
-    file: "node/DiskSnapshots.ts",
+    file: "replica/DiskSnapshots.ts",
     find: "node.state().durability.durableIndex >= applier.appliedIndex()",
     replace: "applier.appliedIndex() >= 0",
     aim: Aims.all(Aims.powerCuts, Aims.slowDisks, Aims.busy)
@@ -22,7 +22,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the files do not skip the entries that are replayed for the other machines",
     seed: 8,
     claim: "each entry is applied once (paper, figure 2)",
-    file: "node/Replicas.ts",
+    file: "replica/Replicas.ts",
     find: "index <= this.recoveredIndex ? this.onDisk : undefined",
     replace: "index < 0 ? this.onDisk : undefined",
     aim: Aims.powerCuts
@@ -42,7 +42,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "a copy has the machines in memory of a later entry than its files",
     seed: 2,
     claim: oneCut,
-    file: "node/DiskSnapshots.ts",
+    file: "replica/DiskSnapshots.ts",
     find: "return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }",
     replace:
       "const files = hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles\n" +
@@ -54,7 +54,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "the entry of a due command leaves its item in the schedule",
     claim: exactlyOnce,
-    file: "node/Replica.ts",
+    file: "replica/Replica.ts",
     find: "schedule.remove(item)",
     replace: ""
   },
@@ -63,7 +63,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the schedule is not restored from a snapshot",
     seed: 8,
     claim: exactlyOnce,
-    file: "node/Replica.ts",
+    file: "replica/Replica.ts",
     find: "schedule.restore(tables.slice(sessionBytes))",
     replace: "",
     aim: Aims.powerCuts

@@ -15,7 +15,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
     name: "a new leader's clock expires leases",
     seed: 11,
     claim: "the gap between two terms does not count for a lease (docs/decisions/entry-timestamps.md)",
-    file: "node/Replicas.ts",
+    file: "replica/Replicas.ts",
     find: "(isSameTerm ? timestampMillis - before.timestampMillis : 0)",
     replace: "(timestampMillis - before.timestampMillis)",
     machine: "Leases"
@@ -32,7 +32,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   {
     name: "a restored node does not know the uptime",
     claim: "a lease expires at the same entry on every node (docs/decisions/entry-timestamps.md)",
-    file: "node/Replicas.ts",
+    file: "replica/Replicas.ts",
     find: "uptimeMillis: meta.uptimeMillis ?? 0",
     replace: "uptimeMillis: 0",
     machine: "Leases"

@@ -89,7 +89,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   {
     name: "a voter that has lost its data is heard",
     claim: "it has forgotten its votes and its log (docs/decisions/cluster-identity.md)",
-    file: "node/Handshakes.ts",
+    file: "peers/Handshakes.ts",
     find: 'Membership.isVoter(membership, peer)))\n    return "Voter"',
     replace: 'Membership.isVoter(membership, peer)))\n    return "Learner"',
     aim: Aims.emptied
@@ -98,7 +98,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     name: "a voter that has lost its data is heard before its demotion is committed",
     seed: 22,
     claim: "a configuration that is not committed may be cut away (thesis, 4.1)",
-    file: "node/Handshakes.ts",
+    file: "peers/Handshakes.ts",
     find: "if (lastCommittedAndLater(state).some(({ membership }) => Membership.isVoter(membership, peer)))",
     replace: "if (Membership.isVoter(state.membership, peer))",
     aim: Aims.emptied

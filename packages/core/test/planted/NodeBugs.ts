@@ -63,7 +63,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "the applier leaves out an entry between two portions",
     seed: 2,
     claim: "entries are applied in order, each once (paper, 5.3)",
-    file: "node/Applier.ts",
+    file: "replica/Applier.ts",
     find: "const first = LogIndex.plus(this.appliedIndex(), 1)",
     replace:
       "const first = LogIndex.plus(this.appliedIndex(), commitIndex - this.appliedIndex() > maxBatchEntries ? 2 : 1)",
@@ -73,7 +73,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "the applier applies an entry again between two portions",
     seed: 2,
     claim: "entries are applied in order, each once (paper, 5.3)",
-    file: "node/Applier.ts",
+    file: "replica/Applier.ts",
     find: "const first = LogIndex.plus(this.appliedIndex(), 1)",
     replace:
       "const first = LogIndex.plus(this.appliedIndex(), this.appliedIndex() > 0 && commitIndex - this.appliedIndex() > maxBatchEntries ? 0 : 1)",

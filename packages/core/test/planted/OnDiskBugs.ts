@@ -39,7 +39,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
     name: "commands do not wait for a commit or its backpressure",
     seed: 8,
     claim: "no entry is applied until afterCommit has completed (the module OnDisk)",
-    file: "node/Applier.ts",
+    file: "replica/Applier.ts",
     find: "node.disk?.change(effect) ?? effect",
     replace: "effect",
     aim: Aims.all(Aims.slowDisks, Aims.busy)

@@ -15,7 +15,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     name: "a session expires by local time",
     seed: 4,
     claim: "all servers agree on when a session expires (thesis, 6.3)",
-    file: "node/Applier.ts",
+    file: "replica/Applier.ts",
     find: "this.replicas.apply(entry,",
     replace:
       "this.replicas.apply({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis },"

@@ -137,7 +137,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     name: "callers whose entries a snapshot covers are forgotten",
     test: "core/test/applier",
     claim: "every call ends (AGENTS.md, rules)",
-    file: "node/Applier.ts",
+    file: "replica/Applier.ts",
     find: "node.proposals.failUpTo(index)",
     replace: "",
     unseen: "in virtual time an applier is never so far behind"

@@ -1,5 +1,5 @@
 /**
- * The state of one node (paper, figure 2), without `lastApplied`, which is `appliedIndex` in node/Applier. Immutable;
+ * The state of one node (paper, figure 2), without `lastApplied`, which is `appliedIndex` in replica/Applier. Immutable;
  * only the actor replaces it.
  *
  * Fields that only one role needs are in that role: a follower has no `nextIndex`, and a leader has no election
@@ -228,7 +228,7 @@ export interface Readings {
 export interface StepContext extends Readings {
   /** The last entry that this node's state machine had applied when the turn began. */
   readonly appliedIndex: LogIndex.LogIndex
-  /** This node's state has not passed the check of its start yet (see node/StartCheck). */
+  /** This node's state has not passed the check of its start yet (see checks/StartCheck). */
   readonly isUnchecked?: boolean
   /**
    * Adds an action. The actor carries out the actions of all events at the end of the turn, one kind after the other (see

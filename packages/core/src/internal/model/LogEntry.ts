@@ -25,8 +25,8 @@ import type { Term } from "./Term.ts"
 /**
  * The purpose of an entry: nothing (the first entry of a term), a command of the state machine, a membership, a
  * client's session (see `sessions/SessionRecord`), another version of the state machine (see
- * `node/MachineUpgrade`), an item of its schedule that ends (see `schedule/ScheduleEntry`), the place at which the
- * members compare their states (see `node/StartCheck`), or the alarm of a quota (see `node/Quotas`).
+ * `replica/MachineUpgrade`), an item of its schedule that ends (see `schedule/ScheduleEntry`), the place at which the
+ * members compare their states (see `checks/StartCheck`), or the alarm of a quota (see `replica/Quotas`).
  */
 export const EntryKind = Schema.Literals([
   "NoOp",

@@ -16,7 +16,7 @@ import type { Persisted } from "../consensus/Event.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { HealthMonitor } from "./Health.ts"
+import type { HealthMonitor } from "../trace/Health.ts"
 
 /**
  * Runs until the storage fails.

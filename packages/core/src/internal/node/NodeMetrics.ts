@@ -12,8 +12,8 @@ import * as NodeState from "../consensus/NodeState.ts"
 import type { GroupId, NodeId } from "../model/NodeId.ts"
 import { type AnnouncedStatus, Role } from "../model/RaftStatus.ts"
 import type { Term } from "../model/Term.ts"
-import type { HostedMachine } from "./HostedMachine.ts"
-import * as PeerDirectory from "./PeerDirectory.ts"
+import type { HostedMachine } from "../replica/HostedMachine.ts"
+import * as PeerDirectory from "../peers/PeerDirectory.ts"
 import type { RunningNode } from "./RunningNode.ts"
 
 /** Adds the attributes of a node to all metrics that `effect` records. */

@@ -25,8 +25,8 @@ import {
   RaftStorage
 } from "../ports/RaftStorage.ts"
 import * as DiskState from "../snapshots/DiskState.ts"
-import * as ForcedRecovery from "./ForcedRecovery.ts"
-import * as SchemaCheck from "./SchemaCheck.ts"
+import * as ForcedRecovery from "../checks/ForcedRecovery.ts"
+import * as SchemaCheck from "../checks/SchemaCheck.ts"
 
 export interface Options {
   readonly machines: ReadonlyArray<Machine>

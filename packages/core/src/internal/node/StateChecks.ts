@@ -8,14 +8,14 @@ import * as NodeState from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 import * as V8Version from "../model/V8Version.ts"
-import type { Applier, Observers } from "./Applier.ts"
+import type { Applier, Observers } from "../replica/Applier.ts"
 import type { Calls } from "./Calls.ts"
-import * as ConsistencyCheck from "./ConsistencyCheck.ts"
+import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import type { Node } from "./Node.ts"
-import * as PeerDirectory from "./PeerDirectory.ts"
+import * as PeerDirectory from "../peers/PeerDirectory.ts"
 import type { Peers } from "./Peers.ts"
 import type { Snapshots } from "./Snapshots.ts"
-import * as StartCheck from "./StartCheck.ts"
+import * as StartCheck from "../checks/StartCheck.ts"
 
 export interface StateChecks extends Pick<StartCheck.StartCheck, "replayed"> {
   readonly observers: Pick<Observers, "consistencyCheck" | "startCheck">

@@ -29,8 +29,8 @@ import * as V8Version from "../model/V8Version.ts"
 import type { StorageError } from "../ports/RaftStorage.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
-import type { Node } from "./Node.ts"
-import type { Replicas } from "./Replicas.ts"
+import type { Node } from "../node/Node.ts"
+import type { Replicas } from "../replica/Replicas.ts"
 
 export interface StartCheck {
   /** Call it for every entry that is applied or replayed. */

@@ -10,8 +10,8 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { Heap } from "../ports/Heap.ts"
 import type { Applier } from "./Applier.ts"
-import type { Calls } from "./Calls.ts"
-import type { Node } from "./Node.ts"
+import type { Calls } from "../node/Calls.ts"
+import type { Node } from "../node/Node.ts"
 import type { Replica } from "./Replica.ts"
 
 export interface Quota {

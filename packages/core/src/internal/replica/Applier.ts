@@ -26,12 +26,12 @@ import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
-import type { ConsistencyCheck } from "./ConsistencyCheck.ts"
-import type { ApplyMessage, Node } from "./Node.ts"
+import type { ConsistencyCheck } from "../checks/ConsistencyCheck.ts"
+import type { ApplyMessage, Node } from "../node/Node.ts"
 import * as Replica from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
 import type { SlowSteps } from "./SlowSteps.ts"
-import type { StartCheck } from "./StartCheck.ts"
+import type { StartCheck } from "../checks/StartCheck.ts"
 
 /** A batch ends after this many entries, or when its time slice is over. */
 const maxBatchEntries = 512

@@ -16,7 +16,7 @@ import type { MachineId } from "../model/MachineId.ts"
 import type { SessionId } from "../model/SessionId.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
-import type { RunningNode } from "./RunningNode.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
 
 /** One committed command. */
 export interface Committed<Command> extends EntryId {

@@ -23,7 +23,7 @@ import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
-import { Replicas } from "./Replicas.ts"
+import { Replicas } from "../replica/Replicas.ts"
 
 /**
  * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it continues.

@@ -15,7 +15,7 @@ import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftS
 import { bytesOf, type DiskState } from "../snapshots/DiskState.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Applier } from "./Applier.ts"
-import type { Node } from "./Node.ts"
+import type { Node } from "../node/Node.ts"
 
 /** A commit writes every changed page, so one for each batch would cost more than the commands. */
 const commitMillis = 100

@@ -9,7 +9,7 @@ import type { MachineStatus, ScheduledItem } from "../model/RaftStatus.ts"
 import * as Scheduler from "../schedule/Scheduler.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import type { Replica } from "./Replica.ts"
-import type { RunningNode } from "./RunningNode.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
 
 export interface HostedMachine {
   readonly node: RunningNode

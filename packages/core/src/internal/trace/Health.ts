@@ -13,7 +13,7 @@ import type { NodeState } from "../consensus/NodeState.ts"
 import * as StepDown from "../consensus/StepDown.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import { describeClock, describeHealth, type Health } from "../model/RaftStatus.ts"
-import type { Turn } from "../trace/RaftTrace.ts"
+import type { Turn } from "./RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
 
 /** The limit for the lag and for the age of a write that waits for fsync, in election timeouts. An election takes less. */

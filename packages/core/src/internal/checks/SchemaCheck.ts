@@ -17,8 +17,8 @@ import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { isUsed, type RecoveredState, type SnapshotStore } from "../ports/RaftStorage.ts"
 import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
-import { toDeletedVersionError } from "./Replica.ts"
-import { Replicas } from "./Replicas.ts"
+import { toDeletedVersionError } from "../replica/Replica.ts"
+import { Replicas } from "../replica/Replicas.ts"
 
 export const hasData = (recovered: RecoveredState): boolean =>
   recovered.snapshot !== undefined || isUsed(recovered)

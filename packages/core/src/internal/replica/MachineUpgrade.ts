@@ -18,7 +18,7 @@ import type { LogClock } from "../model/ApplyMeta.ts"
 import * as SupportedVersion from "../model/SupportedVersion.ts"
 import { hasScripts, toPayload } from "../model/UpgradeEntry.ts"
 import * as Replica from "./Replica.ts"
-import type { RunningNode } from "./RunningNode.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
 
 /** After a failed rehearsal. The state may have changed by then. */
 const retryMillis = 60_000
