@@ -6,7 +6,7 @@ import {
   RaftClientTransport
 } from "@effect-raft/core/RaftClientTransport"
 import type { Implementation } from "@effect-raft/core/internal/machine/Implementation"
-import { request as streamRequest } from "@effect-raft/core/internal/machine/RemoteStreams"
+import { request as streamRequest } from "@effect-raft/core/internal/live/RemoteStreams"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { expect } from "@effect/vitest"

@@ -3,8 +3,8 @@
  * start, where each call that waits for a leader has a timer: afterwards this process has no more sockets and timers
  * than before, and every slot is free.
  */
-import * as LocalNode from "@effect-raft/core/internal/machine/LocalNode"
-import type * as RaftOptions from "@effect-raft/core/internal/machine/RaftOptions"
+import * as LocalNode from "@effect-raft/core/internal/layers/LocalNode"
+import type * as RaftOptions from "@effect-raft/core/internal/layers/RaftOptions"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"

@@ -15,4 +15,4 @@ export {
   open,
   stateBytes
 } from "./internal/backup/BackupFormat.ts"
-export { load } from "./internal/machine/BackupCheck.ts"
+export { load } from "./internal/checks/BackupCheck.ts"

@@ -18,7 +18,7 @@ import type { RaftError } from "./RaftError.ts"
 import type * as StateMachine from "./StateMachine.ts"
 import type { ApiError } from "./internal/http/ApiError.ts"
 import * as Routes from "./internal/http/Routes.ts"
-import type { AnyClass } from "./internal/machine/MachineLayers.ts"
+import type { AnyClass } from "./internal/layers/MachineLayers.ts"
 
 export type { ApiError } from "./internal/http/ApiError.ts"
 

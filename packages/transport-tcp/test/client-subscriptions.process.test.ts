@@ -1,6 +1,6 @@
 /** Subscriptions over real sockets: killed nodes, clients that do not read, and clients that only receive. */
 import * as Net from "node:net"
-import * as LocalNode from "@effect-raft/core/internal/machine/LocalNode"
+import * as LocalNode from "@effect-raft/core/internal/layers/LocalNode"
 import type { AcceptOptions, ClientAnswer, RaftClientService } from "@effect-raft/core/RaftClientTransport"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/memory/MemoryStorage"

@@ -1,7 +1,7 @@
 /** Calls of every method that a service has, and the verdict on a call. */
 import { payloadOf } from "@effect-raft/core/internal/machine/Codecs"
 import type { Implementation } from "@effect-raft/core/internal/machine/Implementation"
-import { parameters } from "@effect-raft/core/internal/machine/Parameters"
+import { parameters } from "@effect-raft/core/internal/layers/Parameters"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

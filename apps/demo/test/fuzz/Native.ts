@@ -1,5 +1,5 @@
 /** Speaks the native protocol below a client, which would not send most of this. */
-import { request as streamRequest } from "@effect-raft/core/internal/machine/RemoteStreams"
+import { request as streamRequest } from "@effect-raft/core/internal/live/RemoteStreams"
 import * as SessionRecord from "@effect-raft/core/internal/sessions/SessionRecord"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as ClientFrame from "@effect-raft/transport-tcp/internal/clients/ClientFrame"

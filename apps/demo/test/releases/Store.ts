@@ -1,7 +1,7 @@
 /** A node of the key-value store and of a second machine, with its data in a directory, and its HTTP API. It has no peers. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import * as LocalNode from "@effect-raft/core/internal/machine/LocalNode"
-import { toContext, toList } from "@effect-raft/core/internal/machine/MachineLayers"
+import * as LocalNode from "@effect-raft/core/internal/layers/LocalNode"
+import { toContext, toList } from "@effect-raft/core/internal/layers/MachineLayers"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import * as StateMachine from "@effect-raft/core/StateMachine"

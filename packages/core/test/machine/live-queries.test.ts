@@ -7,7 +7,7 @@ import * as Latch from "effect/Latch"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
+import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 import { LogIndex } from "../../src/internal/model/LogIndex.ts"
 
 let runs = 0

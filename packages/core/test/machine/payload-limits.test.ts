@@ -11,7 +11,7 @@ import * as StateMachine from "../../src/StateMachine.ts"
 import * as JsonCall from "../../src/internal/http/JsonCall.ts"
 import type { MachineService } from "../../src/internal/machine/Implementation.ts"
 import * as PayloadLimits from "../../src/internal/machine/PayloadLimits.ts"
-import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
+import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 
 type Tree = ReadonlyArray<Tree>
 const Tree: Schema.Codec<Tree> = Schema.Array(Schema.suspend(() => Tree))

@@ -7,7 +7,7 @@ import * as Stream from "effect/Stream"
 import * as Faults from "@effect-raft/testing/Faults"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import * as RemoteStreams from "../../src/internal/machine/RemoteStreams.ts"
+import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { Bank, InsufficientFunds } from "./Bank.ts"
 

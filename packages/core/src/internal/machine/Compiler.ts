@@ -18,7 +18,7 @@ import * as SchemaIssue from "effect/SchemaIssue"
 import { fromReason, QuotaExceeded, VersionNotActive } from "../../RaftError.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import * as MachineId from "../model/MachineId.ts"
-import * as SchemaSignature from "./SchemaSignature.ts"
+import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
 import {
   CommandDefect,
@@ -43,10 +43,10 @@ import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
 import type { StateAt } from "../model/History.ts"
 import * as Inheritance from "./Inheritance.ts"
 import * as Instance from "./Instance.ts"
-import * as RemoteState from "./RemoteState.ts"
-import * as RemoteStreams from "./RemoteStreams.ts"
+import * as RemoteState from "../live/RemoteState.ts"
+import * as RemoteStreams from "../live/RemoteStreams.ts"
 import * as Results from "./Results.ts"
-import * as StateCodec from "./StateCodec.ts"
+import * as StateCodec from "../state/StateCodec.ts"
 
 export const compile = (name: string, written: WrittenDefinition): Implementation => {
   const unchecked = Inheritance.resolve(name, written)

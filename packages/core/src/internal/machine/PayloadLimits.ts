@@ -18,7 +18,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as SchemaTransformation from "effect/SchemaTransformation"
-import { mapEncoded, type Parent, schemaOf, withEncoding } from "./StateShape.ts"
+import { mapEncoded, type Parent, schemaOf, withEncoding } from "../state/StateShape.ts"
 
 /** Levels of arrays and objects in one field. */
 const maxDepth = 100

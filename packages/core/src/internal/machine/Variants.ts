@@ -7,7 +7,7 @@
 import * as Signature from "../model/Signature.ts"
 import { payloadOf } from "./Codecs.ts"
 import type { AnySchemas, Variant, Variants } from "./Implementation.ts"
-import * as SchemaSignature from "./SchemaSignature.ts"
+import * as SchemaSignature from "../state/SchemaSignature.ts"
 
 /** The variants of one kind of method in `version`, after those of the version before it. */
 export const next = (

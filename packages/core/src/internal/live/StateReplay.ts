@@ -6,7 +6,7 @@ import { constVoid } from "effect/Function"
 import * as Result from "effect/Result"
 import type { Update, Position, StateAt } from "../model/History.ts"
 import type { Tagged } from "../model/Machine.ts"
-import type { Implementation } from "./Implementation.ts"
+import type { Implementation } from "../machine/Implementation.ts"
 
 /** The state after a change. */
 export interface Change<State, Command> {

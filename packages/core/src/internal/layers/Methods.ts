@@ -12,10 +12,10 @@ import { fromReason, messageOf, OutcomeUnknown, RaftError } from "../../RaftErro
 import { type Channel, invalidCommand, invalidQuery, tryEager } from "../calls/Channel.ts"
 import type { Exit as MethodExit } from "../model/Machine.ts"
 import * as Spans from "../model/Spans.ts"
-import * as Answers from "./Answers.ts"
-import * as Changes from "./Changes.ts"
-import type { CommandOptions, QueryOptions, StreamOptions } from "./Definition.ts"
-import { type Implementation, stateQuery } from "./Implementation.ts"
+import * as Answers from "../live/Answers.ts"
+import * as Changes from "../live/Changes.ts"
+import type { CommandOptions, QueryOptions, StreamOptions } from "../machine/Definition.ts"
+import { type Implementation, stateQuery } from "../machine/Implementation.ts"
 import { validate } from "./Parameters.ts"
 
 export const make = (implementation: Implementation, channel: Channel): Record<string, unknown> => {

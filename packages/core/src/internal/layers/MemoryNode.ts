@@ -12,8 +12,8 @@ import * as MemoryTransport from "../memory/MemoryTransport.ts"
 import { until } from "../model/Condition.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { noListener, RaftClientListener } from "../ports/RaftClientTransport.ts"
-import * as HandlerChecks from "./HandlerChecks.ts"
-import type { Implementation } from "./Implementation.ts"
+import * as HandlerChecks from "../machine/HandlerChecks.ts"
+import type { Implementation } from "../machine/Implementation.ts"
 import * as LocalNode from "./LocalNode.ts"
 
 const dayMillis = 86_400_000

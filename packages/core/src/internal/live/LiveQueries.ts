@@ -14,9 +14,9 @@ import * as Latch from "effect/Latch"
 import * as Result from "effect/Result"
 import type { History, StateAt } from "../model/History.ts"
 import type { LiveAnswer, LiveQueries } from "../model/Machine.ts"
-import * as Authorization from "./Authorization.ts"
-import type { Structure } from "./Definition.ts"
-import type { Implementation } from "./Implementation.ts"
+import * as Authorization from "../machine/Authorization.ts"
+import type { Structure } from "../machine/Definition.ts"
+import type { Implementation } from "../machine/Implementation.ts"
 
 /** A query with its payload, or the check of one caller for it. */
 interface Computation {

@@ -12,7 +12,7 @@ import { LogIndex } from "../model/LogIndex.ts"
 import type { Subscription } from "../model/Machine.ts"
 import { Term } from "../model/Term.ts"
 import type { AppliedCommand, History, Position, StateAt, Update } from "../model/History.ts"
-import type { Decoder, StateCodec } from "./StateCodec.ts"
+import type { Decoder, StateCodec } from "../state/StateCodec.ts"
 
 /** The codec of the state in a version of the machine. */
 export type CodecOf = (version: number) => StateCodec<unknown>

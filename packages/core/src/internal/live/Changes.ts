@@ -11,7 +11,7 @@ import type { Tagged } from "../model/Machine.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import { type Change, StateReplay } from "./StateReplay.ts"
 import type { Update } from "../model/History.ts"
-import type { Implementation } from "./Implementation.ts"
+import type { Implementation } from "../machine/Implementation.ts"
 import * as RemoteState from "./RemoteState.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 

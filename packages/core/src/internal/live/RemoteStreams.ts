@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 import type { History } from "../model/History.ts"
 import type { LiveAnswer, Subscription } from "../model/Machine.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
-import * as Varints from "./Varints.ts"
+import * as Varints from "../machine/Varints.ts"
 
 /** The changes of the state, after the client's position. `version` is the highest one that the client supports. */
 const ChangesRequest = Schema.TaggedStruct("Changes", {

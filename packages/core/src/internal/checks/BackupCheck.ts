@@ -14,7 +14,7 @@ import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { Replica } from "../replica/Replica.ts"
 import { Replicas } from "../replica/Replicas.ts"
 import { payloadOf } from "../schedule/ScheduleTable.ts"
-import { compile } from "./Compiler.ts"
+import { compile } from "../machine/Compiler.ts"
 
 /**
  * Reads the contents of a backup to their end and loads them as a node would, so it needs as much memory as a node.

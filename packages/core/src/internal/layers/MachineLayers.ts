@@ -16,15 +16,20 @@ import { toNumbers } from "../model/Settings.ts"
 import type { JobHandler } from "../schedule/Scheduler.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import * as Session from "../sessions/Session.ts"
-import * as Authorization from "./Authorization.ts"
-import type { AnySchemas, Implementation, MachineService, WrittenDefinition } from "./Implementation.ts"
-import { compile } from "./Compiler.ts"
+import * as Authorization from "../machine/Authorization.ts"
+import type {
+  AnySchemas,
+  Implementation,
+  MachineService,
+  WrittenDefinition
+} from "../machine/Implementation.ts"
+import { compile } from "../machine/Compiler.ts"
 import * as LocalNode from "./LocalNode.ts"
 import * as MemoryNode from "./MemoryNode.ts"
 import * as Methods from "./Methods.ts"
 import * as NodeServices from "./NodeServices.ts"
 import * as RaftOptions from "./RaftOptions.ts"
-import { describe } from "./Results.ts"
+import { describe } from "../machine/Results.ts"
 
 /** What the testing kit needs of a class. */
 export interface Internals<Methods> {
