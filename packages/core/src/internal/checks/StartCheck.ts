@@ -18,6 +18,7 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
+import type * as Latch from "effect/Latch"
 import { HistoryChanged, type RaftErrorReason } from "../../RaftError.ts"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import { until } from "../model/Condition.ts"
@@ -26,11 +27,15 @@ import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
 import type { Captured, RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
-import type { StorageError } from "../ports/RaftStorage.ts"
+import type { StorageError, StoreOwner, LogStore } from "../ports/RaftStorage.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
-import type { Node } from "../node/Node.ts"
 import type { Replicas } from "../replica/Replicas.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import type { DiskState } from "../snapshots/DiskState.ts"
+import type { HealthMonitor } from "../trace/Health.ts"
+import type { PendingReads } from "../calls/Reads.ts"
 
 export interface StartCheck {
   /** Call it for every entry that is applied or replayed. */
@@ -49,7 +54,38 @@ export interface Peers
   readonly restoredIndex: () => number
 }
 
-export const make = (node: Node, replicas: Replicas): StartCheck => {
+/** What both the check and the recording of digests need of their node. */
+interface CheckedNode {
+  readonly state: () => NodeState
+  readonly disk: DiskState | undefined
+  /** What the node found in its store when it started. */
+  readonly recovered: {
+    readonly snapshotIndex: LogIndex.LogIndex
+    readonly digests: RecordedDigests | undefined
+    /** `None` for a bootstrap member without data; `Accept` if the operator has set `acceptHistory`. */
+    readonly history: "None" | "Check" | "Accept"
+  }
+  /** The check opens this latch when the state has passed. */
+  readonly checked: Latch.Latch
+  readonly health: Pick<HealthMonitor, "isDiverged" | "leaderCommitIndex">
+  /** The version of V8 in this process, if it is known. */
+  readonly v8: string | undefined
+}
+
+interface StartingNode extends CheckedNode {
+  readonly owner: StoreOwner
+  readonly config: ResolvedConfig
+  readonly applied: SubscriptionRef.SubscriptionRef<LogIndex.LogIndex>
+  readonly reads: Pick<PendingReads, "lastReadIndex">
+  readonly nowMillis: () => number
+}
+
+interface RecordingNode extends CheckedNode {
+  readonly store: Pick<LogStore, "saveIdentity">
+  readonly supervisor: { readonly stopped: () => RaftErrorReason | undefined }
+}
+
+export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
   const { config, nowMillis, owner, recovered } = node
   const filesIndex = node.disk?.index ?? 0
   /** The index of the saved state from which a machine has started. */
@@ -162,7 +198,7 @@ const stopTimeout = "10 seconds"
  * By then the node's fibers must have ended, and its store must still be open.
  */
 export const startRecording = Effect.fnUntraced(function* (
-  node: Node,
+  node: RecordingNode,
   replicas: Replicas,
   scope: Scope.Scope,
   parts: {

@@ -18,7 +18,6 @@ import { AppendedProposals } from "../calls/Proposals.ts"
 import { PendingReads } from "../calls/Reads.ts"
 import type { Action, Persist } from "../consensus/Action.ts"
 import * as NodeState from "../consensus/NodeState.ts"
-import type { RaftLog } from "../consensus/RaftLog.ts"
 import * as Transition from "../consensus/Transition.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { Machine } from "../model/Machine.ts"
@@ -28,6 +27,7 @@ import type { AnnouncedStatus } from "../model/RaftStatus.ts"
 import * as V8Version from "../model/V8Version.ts"
 import { RaftTrace } from "../trace/RaftTrace.ts"
 import { HealthMonitor } from "../trace/Health.ts"
+import type { ApplyMessage } from "../replica/Applier.ts"
 import * as Mailbox from "./Mailbox.ts"
 import * as Recovery from "./Recovery.ts"
 import type { Supervisor } from "./Supervisor.ts"
@@ -56,14 +56,6 @@ export type Rules = typeof Transition.apply
 export const RaftRules = Context.Reference<Rules>("@effect-raft/core/RaftRules", {
   defaultValue: () => Transition.apply
 })
-
-/** What the actor sends to the applier (`ApplyMsg` in the labs). A message includes all earlier ones. */
-export interface ApplyMessage {
-  readonly log: RaftLog
-  readonly commitIndex: LogIndex.LogIndex
-  /** If this is after the last applied entry, the newest snapshot on disk is restored first. */
-  readonly snapshotIndex: LogIndex.LogIndex
-}
 
 export type Node = Effect.Success<ReturnType<typeof make>>
 

@@ -5,7 +5,7 @@
 import * as Effect from "effect/Effect"
 import type { NodeId } from "../model/NodeId.ts"
 import type { Endpoint } from "../ports/RaftTransport.ts"
-import type { Turn } from "../node/Turn.ts"
+import type { Turn } from "../trace/RaftTrace.ts"
 
 const attribute = "engine"
 

@@ -15,7 +15,7 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import { type BinaryTooOld, CommandFailed, type MachineFailure } from "../../RaftError.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
-import type { Applied, PendingProposal } from "../calls/Proposals.ts"
+import type { Applied, PendingProposal, AppendedProposals } from "../calls/Proposals.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import { until } from "../model/Condition.ts"
 import * as LogEntry from "../model/LogEntry.ts"
@@ -26,20 +26,32 @@ import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
-import type { ConsistencyCheck } from "../checks/ConsistencyCheck.ts"
-import type { ApplyMessage, Node } from "../node/Node.ts"
+import type { PendingReads } from "../calls/Reads.ts"
+import type { RaftTracer } from "../trace/RaftTrace.ts"
 import * as Replica from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
 import type { SlowSteps } from "./SlowSteps.ts"
-import type { StartCheck } from "../checks/StartCheck.ts"
 
 /** A batch ends after this many entries, or when its time slice is over. */
 const maxBatchEntries = 512
 
-export interface ApplyingNode extends Pick<
-  Node,
-  "applied" | "applyCh" | "nowMillis" | "proposals" | "reads" | "tracer"
-> {
+/** What the actor sends to the applier (`ApplyMsg` in the labs). A message includes all earlier ones. */
+export interface ApplyMessage {
+  readonly log: RaftLog.RaftLog
+  readonly commitIndex: LogIndex.LogIndex
+  /** If this is after the last applied entry, the newest snapshot on disk is restored first. */
+  readonly snapshotIndex: LogIndex.LogIndex
+}
+
+/** What the applier needs of its node. */
+export interface ApplyingNode {
+  readonly applyCh: Queue.Dequeue<ApplyMessage>
+  /** The index of the last applied entry, which the applier sets after each batch. */
+  readonly applied: SubscriptionRef.SubscriptionRef<LogIndex.LogIndex>
+  readonly proposals: AppendedProposals
+  readonly reads: PendingReads
+  readonly tracer: RaftTracer
+  readonly nowMillis: () => number
   readonly state: () => { readonly log: RaftLog.RaftLog }
   readonly store: { readonly snapshots: SnapshotStore }
   readonly disk?: DiskState | undefined
@@ -47,8 +59,11 @@ export interface ApplyingNode extends Pick<
 
 /** The parts that follow the applied state. */
 export interface Observers {
-  readonly consistencyCheck: Pick<ConsistencyCheck, "onApplied" | "onRestored">
-  readonly startCheck: Pick<StartCheck, "onApplied">
+  readonly consistencyCheck: {
+    readonly onApplied: (entry: LogEntry.LogEntry, capture: Replicas["digest"]) => void
+    readonly onRestored: (timestampMillis: number) => void
+  }
+  readonly startCheck: { readonly onApplied: (entry: LogEntry.EntryId) => void }
   readonly slowSteps: Pick<SlowSteps, "check">
   readonly snapshots: { readonly onApplied: () => void; readonly onRestored: (sizeBytes: number) => void }
 }

@@ -16,7 +16,7 @@ import type { MachineId } from "../model/MachineId.ts"
 import type { SessionId } from "../model/SessionId.ts"
 import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
-import type { RunningNode } from "../node/RunningNode.ts"
+import type { Applier } from "./Applier.ts"
 
 /** One committed command. */
 export interface Committed<Command> extends EntryId {
@@ -26,12 +26,19 @@ export interface Committed<Command> extends EntryId {
   readonly session?: SessionId & { readonly sequence: number }
 }
 
+/** A node's log, and how far it is applied. */
+interface AppliedLog extends Pick<Applier, "appliedIndex" | "restoredIndex" | "tookEffect"> {
+  readonly state: () => { readonly log: RaftLog.RaftLog }
+  /** Waits until an entry after `index` is applied. Fails when the node stops or is outdated. */
+  readonly appliedBeyond: (index: LogIndex.LogIndex) => Effect.Effect<void, RaftError>
+}
+
 /** The largest number of entries that the stream reads at once. */
 const pullSize = 512
 
 /** The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was compacted. */
 export const from = <Command>(
-  node: Pick<RunningNode, "appliedBeyond" | "appliedIndex" | "tookEffect" | "restoredIndex" | "state">,
+  node: AppliedLog,
   {
     command: { decode: decodeCommand },
     id
@@ -70,7 +77,7 @@ export const from = <Command>(
 
 /** The command of an applied entry; `undefined` if the log no longer has that, or it is larger than `maxBytes`. */
 export const at = <Command>(
-  node: Pick<RunningNode, "state">,
+  node: Pick<AppliedLog, "state">,
   decodeCommand: (payload: Uint8Array) => Command,
   index: number,
   maxBytes: number

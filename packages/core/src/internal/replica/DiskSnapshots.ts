@@ -14,8 +14,9 @@ import type { MachineSnapshot, ReplicasSnapshot, SnapshotMeta } from "../model/S
 import type { SnapshotReader, SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import { bytesOf, type DiskState } from "../snapshots/DiskState.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
 import type { Applier } from "./Applier.ts"
-import type { Node } from "../node/Node.ts"
 
 /** A commit writes every changed page, so one for each batch would cost more than the commands. */
 const commitMillis = 100
@@ -43,8 +44,16 @@ export interface DiskSnapshots {
   readonly run: Effect.Effect<never, StorageError>
 }
 
+/** What commits and copies need of their node. */
+interface CommittingNode {
+  readonly config: ResolvedConfig
+  readonly state: () => NodeState
+  /** Opens when the state has passed the start check. */
+  readonly checked: Latch.Latch
+}
+
 export const make = (
-  node: Node,
+  node: CommittingNode,
   disk: DiskState,
   applier: Applier,
   describe: (snapshot: Omit<ReplicasSnapshot, "chunks">) => SnapshotMeta

@@ -9,9 +9,11 @@ import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { Heap } from "../ports/Heap.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
+import type { DiskState } from "../snapshots/DiskState.ts"
+import type { ProposingNode } from "../calls/Proposals.ts"
 import type { Applier } from "./Applier.ts"
-import type { Calls } from "../node/Calls.ts"
-import type { Node } from "../node/Node.ts"
 import type { Replica } from "./Replica.ts"
 
 export interface Quota {
@@ -21,6 +23,15 @@ export interface Quota {
   readonly usedBytes: () => number
   readonly run: Effect.Effect<never>
 }
+
+/** What the quotas need of their node. */
+interface QuotaNode {
+  readonly config: ResolvedConfig
+  readonly disk: DiskState | undefined
+  readonly state: () => NodeState
+}
+
+type Proposer = Pick<ProposingNode, "propose">
 
 /** What a quota limits. */
 interface Resource extends Pick<Quota, "replicas" | "quotaBytes"> {
@@ -46,7 +57,11 @@ const measureMillis = 100
 /** A node warns at the first share of the quota, and again only after it was below the second. */
 const [warnShare, calmShare] = [0.8, 0.75]
 
-export const make = (node: Node, applier: Applier, calls: Calls): Effect.Effect<ReadonlyArray<Quota>> =>
+export const make = (
+  node: QuotaNode,
+  applier: Applier,
+  calls: Proposer
+): Effect.Effect<ReadonlyArray<Quota>> =>
   Effect.map(Effect.serviceOption(Heap), (heap) => {
     const { all } = applier.replicas
     return [findDisk(node, all), findMemory(node, all, Option.getOrUndefined(heap))]
@@ -54,7 +69,7 @@ export const make = (node: Node, applier: Applier, calls: Calls): Effect.Effect<
       .map((resource) => watch(resource, node, applier, calls))
   })
 
-const findDisk = ({ config, disk }: Node, all: ReadonlyArray<Replica>): Resource | undefined => {
+const findDisk = ({ config, disk }: QuotaNode, all: ReadonlyArray<Replica>): Resource | undefined => {
   const replica = all.find(({ machine }) => machine.usedBytes !== undefined)
   if (replica === undefined) return undefined
   return {
@@ -68,7 +83,7 @@ const findDisk = ({ config, disk }: Node, all: ReadonlyArray<Replica>): Resource
 }
 
 const findMemory = (
-  { config }: Node,
+  { config }: QuotaNode,
   all: ReadonlyArray<Replica>,
   heap?: Heap["Service"]
 ): Resource | undefined => {
@@ -92,7 +107,7 @@ const findMemory = (
   }
 }
 
-const watch = (resource: Resource, node: Node, applier: Applier, calls: Calls): Quota => {
+const watch = (resource: Resource, node: QuotaNode, applier: Applier, calls: Proposer): Quota => {
   const { name, quotaBytes, replicas, requestCollection, setting, untilNeeded = Effect.void } = resource
   let usedBytes = 0
   let isNearQuota = false
