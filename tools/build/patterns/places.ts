@@ -154,7 +154,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "12-cond-as-deferred",
-    file: `${core}/node/Applier.ts`,
+    file: `${core}/replica/Applier.ts`,
     name: "applyBatch",
     lines: ["Deferred.doneUnsafe(", "      )"],
     uses: "Effect.succeed(applied)",
@@ -162,7 +162,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "13-start-and-apply",
-    file: `${core}/machine/NodeServices.ts`,
+    file: `${core}/layers/NodeServices.ts`,
     name: "toMachineNode",
     lines: ["const submit =", "  }"],
     uses: '"Appended"',
@@ -170,7 +170,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "13-start-and-apply",
-    file: `${core}/node/Applier.ts`,
+    file: `${core}/replica/Applier.ts`,
     name: "run",
     uses: "Queue.take(node.applyCh)",
     text: "Inside the node, `applyCh` is a `Queue` from the actor to the applier fiber."
