@@ -78,16 +78,15 @@ scenario("jobs: all are completed, and that of a killed worker by another one", 
   })
 )
 
-scenario("flags: a follower gets each of 200 changes, while the leader is killed twice", () =>
+scenario("flags: a subscriber gets newer flags up to the latest, while the leader is killed twice", () =>
   Effect.gen(function* () {
     const { directory, endpoints, leaderAfter, startNode } = yield* cluster("flags")
     const flags = Context.get(
       yield* Layer.build(NodeRaft.layerClient(Flags, { endpoints, ...patient })),
       Flags
     )
-    const follow = startExample(directory, "recipes/flags/follow.ts", endpoints)
-    const first = yield* follow
-    yield* first.waitForOutput(/the flags are {}/)
+    const subscriber = yield* startExample(directory, "recipes/flags/follow.ts", endpoints)
+    yield* subscriber.waitForOutput(/the flags are {}/)
 
     let ifRevision = 0
     const setUpTo = Effect.fnUntraced(function* (from: number, to: number) {
@@ -98,23 +97,18 @@ scenario("flags: a follower gets each of 200 changes, while the leader is killed
     yield* setUpTo(1, 50)
     yield* kill(leader)
     yield* setUpTo(51, 100)
-    yield* kill(first)
     yield* startNode(leader.nodeId)
     const next = yield* leaderAfter(tokenOf(leader))
     yield* setUpTo(101, 150)
     yield* kill(next)
-    const second = yield* follow
     yield* setUpTo(151, 200)
 
-    yield* second.waitForOutput(/count\b.*\b200\b/)
-    const indexes = new Map(
-      printed([first, second], /^(\d+): count is (\d+)$/gm).map(([, index, value]) => [index, Number(value)])
-    )
-    expect(Array.from(indexes.values())).toEqual(Array.from({ length: 200 }, (_, at) => at + 1))
-    expect(second.stdout()).not.toContain("the flags are")
+    yield* subscriber.waitForOutput(/"count":{"value":200,/)
+    const counts = printed([subscriber], /"count":{"value":(\d+),/g).map(([, value]) => Number(value))
+    expect(counts).toEqual(Array.from(new Set(counts)).toSorted((a, b) => a - b))
 
     yield* startExample(directory, "recipes/flags/toggle.ts", ["dark-mode", ...endpoints])
-    yield* second.waitForOutput(/dark-mode is true/)
+    yield* subscriber.waitForOutput(/"dark-mode":{"value":true/)
     const conflict = yield* Effect.flip(flags.Set({ key: "dark-mode", value: true, ifRevision: 0 }))
     expect(conflict).toMatchObject({ _tag: "Conflict" })
   })

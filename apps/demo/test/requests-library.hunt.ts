@@ -43,7 +43,7 @@ const rounds = scaled(24)
 const hints = ["n9", "127.0.0.1:1", 1, 5000]
 const quiet = Effect.provide(Logger.layer([]))
 
-/** Unlike the store, it has a Schema for its state, and so the methods `state` and `changes`. It cannot overflow. */
+/** Unlike the store, it has a Schema for its state, and so the method `state`. It cannot overflow. */
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 0,

@@ -13,7 +13,6 @@ import type * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
-import type * as Stream from "effect/Stream"
 import type { Caller } from "./Caller.ts"
 import type { ClientOptions, InvalidOptions } from "./RaftConfig.ts"
 import type { AccessDenied, RaftError } from "./RaftError.ts"
@@ -21,7 +20,6 @@ import type * as RaftNode from "./RaftNode.ts"
 import * as MachineLayers from "./internal/layers/MachineLayers.ts"
 import type * as D from "./internal/machine/Definition.ts"
 import type { WrittenDefinition } from "./internal/machine/Implementation.ts"
-import type { Change } from "./internal/live/StateReplay.ts"
 import type { RaftClientTransport } from "./internal/ports/RaftClientTransport.ts"
 import type { RaftStorage } from "./internal/ports/RaftStorage.ts"
 import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
@@ -50,7 +48,6 @@ export type {
   StructureRestoration,
   SuccessAt
 } from "./internal/machine/Definition.ts"
-export type { Change } from "./internal/live/StateReplay.ts"
 export { hasLeaseEnded, leaseRemainingMillis } from "./internal/model/ApplyMeta.ts"
 export type { ApplyMeta, CommandMeta, LeaseTime, ScheduleOptions } from "./internal/model/ApplyMeta.ts"
 export { CommandDefect } from "./internal/model/Machine.ts"
@@ -62,21 +59,12 @@ export { ofBytes as digestOf } from "./internal/model/StateDigest.ts"
  * @category models
  * @since 0.1.0
  */
-export interface StateMethods<State, Command> {
+export interface StateMethods<State> {
   /**
    * The whole state. Linearizable by default. A remote client receives a large one in chunks, from a node that is up to
    * date; a query for the part that it needs is much faster.
    */
   readonly state: (options?: D.QueryOptions) => Effect.Effect<State, RaftError>
-  /**
-   * The state now, and then after each change, in order. With `after`, the index of the last change that was seen, the
-   * stream resumes from there, also at another node or client. Where changes are missing, {@link Change.command} is
-   * absent. In a node, the stream fails when the node stops or is not up to date: see `RaftNode.outdated`. In a
-   * client it fails with `InvalidQuery` when the group switches to a version that the client lacks.
-   */
-  readonly changes: (options?: {
-    readonly after?: number | undefined
-  }) => Stream.Stream<Change<State, Command>, RaftError>
 }
 
 /**
@@ -254,7 +242,7 @@ export type CommandOf<Machine extends { readonly "~types": { readonly command: u
  * Defines a state machine by its state, commands and queries. Each of them becomes a typed method of the service.
  *
  * `name` appears in errors, metrics and backups. It must never change. Throws if two methods
- * have the same name, one is named `state` or `changes`, or `initial` does not match the Schema.
+ * have the same name, one is named `state`, or `initial` does not match the Schema.
  *
  * Handlers are synchronous. If one returns a Promise, an Effect or anything but `{ state, success }` or `{ error }`, its
  * command fails with `CommandFailed`, and a state with a Schema is unchanged.
@@ -381,12 +369,7 @@ export const Service =
       D.QueryMethods<QO, QP, QA, QE> &
       D.StreamMethods<SO, SP, SA> &
       D.Inherited<Previous, "methods", keyof CO | keyof QO | keyof SO | Without> &
-      (D.Form<S, Previous> extends D.PlainSchema
-        ? StateMethods<
-            D.StateOf<D.Form<S, Previous>>,
-            D.CommandUnion<CO, CP> | D.Inherited<Previous, "command", keyof CO | Without>
-          >
-        : unknown),
+      (D.Form<S, Previous> extends D.PlainSchema ? StateMethods<D.StateOf<D.Form<S, Previous>>> : unknown),
     D.Items<JN, JP> | D.Inherited<Previous, "job", JN | Without>
   > =>
     // The code below works with schemas and does not know their types.

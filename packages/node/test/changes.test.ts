@@ -1,5 +1,5 @@
 /**
- * `changes` at a remote client of three nodes over TCP, through kills of the node that serves it. This is the smoke test
+ * Live queries at a remote client of three nodes over TCP, through kills of the node that serves it. This is the smoke test
  * of `pnpm test`: all other clusters with real sockets are process tests.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -20,12 +20,15 @@ class Numbers extends StateMachine.Service<Numbers>()("test/Numbers", {
   state: Schema.Array(Schema.Int),
   initial: [],
   commands: { Add: { payload: { next: Schema.Int }, apply: (all, { next }) => ({ state: [...all, next] }) } },
-  queries: { Hundreds: { success: Schema.Int, read: ({ length }) => Math.floor(length / 100) } }
+  queries: {
+    All: { success: Schema.Array(Schema.Int), read: (all) => all },
+    Hundreds: { success: Schema.Int, read: ({ length }) => Math.floor(length / 100) }
+  }
 }) {}
 
 const total = 200
 
-it.live("shows each of 200 changes, and each new answer to a query, once while each node is restarted", () =>
+it.live("shows the answers to live queries once and in order, while each node is restarted", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
     const members = yield* addresses
@@ -48,9 +51,9 @@ it.live("shows each of 200 changes, and each new answer to a query, once while e
     ])
     yield* Context.get(writer, Numbers).Add({ next: 0 })
     const following = yield* Context.get(reader, Numbers)
-      .changes()
+      .All.changes()
       .pipe(
-        Stream.takeUntil(({ state }) => state.length === total),
+        Stream.takeUntil((all) => all.length === total),
         Stream.runCollect,
         Effect.forkChild
       )
@@ -73,17 +76,10 @@ it.live("shows each of 200 changes, and each new answer to a query, once while e
     yield* Fiber.join(writing)
 
     assert.deepStrictEqual(yield* Fiber.join(followingAnswers), [0, 1, 2])
-    const [first, ...later] = yield* Fiber.join(following)
-    assert.isUndefined(first!.command)
+    const answers = yield* Fiber.join(following)
+    for (let at = 1; at < answers.length; at++) assert.isAbove(answers[at]!.length, answers[at - 1]!.length)
     assert.deepStrictEqual(
-      later.map(({ command }) => command),
-      Array.from({ length: total - first!.state.length }, (_, i) => ({
-        _tag: "Add" as const,
-        next: first!.state.length + i
-      }))
-    )
-    assert.deepStrictEqual(
-      later.at(-1)!.state,
+      answers.at(-1),
       Array.from({ length: total }, (_, i) => i)
     )
   }).pipe(Effect.scoped)

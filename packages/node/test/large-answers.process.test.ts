@@ -6,7 +6,6 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
-import * as Stream from "effect/Stream"
 import { addresses, temporaryDirectory } from "./support/Places.ts"
 
 const maxAnswerBytes = 100_000
@@ -72,8 +71,6 @@ it.live("a state above the limit arrives in chunks", () =>
     yield* texts.Count()
     const { count, text } = yield* texts.state()
     assert.deepStrictEqual([count, text.length], [1, 2 * maxAnswerBytes])
-    const [change] = yield* Stream.runCollect(Stream.take(texts.changes(), 1))
-    assert.isTrue(change?.state.text === text)
   }).pipe(Effect.scoped)
 )
 

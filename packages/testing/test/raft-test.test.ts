@@ -18,7 +18,8 @@ class Evens extends StateMachine.Service<Evens>()("test/Evens", {
       apply: (list, { number }) =>
         number % 2 === 0 ? { state: [...list, number], success: list.length } : { error: new Odd() }
     }
-  }
+  },
+  queries: { All: { success: Schema.Array(Schema.Int), read: (list) => list } }
 }) {}
 
 const add = ({ rng }: { readonly rng: Faults.Rng }) => ({
@@ -136,18 +137,18 @@ describe("RaftTest.simulate", () => {
             Effect.gen(function* () {
               let latest: ReadonlyArray<number> = []
               yield* at(nodeIds[0]!)
-                .changes()
+                .All.changes()
                 .pipe(
-                  Stream.runForEach(({ state }) => Effect.sync(() => (latest = state))),
+                  Stream.runForEach((list) => Effect.sync(() => (latest = list))),
                   Effect.ignore,
                   Effect.andThen(Effect.sleep("100 millis")),
                   Effect.forever,
                   Effect.forkScoped
                 )
               return (expected) =>
-                Effect.map(Effect.orDie(Stream.runCollect(expected.changes())), (changes) => {
+                Effect.map(Effect.orDie(Stream.runCollect(expected.All.changes())), (answers) => {
                   compared += latest.length
-                  const all = changes.at(-1)!.state
+                  const all = answers.at(-1)!
                   return latest.every((number, at) => all[at] === number) ? undefined : "they differ"
                 })
             })

@@ -4,8 +4,8 @@
  * A recording is repeated with the current binary. Old commands must give the same replies and the same state as then, or nodes that
  * read an old log differ from those that have read it before.
  */
-import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
 import { type Machine, restoreFrom, type Tagged } from "@effect-raft/core/internal/model/Machine"
 import { Term } from "@effect-raft/core/internal/model/Term"
@@ -66,7 +66,7 @@ const repeated = (machine: Machine, calls: Calls): Repeated => {
     const instance = machine.make()
     const replies = commands.map(({ bytes }, position) => {
       const encoded = fromHex(bytes)
-      const reply = instance.apply(machine.command.decode(encoded), metaAt(position + 1), encoded)
+      const reply = instance.apply(machine.command.decode(encoded), metaAt(position + 1))
       return { ...reencode(machine.command, encoded), reply: toHex(machine.encodeReply(reply)) }
     })
     const received = subscriptions.map(({ request }) => {
@@ -140,13 +140,7 @@ class Account extends StateMachine.Service<Account>()("test/Account", {
   }
 }) {}
 
-/** The request of a client for the changes of a state, as the private module `SubscriptionRequest` encodes it. */
-const changes = BinaryCodec.fromSchema(
-  Schema.Union([
-    Schema.TaggedStruct("Changes", { after: Schema.Int, hasState: Schema.Boolean, version: Schema.Natural }),
-    Schema.TaggedStruct("Answers", { after: Schema.Int, query: Schema.Uint8Array })
-  ])
-)
+const isAbove = { _tag: "IsAbove", limit: 3 }
 
 const accountCalls = {
   commands: [
@@ -155,10 +149,14 @@ const accountCalls = {
     { _tag: "Withdraw", amount: 2 },
     { _tag: "Deposit", amount: 1 }
   ],
-  queries: [{ _tag: "IsAbove", limit: 3 }, { _tag: "~State" }],
+  queries: [isAbove, { _tag: "~State" }],
   subscriptions: [
-    changes.encode({ _tag: "Changes", after: 0, hasState: false, version: 0 }),
-    changes.encode({ _tag: "Changes", after: 1, hasState: true, version: 0 })
+    RemoteStreams.request.encode({ _tag: "State", index: 1 }),
+    RemoteStreams.request.encode({
+      _tag: "Answers",
+      after: -1,
+      query: Account.internals.machine.query.encode(isAbove)
+    })
   ]
 }
 

@@ -29,19 +29,19 @@ const endOf = (stream: Stream.Stream<unknown, RaftError>) =>
   )
 
 describe("a follower that hears the leader but no longer applies", () => {
-  it.effect("ends the changes of its state and of queries, and serves them again when it has caught up", () =>
+  it.effect("ends its live queries, and serves them again when it has caught up", () =>
     virtually(
       "changes",
       Effect.gen(function* () {
         const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "changes", config })
         const follower = followerOf(cluster, yield* cluster.awaitLeader())
         const bank = cluster.at(follower)
-        const ends = yield* Effect.forEach([bank.changes(), bank.Balance.changes({ of: "ann" })], endOf)
+        const end = yield* endOf(bank.Balance.changes({ of: "ann" }))
         yield* cluster.disk.hang(cluster.ownerOf(follower))
         for (let i = 0; i < 10; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
         yield* cluster.advance("3 seconds")
-        for (const end of ends) assert.isDefined(end.pollUnsafe())
-        assert.deepStrictEqual(yield* Fiber.joinAll(ends), ["Lagging", "Lagging"])
+        assert.isDefined(end.pollUnsafe())
+        assert.strictEqual(yield* Fiber.join(end), "Lagging")
 
         yield* cluster.disk.release(cluster.ownerOf(follower))
         yield* cluster.advance("1 second")

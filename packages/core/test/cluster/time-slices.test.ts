@@ -5,7 +5,6 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
-import * as Stream from "effect/Stream"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
@@ -100,11 +99,7 @@ const loads: Record<string, Effect.Effect<unknown, unknown, Slow | RaftNode>> = 
     id,
     creditBytes: 1000,
     request: RemoteStreams.request.encode({ _tag: "Answers", after: -1, query: queryOf(id) })
-  })),
-  "changes that are replayed": Effect.andThen(
-    atOnce((slow) => slow.Add()),
-    Slow.use((slow) => Stream.runDrain(Stream.take(slow.changes({ after: 1 }), count)))
-  )
+  }))
 }
 
 it.live.each(Object.keys(loads))("many slow %s leave the event loop its turns", (name) =>

@@ -1,8 +1,8 @@
 /**
- * Simulates clusters in which the leader runs a task, and every node is followed by a client that reads `changes`.
+ * Simulates clusters in which the leader runs a task, and every node has a subscriber to a live query.
  *
- * The task counts turns with a fencing token. A turn must be applied in the term of its token, and a follower must see
- * every turn once and in order, unless the stream says that some are missing.
+ * The task counts turns with a fencing token. A turn must be applied in the term of its token, and the answers of one
+ * subscription must only move forward.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -32,12 +32,12 @@ class Turns extends StateMachine.Service<Turns>()("test/Turns", {
           ? { state: { ...state, turns: [...state.turns, { token, term }] }, success: true }
           : { state, success: false }
     },
-    /** Must be applied once by each follower, too. */
     Ping: {
       payload: { text: Schema.String },
       apply: ({ pings, turns }) => ({ state: { turns, pings: pings + 1 } })
     }
-  }
+  },
+  queries: { Count: { success: Schema.Int, read: ({ pings, turns }) => pings + turns.length } }
 }) {}
 
 type TurnCluster = ClusterOf<typeof Turns>
@@ -47,8 +47,7 @@ export interface Seen {
   turns: number
   leaders: number
   refusedTokens: number
-  changes: number
-  gaps: number
+  answers: number
 }
 
 const workload: Workload<StateMachine.StateOf<typeof Turns>, StateMachine.CommandOf<typeof Turns>> = {
@@ -90,33 +89,18 @@ const alongside =
           Leadership.run(task).pipe(Effect.provideService(RaftNode, cluster.node(nodeId)))
         ).pipe(Effect.exit, Effect.andThen(Effect.sleep(100)), Effect.forever, Effect.forkScoped)
 
-        let after: number | undefined
-        let known = 0
-        const sizeOf = ({
-          pings,
-          turns
-        }: {
-          readonly pings: number
-          readonly turns: ReadonlyArray<unknown>
-        }) => pings + turns.length
-        yield* Effect.suspend(() =>
-          turns.changes({ after }).pipe(
-            Stream.runForEach(({ command, index, state }) =>
-              Effect.sync(() => {
-                seen.changes += 1
-                const isNext = sizeOf(state) === known + 1
-                if (command === undefined) seen.gaps += 1
-                else if (!isNext)
-                  problem ??= `the change at ${index} on ${nodeId} follows ${known} changes, but is number ${sizeOf(state)}`
-                if (after !== undefined && index <= after)
-                  problem ??= `the change at ${index} on ${nodeId} came after the one at ${after}`
-                after = index
-                known = sizeOf(state)
-                if (state.turns.length > last.length) last = state.turns
-              })
-            )
+        yield* Effect.suspend(() => {
+          let previous = -1
+          return Stream.runForEach(turns.Count.changes(), (count) =>
+            Effect.gen(function* () {
+              seen.answers += 1
+              if (count <= previous) problem ??= `the answer ${count} on ${nodeId} came after ${previous}`
+              previous = count
+              const state = yield* turns.state({ consistency: "stale" })
+              if (state.turns.length > last.length) last = state.turns
+            })
           )
-        ).pipe(Effect.exit, Effect.andThen(Effect.sleep(20)), Effect.forever, Effect.forkScoped)
+        }).pipe(Effect.exit, Effect.andThen(Effect.sleep(20)), Effect.forever, Effect.forkScoped)
       }
 
       return Effect.sync(() => {
@@ -130,7 +114,7 @@ const alongside =
 
 /** Runs one simulation for each seed, and throws if a property does not hold. */
 export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
-  const seen: Seen = { turns: 0, leaders: 0, refusedTokens: 0, changes: 0, gaps: 0 }
+  const seen: Seen = { turns: 0, leaders: 0, refusedTokens: 0, answers: 0 }
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
     const plan = DrawPlan.draw(String(seed), { durationMillis: 4_000 })
     const { failure } = Simulation.run(Turns, workload, plan, {}, alongside(seen))

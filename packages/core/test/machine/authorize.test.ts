@@ -66,19 +66,21 @@ it.effect("a caller who may not do everything can use single methods, but not th
             Stream.runHead(notes.Read.changes({ user: "bob" })),
             notes.HandOver({ to: "ann" }),
             notes.state(),
-            Stream.runHead(notes.changes()),
             cluster.node(nodeId).authorize({ id: name })
           ],
           isAllowed
         ).pipe(as(name))
       )
-    assert.deepStrictEqual(yield* callsOf("ann"), [true, true, true, true, true, true, true])
-    assert.deepStrictEqual(yield* callsOf("bob"), [true, true, true, false, false, false, false])
+    assert.deepStrictEqual(yield* callsOf("ann"), [true, true, true, true, true, true])
+    assert.deepStrictEqual(yield* callsOf("bob"), [true, true, true, false, false, false])
     assert.notInclude(yield* callsOf("eve"), true)
 
-    const followed = yield* Effect.forkChild(as("ann")(isAllowed(Stream.runDrain(notes.changes()))), {
-      startImmediately: true
-    })
+    const followed = yield* Effect.forkChild(
+      as("ann")(isAllowed(Stream.runDrain(notes.Read.changes({ user: "bob" })))),
+      {
+        startImmediately: true
+      }
+    )
     yield* cluster.drive(notes.HandOver({ to: "bob" }))
     assert.isFalse(yield* cluster.drive(Fiber.join(followed)))
   })

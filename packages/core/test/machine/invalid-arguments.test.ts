@@ -47,11 +47,6 @@ const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]>
     "an unknown consistency",
     (_, counter) => counter.state({ consistency: "old" as never }),
     /state: .*"stale"/
-  ],
-  [
-    "NaN as position",
-    (_, counter) => Stream.runHead(counter.changes({ after: NaN })),
-    /changes: .*\["after"\]$/
   ]
 ]
 

@@ -37,7 +37,8 @@ class Values extends StateMachine.Service<Values>()("test/Values", {
       payload: { id: Schema.String, more: Schema.Int.pipe(Schema.withConstructorDefault(Effect.succeed(1))) },
       apply: (state, payload) => ({ state: { ...state, last: payload } })
     }
-  }
+  },
+  queries: { Count: { success: Schema.Finite, read: ({ count }) => count } }
 }) {}
 
 type Call = readonly [
@@ -135,11 +136,11 @@ describe("a state machine", () => {
     }).pipe(Effect.provide(Values.layerMemory))
   )
 
-  it.effect("ends the streams of its changes when its node stops", () =>
+  it.effect("ends its live queries when its node stops", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
       const [n1] = cluster.nodeIds
-      const changes = yield* Effect.forkChild(Stream.runDrain(cluster.at(Values, n1!).changes()))
+      const changes = yield* Effect.forkChild(Stream.runDrain(cluster.at(Values, n1!).Count.changes()))
       yield* cluster.advance("1 second")
       yield* cluster.kill(n1!)
       assert.isTrue(Exit.isFailure(yield* cluster.drive(Fiber.await(changes))))

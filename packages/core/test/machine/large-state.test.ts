@@ -76,13 +76,11 @@ const remoteChannel = Effect.gen(function* () {
   )
 })
 
-it.live("neither the node nor the client blocks for state(), changes() or a backup", () =>
+it.live("neither the node nor the client blocks for state() or a backup", () =>
   Effect.gen(function* () {
     const client = Big.internals.makeMethods(yield* remoteChannel)
     yield* client.Fill({ count: size })
     assert.strictEqual(HashMap.size(yield* inSmallTurns(client.state())), size)
-    const [first] = yield* inSmallTurns(Stream.runCollect(Stream.take(client.changes(), 1)))
-    assert.strictEqual(HashMap.size(first!.state), size)
     yield* inSmallTurns(Stream.runDrain((yield* (yield* RaftNode).backup).bytes))
   }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWork))
 )
@@ -119,10 +117,8 @@ it.live("a client whose connection breaks within a state gets a whole one from t
         Stream.take(channel.subscribe(options), 2),
         Stream.unwrap(Effect.as(big.Fill({ count: stepUnits }), channel.subscribe(options)))
       )
-    const [first] = yield* Stream.runCollect(
-      Stream.take(Big.internals.makeMethods({ ...channel, subscribe }).changes(), 1)
-    )
-    assert.strictEqual(HashMap.size(first!.state), stepUnits)
+    const state = yield* Big.internals.makeMethods({ ...channel, subscribe }).state()
+    assert.strictEqual(HashMap.size(state), stepUnits)
   }).pipe(Effect.provide(oneNode))
 )
 
@@ -130,13 +126,16 @@ const { machine } = Big.internals
 
 const startCopy = () => {
   const instance = machine.make()
-  let index = 0
-  const apply = (command: object) => {
-    const meta = { term: 1, timestampMillis: 0, termStartMillis: 0, uptimeMillis: 0, machineVersion: 0 }
-    instance.apply(command as never, { ...meta, index: ++index } as never)
+  const meta = {
+    index: 1,
+    term: 1,
+    timestampMillis: 0,
+    termStartMillis: 0,
+    uptimeMillis: 0,
+    machineVersion: 0
   }
-  apply({ _tag: "Fill", count: stepUnits })
-  return { apply, instance }
+  instance.apply({ _tag: "Fill", count: stepUnits } as never, meta as never)
+  return instance
 }
 
 const drain = (next: () => Uint8Array | undefined) => {
@@ -145,29 +144,15 @@ const drain = (next: () => Uint8Array | undefined) => {
   return items
 }
 
-it("commands that are applied while a state is sent follow it, also when the history has dropped them", () => {
-  const { apply, instance } = startCopy()
-  const request = RemoteStreams.request.encode({ _tag: "Changes", after: -1, hasState: false, version: 0 })
-  const { next } = instance.subscribe(request, () => {})
-  assert.isDefined(next())
-  for (let key = 0; key < 2500; key++) apply({ _tag: "Set", key })
-  const items = drain(next)
-  assert.isFalse(items.some(({ chunk }) => chunk?.isFirst))
-  assert.deepStrictEqual(
-    items.flatMap(({ commands }) => commands.map(({ meta }): number => meta.index)),
-    Array.from({ length: 2500 }, (_, n) => n + 2)
-  )
-})
-
 it("a node that is behind sends the state when it has reached the entry, also one without a change", () => {
-  const { instance } = startCopy()
+  const instance = startCopy()
   let isReady = false
   const request = RemoteStreams.request.encode({ _tag: "State", index: 2 })
   const { next } = instance.subscribe(request, () => (isReady = true))
   assert.isUndefined(next())
   instance.onEntry(2 as never)
   assert.isTrue(isReady)
-  assert.isTrue(drain(next).at(-1)?.chunk?.isLast)
+  assert.isTrue(drain(next).at(-1)?.isLast)
 })
 
 it.live("a handler that blocks for a fifth of the election timeout is logged by name, once a minute", () => {

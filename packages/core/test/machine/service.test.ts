@@ -111,48 +111,6 @@ describe("the service of a state machine", () => {
     )
   )
 
-  it.effect("streams each change with its command, and continues after the last one that was seen", () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "2" })
-      const [n1, n2] = cluster.nodeIds
-      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 })
-      const seen: Array<{ readonly index: number; readonly state: object; readonly command?: object }> = []
-      const first = yield* cluster
-        .at(Bank, n1!)
-        .changes()
-        .pipe(
-          Stream.runForEach((change) => Effect.sync(() => seen.push(change))),
-          Effect.forkChild
-        )
-      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 2 })
-      yield* cluster.advance("1 second")
-      yield* Fiber.interrupt(first)
-      assert.deepStrictEqual(
-        seen.map(({ command, state }) => [command, state]),
-        [
-          [undefined, { ann: 1 }],
-          [{ _tag: "Deposit", to: "ann", amount: 2 }, { ann: 3 }]
-        ]
-      )
-      yield* cluster.client(Bank).Deposit({ to: "bob", amount: 5 })
-      const next = yield* cluster.drive(
-        cluster
-          .at(Bank, n2!)
-          .changes({ after: seen.at(-1)!.index })
-          .pipe(Stream.take(1), Stream.runCollect)
-      )
-      assert.deepStrictEqual(
-        next.map(({ command, state }) => [command, state]),
-        [
-          [
-            { _tag: "Deposit", to: "bob", amount: 5 },
-            { ann: 3, bob: 5 }
-          ]
-        ]
-      )
-    })
-  )
-
   it.effect("streams the answer to a query each time that it differs", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "4" })

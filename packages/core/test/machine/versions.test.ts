@@ -2,10 +2,8 @@
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
-import * as Stream from "effect/Stream"
 import type { RaftNode } from "../../src/RaftNode.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
@@ -182,8 +180,6 @@ describe("after the switch", () => {
       const error = yield* Effect.flip(cluster.drive(old.Clear()))
       assert.propertyVal(error, "outcome", "none")
       assert.include(error.message, "does not accept the command Clear of version 0; upgrade the client")
-      const { message } = yield* Effect.flip(cluster.drive(Stream.runDrain(old.changes())))
-      assert.include(message, "this client supports only versions up to 0; upgrade it")
     })
   )
 
@@ -232,27 +228,6 @@ describe("after the switch", () => {
       )
     }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
   })
-
-  it.effect("changes() from before the switch has migrated states, and the commands that still exist", () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(V1, { size: 1, startWith: V0 })
-      yield* cluster.remote(V0, "n1").Set({ to: 1 })
-      yield* cluster.client(V1).Add({ by: 1 })
-      yield* cluster.deploy("n1", V1)
-      yield* cluster.client(V1).Note({ note: "new" })
-      for (const { changes } of [cluster.client(V1), cluster.remote(V1, "n1")]) {
-        const following = yield* Effect.forkChild(Stream.runCollect(Stream.take(changes({ after: 0 }), 3)))
-        assert.deepStrictEqual(
-          (yield* cluster.drive(Fiber.join(following))).map(({ command, state }) => [command?._tag, state]),
-          [
-            [undefined, { total: 1, note: "migrated" }],
-            ["Add", { total: 2, note: "migrated" }],
-            ["Note", { total: 2, note: "new" }]
-          ]
-        )
-      }
-    })
-  )
 })
 
 describe("a command with another filter in the next version", () => {
@@ -278,8 +253,6 @@ describe("a command with another filter in the next version", () => {
       yield* cluster.remote(Old, "n1").Add({ by: 1 })
       yield* cluster.deploy("n1", New)
       assert.strictEqual(yield* cluster.client(New).state(), 1)
-      const [change] = yield* Stream.runCollect(Stream.take(cluster.client(New).changes({ after: 0 }), 1))
-      assert.deepStrictEqual([change!.state, change!.command], [1, undefined])
     })
   )
 

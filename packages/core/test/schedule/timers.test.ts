@@ -122,7 +122,7 @@ describe("a timer in layerMemory", () => {
     }).pipe(inMemory)
   )
 
-  it.effect("appears in `committed` and in `changes` like any command", () =>
+  it.effect("appears in `committed` like any command", () =>
     Effect.gen(function* () {
       const [orders, node] = [yield* Orders, yield* Orders.Node]
       yield* orders.Plan({ name: "a", after: 1 })
@@ -132,10 +132,6 @@ describe("a timer in layerMemory", () => {
         committed.map(({ command }) => command._tag),
         ["Plan", "Fire"]
       )
-      const [change] = yield* Stream.runCollect(
-        Stream.take(orders.changes({ after: committed[0]!.index }), 1)
-      )
-      assert.deepEqual(change?.command, { _tag: "Fire", name: "a" })
     }).pipe(inMemory)
   )
 

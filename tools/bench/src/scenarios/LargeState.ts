@@ -23,7 +23,7 @@ import { type Bench, BenchFailed, type Figures, type Scenario } from "../Scenari
 export const largeState: Scenario = {
   name: "large-state",
   summary:
-    "a million entries in a HashMap, through snapshots, digests, a join, a restart and a remote changes()",
+    "a million entries in a HashMap, through snapshots, digests, a join, a restart and a remote state()",
   defaults: { rounds: 1, seconds: 4 },
   layout: {
     columns: [
@@ -169,14 +169,6 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
     "a follower restarts",
     Effect.all([follower!.kill("SIGKILL"), follower!.start, caughtUp(follower!)])
   )
-  // More commands than a node's history has, so that the client must get those from the time of the transfer.
-  const changes = Stream.take(seats.changes(), 3000).pipe(
-    Stream.zipWithIndex,
-    Stream.runForEach(([{ command, state }, at]) =>
-      at > 0 && command === undefined ? fail("changes() had a gap") : expectSize(HashMap.size(state))
-    )
-  )
-  yield* phase("remote changes()", changes)
   yield* phase(
     "remote state()",
     Effect.flatMap(seats.state(), (state) => expectSize(HashMap.size(state)))

@@ -22,5 +22,6 @@ export class Flags extends StateMachine.Service<Flags>()("app/Flags", {
         return { state: { ...flags, [key]: { value, revision: index } }, success: index }
       }
     }
-  }
+  },
+  queries: { All: { success: Schema.Record(Schema.String, Flag), read: (flags) => flags } }
 }) {}

@@ -19,7 +19,7 @@ import {
   type RaftError,
   StorageFailure
 } from "../../RaftError.ts"
-import type { History } from "../model/History.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
 import * as LocalCause from "../model/LocalCause.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 
@@ -46,7 +46,7 @@ export interface Channel {
     /** The node runs a query for the first item. If it stops responding before that, the stream fails with `QueryStalled`. */
     readonly isQuery?: boolean | undefined
   }) => Stream.Stream<Uint8Array, RaftError>
-  /** Present if the state is in this process, so that `state()` and `changes()` need not encode it. */
+  /** Present if the state is in this process, so that `state()` and live queries read it directly. */
   readonly local?: (() => LocalState) | undefined
   /** The group and node at the other end, as far as they are known, for the spans of methods. */
   readonly attributes?: (() => Readonly<Record<string, string>>) | undefined
@@ -66,11 +66,11 @@ export interface ReadOptions {
 /** The state of a replica in this process. */
 export interface LocalState {
   /** `f` runs synchronously. */
-  readonly read: <A>(f: (history: History) => A, options?: ReadOptions) => Effect.Effect<A, RaftError>
+  readonly read: <A>(f: (applied: AppliedState) => A, options?: ReadOptions) => Effect.Effect<A, RaftError>
   /** The encoded answer to a query, and then each new one. With a `caller`, while the machine's rules allow it to ask. */
   readonly follow: (query: Uint8Array, caller?: Caller) => Stream.Stream<Uint8Array, RaftError>
   /** The applied state, at once. Only for a short check that must not wait behind reads. */
-  readonly view: () => History
+  readonly view: () => AppliedState
   /** Fails when the node stops or is not up to date. */
   readonly outdated: Effect.Effect<never, RaftError>
 }

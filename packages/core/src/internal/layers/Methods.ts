@@ -13,22 +13,14 @@ import { type Channel, invalidCommand, invalidQuery, tryEager } from "../calls/C
 import type { Exit as MethodExit } from "../model/Machine.ts"
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "../live/Answers.ts"
-import * as Changes from "../live/Changes.ts"
+import * as RemoteState from "../live/RemoteState.ts"
 import type { CommandOptions, QueryOptions, StreamOptions } from "../machine/Definition.ts"
 import { type Implementation, stateQuery } from "../machine/Implementation.ts"
 import { validate } from "./Parameters.ts"
 
 export const make = (implementation: Implementation, channel: Channel): Record<string, unknown> => {
   const { commands, queries = {}, streams = {} } = implementation.definition
-  const methods: Record<string, unknown> = {
-    state: makeState(implementation, channel),
-    changes: (options?: unknown) =>
-      Stream.unwrap(
-        Effect.map(validate("changes", { options }), (valid) =>
-          Changes.follow(implementation, channel, valid.options?.after)
-        )
-      )
-  }
+  const methods: Record<string, unknown> = { state: makeState(implementation, channel) }
   for (const tag of Object.keys(commands)) methods[tag] = makeCommand(implementation, channel, tag)
   for (const tag of Object.keys(queries)) methods[tag] = makeQuery(implementation, channel, tag)
   for (const tag of Object.keys(streams)) methods[tag] = makeStream(implementation, channel, tag)
@@ -118,7 +110,7 @@ const makeState = (implementation: Implementation, channel: Channel) => {
     channel.local === undefined
       ? Effect.flatMap(channel.query(machine.query.encode({ _tag: stateQuery }), options), (answer) =>
           // A decoder throws if this client has another Schema.
-          Effect.catchDefect(Changes.receiveState(implementation, channel, answer), (cause) =>
+          Effect.catchDefect(RemoteState.receive(implementation, channel, answer), (cause) =>
             Effect.fail(invalidQuery(cause))
           )
         )

@@ -206,7 +206,7 @@ export const toMachineNode = (
     status: Effect.sync(status),
     read: (f, options) =>
       Effect.flatMapEager(validate("read", { f, options }), (valid) =>
-        local.read((history) => f(stateOf(history.current)), valid.options)
+        local.read((applied) => f(stateOf(applied.current)), valid.options)
       ),
     submit: (command) =>
       Effect.flatMap(validate("submit", { command }), () =>

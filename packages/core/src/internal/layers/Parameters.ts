@@ -57,8 +57,7 @@ export const parameters = {
   // The methods of a state machine
   command,
   query,
-  stream: Schema.Struct({ payload: Callback, options: options({ isMiss: Schema.optional(Callback) }) }),
-  changes: Schema.Struct({ options: options({ after: Schema.optional(Schema.Natural) }) })
+  stream: Schema.Struct({ payload: Callback, options: options({ isMiss: Schema.optional(Callback) }) })
 }
 
 type Kind = keyof typeof parameters

@@ -12,7 +12,7 @@ import * as Hex from "effect/encoding/Hex"
 import { constTrue, constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import * as Result from "effect/Result"
-import type { History, StateAt } from "../model/History.ts"
+import type { AppliedState, StateAt } from "../model/AppliedState.ts"
 import type { LiveAnswer, LiveQueries } from "../model/Machine.ts"
 import * as Authorization from "../machine/Authorization.ts"
 import type { Structure } from "../machine/Definition.ts"
@@ -32,7 +32,7 @@ interface Computation {
 
 const allowed = new Uint8Array()
 
-export const make = (implementation: Implementation, history: History): LiveQueries => {
+export const make = (implementation: Implementation, applied: AppliedState): LiveQueries => {
   const { answer, definition, machine } = implementation
   const { trackReads } = definition.state as Partial<Structure<unknown>>
   const computations = new Map<string, Computation>()
@@ -41,7 +41,7 @@ export const make = (implementation: Implementation, history: History): LiveQuer
   let stopListening = constVoid
 
   const acquire = (key: string, compute: Computation["compute"]): Computation => {
-    if (computations.size === 0) stopListening = history.onChange(onChange)
+    if (computations.size === 0) stopListening = applied.onChange(onChange)
     const computation = computations.get(key) ?? { key, compute, followers: 0, waiting: new Set() }
     computations.set(key, computation)
     computation.followers += 1
@@ -56,7 +56,8 @@ export const make = (implementation: Implementation, history: History): LiveQuer
 
   /** Also lets go of the earlier state, which a slow follower would otherwise keep in memory. */
   const checkCurrent = (computation: Computation): boolean => {
-    const [{ basis }, { current }] = [computation, history]
+    const { basis } = computation
+    const { current } = applied
     if (basis === undefined) return false
     if (basis.at === current) return true
     if (basis.at.state === current.state && basis.at.version === current.version && !basis.isWritten())
@@ -73,7 +74,7 @@ export const make = (implementation: Implementation, history: History): LiveQuer
 
   const refresh = (computation: Computation): Result.Result<LiveAnswer, unknown> => {
     if (checkCurrent(computation)) return computation.result!
-    const { appliedIndex: index, current: at } = history
+    const { appliedIndex: index, current: at } = applied
     const before = computation.result && Result.getOrUndefined(computation.result)?.bytes
     let isWritten: () => boolean = constTrue
     const result = Result.try(() => {

@@ -4,17 +4,10 @@
  */
 import { memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
-import type { History } from "../model/History.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
 import type { LiveAnswer, Subscription } from "../model/Machine.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import * as Varints from "../machine/Varints.ts"
-
-/** The changes of the state, after the client's position. `version` is the highest one that the client supports. */
-const ChangesRequest = Schema.TaggedStruct("Changes", {
-  after: Schema.Int,
-  hasState: Schema.Boolean,
-  version: Schema.Natural
-})
 
 /** One state, which includes the entry at `index`. */
 const StateRequest = Schema.TaggedStruct("State", { index: Schema.Natural })
@@ -25,9 +18,7 @@ const AnswersRequest = Schema.TaggedStruct("Answers", { after: Schema.Int, query
 /** A stream that the machine defines itself. */
 const StreamRequest = Schema.TaggedStruct("Stream", { payload: Schema.Uint8Array })
 
-const requestCodec = BinaryCodec.fromSchema(
-  Schema.Union([ChangesRequest, StateRequest, AnswersRequest, StreamRequest])
-)
+const requestCodec = BinaryCodec.fromSchema(Schema.Union([StateRequest, AnswersRequest, StreamRequest]))
 
 export const request: typeof requestCodec = {
   encode: requestCodec.encode,
@@ -46,16 +37,16 @@ const encodeAnswer = memoize(({ bytes, index }: LiveAnswer) => answerItem.encode
 
 /** Serves each new answer to a remote client, whose last one is from the state at `after`. */
 export const openAnswers = (
-  history: History,
+  applied: AppliedState,
   answers: Subscription<LiveAnswer>,
   after: number,
   onReady: () => void
 ): Subscription => {
-  const stopWaiting = history.onReached(after, onReady)
+  const stopWaiting = applied.onReached(after, onReady)
   return {
     next: () => {
       // A node that is behind the one before has no answer until it has applied the same entries.
-      const answer = history.appliedIndex < after ? undefined : answers.next()
+      const answer = applied.appliedIndex < after ? undefined : answers.next()
       return answer && encodeAnswer(answer)
     },
     close: () => {

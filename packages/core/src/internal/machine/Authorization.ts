@@ -13,7 +13,7 @@ import {
 } from "../calls/Channel.ts"
 import * as CallerHeader from "../model/CallerHeader.ts"
 import { type Guard, sessionCall, type Tagged } from "../model/Machine.ts"
-import type { History, StateAt } from "../model/History.ts"
+import type { AppliedState, StateAt } from "../model/AppliedState.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import type { AnyDefinition, Implementation } from "./Implementation.ts"
 
@@ -45,7 +45,7 @@ export const makeGuard = (
   const hasRoles = Object.values(commands).some(({ role }) => role !== undefined)
   if (authorize === undefined && !hasRoles && previous?.internals.implementation.machine.guard === undefined)
     return undefined
-  return (history, caller, command) => {
+  return (applied, caller, command) => {
     const { role } = caller
     if (role !== undefined) {
       const { at, variants } = implementation()
@@ -56,7 +56,7 @@ export const makeGuard = (
       const needed = called?.role ?? "writer"
       if (!CertificateRole.includes(role, needed)) return new Forbidden({ role, needed })
     }
-    return checkAccess(implementation(), history.current, caller, command)
+    return checkAccess(implementation(), applied.current, caller, command)
   }
 }
 
@@ -70,8 +70,8 @@ export const around = (implementation: Implementation, node: LocalChannel, sessi
 
   const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
     const { read, view } = node.local()
-    const check = (history: History) =>
-      tryEager(() => guard(history, caller, () => codec.decode(command)), invalidCommand)
+    const check = (applied: AppliedState) =>
+      tryEager(() => guard(applied, caller, () => codec.decode(command)), invalidCommand)
     const send = () =>
       Effect.flatMapEager(
         tryEager(() => (hasAuthorize ? CallerHeader.insert(caller, command) : command), invalidCommand),
@@ -133,8 +133,8 @@ export const readAs =
   (implementation: Implementation, { read }: LocalState, caller: Caller.Caller): LocalState["read"] =>
   (f, options) =>
     Effect.flatten(
-      read((history) => {
-        const denial = checkAccess(implementation, history.current, caller)
-        return denial === undefined ? Effect.succeed(f(history)) : Effect.fail(fromReason(denial))
+      read((applied) => {
+        const denial = checkAccess(implementation, applied.current, caller)
+        return denial === undefined ? Effect.succeed(f(applied)) : Effect.fail(fromReason(denial))
       }, options)
     )

@@ -40,7 +40,7 @@ import {
   type WrittenDefinition
 } from "./Implementation.ts"
 import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
-import type { StateAt } from "../model/History.ts"
+import type { StateAt } from "../model/AppliedState.ts"
 import * as Inheritance from "./Inheritance.ts"
 import * as Instance from "./Instance.ts"
 import * as RemoteState from "../live/RemoteState.ts"
@@ -329,14 +329,14 @@ export const compile = (name: string, written: WrittenDefinition): Implementatio
       validate: Instance.isSchema(definition.state) ? undefined : definition.state.validate,
       guard: Authorization.makeGuard(definition, () => implementation),
       hasAuthorize: definition.authorize !== undefined,
-      ask: (history, bytes, caller) => {
+      ask: (applied, bytes, caller) => {
         const asked = codecs.query.decode(bytes)
         const denial =
-          caller && Authorization.checkAccess(implementation, history.current, caller, () => asked)
+          caller && Authorization.checkAccess(implementation, applied.current, caller, () => asked)
         if (denial !== undefined) throw denial
         return asked._tag === stateQuery
-          ? RemoteState.firstItem(history, implementation.stateCodec)
-          : answer(history.current, asked)
+          ? RemoteState.firstItem(applied, implementation.stateCodec)
+          : answer(applied.current, asked)
       },
       onDisk: onDiskOf(definition),
       migrations: onDiskOf(definition)?.migrations,

@@ -114,7 +114,7 @@ export interface Previous {
 }
 
 type Tags<Item> = Item extends { readonly _tag: infer Tag extends string } ? Tag : never
-type OwnMethods<P extends Previous> = Omit<P["~types"]["methods"], "state" | "changes">
+type OwnMethods<P extends Previous> = Omit<P["~types"]["methods"], "state">
 type QueryNames<Methods> = {
   [K in keyof Methods]: Methods[K] extends { readonly changes: unknown } ? K : never
 }[keyof Methods]
@@ -132,7 +132,7 @@ export type Inherited<
   Names extends PropertyKey
 > = P extends Previous
   ? Kind extends "methods"
-    ? Omit<P["~types"]["methods"], Names | "state" | "changes">
+    ? Omit<P["~types"]["methods"], Names | "state">
     : Exclude<Extract<P["~types"][Kind], { readonly _tag: string }>, { readonly _tag: Names }>
   : Kind extends "methods"
     ? unknown
@@ -151,7 +151,7 @@ export type Droppable<P> = P extends Previous
 /** The Schema or Structure of a version: its own `S`, or one like that of the previous version. */
 export type Form<S, P> = [S] extends [undefined]
   ? P extends { readonly "~types": { readonly state: infer State; readonly methods: infer Methods } }
-    ? "changes" extends keyof Methods
+    ? "state" extends keyof Methods
       ? Schema.Codec<State, unknown> &
           ([State] extends [Record<string, unknown>]
             ? { readonly fields: Record<Keys<State>, unknown> }

@@ -7,8 +7,6 @@ import type { AnyDefinition, AnySchemas } from "./Implementation.ts"
 import { isSchema } from "./Instance.ts"
 import { describe } from "./Results.ts"
 
-const reservedNames = ["state", "changes"]
-
 const definitionKeys = [
   "state",
   "initial",
@@ -96,7 +94,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
   const methods = [commands, jobs, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
     checkMethod(`${name}: "${tag}"`, schemas)
-    if (reservedNames.includes(tag))
+    if (tag === "state")
       throw new Error(
         `${name}: every machine has a method "${tag}"; use another name for the command or query`
       )
@@ -111,7 +109,5 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     for (const [tag, method] of Object.entries<AnySchemas>(definition[kind] ?? {}))
       checkFunction(`${name}: "${tag}"`, method, handlerNames[kind])
   if (Object.keys(streams ?? {}).length > 0 && isSchema(state))
-    throw new Error(
-      `${name}: streams need a Structure as the state; with a Schema, use changes() of the machine or of a query`
-    )
+    throw new Error(`${name}: streams need a Structure as the state; with a Schema, use changes() of a query`)
 }

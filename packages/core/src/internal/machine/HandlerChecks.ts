@@ -38,7 +38,7 @@ export const around = (
     const before = instance.view().current
     try {
       return Nondeterminism.observe(handle, (source) => {
-        // Publishing the new state resumes the fibers of `changes` at once. They are no part of the handler.
+        // Publishing the new state resumes the fibers of live queries at once. They are no part of the handler.
         if (instance.view().current === before) sources.push(source)
       })
     } finally {
@@ -72,9 +72,9 @@ export const around = (
   }
 
   let stride = 1
-  const apply: typeof instance.apply = (command, meta, bytes) => {
+  const apply: typeof instance.apply = (command, meta) => {
     const handler = `the handler of ${command._tag}`
-    const run = () => deterministic(handler, () => instance.apply(command, meta, bytes))
+    const run = () => deterministic(handler, () => instance.apply(command, meta))
     if (!isImmutable || meta.index % stride !== 0) return run()
     const checkUnchanged = watch(handler)
     try {

@@ -8,7 +8,7 @@ import type { Caller } from "../../Caller.ts"
 import type { Migrations, OnDisk } from "../../OnDisk.ts"
 import type { RaftErrorReason } from "../../RaftError.ts"
 import type { ApplyMeta } from "./ApplyMeta.ts"
-import type { History } from "./History.ts"
+import type { AppliedState } from "./AppliedState.ts"
 import type { LogIndex } from "./LogIndex.ts"
 import type { MachineId } from "./MachineId.ts"
 import type { Signature } from "./Signature.ts"
@@ -57,16 +57,15 @@ export interface CommandResult extends Exit {
 /** A running copy of a state machine. Used by one fiber. All functions are synchronous. */
 export interface Instance {
   /**
-   * Applies one command. Throws only {@link CommandDefect}; an error on one node occurs on all nodes. `bytes` is the
-   * encoded command, if it was decoded from the log. It is a view that must be copied if it is kept.
+   * Applies one command. Throws only {@link CommandDefect}; an error on one node occurs on all nodes.
    */
-  readonly apply: (command: Tagged, meta: ApplyMeta, bytes?: Uint8Array) => CommandResult
+  readonly apply: (command: Tagged, meta: ApplyMeta) => CommandResult
 
   /** Called before each entry is applied, also before one without a command. */
   readonly onEntry: (index: LogIndex) => void
 
   /** The current state for reads, which must neither modify nor keep it. */
-  readonly view: () => History
+  readonly view: () => AppliedState
 
   /**
    * Returns the current state in chunks. Must be cheap to call, and later commands must not change the chunks, even
@@ -230,7 +229,7 @@ export interface Machine {
   /** The name of an item's command or job. */
   readonly nameItem: (isJob: boolean, bytes: Uint8Array) => string
   /** Answers an encoded query; throws if it is invalid. */
-  readonly ask: (history: History, query: Uint8Array, caller?: Caller) => Uint8Array
+  readonly ask: (applied: AppliedState, query: Uint8Array, caller?: Caller) => Uint8Array
   /** Absent if every client may do everything: there is no `authorize`, and no command needs a `role`. */
   readonly guard?: Guard | undefined
   /**
@@ -250,4 +249,4 @@ export const sessionCall = { _tag: "~Session" } as const
  * Why a caller may not propose a command or a {@link sessionCall}. It keeps denied commands out of the log; `apply` checks
  * again. `call` is evaluated only if it is needed.
  */
-export type Guard = (history: History, caller: Caller, call: () => Tagged) => RaftErrorReason | undefined
+export type Guard = (applied: AppliedState, caller: Caller, call: () => Tagged) => RaftErrorReason | undefined

@@ -3,7 +3,7 @@ import type * as Effect from "effect/Effect"
 import { MachineNotActive, type RaftErrorReason } from "../../RaftError.ts"
 import * as Reads from "../calls/Reads.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
-import type { History } from "../model/History.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
 import type { Machine } from "../model/Machine.ts"
 import type { MachineStatus, ScheduledItem } from "../model/RaftStatus.ts"
 import * as Scheduler from "../schedule/Scheduler.ts"
@@ -17,7 +17,10 @@ export interface HostedMachine {
   readonly replica: Replica
   readonly scheduler: Scheduler.Scheduler
   /** Calls `f` with the state: after a quorum round or under a lease, or without `options` with whatever is applied. */
-  readonly read: <A>(f: (history: History) => A, options?: Reads.Options) => Effect.Effect<A, RaftErrorReason>
+  readonly read: <A>(
+    f: (applied: AppliedState) => A,
+    options?: Reads.Options
+  ) => Effect.Effect<A, RaftErrorReason>
   readonly status: () => MachineStatus
   /** The first items of its schedule. */
   readonly scheduled: (limit: number) => ReadonlyArray<ScheduledItem>

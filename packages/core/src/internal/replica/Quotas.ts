@@ -152,7 +152,6 @@ const watch = (resource: Resource, node: QuotaNode, applier: Applier, calls: Pro
     const index = applier.appliedIndex()
     yield* check
     if (requestCollection !== undefined && isNearQuota) {
-      if (usedBytes >= quotaBytes) for (const replica of replicas) replica.view().compact()
       // An idle process does not collect, so it would never find that there is room again.
       yield* requestCollection
       yield* Effect.sleep(measureMillis)

@@ -12,7 +12,7 @@ import { BinaryTooOld, CommandFailed, IncompatibleSchema, messageOf } from "../.
 import type { Applied } from "../calls/Proposals.ts"
 import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
 import * as ErrorText from "../model/ErrorText.ts"
-import type { History } from "../model/History.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
 import * as LocalCause from "../model/LocalCause.ts"
 import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
@@ -82,7 +82,7 @@ export interface Replica {
    * a session's entry, `true` if it has removed an item of the schedule, and otherwise `undefined`. `decoded` is the entry's command, if the newest version has decoded it.
    */
   readonly apply: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => unknown
-  readonly view: () => History
+  readonly view: () => AppliedState
   readonly subscribe: Subscribe
   readonly liveQueries: () => LiveQueries
   /** What an `Upgrade` entry without scripts does. */
@@ -182,7 +182,7 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
         decoded !== undefined && version === supported
           ? decoded
           : (machine.decodeAt?.(version, bytes) ?? machine.command.decode(bytes))
-      result = instance.apply(command, isFull ? { ...meta, overQuota } : meta, bytes)
+      result = instance.apply(command, isFull ? { ...meta, overQuota } : meta)
       planner.end(!result.isError)
     } catch (cause) {
       const isApplied = cause instanceof MissingReply

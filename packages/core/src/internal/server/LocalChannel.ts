@@ -112,7 +112,7 @@ const makeQuery =
           )
         )
       : Effect.flatten(
-          read((history) => tryEager(() => machine.ask(history, query, caller), invalidQuery), options)
+          read((applied) => tryEager(() => machine.ask(applied, query, caller), invalidQuery), options)
         )
 
 /** An answer is taken when the consumer asks for it, so a slow one gets only the latest. */

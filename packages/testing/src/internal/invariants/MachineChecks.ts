@@ -176,10 +176,10 @@ const makeForMachine = (
       })
       return {
         ...checked,
-        apply: (command, meta, bytes) => {
+        apply: (command, meta) => {
           latest.set(nodeId, { instance, command, index: meta.index })
           try {
-            const reply = checked.apply(command, meta, bytes)
+            const reply = checked.apply(command, meta)
             // A state on disk cannot be migrated just to look at it.
             const hasNewestForm =
               internals.machine.onDisk === undefined || meta.machineVersion === internals.machine.version

@@ -49,11 +49,11 @@ export class ScheduleCheck {
     ...machine,
     make: () => {
       const instance = machine.make()
-      const apply: Instance["apply"] = (command, meta, bytes) => {
-        if (meta.index <= this.last.index) return instance.apply(command, meta, bytes)
+      const apply: Instance["apply"] = (command, meta) => {
+        if (meta.index <= this.last.index) return instance.apply(command, meta)
         const steps: Array<Item | string> = []
         try {
-          const result = instance.apply(command, record(machine, meta as CommandMeta, steps), bytes)
+          const result = instance.apply(command, record(machine, meta as CommandMeta, steps))
           if (!result.isError) this.steps = steps
           return result
         } catch (cause) {

@@ -56,7 +56,7 @@ export interface Turn<State, Command> {
 }
 
 /**
- * The methods of a state machine that return a stream.
+ * The methods of a state machine that return a stream, and the `changes` of its queries.
  *
  * @category models
  * @since 0.1.0
@@ -65,6 +65,11 @@ export type Streams<Methods> = {
   readonly [
     K in keyof Methods as Methods[K] extends (...args: never) => Stream.Stream<unknown, unknown> ? K : never
   ]: Methods[K]
+} & {
+  readonly [K in keyof Methods as "changes" extends keyof Methods[K] ? K : never]: Pick<
+    Methods[K],
+    "changes" & keyof Methods[K]
+  >
 }
 
 /**
