@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import type { RaftConfig } from "../../src/RaftConfig.ts"
 import type { RaftError } from "../../src/RaftError.ts"
 import { Heap } from "../../src/RaftNode.ts"
+import * as Signature from "../../src/internal/model/Signature.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
@@ -87,6 +88,18 @@ it.effect("over the quota, commands fail also after a restart, while reads, time
     assert.strictEqual(yield* notes.state(), 1)
   })
 )
+
+it("freesSpace is part of the signature, because a replay depends on it", () => {
+  const [before, after] = [false, true].map((freesSpace) => {
+    class Edited extends StateMachine.Service<Edited>()("test/Edited", {
+      state: Schema.Int,
+      initial: 0,
+      commands: { Clear: { freesSpace, apply: () => ({ state: 0 }) } }
+    }) {}
+    return Edited.internals.implementation.machine.signatures()[0]!
+  })
+  assert.strictEqual(Signature.difference(before!, after!)?.path, "commands.Clear.freesSpace")
+})
 
 it.effect("nodes that cannot measure their heap clear the alarm that they find in their data", () =>
   Effect.gen(function* () {

@@ -367,7 +367,9 @@ const toSignature = (
   version: number
 ): Signature.Signature =>
   [
-    ...Object.entries(commands).map(([tag, schemas]) => Variants.toSignature(`commands.${tag}`, schemas)),
+    ...Object.entries(commands).map(([tag, schemas]) =>
+      Variants.toCommandSignature(`commands.${tag}`, schemas)
+    ),
     ...Object.entries(jobs).map(([tag, schemas]) => Variants.toSignature(`jobs.${tag}`, schemas))
   ].reduce(
     (signature, method) => Object.assign(signature, method),

@@ -43,6 +43,15 @@ export const toSignature = (path: string, schemas: AnySchemas): Signature.Signat
   })
 })
 
+/** `freesSpace` decides whether an entry is applied, so nodes must agree on it. It makes no new variant for clients. */
+export const toCommandSignature = (
+  path: string,
+  command: AnySchemas & { readonly freesSpace?: boolean }
+): Signature.Signature => ({
+  ...toSignature(path, command),
+  ...(command.freesSpace === true && { [`${path}.freesSpace`]: "true" })
+})
+
 /**
  * Whether a client with the earlier Schemas reads the later success correctly. The bytes of a value do not name its type, so
  * the only differences may be added fields, and optional ones that are gone.
