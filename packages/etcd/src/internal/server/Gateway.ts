@@ -84,6 +84,10 @@ const parseAll = (codec: Codec<object>, text: string) =>
 const encoder = new TextEncoder()
 const lineOf = (json: object) => encoder.encode(`${JSON.stringify(json)}\n`)
 
+/** As bytes, because an unsent string stays in memory next to the socket's copy of it, and only one would be counted. */
+const toResponse = (json: object) =>
+  HttpServerResponse.uint8Array(Buffer.from(JSON.stringify(json)), { contentType: "application/json" })
+
 /** One JSON document. A chunk is encoded when the previous one has been sent. */
 const encodeRange = (
   { chunks, rest }: LargeRanges.LargeRange,
@@ -163,7 +167,7 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, routes, vers
     if ("unary" in route) {
       const response = yield* route.unary(yield* parse(method.request(), body), call)
       const range = LargeRanges.split(response)
-      if (range === undefined) return HttpServerResponse.jsonUnsafe(toJson(response))
+      if (range === undefined) return toResponse(toJson(response))
       account.add(range.bytes)
       return HttpServerResponse.stream(encodeRange(range, toJson), { contentType: "application/json" })
     }
