@@ -5,17 +5,21 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { promisify } from "node:util"
 
-it("a state that outgrows a small heap is refused, can be backed up, and grows again after a delete", async ({
-  signal
-}) => {
-  const root = mkdtempSync(join(tmpdir(), "quota-"))
-  onTestFinished(() => rmSync(root, { recursive: true }))
-  const args = [
-    "--max-old-space-size=256",
-    join(import.meta.dirname, "support/FillHeap.ts"),
-    join(root, "node")
-  ]
-  const { stdout } = await promisify(execFile)(process.execPath, args, { signal })
-  assert.match(stdout, /^QuotaExceeded after \d{3,} notes$/m)
-  assert.match(stdout, /^1 note after the alarm$/m)
-}, 180_000)
+it.for(["text", "bytes"])(
+  "a state of %s that outgrows a small heap is refused, can be backed up, and grows again after a delete",
+  { timeout: 180_000 },
+  async (kind, { signal }) => {
+    const root = mkdtempSync(join(tmpdir(), "quota-"))
+    onTestFinished(() => rmSync(root, { recursive: true }))
+    const args = [
+      "--max-old-space-size=256",
+      join(import.meta.dirname, "support/FillHeap.ts"),
+      join(root, "node"),
+      kind
+    ]
+    const { stderr, stdout } = await promisify(execFile)(process.execPath, args, { signal })
+    assert.match(stdout, /^QuotaExceeded after \d{3,} notes$/m)
+    assert.match(stdout, /^1 note after the alarm$/m)
+    assert.notInclude(stderr, "ExperimentalWarning")
+  }
+)

@@ -4,6 +4,7 @@
  */
 import { Heap } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import { getHeapStatistics } from "node:v8"
@@ -16,11 +17,33 @@ const readLimitBytes = (): number => {
   return Math.min(getHeapStatistics().heap_size_limit, Number(mebibytes ?? Infinity) * 1024 * 1024)
 }
 
+/**
+ * The contents of a `Uint8Array` lie outside the heap, and a state of them would grow until the kernel ends the process.
+ * So they count, except for this much, which the node's own buffers may take: no command could free those.
+ */
+const ownBufferBytes = 256 * 1024 * 1024
+
+const measureUsedBytes = (): number => {
+  const statistics = getHeapStatistics()
+  return statistics.used_heap_size + Math.max(0, statistics.external_memory - ownBufferBytes)
+}
+
+/** Node warns during the first call that the function is experimental, which an operator can do nothing about. */
+const measureMemoryQuietly = (): Promise<unknown> => {
+  const original = Object.getOwnPropertyDescriptor(process, "emitWarning")!
+  process.emitWarning = constVoid
+  try {
+    return measureMemory()
+  } finally {
+    Object.defineProperty(process, "emitWarning", original)
+  }
+}
+
 const make = Effect.gen(function* () {
   let usedBytes = 0
   // Only a major collection finalizes objects. A `PerformanceObserver` would also be called for every minor one.
   const collections = new FinalizationRegistry<void>(() => {
-    usedBytes = getHeapStatistics().used_heap_size
+    usedBytes = measureUsedBytes()
     watchNextCollection()
   })
   const watchNextCollection = (): void => collections.register({}, undefined, collections)
@@ -32,7 +55,7 @@ const make = Effect.gen(function* () {
   // an election.
   const requested = yield* Latch.make()
   yield* requested.await.pipe(
-    Effect.andThen(Effect.promise(() => measureMemory())),
+    Effect.andThen(Effect.promise(measureMemoryQuietly)),
     Effect.andThen(requested.close),
     Effect.forever,
     Effect.forkScoped

@@ -4,23 +4,27 @@ import * as StateMachine from "@effect-raft/core/StateMachine"
 import { Console, Effect, HashMap, Schedule, Schema, Stream } from "effect"
 import * as NodeRaft from "../../src/NodeRaft.ts"
 
+const Content = Schema.Union([Schema.String, Schema.Uint8Array])
+
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
-  state: Schema.HashMap(Schema.Int, Schema.String),
+  state: Schema.HashMap(Schema.Int, Content),
   initial: HashMap.empty(),
   commands: {
     Add: {
-      payload: { text: Schema.String },
-      apply: (notes, { text }, { index }) => ({ state: HashMap.set(notes, index, text) })
+      payload: { content: Content },
+      apply: (notes, { content }, { index }) => ({ state: HashMap.set(notes, index, content) })
     },
-    Clear: { freesSpace: true, apply: () => ({ state: HashMap.empty<number, string>() }) }
+    Clear: { freesSpace: true, apply: () => ({ state: HashMap.empty<number, typeof Content.Type>() }) }
   },
   queries: { Count: { success: Schema.Int, read: (notes) => HashMap.size(notes) } }
 }) {}
 
 const program = Effect.gen(function* () {
   const notes = yield* Notes
-  const add = notes.Add({ text: "x".repeat(65_536) })
-  const { reason } = yield* Effect.flip(Effect.forever(add))
+  const add = notes.Add({
+    content: process.argv[3] === "bytes" ? new Uint8Array(524_288) : "x".repeat(65_536)
+  })
+  const { reason } = yield* Effect.flip(Effect.repeat(add, { times: 3000 }))
   yield* Console.log(`${reason._tag} after ${yield* notes.Count()} notes`)
   const node = yield* RaftNode
   yield* Effect.scoped(Effect.flatMap(node.backup, ({ bytes }) => Stream.runDrain(bytes)))
