@@ -1,7 +1,9 @@
 /** Who learns what about an exception in a handler. */
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { expect, it } from "@effect/vitest"
 import { Cause, Context, Effect, Layer, Logger, Schema } from "effect"
 import { TestClock } from "effect/testing"
+import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 import { RaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 
@@ -85,6 +87,37 @@ it.effect("a node that a Structure's handler stops logs the stack trace and the 
     expect(place).toMatch(frame)
   })
 )
+
+class Guarded extends StateMachine.Service<Guarded>()("test/Guarded", {
+  state: Schema.Int,
+  initial: 0,
+  authorize: () => findPrice(hostile),
+  commands: { Touch: { apply: (state) => ({ state }) } }
+}) {}
+
+it.effect("a query, live query or authorize that throws for a client is logged, once a second", () => {
+  const entries: Array<string> = []
+  return Effect.gen(function* () {
+    const cluster = yield* RaftTest.make([Till, Guarded])
+    yield* cluster.client(Till).state()
+    const { clientService } = cluster.node(cluster.nodeIds[0]!)
+    const query = Till.internals.implementation.machine.query.encode({ _tag: "Price", ...hostile })
+    const request = RemoteStreams.request.encode({ _tag: "Answers", after: -1, query })
+    const command = Guarded.internals.implementation.machine.command.encode({ _tag: "Touch" })
+    const calls = [
+      [Till.key, { _tag: "Query", consistency: "stale", query }],
+      [Till.key, { _tag: "Subscribe", creditBytes: 1000, request }],
+      [Guarded.key, { _tag: "Propose", command }]
+    ] as const
+    yield* cluster.advance("1 second")
+    for (const [machineName, call] of calls) {
+      clientService.accept({ machineName, answer: () => {} }).take([1, 2, 3].map((id) => ({ ...call, id })))
+      yield* cluster.advance("2 seconds")
+      const logged = entries.splice(0).filter((entry) => entry.includes(escaped))
+      expect(logged).toEqual([expect.stringMatching(frame)])
+    }
+  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void entries.push(String(message)))])))
+})
 
 it.effect("a job that dies is logged with its stack trace and the escaped text", () =>
   Effect.gen(function* () {

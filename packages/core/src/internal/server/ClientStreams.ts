@@ -38,9 +38,12 @@ type Node = Pick<RunningNode, "failure" | "fork" | "health" | "nowMillis" | "sto
 
 type Client = Omit<AcceptOptions, "machineName">
 
+/** Called when the node refuses or ends a stream. */
+type OnEnd = (reason: RaftErrorReason) => void
+
 /** The streams of all remote clients of a node. */
 export interface ClientStreams {
-  readonly accept: (client: Client, subscribe: Subscribe) => ConnectionStreams
+  readonly accept: (client: Client, subscribe: Subscribe, onEnd?: OnEnd) => ConnectionStreams
 }
 
 /** Serves streams until the Scope closes or the node stops. Then all streams end with the reason. */
@@ -108,7 +111,7 @@ export const make = (node: Node, config: ResolvedConfig): Effect.Effect<ClientSt
       hasStreams.await.pipe(Effect.andThen(Effect.sleep(everyMillis)), Effect.andThen(task), Effect.forever)
     yield* node.fork("clientStreamsIfOutdated", whileThereAreStreams(electionTimeoutMillis, endIfOutdated))
     yield* node.fork("clientStreamsPoll", whileThereAreStreams(pollIntervalMillis, poll))
-    return { accept: (client, subscribe) => new ConnectionStreams(owner, client, subscribe) }
+    return { accept: (client, subscribe, onEnd) => new ConnectionStreams(owner, client, subscribe, onEnd) }
   })
 
 interface StreamsOwner {
@@ -127,12 +130,14 @@ export class ConnectionStreams {
   private readonly owner: StreamsOwner
   private readonly client: Client
   private readonly openSubscription: Subscribe
+  private readonly onEnd: OnEnd | undefined
   private readonly streams = new Map<number, ServedStream>()
   /** Streams that may have an item to send. */
   private ready: Array<ServedStream> = []
   private isQueued = false
 
-  constructor(owner: StreamsOwner, client: Client, subscribe: Subscribe) {
+  constructor(owner: StreamsOwner, client: Client, subscribe: Subscribe, onEnd?: OnEnd) {
+    this.onEnd = onEnd
     this.openSubscription = subscribe
     this.owner = owner
     this.client = client
@@ -151,7 +156,7 @@ export class ConnectionStreams {
     const { id } = request
     const stream = new ServedStream(id, request.creditBytes, (ready) => this.enqueue(ready))
     const refusal = this.checkCapacity(id) ?? this.open(stream, request.request)
-    if (refusal !== undefined) return this.client.answer({ _tag: "End", id, reason: refusal })
+    if (refusal !== undefined) return this.sendEnd(id, refusal)
     this.streams.set(id, stream)
     this.owner.onOpened(this)
     stream.onReady()
@@ -183,7 +188,12 @@ export class ConnectionStreams {
   /** Ends a stream that the client has not cancelled. */
   private end(stream: ServedStream, reason: RaftErrorReason): void {
     this.close(stream)
-    this.client.answer({ _tag: "End", id: stream.id, reason })
+    this.sendEnd(stream.id, reason)
+  }
+
+  private sendEnd(id: number, reason: RaftErrorReason): void {
+    this.onEnd?.(reason)
+    this.client.answer({ _tag: "End", id, reason })
   }
 
   endAll(reason: RaftErrorReason): void {
