@@ -29,16 +29,16 @@ export const load = Effect.fnUntraced(function* <E>(
   machines: ReadonlyArray<{ readonly key: string }>
 ): Effect.fn.Return<number, BackupError | E, Digest> {
   const known = (machines as unknown as ReadonlyArray<MachineClass>).map(({ internals }) => internals.machine)
-  const restoration = yield* attempt(() => beginRestore(known, header.snapshot))
+  const restoration = yield* tryLoad(() => beginRestore(known, header.snapshot))
   let bytes = 0
   yield* Stream.runForEach(contents, (chunk) =>
-    attempt(() => {
+    tryLoad(() => {
       bytes += chunk.byteLength
       restoration.add(chunk)
       while (restoration.step?.() === true);
     })
   )
-  yield* attempt(restoration.finish)
+  yield* tryLoad(restoration.finish)
   return bytes
 })
 
@@ -52,7 +52,7 @@ const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
     const signature = machine?.signatures()[version]
     if (signature && signatureHash !== undefined && signatureHash !== Signature.hash(signature))
       throw new Error(`it was written with other Schemas for version ${version} of ${name}`)
-    return machine ?? ignoreState(name, version)
+    return machine ?? makePlaceholder(name, version)
   })
   const replicas = new Replicas(machines)
   const restoration = replicas.restore(meta)
@@ -63,7 +63,7 @@ const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
   return { ...restoration, finish }
 }
 
-/** A command that cannot be decoded stops every node when it is due. One of an earlier version only fails. */
+/** A command that cannot be decoded stops every node when it is due. A command of an earlier version only fails. */
 const checkCommands = ({ machine, schedule, version }: Replica): void => {
   for (const item of schedule.all()) {
     if (item.isJob) continue
@@ -81,7 +81,7 @@ const checkCommands = ({ machine, schedule, version }: Replica): void => {
 }
 
 /** Stands in for a state machine that the caller does not have. */
-const ignoreState = (name: string, version: number): Machine => {
+const makePlaceholder = (name: string, version: number): Machine => {
   const restore = () => ({ add: constVoid, finish: constVoid })
   const { machine } = compile(name, {
     state: Schema.Null,
@@ -91,7 +91,7 @@ const ignoreState = (name: string, version: number): Machine => {
   return { ...machine, version, make: () => ({ ...machine.make(), restore }) }
 }
 
-const attempt = <A>(use: () => A): Effect.Effect<A, BackupError> =>
+const tryLoad = <A>(use: () => A): Effect.Effect<A, BackupError> =>
   Effect.try({
     try: use,
     catch: (cause) => new BackupError({ reason: new Unloadable({ detail: messageOf(cause) }) })

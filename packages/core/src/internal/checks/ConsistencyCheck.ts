@@ -46,9 +46,9 @@ export interface ConsistencyCheck {
   /** The state was restored from a snapshot. `timestampMillis` is that of its last entry. */
   readonly onRestored: (timestampMillis: number) => void
   readonly onReport: (from: NodeId, report: ReportAt) => void
-  /** This node is now checked, so its last digests count. */
+  /** Call it when the start check has passed: sends the last digests again, which now count at the peers. */
   readonly onChecked: () => void
-  /** The latest ones, oldest first. */
+  /** The latest rounds, oldest first. */
   readonly rounds: SubscriptionRef.SubscriptionRef<ReadonlyArray<Round>>
   readonly isComputing: () => boolean
   readonly run: Effect.Effect<never, StateDiverged>
@@ -58,14 +58,14 @@ export interface Options {
   readonly self: NodeId
   readonly intervalMillis: number
   readonly electionTimeoutMillis: number
-  /** The entries up to it were committed before this node started, so its peers no longer have digests for them. */
+  /** The entries up to this index were committed before this node started, so its peers no longer have digests for them. */
   readonly replayedIndex: number
   readonly nowMillis: () => number
   readonly membership: () => Membership.Membership
   readonly isChecked: () => boolean
   /** Sends the digests to every other member. */
   readonly broadcast: (report: ReportAt) => void
-  /** A majority has these digests. */
+  /** Called when a majority has the same digests as this node. */
   readonly onConfirmed: (digests: RecordedDigests) => void
   /** Whether this node differs from a voter, and no majority shares its state. */
   readonly setDiverged: (isDiverged: boolean) => void
@@ -74,10 +74,16 @@ export interface Options {
   readonly compareV8: (peers: ReadonlyArray<NodeId>) => V8Version.Difference | undefined
 }
 
-/** When several nodes start at once, a slow member answers for one entry while the others are at a later one. */
+/**
+ * How many rounds a node remembers.
+ * When several nodes start at once, a slow member answers for one entry while the others are at a later one.
+ */
 const keptRounds = 8
 
-/** A node that is not ready gets no commands that would begin a new round, and the digests that confirm it may just be lost. */
+/**
+ * How often a node whose state is disputed asks for a new round. It is not ready, so it gets no commands that would
+ * begin one, and the digests that confirm its state may just be lost.
+ */
 const recheckMillis = 60_000
 
 /** Whether the wait for the peers has timed out. A peer may need longer than this node for its digests. */
@@ -103,10 +109,10 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
   let disputed: Round | undefined
   let recheckedMillis = Number.NEGATIVE_INFINITY
 
-  const nextAfter = (timestampMillis: number): number =>
+  const nextIntervalAfter = (timestampMillis: number): number =>
     (Math.floor(timestampMillis / intervalMillis) + 1) * intervalMillis
 
-  const sendLast = (): void => {
+  const sendLastDigests = (): void => {
     const last = own.at(-1)
     if (last !== undefined)
       options.broadcast({ index: last.index, digests: last.digests, isChecked: isChecked() })
@@ -119,7 +125,7 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
     const digests = yield* compute(state, nowMillis)
     own = [...own, { index, term, digests, beganMillis, endedMillis: nowMillis() }].slice(-keptRounds)
     isComputing = Queue.sizeUnsafe(captured) > 0
-    sendLast()
+    sendLastDigests()
   })
 
   const reportsAt = (index: LogIndex) =>
@@ -173,7 +179,7 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
     changed.closeUnsafe()
     const current = own.map((round) => ({ ...round, reports: reportsAt(round.index) }))
     if (isChecked()) yield* Effect.forEach(current, judge, { discard: true })
-    // Not at the first difference: the digests of the members that agree may still be under way.
+    // The node counts as diverged only after the timeout: digests of members that agree may still be under way.
     options.setDiverged(disputed !== undefined && isOver(disputed, nowMillis(), electionTimeoutMillis))
     if (disputed !== undefined) recheckIfDue(current.at(-1)!)
     yield* SubscriptionRef.set(rounds, current)
@@ -182,18 +188,18 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
   return {
     onApplied: ({ index, kind, term, timestampMillis }, capture) => {
       if (timestampMillis < nextMillis && kind !== "Check") return
-      nextMillis = nextAfter(timestampMillis)
+      nextMillis = nextIntervalAfter(timestampMillis)
       if (index <= options.replayedIndex || (isComputing && kind !== "Check")) return
       isComputing = true
       Queue.offerUnsafe(captured, { index, term, state: capture() })
     },
     onRestored: (timestampMillis) => {
-      nextMillis = nextAfter(timestampMillis)
+      nextMillis = nextIntervalAfter(timestampMillis)
     },
     onReport: (from, report) => {
       const earlier = received.get(from)?.filter(({ index }) => index !== report.index) ?? []
       const reports = [...earlier, report]
-      // A node that lags by more than the kept rounds would compare nothing, so the next one that it will reach stays.
+      // A node that lags by more than the kept rounds would compare nothing, so the next report that it will reach stays.
       const next = reports.find(({ index }) => index > (own.at(-1)?.index ?? 0))
       received.set(
         from,
@@ -201,7 +207,7 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
       )
       if (own.some(({ index }) => index === report.index)) changed.openUnsafe()
     },
-    onChecked: sendLast,
+    onChecked: sendLastDigests,
     rounds,
     isComputing: () => isComputing,
     run: Effect.raceFirst(Effect.forever(computeNext), Effect.forever(compareNext))
@@ -212,10 +218,10 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
 export const compute = Effect.fnUntraced(function* (state: Captured, nowMillis: () => number) {
   const digests: Array<MachineDigests[number]> = []
   for (const { machine, steps } of state) {
-    let digest: ReturnType<typeof attempt>
+    let digest: ReturnType<typeof tryDigestStep>
     while (digest === undefined) {
       const beganMillis = nowMillis()
-      digest = attempt(steps)
+      digest = tryDigestStep(steps)
       yield* TimeSlice.restAfter(nowMillis() - beganMillis)
     }
     if (digest !== "Failed") digests.push({ machine, digest })
@@ -224,7 +230,7 @@ export const compute = Effect.fnUntraced(function* (state: Captured, nowMillis: 
 })
 
 /** A state that cannot be read has no digest. The snapshotter reports the problem, and the node continues. */
-const attempt = (steps: Captured[number]["steps"]): number | undefined | "Failed" => {
+const tryDigestStep = (steps: Captured[number]["steps"]): number | undefined | "Failed" => {
   try {
     return steps()
   } catch {

@@ -1,5 +1,5 @@
 /**
- * What follows from the digests that members have computed after the same entry.
+ * Compares the digests that members have computed after the same entry.
  *
  * A member that has started is *unchecked* until its state is found to be the cluster's. Its digests cannot stop a checked
  * member: two nodes that have replayed the log with the same edited handler would otherwise outvote the last correct one.
@@ -20,13 +20,13 @@ export interface Comparison {
   readonly differing: ReadonlyArray<NodeId>
   /** A machine whose state differs. */
   readonly machine: string | undefined
-  /** A majority, with this node, has its state. */
+  /** Whether a majority, this node included, has this node's state. */
   readonly isConfirmed: boolean
   /** The members that share another state, if they are a majority. */
   readonly outvotedBy: ReadonlyArray<NodeId> | undefined
 }
 
-/** The first machine with different digests. One that has a digest only on one side is not compared. */
+/** The first machine with different digests. A machine with a digest only on one side is not compared. */
 export const findDifference = (one: MachineDigests, other: MachineDigests): string | undefined =>
   one.find(({ digest, machine }) => other.some((each) => each.machine === machine && each.digest !== digest))
     ?.machine

@@ -45,15 +45,15 @@ export const complete = Effect.fnUntraced(function* (
   if (last === undefined || recovery === undefined || snapshotIndex >= recovery.continuesAfter)
     return snapshot
 
-  const attempt = <A>(index: LogEntry.LogEntry["index"], use: () => A) =>
+  const tryAtIndex = <A>(index: LogEntry.LogEntry["index"], use: () => A) =>
     Effect.try({ try: use, catch: (cause) => SnapshotRestorer.failure(index, cause) })
-  const replicas = yield* attempt(last.index, () => new Replicas(machines, disk))
+  const replicas = yield* tryAtIndex(last.index, () => new Replicas(machines, disk))
   if (snapshot !== undefined)
     yield* SnapshotRestorer.make(replicas, snapshots, disk).restore(snapshot.lastIndex, constVoid)
   const savedIndex = (machine: string) => Math.max(snapshotIndex, machine === disk?.machine ? disk.index : 0)
   const checkReplay = Effect.fnUntraced(function* ({ digests, index, v8 }: RecordedDigests) {
     const names = digests.map(({ machine }) => machine).filter((name) => savedIndex(name) < index)
-    const state = yield* attempt(index, () => replicas.digest(names))
+    const state = yield* tryAtIndex(index, () => replicas.digest(names))
     const machine = DigestComparison.findDifference(yield* ConsistencyCheck.compute(state, () => 0), digests)
     if (machine === undefined) return
     const fromIndex = LogIndex.LogIndex.make(savedIndex(machine) + 1)
@@ -69,7 +69,7 @@ export const complete = Effect.fnUntraced(function* (
   for (const each of blocks)
     for (const entry of LogEntry.entries(each)) {
       if (entry.index <= snapshotIndex) continue
-      yield* attempt(entry.index, () => replicas.apply(entry))
+      yield* tryAtIndex(entry.index, () => replicas.apply(entry))
       if (entry.index === recorded?.index) yield* checkReplay(recorded)
     }
 
@@ -80,13 +80,13 @@ export const complete = Effect.fnUntraced(function* (
   const clock = { ...replicas.clock, index: recovery.continuesAfter }
   const describe = (taken: Omit<ReplicasSnapshot, "chunks" | "clock">) =>
     Snapshotter.makeMeta(recovery.by, 0, configurations, { ...taken, clock })
-  const taken = yield* attempt(last.index, replicas.snapshotWithoutDisk)
+  const taken = yield* tryAtIndex(last.index, replicas.snapshotWithoutDisk)
   const meta = describe(taken)
   if (disk !== undefined) yield* disk.commit(() => replicas.position(describe))
   const writer = yield* disk?.markWriter(meta) ?? snapshots.writer({ meta, purpose: "Take" })
   const chunks = taken.chunks[Symbol.iterator]()
   while (true) {
-    const chunk = yield* attempt(last.index, () => chunks.next())
+    const chunk = yield* tryAtIndex(last.index, () => chunks.next())
     if (chunk.done === true) break
     yield* writer.write(chunk.value)
   }

@@ -23,7 +23,7 @@ import { Replicas } from "../replica/Replicas.ts"
 export const hasData = (recovered: RecoveredState): boolean =>
   recovered.snapshot !== undefined || isUsed(recovered)
 
-/** Whether the list has every machine of which there is data. */
+/** Returns an error if the store has data of a machine that `machines` lacks. */
 export const checkNames = (
   recovered: RecoveredState,
   machines: ReadonlyArray<Machine>
@@ -36,7 +36,10 @@ export const checkNames = (
     : new InvalidOptions({ option: "directory", detail: describeMissing(recovered, missing, machines) })
 }
 
-/** `disk` has the files, if a machine has them. */
+/**
+ * Returns an error if the stored data needs a version that was deleted, or whose Schemas have changed. `disk` is
+ * `undefined` if all states are in memory.
+ */
 export const check = (
   recovered: RecoveredState,
   machines: ReadonlyArray<Machine>,
@@ -81,11 +84,12 @@ export const checkFiles = Effect.fnUntraced(function* (
       snapshot.lastIndex,
       constVoid
     )
-  const { lastIndex, machines: [section] = [] } = disk.position?.meta ?? {}
+  const meta = disk.position?.meta
+  const section = meta?.machines?.[0]
   if (!isInDoubt(section)) return
   const differences = yield* Effect.try({
     try: () => onDisk!.compareSchema?.(disk.files.state, section.version) ?? [],
-    catch: (cause) => SnapshotRestorer.failure(lastIndex!, cause)
+    catch: (cause) => SnapshotRestorer.failure(meta!.lastIndex, cause)
   })
   if (differences.length === 0) return
   const detail = differences.join("; ")
@@ -143,7 +147,10 @@ const describeMissing = (
   )
 }
 
-/** A version that the stored data has not reached may still change, for example after a rollback or a failed migration. */
+/**
+ * Compares the stored signatures with those of the machine, up to `highestVersion`. A version that the stored data has
+ * not reached may still change, for example after a rollback or a failed migration.
+ */
 const checkSchemas = (
   { identity, snapshot }: RecoveredState,
   { name, signatures }: Machine,

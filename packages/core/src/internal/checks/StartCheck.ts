@@ -40,7 +40,7 @@ import type { PendingReads } from "../calls/Reads.ts"
 export interface StartCheck {
   /** Call it for every entry that is applied or replayed. */
   readonly onApplied: (entry: EntryId) => void
-  /** Succeeds when the first check has passed. */
+  /** Succeeds when the replay has reached the recorded digests (step 1). */
   readonly replayed: Effect.Effect<void>
   readonly run: (peers: Peers) => Effect.Effect<void, HistoryChanged>
 }
@@ -181,7 +181,7 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
     replayed: Deferred.await(replayed),
     run: Effect.fnUntraced(function* (peers) {
       yield* checkReplay
-      // Before the start ends, so that a single node is ready at once.
+      // The latch opens before `replayed` lets the start end, so that a single node is ready at once.
       if (isOnlyVoter()) yield* node.checked.open
       yield* Deferred.succeed(replayed, undefined)
       if (!node.checked.isOpen()) yield* checkPeers(peers)
@@ -190,7 +190,7 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
   }
 }
 
-/** For the digests and the writes of a node that stops. Supervisors commonly wait 30 seconds. */
+/** How long a stopping node may take to record its digests. Supervisors commonly wait 30 seconds. */
 const stopTimeout = "10 seconds"
 
 /**

@@ -53,13 +53,13 @@ const mergeAll = (batches: ReadonlyArray<WriteBatch>): WriteBatch => batches.red
 export const merge = (first: WriteBatch, second: WriteBatch): WriteBatch => {
   const hardState = second.hardState ?? first.hardState
   const { truncateFrom: cut } = second
-  const kept = cut === undefined ? first.blocks : first.blocks.flatMap((block) => before(block, cut))
+  const kept = cut === undefined ? first.blocks : first.blocks.flatMap((block) => keepBefore(block, cut))
   const mayCutStoredEntries = cut !== undefined && kept.length === 0
   const truncateFrom =
     mayCutStoredEntries && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom
   const base = laterBase(first.base, second.base)
   const committed = laterIndex(first.committed, second.committed)
-  const above = base === undefined ? kept : kept.flatMap((block) => after(block, base.index))
+  const above = base === undefined ? kept : kept.flatMap((block) => keepAfter(block, base.index))
   return {
     ...(hardState === undefined ? undefined : { hardState }),
     ...(truncateFrom === undefined ? undefined : { truncateFrom }),
@@ -80,13 +80,13 @@ const laterIndex = (
 ): LogIndex.LogIndex | undefined =>
   first === undefined || second === undefined ? (second ?? first) : LogIndex.max(first, second)
 
-const after = (block: LogEntry.EntryBlock, index: LogIndex.LogIndex): Array<LogEntry.EntryBlock> => {
+const keepAfter = (block: LogEntry.EntryBlock, index: LogIndex.LogIndex): Array<LogEntry.EntryBlock> => {
   if (block.firstIndex > index) return [block]
   const last = LogEntry.lastIndex(block)
   return last <= index ? [] : [LogEntry.slice(block, LogIndex.plus(index, 1), last)]
 }
 
-const before = (block: LogEntry.EntryBlock, index: LogIndex.LogIndex): Array<LogEntry.EntryBlock> => {
+const keepBefore = (block: LogEntry.EntryBlock, index: LogIndex.LogIndex): Array<LogEntry.EntryBlock> => {
   if (LogEntry.lastIndex(block) < index) return [block]
   return block.firstIndex >= index ? [] : [LogEntry.slice(block, block.firstIndex, LogIndex.plus(index, -1))]
 }

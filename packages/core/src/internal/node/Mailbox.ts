@@ -28,7 +28,7 @@ export interface Mailbox {
   readonly offerMessage: (event: Event) => boolean
   /** Adds a request. Returns `false` if too many wait. */
   readonly offerRequest: (request: Request) => boolean
-  /** Only the actor takes from it: all mail at once, which it then reports to `onTaken`. */
+  /** Only the actor takes from this queue: all mail at once, which it then reports to `onTaken`. */
   readonly queue: Queue.Dequeue<Mail>
   readonly onTaken: (batch: ReadonlyArray<Mail>) => void
   /** Ends the actor. Returns the mail that it has not taken, and its last batch, which a defect may have cut short. */
@@ -37,7 +37,8 @@ export interface Mailbox {
 
 export const make = Effect.fnUntraced(function* (config: ResolvedConfig): Effect.fn.Return<Mailbox> {
   const queue = yield* Queue.unbounded<Mail>()
-  let [messages, requests] = [0, 0]
+  let messages = 0
+  let requests = 0
   let lastBatch: ReadonlyArray<Mail> = []
   return {
     post: (event) => void Queue.offerUnsafe(queue, event),

@@ -103,7 +103,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     owner,
     config,
     store,
-    /** Absent if all states are in memory. */
+    /** The state on disk; absent if all states are in memory. */
     disk,
     /** What the node found in its store when it started. */
     recovered: { identity, bootstrapMembers, digests, history, snapshotIndex, term: state.currentTerm },
@@ -120,14 +120,14 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     /** Identifies this run of the node to its peers. */
     runId: randomNumber(),
     v8: V8Version.read(),
-    /** Only a turn assigns it. */
+    /** The state of the Raft rules. Only a turn assigns it. */
     stateRef,
     /** The state as of the last turn. */
     state: () => MutableRef.get(stateRef),
     mailbox: yield* Mailbox.make(config),
-    /** From the actor to the log writer. */
+    /** The writes that the actor passes to the log writer. */
     writes,
-    /** From the actor to the applier. It keeps only the latest message. */
+    /** Tells the applier what is committed. It keeps only the latest message. */
     applyCh,
     /** Role, term, leader and membership; see {@link announce}. */
     status: yield* SubscriptionRef.make(statusOf(state, false)),

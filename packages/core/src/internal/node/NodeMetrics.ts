@@ -30,7 +30,8 @@ export const withAttributes = <A, E, R>(
 /** Counts elections and changes of the leader until the Scope closes. */
 const countElections = Effect.fnUntraced(function* (node: RunningNode, initialTerm: Term) {
   const counts = { started: 0, leaderChanges: 0 }
-  let [lastTerm, lastLeader] = [initialTerm, null as NodeId | null]
+  let lastTerm = initialTerm
+  let lastLeader: NodeId | null = null
   const count = ({ leader, role, term }: AnnouncedStatus): void => {
     // The only voter of a group becomes the leader in the turn in which it starts the election.
     if (term > lastTerm && (role === "Candidate" || role === "Leader")) counts.started += 1
@@ -115,20 +116,20 @@ export const register = Effect.fnUntraced(function* (
     gauge(RaftMetrics.snapshotBytes, snapshotBytes),
     ...machines.flatMap(({ machine, replica, status }) => {
       const quota = node.quotaOf(replica)
-      const ofMachine = (metric: Metric.Gauge<number>, read: () => number) =>
+      const machineGauge = (metric: Metric.Gauge<number>, read: () => number) =>
         gauge(Metric.withAttributes(metric, { machine: machine.name }), read)
       return [
-        ofMachine(RaftMetrics.machineVersion, replica.version),
+        machineGauge(RaftMetrics.machineVersion, replica.version),
         ...(quota !== undefined && Number.isFinite(quota.quotaBytes)
           ? [
-              ofMachine(RaftMetrics.quotaUsedBytes, quota.usedBytes),
-              ofMachine(RaftMetrics.quotaBytes, () => quota.quotaBytes)
+              machineGauge(RaftMetrics.quotaUsedBytes, quota.usedBytes),
+              machineGauge(RaftMetrics.quotaBytes, () => quota.quotaBytes)
             ]
           : []),
-        ofMachine(RaftMetrics.scheduledItems, () => replica.schedule.size),
-        ofMachine(RaftMetrics.scheduleBytes, () => replica.schedule.bytes),
-        ofMachine(RaftMetrics.scheduleOverdueSeconds, () => status().schedule.overdueMillis / 1000),
-        ofMachine(RaftMetrics.failingJobs, () => status().schedule.failingJobs)
+        machineGauge(RaftMetrics.scheduledItems, () => replica.schedule.size),
+        machineGauge(RaftMetrics.scheduleBytes, () => replica.schedule.bytes),
+        machineGauge(RaftMetrics.scheduleOverdueSeconds, () => status().schedule.overdueMillis / 1000),
+        machineGauge(RaftMetrics.failingJobs, () => status().schedule.failingJobs)
       ]
     })
   ]

@@ -25,7 +25,7 @@ export class Outbox {
 
   private releaseUpTo(durableTicket: number): void {
     const { heldBack } = this
-    // Usually all of them wait for the same write.
+    // Usually all held messages wait for the same write.
     if (heldBack.every(({ ticket }) => ticket > durableTicket)) return
     this.heldBack = heldBack.filter(({ ticket }) => ticket > durableTicket)
     for (const { message, ticket, to } of heldBack) if (ticket <= durableTicket) this.send(to, message)

@@ -53,7 +53,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
 
   const isRestored = (applied: number) => applied >= node.recovered.snapshotIndex
   /**
-   * The first election begins with this event. A node that still reads its snapshot leaves the lead to others, which can
+   * The first election begins with `PeersFound`. A node that still reads its snapshot leaves the lead to others, which can
    * answer clients sooner, unless there is no leader until its election timeout.
    */
   const reportPeers = (): void => {
@@ -139,7 +139,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     },
     onTurn: (turn) => {
       directory.onTurn(turn.before, turn.after)
-      const logs = report(turn, dropped, catchUpLog)
+      const logs = logActions(turn, dropped, catchUpLog)
       const warnings = checkEngines(turn)
       return warnings === undefined ? logs : Effect.andThen(logs, warnings)
     }
@@ -147,23 +147,20 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
   return peers
 })
 
-const report = (
+const logActions = (
   { actions, after }: Turn,
   dropped: DroppedMessages.DroppedMessages,
   catchUpLog: CatchUpLog.CatchUpLog
 ) => {
   let logs: Effect.Effect<void> = Effect.void
   for (const action of actions) {
-    const log =
-      action._tag === "PeerLostEntries"
-        ? Effect.logError(Reasons.describeLostLog(action))
-        : action._tag === "MessageDropped"
-          ? dropped.onFailedCheck(action)
-          : action._tag === "SteppedDown"
-            ? Reasons.logStepDown(action)
-            : action._tag === "CandidateClockAhead"
-              ? Effect.logWarning(Reasons.describeCandidateClock(action))
-              : catchUpLog(action, after)
+    let log: Effect.Effect<void> | undefined
+    if (action._tag === "PeerLostEntries") log = Effect.logError(Reasons.describeLostLog(action))
+    else if (action._tag === "MessageDropped") log = dropped.onFailedCheck(action)
+    else if (action._tag === "SteppedDown") log = Reasons.logStepDown(action)
+    else if (action._tag === "CandidateClockAhead")
+      log = Effect.logWarning(Reasons.describeCandidateClock(action))
+    else log = catchUpLog(action, after)
     if (log !== undefined) logs = Effect.andThen(logs, log)
   }
   return logs

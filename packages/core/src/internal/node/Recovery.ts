@@ -86,7 +86,7 @@ const decideHistory = Effect.fnUntraced(function* ({ recovered }: LogStore, opti
   return "Accept" as const
 })
 
-/** The other machines reach the position of the files through the log, so it must have that very entry. */
+/** The machines in memory reach the position of the files through the log, so it must have that very entry. */
 const checkPosition = (
   store: LogStore,
   { lastIndex, lastTerm }: SnapshotMeta,
@@ -101,7 +101,7 @@ const checkPosition = (
 }
 
 /** Without an identity, a store with a log could join any cluster. */
-const withoutIdentity = (nodeId: NodeId) =>
+const failWithoutIdentity = (nodeId: NodeId) =>
   Effect.fail(
     new StorageError({
       reason: new DamagedStore({
@@ -118,7 +118,8 @@ const warnIfMembersDiffer = (configured: Membership, state: NodeState.NodeState)
     allMembers(membership)
       .map(({ id }) => id)
       .toSorted()
-  const [named, current] = [namesOf(configured), namesOf(state.membership)]
+  const named = namesOf(configured)
+  const current = namesOf(state.membership)
   return named.length === 0 || named.join() === current.join()
     ? Effect.void
     : Effect.logWarning(
@@ -140,7 +141,7 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   const { base, blocks, committed, hardState } = store.recovered
   const { machines } = options
   if (store.recovered.identity === undefined && isUsed(store.recovered))
-    return yield* withoutIdentity(owner.nodeId)
+    return yield* failWithoutIdentity(owner.nodeId)
   const lacking = SchemaCheck.checkNames(store.recovered, machines)
   if (lacking !== undefined) return yield* lacking
   const disk = yield* DiskState.open(store, machines)

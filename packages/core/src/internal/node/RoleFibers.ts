@@ -55,7 +55,8 @@ export const make = Effect.fnUntraced(function* (
     return undefined
   })
 
-  let [openedFor, previous] = [currentState(), currentState()]
+  let openedFor = currentState()
+  let previous = openedFor
   let scope = yield* Scope.fork(parent)
   let snapshotSenders = yield* Scope.provide(enter(openedFor), scope)
 
@@ -177,7 +178,8 @@ interface RoleContext extends Pick<SnapshotSender.SendingNode, "nowMillis" | "se
  */
 const sharesScope = (earlier: NodeState, later: NodeState): boolean => {
   if (earlier.currentTerm !== later.currentTerm) return false
-  const [role, next] = [earlier.role, later.role]
+  const role = earlier.role
+  const next = later.role
   switch (role._tag) {
     case "Follower":
       return (

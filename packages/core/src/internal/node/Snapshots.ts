@@ -23,7 +23,7 @@ export interface Snapshots {
   readonly onRestored: (sizeBytes: number) => void
   /** The applied state, or a later one, for a backup. */
   readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
-  /** Absent if all states are in memory. */
+  /** Commits and copies of the state on disk; absent if all states are in memory. */
   readonly onDisk: DiskSnapshots.DiskSnapshots | undefined
   /** The size of the newest snapshot on disk. */
   readonly sizeBytes: () => number

@@ -43,7 +43,7 @@ export const make = Effect.fnUntraced(function* (parts: {
     commit: snapshots.onDisk?.commit ?? Effect.void
   })
 
-  /** Requests that arrive together share an entry. If it is refused or lost, the node asks again. */
+  /** Requests for a `Check` entry. Simultaneous ones share an entry; if that is refused or lost, the node asks again. */
   const requests = yield* Queue.dropping<void>(1)
   const requestCheck = (): void => {
     const leader = NodeState.leaderOf(node.state())

@@ -40,7 +40,7 @@ export interface Supervisor {
   readonly failure: Effect.Effect<never, RaftError>
   /** Fails when the node has stopped for any reason. */
   readonly ended: Effect.Effect<never, RaftError>
-  /** Call it when the node is complete. `answerAll` runs once, when the node stops. */
+  /** Call it when all fibers are forked. `answerAll` runs once, when the node stops. */
   readonly watch: (answerAll: (reason: RaftErrorReason) => Effect.Effect<void>) => Effect.Effect<void>
 }
 
@@ -60,9 +60,9 @@ export const make = Effect.fnUntraced(function* (
       if (stopped !== undefined) return
       stopped = reason
       const hasFailed = reason._tag !== "ShuttingDown"
-      // The node's layer fails with this one, and its caller reports or handles it.
+      // The node's layer fails with this reason, and its caller reports or handles it.
       const failsStart = reason._tag === "HistoryChanged" && reason.others.length === 0
-      // First, because the process may exit as soon as a call has failed.
+      // The failure is logged first, because the process may exit as soon as a call has failed.
       if (hasFailed && !failsStart)
         yield* Effect.logError(`Node ${nodeId} stops: ${ErrorText.format(reason)}`)
       yield* answerAll(reason)

@@ -33,12 +33,13 @@ export const run = (node: Node, batch: ReadonlyArray<Mail>): Turn => {
   const before = node.state()
   let state = before
   for (const event of events) {
-    const [previous, firstAction] = [state, actions.length]
+    const previous = state
+    const firstAction = actions.length
     tracer.onEvent?.(event)
     state = rules(previous, event, context)
     tracer.onStep?.({ before: previous, after: state, actions: actions.slice(firstAction) })
   }
-  // Once for all events, so that each peer gets one append.
+  // Appends are sent after all events, so that each peer gets only one.
   const after = Replication.sendAppends(state, context.emit)
   MutableRef.set(node.stateRef, after)
   const turn = { nowMillis: context.nowMillis, events, before, after, actions, proposed }

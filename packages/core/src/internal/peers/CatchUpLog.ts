@@ -10,18 +10,18 @@ import type { NodeState } from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { AppendEntriesRejected } from "../model/RaftMessage.ts"
 
-const quietMillis = 10_000
+const logIntervalMillis = 10_000
 
 /** Returns the report of an action, if it needs one. `state` is that after the action's turn. */
 export type CatchUpLog = (action: Action, state: NodeState) => Effect.Effect<void> | undefined
 
 export const make = (nowMillis: () => number): CatchUpLog => {
-  const reporter = (counter: Metric.Counter<number>) => {
+  const makeReporter = (counter: Metric.Counter<number>) => {
     let loggedMillis = Number.NEGATIVE_INFINITY
     let skipped = 0
     return (line: string): Effect.Effect<void> => {
       const count = Metric.update(counter, 1)
-      if (nowMillis() - loggedMillis < quietMillis) {
+      if (nowMillis() - loggedMillis < logIntervalMillis) {
         skipped += 1
         return count
       }
@@ -31,8 +31,8 @@ export const make = (nowMillis: () => number): CatchUpLog => {
       return Effect.andThen(count, Effect.logInfo(line + more))
     }
   }
-  const onRejected = reporter(RaftMetrics.appendsRejected)
-  const onInstalled = reporter(RaftMetrics.snapshotsInstalled)
+  const onRejected = makeReporter(RaftMetrics.appendsRejected)
+  const onInstalled = makeReporter(RaftMetrics.snapshotsInstalled)
 
   return (action, { currentTerm }) => {
     if (action._tag === "RestoreMachine") {

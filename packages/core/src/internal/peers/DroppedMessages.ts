@@ -8,7 +8,7 @@ import * as Metric from "effect/Metric"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { DropReason, MessageDropped } from "../consensus/Action.ts"
 
-const quietMillis = 60_000
+const logIntervalMillis = 60_000
 
 export interface DroppedMessages {
   /** Counts a message that failed a check. Returns the log message, if it is to be logged. */
@@ -27,16 +27,16 @@ export const make = (nowMillis: () => number): Effect.Effect<DroppedMessages> =>
         const { reason } = dropped
         count(reason)
         const last = loggedMillis.get(reason)
-        if (reason === "ReplyFromNonMember" || (last !== undefined && nowMillis() - last < quietMillis))
+        if (reason === "ReplyFromNonMember" || (last !== undefined && nowMillis() - last < logIntervalMillis))
           return undefined
         loggedMillis.set(reason, nowMillis())
-        return Effect.logWarning(describe(dropped))
+        return Effect.logWarning(describeDrop(dropped))
       },
       onQueueFull: () => count("QueueFull")
     })
   })
 
-const describe = ({ reason, from, message }: MessageDropped): string => {
+const describeDrop = ({ reason, from, message }: MessageDropped): string => {
   const dropped = `A ${message} from ${from} was dropped`
   switch (reason) {
     case "NotAMember":

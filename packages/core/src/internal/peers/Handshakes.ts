@@ -80,7 +80,7 @@ interface Refused {
   readonly relation: Introduction["peerIs"]
 }
 
-/** The refused peers that are remembered. Any process can connect, each time with another id. */
+/** How many refused peers are remembered. Any process can connect, each time with another id. */
 const maxRefused = 100
 
 /** How often a node logs which bootstrap members are missing. */
@@ -89,12 +89,12 @@ const reportMillis = 10_000
 /** Why peers were refused. A refusal expires when the peer is added or removed. */
 const makeRefusals = (state: () => NodeState) => {
   const refused = new Map<NodeId, Refused>()
-  const of = (peer: NodeId): string | undefined => {
+  const reasonOf = (peer: NodeId): string | undefined => {
     const refusal = refused.get(peer)
     return refusal?.relation === relationOf(state(), peer) ? refusal.detail : undefined
   }
   return {
-    of,
+    reasonOf,
     add: (peer: NodeId, detail: string): void => {
       refused.delete(peer)
       refused.set(peer, { detail, relation: relationOf(state(), peer) })
@@ -104,19 +104,19 @@ const makeRefusals = (state: () => NodeState) => {
     delete: (peer: NodeId): void => void refused.delete(peer),
     all: (): RaftStatus["refusals"] =>
       Array.from(refused.keys()).flatMap((nodeId) => {
-        const reason = of(nodeId)
+        const reason = reasonOf(nodeId)
         return reason === undefined ? [] : [{ nodeId, reason }]
       })
   }
 }
 
 /** What the handshakes have shown so far. */
-interface Known {
+interface HandshakeState {
   identity: StoredIdentity
   readonly introductions: Map<NodeId, Introduction>
   /** Peers that have disconnected. */
   readonly disconnected: Set<NodeId>
-  /** Opened when one of these has changed. */
+  /** Opened when a peer has introduced itself or reconnected, so that creating the cluster is tried again. */
   readonly changed: Latch.Latch
   readonly refusals: ReturnType<typeof makeRefusals>
   readonly newcomers: Newcomers.Newcomers
@@ -124,7 +124,7 @@ interface Known {
 
 export const make = (options: Options): Handshakes => {
   const { runId, state } = options
-  const known: Known = {
+  const known: HandshakeState = {
     identity: options.identity,
     introductions: new Map(),
     disconnected: new Set(),
@@ -155,7 +155,7 @@ export const make = (options: Options): Handshakes => {
     clusterId: () => known.identity.cluster?.id ?? null,
     missingBootstrapMembers: () => missingBootstrapMembers(options, known),
     run: (endpoint) =>
-      Effect.raceFirst(create(options, known, endpoint), reportMissing(options, known)).pipe(
+      Effect.raceFirst(createCluster(options, known, endpoint), reportMissing(options, known)).pipe(
         Effect.when(Effect.sync(() => known.identity.cluster?.isCreated !== true)),
         Effect.andThen(known.newcomers.run(endpoint.reintroduce)),
         Effect.raceFirst(Deferred.await(duplicate))
@@ -163,7 +163,11 @@ export const make = (options: Options): Handshakes => {
   }
 }
 
-const introductionTo = (options: Options, { identity, newcomers }: Known, peer: NodeId): Introduction => {
+const introductionTo = (
+  options: Options,
+  { identity, newcomers }: HandshakeState,
+  peer: NodeId
+): Introduction => {
   const state = options.state()
   const peerAddress = options.peerAddress(peer)
   return {
@@ -173,7 +177,7 @@ const introductionTo = (options: Options, { identity, newcomers }: Known, peer: 
     machines: options.machines,
     cluster: identity.cluster && { id: identity.cluster.id, isCreated: identity.cluster.isCreated },
     bootstrapMembers: ClusterCreation.bootstrapIds(options.membership),
-    restoredFrom: identity.cluster?.isCreated === true ? null : originOf(state.snapshot),
+    restoredFrom: identity.cluster?.isCreated === true ? null : describeOrigin(state.snapshot),
     peerIs: relationOf(state, peer),
     ...(peerAddress !== undefined && { peerAddress }),
     isLeader: state.role._tag === "Leader",
@@ -186,7 +190,7 @@ const introductionTo = (options: Options, { identity, newcomers }: Known, peer: 
 
 const onIntroduced = (
   options: Options,
-  known: Known,
+  known: HandshakeState,
   peer: NodeId,
   encoded: string,
   isAlsoConnected: boolean
@@ -219,14 +223,14 @@ const onIntroduced = (
     introductions.delete(peer)
     if (!refusal.isTemporary) refusals.add(peer, refusal.detail)
   }
-  // Last, because these two can resume fibers that call this function again.
+  // These two calls come last, because they can resume fibers that call this function again.
   known.changed.openUnsafe()
   if (refusal === undefined) known.newcomers.meet(peer, introduction)
   return refusal
 }
 
 const acceptsMessagesFrom = (
-  { changed, identity: { cluster }, introductions }: Known,
+  { changed, identity: { cluster }, introductions }: HandshakeState,
   peer: NodeId
 ): boolean => {
   const introduction = introductions.get(peer)
@@ -241,8 +245,14 @@ const acceptsMessagesFrom = (
   return false
 }
 
-/** A disconnected peer may return with a new store, unless it has stored the cluster's id. */
-const creationOf = ({ membership, self }: Options, { disconnected, identity, introductions }: Known) => ({
+/**
+ * The input for the rules of ClusterCreation. Until the cluster has an id, disconnected peers are left out, because
+ * they may return with a new store.
+ */
+const creationOf = (
+  { membership, self }: Options,
+  { disconnected, identity, introductions }: HandshakeState
+) => ({
   self,
   identity,
   membership,
@@ -252,12 +262,16 @@ const creationOf = ({ membership, self }: Options, { disconnected, identity, int
       : introductions
 })
 
-const missingBootstrapMembers = (options: Options, known: Known): ReadonlyArray<NodeId> =>
+const missingBootstrapMembers = (options: Options, known: HandshakeState): ReadonlyArray<NodeId> =>
   known.identity.cluster?.isCreated === true
     ? []
     : ClusterCreation.missingBootstrapMembers(creationOf(options, known))
 
-const create = Effect.fnUntraced(function* (options: Options, known: Known, endpoint: Endpoint) {
+const createCluster = Effect.fnUntraced(function* (
+  options: Options,
+  known: HandshakeState,
+  endpoint: Endpoint
+) {
   while (known.identity.cluster?.isCreated !== true) {
     known.changed.closeUnsafe()
     const cluster = ClusterCreation.next(creationOf(options, known))
@@ -275,12 +289,12 @@ const create = Effect.fnUntraced(function* (options: Options, known: Known, endp
   yield* Effect.logDebug(`Belongs to cluster ${known.identity.cluster.id} from now on`)
 })
 
-const reportMissing = Effect.fnUntraced(function* (options: Options, known: Known) {
+const reportMissing = Effect.fnUntraced(function* (options: Options, known: HandshakeState) {
   let reported = ""
   while (true) {
     yield* Effect.sleep(reportMillis)
     const missing = missingBootstrapMembers(options, known)
-    const text = missing.length === 0 ? "" : describe(missing, known.refusals.of)
+    const text = missing.length === 0 ? "" : describeMissing(missing, known.refusals.reasonOf)
     if (text !== reported && text !== "") yield* Effect.logWarning(ErrorText.escape(text))
     reported = text
   }
@@ -303,13 +317,13 @@ const relationOf = (state: NodeState, peer: NodeId): Introduction["peerIs"] => {
   return Membership.isMember(state.membership, peer) ? "Learner" : "Unknown"
 }
 
-const describe = (
+const describeMissing = (
   missing: ReadonlyArray<NodeId>,
   refusalFrom: (peer: NodeId) => string | undefined
 ): string =>
   "The cluster is created when all bootstrap members have answered; missing: " +
   missing.map((nodeId) => `${nodeId} (${refusalFrom(nodeId) ?? "not connected"})`).join(", ")
 
-/** With the index, because members can be restored from one backup to different indexes. */
-const originOf = (snapshot: SnapshotMeta | undefined): string | null =>
+/** Names the backup that a node was restored from, with the index: one backup can be restored to different indexes. */
+const describeOrigin = (snapshot: SnapshotMeta | undefined): string | null =>
   snapshot === undefined ? null : `${snapshot.id} at index ${snapshot.lastIndex}`

@@ -44,7 +44,7 @@ export const make = (state: () => NodeState): Newcomers => {
         const waiting = Array.from(newcomers.values()).filter(({ isAdmitted }) => !isAdmitted)
         const admitted = waiting.filter((newcomer) => ClusterCreation.hasLedSince(state(), newcomer))
         for (const newcomer of admitted) newcomer.isAdmitted = true
-        // In the same step, so that a peer that is met during `reintroduce` opens it again.
+        // The latch closes before `reintroduce`, so that a peer that is met meanwhile opens it again.
         if (admitted.length === waiting.length) hasWaiting.closeUnsafe()
         if (admitted.length > 0) yield* reintroduce
         if (admitted.length < waiting.length) yield* Effect.sleep(state().config.heartbeatIntervalMillis)

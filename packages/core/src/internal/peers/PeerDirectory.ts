@@ -37,7 +37,7 @@ export const make = (state: () => NodeState, configured: ReadonlyMap<string, Pee
   const update = (endpoint: Endpoint) =>
     Effect.suspend(() => {
       changed.closeUnsafe()
-      return endpoint.setPeers(readable(current(), endpoint))
+      return endpoint.setPeers(keepValidAddresses(current(), endpoint))
     }).pipe(
       Effect.catch((error) => Effect.logError(`The transport keeps its previous peers: ${error.message}`))
     )
@@ -58,11 +58,11 @@ export const make = (state: () => NodeState, configured: ReadonlyMap<string, Pee
 
 const mayHaveChanged = (before: NodeState, after: NodeState): boolean =>
   before.configurations !== after.configurations ||
-  isSettled(before) !== isSettled(after) ||
+  isMembershipCommitted(before) !== isMembershipCommitted(after) ||
   (after.role._tag === "Leader" &&
     (before.role._tag !== "Leader" || before.role.progress.size !== after.role.progress.size))
 
-const isSettled = ({ commitIndex, configurations }: NodeState): boolean =>
+const isMembershipCommitted = ({ commitIndex, configurations }: NodeState): boolean =>
   Configurations.latest(configurations).index <= commitIndex
 
 /** The peers for a state, with their addresses from the log. */
@@ -80,7 +80,7 @@ export const peers = (state: NodeState): ReadonlyMap<NodeId, PeerAddress> => {
 }
 
 /** Leaves out addresses that this node's transport cannot parse, so that the other peers stay connected. */
-const readable = (
+const keepValidAddresses = (
   addresses: ReadonlyMap<NodeId, PeerAddress>,
   endpoint: Endpoint
 ): ReadonlyMap<NodeId, PeerAddress> =>

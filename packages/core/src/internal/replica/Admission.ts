@@ -16,9 +16,12 @@ export interface Admission {
   readonly isWaiting: (replica: Replica) => boolean
   /** The highest version that all members support; -1 if one lacks the machine, or has not connected. */
   readonly commonVersion: (machine: Machine) => number
-  /** The members for which that is so, or which support only deleted versions. */
+  /** The members that lack the machine, have not connected, or support only deleted versions. */
   readonly lacking: (machine: Machine) => ReadonlyArray<NodeId>
-  /** False while a corrected migration is rolled out. A member could not start with it after it has run the other one. */
+  /**
+   * Whether all members have the same migration scripts. They differ while a corrected migration is rolled out, and a
+   * member that has run the old script could not start with the corrected one.
+   */
   readonly hasSameScripts: (machine: Machine) => boolean
   /** The members that keep the group from the highest version that this node supports, if there are any. */
   readonly pendingUpgrade: (replica: Replica) => MachineStatus["pendingUpgrade"]

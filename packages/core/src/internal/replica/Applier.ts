@@ -57,7 +57,7 @@ export interface ApplyingNode {
   readonly disk?: DiskState | undefined
 }
 
-/** The parts that follow the applied state. */
+/** The parts of a node that the applier tells about applied entries and restored snapshots. */
 export interface Observers {
   readonly consistencyCheck: {
     readonly onApplied: (entry: LogEntry.LogEntry, capture: Replicas["digest"]) => void
@@ -115,7 +115,8 @@ export class Applier {
     const finish = (): void => {
       const { index, timestampMillis } = replicas.clock
       if (index < filesIndex) return
-      this.restored = this.applied = index
+      this.restored = index
+      this.applied = index
       consistencyCheck.onRestored(timestampMillis)
       node.tracer.onRestored?.(index)
       node.proposals.failUpTo(index)
@@ -170,7 +171,7 @@ export class Applier {
           const nowMillis = this.node.nowMillis()
           slowSteps.check("a command", previousMillis, nowMillis)
           previousMillis = nowMillis
-          // For every entry, even a no-op: another leader's entry may have replaced that of a proposal.
+          // Even a no-op is looked up: another leader's entry may have replaced that of a proposal.
           const proposal = proposals.take(entry, beganMillis)
           if (proposal !== undefined) answers.push([proposal, { index, term: entry.term, reply }])
           const failure = findFailure(entry, reply)
@@ -184,7 +185,8 @@ export class Applier {
         }
       }
     } finally {
-      // After the batch, because this runs the callers. Also if the machine has failed on a later entry.
+      // Callers are answered after the batch, because completing a Deferred runs them. They get their answers even if
+      // the machine has failed on a later entry.
       for (const [{ outcome }, applied] of answers) {
         const { reply } = applied
         Deferred.doneUnsafe(
@@ -211,14 +213,14 @@ export const run = Effect.fnUntraced(function* (
   applier: Applier,
   observers: Observers
 ): Effect.fn.Return<never, MachineFailure | BinaryTooOld | StorageError> {
-  const announce = () => {
+  const publishAppliedIndex = () => {
     node.reads.onApplied(applier.appliedIndex())
     return SubscriptionRef.set(node.applied, applier.appliedIndex())
   }
   const change = <A, E>(effect: Effect.Effect<A, E>) => node.disk?.change(effect) ?? effect
   const { replicas } = applier
   let reported = describeMachines(replicas)
-  /** Also when a node replays the entry after a restart. */
+  /** Logs switches of version and removals of machines, also when their entries are replayed after a restart. */
   const logChanges = () => {
     const before = reported
     reported = describeMachines(replicas)
@@ -236,7 +238,7 @@ export const run = Effect.fnUntraced(function* (
       yield* change(applier.restore(message, observers))
       if (hadState) yield* logChanges()
       else reported = describeMachines(replicas)
-      yield* announce()
+      yield* publishAppliedIndex()
     }
     while (applier.appliedIndex() < message.commitIndex) {
       const { upgrades } = replicas
@@ -250,15 +252,15 @@ export const run = Effect.fnUntraced(function* (
         yield* logFailedUpgrades(replicas, first)
         yield* logChanges()
       }
-      yield* announce()
-      if (failures.length > 0) yield* report(failures)
+      yield* publishAppliedIndex()
+      if (failures.length > 0) yield* logFailedCommands(failures)
       // The runtime yields after a number of steps, however long they take.
       if (applier.appliedIndex() < message.commitIndex) yield* Effect.yieldNow
     }
   }
 })
 
-/** Those of the entries from `first` on. */
+/** Logs the upgrades that have failed in the entries from index `first` on. */
 const logFailedUpgrades = Effect.fnUntraced(function* (replicas: Replicas, first: number) {
   for (const replica of replicas.all) {
     const failure = replica.upgradeFailure
@@ -297,15 +299,14 @@ const findFailure = ({ index, kind }: LogEntry.LogEntry, reply: unknown): Comman
   return answer._tag === "Failed" && !answer.isRepeated ? answer.reason : undefined
 }
 
-const hasAppliedCommand = ({ kind }: LogEntry.LogEntry, reply: unknown): boolean =>
-  kind === "Session"
-    ? SessionRecord.hasAppliedCommand(reply as SessionRecord.SessionAnswer)
-    : reply instanceof CommandFailed
-      ? reply.isApplied
-      : kind !== "Schedule" || reply !== undefined
+const hasAppliedCommand = ({ kind }: LogEntry.LogEntry, reply: unknown): boolean => {
+  if (kind === "Session") return SessionRecord.hasAppliedCommand(reply as SessionRecord.SessionAnswer)
+  if (reply instanceof CommandFailed) return reply.isApplied
+  return kind !== "Schedule" || reply !== undefined
+}
 
 /** Every node logs failed commands, not only the leader, because their callers may have disconnected. */
-const report = (failures: ReadonlyArray<CommandFailed>) =>
+const logFailedCommands = (failures: ReadonlyArray<CommandFailed>) =>
   Effect.andThen(
     Metric.update(RaftMetrics.commandFailures, failures.length),
     Effect.forEach(failures, (failure) => Effect.logError(ErrorText.format(failure)), { discard: true })

@@ -18,7 +18,6 @@ import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { Applier } from "./Applier.ts"
 
-/** One committed command. */
 export interface Committed<Command> extends EntryId {
   readonly command: Command
   readonly timestampMillis: number
@@ -39,10 +38,7 @@ const pullSize = 512
 /** The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was compacted. */
 export const from = <Command>(
   node: AppliedLog,
-  {
-    command: { decode: decodeCommand },
-    id
-  }: { readonly id: MachineId; readonly command: { readonly decode: (bytes: Uint8Array) => Command } },
+  machine: { readonly id: MachineId; readonly command: { readonly decode: (bytes: Uint8Array) => Command } },
   first: LogIndex.LogIndex
 ): Stream.Stream<Committed<Command>, RaftError> =>
   Stream.unfold(
@@ -58,7 +54,8 @@ export const from = <Command>(
       const commands: Array<Committed<Command>> = []
       for (const block of RaftLog.blocksBetween(log, next, last)) {
         for (const entry of LogEntry.entries(block)) {
-          const command = entry.machine === id ? toCommitted(entry, decodeCommand) : undefined
+          const command =
+            entry.machine === machine.id ? toCommitted(entry, machine.command.decode) : undefined
           if (command === undefined) continue
           const restored = node.restoredIndex()
           // A snapshot contains the final state of the sessions and the schedule, but not which earlier entries were repetitions.
@@ -75,7 +72,7 @@ export const from = <Command>(
     })
   ).pipe(Stream.flattenIterable)
 
-/** The command of an applied entry; `undefined` if the log no longer has that, or it is larger than `maxBytes`. */
+/** The command of an applied entry; `undefined` if the log no longer has the entry, or it is larger than `maxBytes`. */
 export const at = <Command>(
   node: Pick<AppliedLog, "state">,
   decodeCommand: (payload: Uint8Array) => Command,

@@ -18,7 +18,7 @@ import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { NodeState } from "../consensus/NodeState.ts"
 import type { Applier } from "./Applier.ts"
 
-/** A commit writes every changed page, so one for each batch would cost more than the commands. */
+/** The interval of commits. Each writes every changed page, so one per batch would cost more than the commands. */
 const commitMillis = 100
 
 /** Each commit also stores all sessions and the schedule. Above this size commits become rarer, so that they write at most 2.5 MB/s. */
@@ -28,17 +28,20 @@ const tableBytesPerCommit = 256 * 1024
 const heldLogFactor = 4
 
 export interface DiskSnapshots {
-  /** Makes the state on disk durable, and then writes the snapshot of the others. */
+  /** Makes the state on disk durable, and then writes the snapshot of the machines in memory. */
   readonly store: Pick<SnapshotStore, "writer">
-  /** All machines after one entry, the last applied or a later one. */
+  /** A snapshot of all machines after the same entry: the last applied or a later one. */
   readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
-  /** The same for a peer, which then needs the entries after it. It may ask for any offset, so the other machines are encoded first. */
+  /**
+   * A snapshot of all machines for a peer, which then needs the entries after it. The peer may ask for any offset, so
+   * the machines in memory are encoded in advance.
+   */
   readonly copyForPeer: Effect.Effect<SnapshotReader, StorageError, Scope.Scope>
   /** Whether the log must not be compacted now, because a peer would need the next copy as soon as it has this one. */
   readonly isLogHeld: () => boolean
   /** Commits what is applied, when the log is durable up to there. */
   readonly commit: Effect.Effect<void, StorageError>
-  /** More of the log may be durable. */
+  /** Call it after every turn: wakes a commit that waits for the log to be durable. */
   readonly onTurn: () => void
   /** Commits the state while it changes. Fails when any commit or flush has failed. */
   readonly run: Effect.Effect<never, StorageError>
@@ -85,7 +88,7 @@ export const make = (
     return isKnown && index > disk.index ? replicas.position(describe) : undefined
   }
 
-  /** Runs `then` before the next entry is applied. */
+  /** Commits, and runs `then` before the next entry is applied. */
   const commitThen = <A>(then: () => A) =>
     disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(position)), Effect.map(then)))
   const commit = committing.withPermit(commitThen(() => undefined))
@@ -97,15 +100,17 @@ export const make = (
     yield* commit
   })
 
-  /** The machines in memory and the files at the same index. */
-  const cut = Effect.gen(function* () {
-    // After a restart the others first catch up with the files.
+  /** Captures the machines in memory and the files at the same index. */
+  const captureAll = Effect.gen(function* () {
+    // After a restart the machines in memory first catch up with the files.
     const first = Math.max(1, disk.index, node.state().log.base.index)
     yield* applier.appliedBeyond(first - 1)
     let isHeld = false
-    const release = Effect.suspend(() =>
-      isHeld ? ((isHeld = false), Effect.asVoid(committing.release(1))) : Effect.void
-    )
+    const release = Effect.suspend(() => {
+      if (!isHeld) return Effect.void
+      isHeld = false
+      return Effect.asVoid(committing.release(1))
+    })
     return yield* Effect.gen(function* () {
       yield* Effect.uninterruptibleMask((restore) =>
         Effect.map(restore(committing.take(1)), () => (isHeld = true))
@@ -125,13 +130,13 @@ export const make = (
     // The copy needs a commit. This peer may be the only one with which the state could be checked, so the wait is limited.
     if (!node.checked.isOpen() && applier.appliedIndex() > disk.index)
       yield* Effect.timeoutOption(node.checked.await, node.config.requestTimeoutMillis)
-    const { files, snapshot } = yield* cut
+    const { files, snapshot } = yield* captureAll
     return toReader(snapshot.meta, yield* Stream.runCollect(Snapshotter.toStream(snapshot).chunks), files)
   })
 
   return {
     store: { writer: ({ meta }) => Effect.andThen(commit, disk.markWriter(meta)) },
-    backup: Effect.map(cut, ({ files, snapshot }) => ({
+    backup: Effect.map(captureAll, ({ files, snapshot }) => ({
       meta: snapshot.meta,
       chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
     })),
@@ -152,7 +157,7 @@ type Files = Pick<Copy, "read" | "sizeBytes">
 
 const noFiles: Files = { sizeBytes: 0, read: () => Effect.succeed(new Uint8Array()) }
 
-/** The chunks, followed by the copy of the files. */
+/** Reads the chunks, followed by the copy of the files. */
 const toReader = (meta: SnapshotMeta, chunks: ReadonlyArray<Uint8Array>, files: Files): SnapshotReader => {
   const head = Bytes.concat(chunks)
   return {

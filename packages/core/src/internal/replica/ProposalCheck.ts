@@ -57,7 +57,7 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
       const current = version()
       if (needed > current) return new VersionNotActive({ needed, current })
       if (machine.checkAt?.(current, command, bytes) === false) return { kind, machine: machine.id, payload }
-      // At least 64 bytes for each, so that tiny commands do not make the list long.
+      // A command counts as at least 64 bytes, so that tiny commands do not make the list long.
       return { kind, machine: machine.id, payload, decoded: keep(command, Math.max(64, bytes.byteLength)) }
     } catch (cause) {
       return cause instanceof VersionNotActive ? cause : new InvalidCommand({ detail: messageOf(cause) })

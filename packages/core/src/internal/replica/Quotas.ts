@@ -19,7 +19,7 @@ import type { Replica } from "./Replica.ts"
 export interface Quota {
   readonly replicas: ReadonlyArray<Replica>
   readonly quotaBytes: number
-  /** As last measured. */
+  /** The size at the last measurement. */
   readonly usedBytes: () => number
   readonly run: Effect.Effect<never>
 }
@@ -39,23 +39,25 @@ interface Resource extends Pick<Quota, "replicas" | "quotaBytes"> {
   readonly name: string
   readonly setting: "diskQuotaBytes" | "memoryQuotaBytes"
   readonly measure: () => number
-  /** For a size that shrinks only at a garbage collection. */
+  /** Asks for a garbage collection, without which the size of the heap does not shrink. */
   readonly requestCollection?: Effect.Effect<void>
   /** Delays the first measurement. */
   readonly untilNeeded?: Effect.Effect<void>
 }
 
-/** A node also needs room for its log, and for two copies while it installs a snapshot. */
+/** The default quota. A node also needs room for its log, and for two copies while it installs a snapshot. */
 const defaultShareOfDisk = 1 / 4
 
-/** A node also needs room for garbage, and for a second state while it installs a snapshot. */
+/** The default quota. A node also needs room for garbage, and for a second state while it installs a snapshot. */
 const defaultShareOfHeap = 0.4
 
 /** The interval of measurements. A full disk is measured after each batch, so that a delete takes effect at once. */
 const measureMillis = 100
 
-/** A node warns at the first share of the quota, and again only after it was below the second. */
-const [warnShare, calmShare] = [0.8, 0.75]
+/** A node warns when this share of the quota is used. */
+const warnShare = 0.8
+/** The warning is repeated only after the use has fallen below this share. */
+const resetShare = 0.75
 
 export const make = (
   node: QuotaNode,
@@ -66,7 +68,7 @@ export const make = (
     const { all } = applier.replicas
     return [findDisk(node, all), findMemory(node, all, Option.getOrUndefined(heap))]
       .filter((resource) => resource !== undefined)
-      .map((resource) => watch(resource, node, applier, calls))
+      .map((resource) => makeQuota(resource, node, applier, calls))
   })
 
 const findDisk = ({ config, disk }: QuotaNode, all: ReadonlyArray<Replica>): Resource | undefined => {
@@ -107,7 +109,7 @@ const findMemory = (
   }
 }
 
-const watch = (resource: Resource, node: QuotaNode, applier: Applier, calls: Proposer): Quota => {
+const makeQuota = (resource: Resource, node: QuotaNode, applier: Applier, calls: Proposer): Quota => {
   const { name, quotaBytes, replicas, requestCollection, setting, untilNeeded = Effect.void } = resource
   let usedBytes = 0
   let isNearQuota = false
@@ -116,7 +118,7 @@ const watch = (resource: Resource, node: QuotaNode, applier: Applier, calls: Pro
   const isPresent = (replica: Replica) => replica.lifecycle() === "Present"
   const isRaised = () => replicas.some((replica) => isPresent(replica) && replica.isFull())
   const describeUse = () =>
-    `${name} uses ${format(usedBytes)} of its quota of ${format(quotaBytes)} (${setting})`
+    `${name} uses ${formatBytes(usedBytes)} of its quota of ${formatBytes(quotaBytes)} (${setting})`
 
   const report = Effect.gen(function* () {
     if (isRaised() !== wasFull) {
@@ -128,7 +130,7 @@ const watch = (resource: Resource, node: QuotaNode, applier: Applier, calls: Pro
         : Effect.logInfo(`${name} is below its quota again`)
     } else if (!isNearQuota && !wasFull && usedBytes >= warnShare * quotaBytes)
       yield* Effect.logWarning(`${describeUse()}. Delete data, or raise the quota`)
-    isNearQuota = usedBytes >= (isNearQuota ? calmShare : warnShare) * quotaBytes
+    isNearQuota = usedBytes >= (isNearQuota ? resetShare : warnShare) * quotaBytes
   })
 
   const check = Effect.gen(function* () {
@@ -169,5 +171,5 @@ const watch = (resource: Resource, node: QuotaNode, applier: Applier, calls: Pro
   }
 }
 
-const format = (bytes: number): string =>
+const formatBytes = (bytes: number): string =>
   Number.isFinite(bytes) ? ByteSize.format(ByteSize.bytes(bytes)) : "any size"

@@ -3,7 +3,7 @@
  * finished in order.
  */
 
-/** Beyond this, new work counts as being as old as the last mark. */
+/** With this many marks, new work counts as being as old as the last mark. */
 const maxMarks = 256
 
 export class Backlog {
@@ -20,7 +20,7 @@ export class Backlog {
     this.finished = finished
   }
 
-  /** There is work up to `position`, which is after `end`. */
+  /** Adds the work up to `position`, which is after `end`. */
   add(position: number, sinceMillis: number): void {
     this.dropFinished()
     this.end = position

@@ -97,7 +97,7 @@ export class HealthMonitor {
     const wallMillis = this.node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
     return {
-      // The disk comes first, because it causes the others.
+      // A stalled disk is reported first, because it causes the other problems.
       state: unflushedMillis > this.limitMillis ? "DiskStalled" : (this.lagProblem()?._tag ?? upToDate),
       lagMillis: Number.isFinite(lagMillis) ? Math.round(lagMillis) : null,
       unflushedMillis: Math.round(unflushedMillis),
@@ -123,7 +123,7 @@ export class HealthMonitor {
       }
       const health = this.current()
       yield* warnOfClock(health)
-      // Lost connections and elections have their own lines.
+      // Lost connections and elections have their own log lines.
       if (health.state === logged || health.state === "NoLeader") continue
       logged = health.state
       const indexes = `applied index ${this.node.appliedIndex()}, the leader's commit index ${this.unapplied.end}`
@@ -167,7 +167,7 @@ const makeClockWarning = (nowMillis: () => number) => {
   }
 }
 
-/** The commit index that the leader reports, or 0. A follower's own stops at the end of its log. */
+/** The commit index that the leader reports, or 0. A follower's own commit index stops at the end of its log. */
 const leaderCommitIn = (event: Event, { currentTerm, role }: NodeState): number => {
   if (event._tag !== "Received" || role._tag !== "Follower" || event.from !== role.leader) return 0
   const { message } = event

@@ -16,10 +16,9 @@ export interface LogSummary {
   readonly terms: ReadonlyArray<{ readonly term: Term; readonly firstIndex: LogIndex.LogIndex }>
 }
 
-/** The summary has no more terms, so that its cost does not depend on the log. */
+/** The most terms in a summary, so that its cost does not depend on the log. */
 const maxTerms = 8
 
-/** Summarizes the log of a node. */
 export const of = ({ durability, log }: Pick<NodeState.NodeState, "durability" | "log">): LogSummary => {
   const terms: Array<LogSummary["terms"][number]> = []
   let last = log.lastIndex
