@@ -4,7 +4,7 @@
  */
 import { readFileSync, readdirSync, writeFileSync } from "node:fs"
 import { describe, expect, it } from "vitest"
-import * as Script from "@effect-raft/testing/internal/scripts/Script"
+import * as Script from "./scripted/Script.ts"
 
 const folder = new URL("./scripts/", import.meta.url)
 const scripts = readdirSync(folder).filter((file) => file.endsWith(".txt"))

@@ -5,9 +5,9 @@ import * as Membership from "../../src/internal/model/Membership.ts"
 import type * as RaftMessage from "../../src/internal/model/RaftMessage.ts"
 import type { SnapshotMeta } from "../../src/internal/model/Snapshot.ts"
 import type { Term } from "../../src/internal/model/Term.ts"
-import { blocks, id, membership, type Place } from "@effect-raft/testing/internal/scripts/Build"
+import { blocks, id, membership, type Place } from "../scripted/Build.ts"
 
-export * from "@effect-raft/testing/internal/scripts/Build"
+export * from "../scripted/Build.ts"
 
 /** A snapshot that ends at an entry; `by` is the node that took it. */
 export const snapshot = (

@@ -18,8 +18,8 @@ import type { MembershipChange, MembershipRejection } from "../../src/internal/m
 import { GroupId } from "../../src/internal/model/NodeId.ts"
 import type { RaftMessage } from "../../src/internal/model/RaftMessage.ts"
 import type { Term } from "../../src/internal/model/Term.ts"
-import { SimulatedNode } from "@effect-raft/testing/internal/scripts/SimulatedNode"
-import { termsUpTo } from "@effect-raft/testing/internal/scripts/SimulatedSnapshots"
+import { SimulatedNode } from "../scripted/SimulatedNode.ts"
+import { termsUpTo } from "../scripted/SimulatedSnapshots.ts"
 import * as Build from "./Build.ts"
 
 export interface Given {

@@ -2,21 +2,18 @@
  * The properties that must hold after every step of a script: those of the simulator, and the requirements for disks and
  * reads, which only a script can observe exactly. The checks do not use the rules that they check.
  */
-import {
-  type Action,
-  LogEntry,
-  type NodeState,
-  type Persist,
-  type RoleState
-} from "@effect-raft/core/unstable"
+import * as LogEntry from "@effect-raft/core/internal/model/LogEntry"
+import type * as NodeState from "@effect-raft/core/internal/consensus/NodeState"
+import type { Action, Persist } from "@effect-raft/core/internal/consensus/Action"
+import type { RoleState } from "@effect-raft/core/internal/consensus/NodeState"
 import type { Member, Membership } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
-import * as Figure3 from "../invariants/Figure3.ts"
-import * as LeadershipBounds from "../invariants/LeadershipBounds.ts"
-import * as MembershipSafety from "../invariants/MembershipSafety.ts"
-import * as Permanence from "../invariants/Permanence.ts"
+import * as Figure3 from "@effect-raft/testing/internal/invariants/Figure3"
+import * as LeadershipBounds from "@effect-raft/testing/internal/invariants/LeadershipBounds"
+import * as MembershipSafety from "@effect-raft/testing/internal/invariants/MembershipSafety"
+import * as Permanence from "@effect-raft/testing/internal/invariants/Permanence"
 import type { Envelope, Observer, PureCluster } from "./PureCluster.ts"
 import type { SimulatedNode, Turn } from "./SimulatedNode.ts"
 
