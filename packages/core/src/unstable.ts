@@ -7,19 +7,12 @@
  *
  * @since 0.1.0
  */
-export { CommandFailed } from "./RaftError.ts"
 export { type Channel, invalidCommand } from "./internal/calls/Channel.ts"
-export type { Action, KeepSnapshotChunk, Persist, SendWhenDurable } from "./internal/consensus/Action.ts"
+export type { Action } from "./internal/consensus/Action.ts"
 export * as Configurations from "./internal/consensus/Configurations.ts"
-export * as Election from "./internal/consensus/Election.ts"
-export type { Event, SnapshotReceived, SnapshotTaken } from "./internal/consensus/Event.ts"
-export * as FirstElection from "./internal/consensus/FirstElection.ts"
 export * as NodeState from "./internal/consensus/NodeState.ts"
-export { leaderOf, otherVoters, replicationTargets, type RoleState } from "./internal/consensus/NodeState.ts"
 export * as Quorum from "./internal/consensus/Quorum.ts"
 export * as RaftLog from "./internal/consensus/RaftLog.ts"
-export * as Replication from "./internal/consensus/Replication.ts"
-export * as Snapshotting from "./internal/consensus/Snapshotting.ts"
 export * as Transition from "./internal/consensus/Transition.ts"
 export * as JsonCall from "./internal/http/JsonCall.ts"
 export * as HandlerChecks from "./internal/machine/HandlerChecks.ts"
@@ -29,13 +22,10 @@ export { type AnyClass, connect, toContext } from "./internal/layers/MachineLaye
 export * as RaftOptions from "./internal/layers/RaftOptions.ts"
 export * as MemoryStorage from "./internal/memory/MemoryStorage.ts"
 export * as MemoryTransport from "./internal/memory/MemoryTransport.ts"
-export type { MemoryPeer, MemoryPeers } from "./internal/memory/MemoryTransport.ts"
 export { clusterIdOf, newStore, StoreId } from "./internal/model/ClusterIdentity.ts"
 export * as ErrorText from "./internal/model/ErrorText.ts"
 export * as LogEntry from "./internal/model/LogEntry.ts"
-export { configurationsIn, entryAt, termAt } from "./internal/model/LogEntry.ts"
 export * as LogIndex from "./internal/model/LogIndex.ts"
-export { plus as addToIndex } from "./internal/model/LogIndex.ts"
 export {
   type CommandResult,
   type Instance,
@@ -46,28 +36,11 @@ export {
   type Tagged
 } from "./internal/model/Machine.ts"
 export * as Membership from "./internal/model/Membership.ts"
-export {
-  type Configuration,
-  isMember,
-  isSame as isSameMembership,
-  isVoter,
-  fromPayload as membershipFromPayload,
-  toRecoveryPayload,
-  votingSets
-} from "./internal/model/Membership.ts"
 export { defaultGroup } from "./internal/model/NodeId.ts"
 export { decodeOption, toBytes, toMillis } from "./internal/model/Options.ts"
 export * as RaftMessage from "./internal/model/RaftMessage.ts"
-export {
-  type AppendEntries,
-  type ForwardOutcome,
-  type InstallSnapshot,
-  isReply
-} from "./internal/model/RaftMessage.ts"
-export { ResolvedConfig } from "./internal/model/ResolvedConfig.ts"
 export type { SessionId, SessionLimits } from "./internal/model/SessionId.ts"
 export * as Snapshot from "./internal/model/Snapshot.ts"
-export { traceParentBytes } from "./internal/model/Spans.ts"
 export * as Term from "./internal/model/Term.ts"
 export {
   makeShared as makeTimeSlices,
@@ -92,8 +65,6 @@ export { applyBatch, damageAdvice, emptyState, isUsed, lastIndexOf } from "./int
 export * as LocalChannel from "./internal/server/LocalChannel.ts"
 export * as Session from "./internal/sessions/Session.ts"
 export * as SessionRecord from "./internal/sessions/SessionRecord.ts"
-export type { SessionAnswer } from "./internal/sessions/SessionRecord.ts"
 export * as RaftMetrics from "./internal/trace/RaftMetrics.ts"
 export * as RaftTrace from "./internal/trace/RaftTrace.ts"
-export type { RaftTracer, Step, Turn } from "./internal/trace/RaftTrace.ts"
 export { holdsViews } from "./internal/wire/MessageCodec.ts"

@@ -5,8 +5,7 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import type * as Membership from "@effect-raft/core/Membership"
-import { isSameMembership } from "@effect-raft/core/unstable"
+import { Membership } from "@effect-raft/core/unstable"
 import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -112,7 +111,7 @@ export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError>
         ledTerm = term
         silentSinceMillis = undefined
       }
-      if (before !== undefined && !isSameMembership(before.membership, membership)) {
+      if (before !== undefined && !Membership.isSame(before.membership, membership)) {
         notes.add({ _tag: "Members", ...idsOf(membership) })
       }
       before = status

@@ -21,14 +21,6 @@ export const TraceParent = Schema.String.check(Schema.isPattern(format))
 export type TraceParent = typeof TraceParent.Type
 
 /**
- * The size of every `TraceParent` in UTF-8.
- *
- * @category functions
- * @since 0.1.0
- */
-export const traceParentBytes = 55
-
-/**
  * The span of the current fiber, if the application has a tracer. Without one Effect creates spans too, for example for HTTP
  * requests, but nothing records them.
  */

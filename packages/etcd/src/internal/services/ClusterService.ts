@@ -1,6 +1,5 @@
 /** The members. Only the leader changes them, so other nodes forward such a call to its etcd API. */
-import * as Membership from "@effect-raft/core/Membership"
-import { isVoter } from "@effect-raft/core/unstable"
+import { Membership } from "@effect-raft/core/unstable"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Effect from "effect/Effect"
@@ -37,7 +36,7 @@ export const make = (
         name: id,
         peerURLs: [`${tls === undefined ? "http" : "https"}://${address}`],
         clientURLs: [urlOf(id)].filter((known) => known !== undefined),
-        isLearner: !isVoter(membership, id)
+        isLearner: !Membership.isVoter(membership, id)
       }))
     }))
 

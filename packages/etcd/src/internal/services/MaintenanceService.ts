@@ -1,6 +1,5 @@
 /** The node's status, alarms, leadership transfer, and gRPC's health check. */
-import * as Membership from "@effect-raft/core/Membership"
-import { isVoter } from "@effect-raft/core/unstable"
+import { Membership } from "@effect-raft/core/unstable"
 import { describeHealth } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
@@ -52,7 +51,7 @@ export const make = (
         raftTerm: term,
         raftAppliedIndex: appliedIndex,
         errors: [problem, (yield* isFull) ? `memberID:${memberId} alarm:NOSPACE ` : []].flat(),
-        isLearner: !isVoter(membership, node.nodeId)
+        isLearner: !Membership.isVoter(membership, node.nodeId)
       }
     }),
     // The alarm follows from the size, so it ends by itself, and disarming it changes nothing.
@@ -67,7 +66,7 @@ export const make = (
       const { leader, membership } = yield* node.status
       if (leader !== node.nodeId) return yield* EtcdError.notLeader
       const to = Membership.allMembers(membership).find(({ id }) => idOf(id) === targetID)?.id
-      if (to === undefined || !isVoter(membership, to)) return yield* EtcdError.badTransferee
+      if (to === undefined || !Membership.isVoter(membership, to)) return yield* EtcdError.badTransferee
       yield* Effect.mapError(node.transferLeadership({ to }), ofRaft)
       return { header: yield* localHeader }
     }),

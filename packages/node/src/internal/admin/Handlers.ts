@@ -2,7 +2,7 @@
  * The handlers for the node's status, metrics and backups, and for operators.
  */
 import { NotLeader, RaftError } from "@effect-raft/core/RaftError"
-import { isMember, JsonCall } from "@effect-raft/core/unstable"
+import { JsonCall, Membership } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -89,7 +89,7 @@ const serving = ({
       ? unhealthy(
           null,
           "the node knows no leader" +
-            (isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
+            (Membership.isMember(membership, nodeId) ? "" : ", because it is not a member of the cluster") +
             reasonsOf(refusals)
         )
       : leader === null || health.state !== "Healthy"

@@ -1,8 +1,7 @@
 /**
  * The members of a cluster as the admin API shows them.
  */
-import * as Membership from "@effect-raft/core/Membership"
-import { votingSets } from "@effect-raft/core/unstable"
+import { Membership } from "@effect-raft/core/unstable"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { Member } from "./Api.ts"
 
@@ -18,7 +17,7 @@ export const toMembers = (
   url: string,
   { membership, refusals }: Pick<RaftNode.RaftStatus, "membership" | "refusals">
 ): ReadonlyArray<Member> => {
-  const sets = votingSets(membership)
+  const sets = Membership.votingSets(membership)
   return Membership.allMembers(membership).map(({ address, id }) => {
     const votes = sets.map((set) => set.includes(id))
     const missingBytes = votes.includes(true) ? undefined : node.missingBytesOf(id)

@@ -4,10 +4,9 @@
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
-import { addToIndex, damageAdvice, isUsed, lastIndexOf, termAt } from "@effect-raft/core/unstable"
+import { damageAdvice, isUsed, lastIndexOf, LogEntry, LogIndex } from "@effect-raft/core/unstable"
 import { type StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import * as LogEntry from "@effect-raft/core/LogEntry"
-import { LogIndex, SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
+import { SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
 import { NodeId, StoredIdentity } from "@effect-raft/core/Identity"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -237,8 +236,8 @@ const entriesOf = (bytes: Uint8Array, { records }: SegmentReader.SegmentScan) =>
 const rangesOf = (blocks: ReadonlyArray<LogEntry.EntryBlock>): ReadonlyArray<EntryRange> => {
   const ranges: Array<EntryRange> = []
   for (const block of blocks) {
-    for (let index = block.firstIndex; index <= LogEntry.lastIndex(block); index = addToIndex(index, 1)) {
-      const term = termAt(block, index)
+    for (let index = block.firstIndex; index <= LogEntry.lastIndex(block); index = LogIndex.plus(index, 1)) {
+      const term = LogEntry.termAt(block, index)
       const last = ranges.at(-1)
       if (last !== undefined && last.term === term && last.lastIndex === index - 1) {
         ranges[ranges.length - 1] = { ...last, lastIndex: index }
@@ -290,8 +289,8 @@ const part = (directory: ReadableDirectory, name: string) =>
 /** Consecutive entries of one term. */
 const EntryRange = Schema.Struct({
   term: Term,
-  firstIndex: LogIndex,
-  lastIndex: LogIndex
+  firstIndex: LogIndex.LogIndex,
+  lastIndex: LogIndex.LogIndex
 })
 type EntryRange = typeof EntryRange.Type
 
@@ -374,8 +373,8 @@ export const InspectionReport = Schema.Struct({
     Schema.Struct({
       currentTerm: Term,
       votedFor: Schema.NullOr(NodeId),
-      base: Schema.Struct({ index: LogIndex, term: Term }),
-      lastIndex: LogIndex,
+      base: Schema.Struct({ index: LogIndex.LogIndex, term: Term }),
+      lastIndex: LogIndex.LogIndex,
       entries: Schema.Array(EntryRange)
     })
   ),

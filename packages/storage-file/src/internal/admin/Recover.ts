@@ -10,18 +10,8 @@
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { StoredIdentity } from "@effect-raft/core/Identity"
-import {
-  addToIndex,
-  clusterIdOf,
-  configurationsIn,
-  entryAt,
-  membershipFromPayload,
-  newStore,
-  toRecoveryPayload
-} from "@effect-raft/core/unstable"
-import * as LogEntry from "@effect-raft/core/LogEntry"
-import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
-import * as Membership from "@effect-raft/core/Membership"
+import { clusterIdOf, LogEntry, LogIndex, Membership, newStore } from "@effect-raft/core/unstable"
+import type { Term } from "@effect-raft/core/LogEntry"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -59,16 +49,16 @@ type Settings = RecoverOptions & { readonly segmentBytes?: number }
 export interface Recovery {
   readonly owner: StoreOwner
   /** The last entry of the log. All entries up to it become committed. */
-  readonly lastIndex: LogIndex
+  readonly lastIndex: LogIndex.LogIndex
   readonly lastTerm: Term
   /** The previous membership; `undefined` if the log does not have it. */
   readonly previous: Membership.Membership | undefined
   readonly membership: Membership.Membership
   /** The index of the new membership. */
-  readonly index: LogIndex
+  readonly index: LogIndex.LogIndex
   readonly term: Term
   /** Later entries have indexes after this one, which is above all that the lost cluster has issued. */
-  readonly continuesAfter: LogIndex
+  readonly continuesAfter: LogIndex.LogIndex
 }
 
 /**
@@ -159,7 +149,7 @@ const planOf = Effect.fnUntraced(function* (
         "Start the node once, which adapts the log, stop it, and recover it then"
     )
   }
-  const index = addToIndex(lastIndex, 1)
+  const index = LogIndex.plus(lastIndex, 1)
   const continuesAfter = Continuation.indexAfter(index, yield* Clock.currentTimeMillis)
   const plan: Recovery = {
     owner,
@@ -184,17 +174,17 @@ const membershipIn = ({
   identity,
   snapshot
 }: Pick<RecoveredState, "blocks" | "identity" | "snapshot">): Membership.Membership | undefined => {
-  const entries = blocks.flatMap(configurationsIn)
+  const entries = blocks.flatMap(LogEntry.configurationsIn)
   const last = entries[entries.length - 1]
   return last === undefined
     ? (snapshot?.membership ?? identity?.cluster?.membership)
-    : membershipFromPayload(last.payload)
+    : Membership.fromPayload(last.payload)
 }
 
 const write = Effect.fnUntraced(function* (store: LogStore, plan: Recovery) {
   const { continuesAfter, previous, owner, index, membership, term } = plan
   const nowMillis = yield* Clock.currentTimeMillis
-  const payload = toRecoveryPayload(membership, {
+  const payload = Membership.toRecoveryPayload(membership, {
     atMillis: nowMillis,
     previous: previous ?? null,
     by: owner.nodeId,
@@ -213,5 +203,5 @@ const lastTimestampMillis = ({ blocks, snapshot }: Pick<RecoveredState, "blocks"
   const last = blocks[blocks.length - 1]
   return last === undefined
     ? (snapshot?.lastTimestampMillis ?? 0)
-    : entryAt(last, LogEntry.lastIndex(last)).timestampMillis
+    : LogEntry.entryAt(last, LogEntry.lastIndex(last)).timestampMillis
 }

@@ -12,9 +12,9 @@
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
-import { addToIndex, applyBatch, emptyState, lastIndexOf } from "@effect-raft/core/unstable"
+import { applyBatch, emptyState, lastIndexOf, LogIndex } from "@effect-raft/core/unstable"
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import { type EntryId, LogIndex, Term } from "@effect-raft/core/LogEntry"
+import { type EntryId, Term } from "@effect-raft/core/LogEntry"
 import * as LogEntry from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import { damaged } from "../fs/FileErrors.ts"
@@ -33,7 +33,7 @@ export interface RecoveredLog {
   readonly notes: ReadonlyArray<string>
   readonly segment: SegmentHeader.SegmentHeader
   /** The largest index of any entry in that segment. */
-  readonly maxIndex: LogIndex
+  readonly maxIndex: LogIndex.LogIndex
   /** The segments before it, in order. */
   readonly closed: ReadonlyArray<SegmentFiles.ClosedSegment>
   /** Numbers of segments that are no longer needed. */
@@ -129,7 +129,7 @@ const begin = ({ hardState, log }: Record.Opening): Replay => {
 }
 
 /** The entry before the first one in the existing segments. Its term is unknown, and nothing reads it. */
-const baseOfExisting = (index: LogIndex): EntryId => ({ index, term: Term.make(0) })
+const baseOfExisting = (index: LogIndex.LogIndex): EntryId => ({ index, term: Term.make(0) })
 
 /** Fails if the first record of the segment is incomplete. */
 const openingOf = (segment: Segment): Effect.Effect<Record.Opening, StorageError> => {
@@ -243,16 +243,17 @@ const absorbRecords = (
   replay: Replay,
   segment: Segment,
   records: Uint8Array
-): Effect.Effect<LogIndex, StorageError> =>
+): Effect.Effect<LogIndex.LogIndex, StorageError> =>
   Effect.suspend(() => {
-    let maxIndex = LogIndex.make(0)
+    let maxIndex = LogIndex.LogIndex.make(0)
     for (const { at, header } of segment.scan.records) {
       const batch = Record.readBatch(records, at, header)
       if (batch instanceof LogEntry.MalformedBlock)
         return Effect.fail(SegmentReader.damagedAt(segment, at, batch.message))
       const problem = absorb(replay, batch)
       if (problem !== undefined) return Effect.fail(SegmentReader.damagedAt(segment, at, problem))
-      for (const block of batch.blocks) maxIndex = Math.max(maxIndex, LogEntry.lastIndex(block)) as LogIndex
+      for (const block of batch.blocks)
+        maxIndex = Math.max(maxIndex, LogEntry.lastIndex(block)) as LogIndex.LogIndex
     }
     return Effect.succeed(maxIndex)
   })
@@ -266,7 +267,7 @@ const absorb = (replay: Replay, batch: RaftStorage.WriteBatch): string | undefin
   const { truncateFrom } = batch
   if (truncateFrom !== undefined && truncateFrom <= state.base.index) {
     state.blocks.length = 0
-    state.base = baseOfExisting(addToIndex(truncateFrom, -1))
+    state.base = baseOfExisting(LogIndex.plus(truncateFrom, -1))
   }
   applyBatch(state, batch)
   replay.base = RaftStorage.extentAfter(log, batch).base

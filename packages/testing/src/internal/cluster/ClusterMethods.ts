@@ -9,8 +9,8 @@ import type { NodeId } from "@effect-raft/core/Identity"
 import {
   type Channel,
   connect,
-  isMember,
   type LocalChannel,
+  Membership,
   NodeServices,
   NodeState
 } from "@effect-raft/core/unstable"
@@ -59,7 +59,7 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
     nodeIds.filter((nodeId) => cluster.isRunning(nodeId) && cluster.local(nodeId).machines.has(name))
   /** Preferably a member of the cluster, as far as it knows. */
   const anyRunning = () =>
-    running().find((nodeId) => isMember(cluster.state(nodeId).membership, nodeId)) ??
+    running().find((nodeId) => Membership.isMember(cluster.state(nodeId).membership, nodeId)) ??
     running()[0] ??
     nodeIds[0]!
   /** An isolated node does not know the leader of the newest term. */

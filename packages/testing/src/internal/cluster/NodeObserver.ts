@@ -1,5 +1,5 @@
 /** Records each node's state after its last turn and the entries that it has applied. */
-import { LogIndex, type NodeState, type RaftTracer } from "@effect-raft/core/unstable"
+import { LogIndex, type NodeState, type RaftTrace } from "@effect-raft/core/unstable"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 
@@ -17,7 +17,7 @@ export class NodeObserver {
   private readonly everApplied: Array<LogEntry | undefined> = []
 
   /** Records the events of a node, from each start anew. */
-  makeTracer(nodeId: NodeId): RaftTracer {
+  makeTracer(nodeId: NodeId): RaftTrace.RaftTracer {
     let record: NodeRecord
     return {
       onStart: (state) => {

@@ -21,23 +21,20 @@ import type { Any, Class, CommandOf, StateOf } from "@effect-raft/core/StateMach
 import {
   type AnyClass,
   defaultGroup,
-  isMember,
-  leaderOf,
   type Machine,
+  Membership,
   NodeServices,
+  NodeState,
   type RaftOptions,
   RaftRules,
   RaftTrace,
-  type RaftTracer,
   type Rules,
   StoreId,
-  Transition,
-  votingSets
+  Transition
 } from "@effect-raft/core/unstable"
 import { RaftStorage, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import { ClusterId, ClusterName, NodeId } from "@effect-raft/core/Identity"
-import * as Membership from "@effect-raft/core/Membership"
 import type { Fate, FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import type { StateDisk } from "../disk/StateDisk.ts"
@@ -106,7 +103,7 @@ export interface Options {
   /** Replaces Raft's rules, to test the checks themselves. */
   readonly rules?: Rules
   /** An additional tracer for each node. */
-  readonly observe?: (nodeId: NodeId) => RaftTracer
+  readonly observe?: (nodeId: NodeId) => RaftTrace.RaftTracer
   /** Called when a message is sent, delivered or lost. Must be fast and must not throw. */
   readonly observeNetwork?: (event: MemoryNetwork.NetworkEvent) => void
 }
@@ -188,7 +185,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 
     // --- nodes ------------------------------------------------------------------------------------
 
-    const makeTracer = (nodeId: NodeId): RaftTracer => {
+    const makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer => {
       const watchers = [
         record(nodeId),
         invariants.makeTracer(nodeId),
@@ -293,7 +290,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
       const findFailed = () => up().find((nodeId) => builtOf(nodeId)?._tag === "Failure")
       // An application may wait for a leader, and so for the nodes that the test starts next.
       const hasMajority = () => up().length * 2 > options.size
-      const members = () => up().filter((nodeId) => isMember(state(nodeId).membership, nodeId))
+      const members = () => up().filter((nodeId) => Membership.isMember(state(nodeId).membership, nodeId))
       const hasEnded = () => findFailed() !== undefined || !hasMajority() || members().every(builtOf)
       if (!hasEnded()) yield* advance(0)
       yield* Effect.orDie(until("the app is built on every member", hasEnded, { within: "1 minute" }))
@@ -320,11 +317,11 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 
     /** Whether a majority of the voters follow it in its term. */
     const isFollowed = (leader: NodeId): boolean =>
-      votingSets(state(leader).membership).every((voters) => {
+      Membership.votingSets(state(leader).membership).every((voters) => {
         const followers = voters.filter(
           (nodeId) =>
             isRunning(nodeId) &&
-            leaderOf(state(nodeId)) === leader &&
+            NodeState.leaderOf(state(nodeId)) === leader &&
             state(nodeId).currentTerm === state(leader).currentTerm
         )
         return followers.length * 2 > voters.length

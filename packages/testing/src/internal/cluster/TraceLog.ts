@@ -6,7 +6,7 @@
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as LogEntry from "@effect-raft/core/LogEntry"
-import { leaderOf, type NodeState, type RaftTracer, type Step } from "@effect-raft/core/unstable"
+import { NodeState, type RaftTrace } from "@effect-raft/core/unstable"
 import type { Fate } from "../disk/FaultyDisk.ts"
 
 /** An object whose fields are printed, after its tag if it has one. */
@@ -37,7 +37,7 @@ export class TraceLog {
   }
 
   /** Returns the tracer for a node's next run. */
-  makeTracer(nodeId: NodeId): RaftTracer {
+  makeTracer(nodeId: NodeId): RaftTrace.RaftTracer {
     let run: { state: NodeState.NodeState }
     const add = (details: Details, prefix = "") => {
       if (this.running.get(nodeId) === run) this.add(run.state, details, prefix)
@@ -72,12 +72,12 @@ export class TraceLog {
 }
 
 /** What the rules have decided in one step. Messages get their lines when they are sent. */
-function* decisionsIn({ actions, after, before }: Step) {
-  const leader = leaderOf(after)
+function* decisionsIn({ actions, after, before }: RaftTrace.Step) {
+  const leader = NodeState.leaderOf(after)
   if (
     before.role._tag !== after.role._tag ||
     before.currentTerm !== after.currentTerm ||
-    leaderOf(before) !== leader
+    NodeState.leaderOf(before) !== leader
   )
     yield { _tag: "RoleChanged", from: before.role._tag, leader }
   if (before.membership !== after.membership) yield { _tag: "Configured", membership: after.membership }

@@ -13,10 +13,9 @@ import type {
   TransportError
 } from "@effect-raft/core/RaftTransport"
 import * as LogEntry from "@effect-raft/core/LogEntry"
-import { type AppendEntries, defaultGroup, LogIndex } from "@effect-raft/core/unstable"
+import { defaultGroup, LogIndex, type RaftMessage } from "@effect-raft/core/unstable"
 import type { PeerAddress } from "@effect-raft/core/Membership"
 import { ClusterName, NodeId } from "@effect-raft/core/Identity"
-import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import { Term } from "@effect-raft/core/LogEntry"
 import { fingerprint } from "./RaftMessageArbitrary.ts"
 import { ContractViolation } from "../../Contract.ts"
@@ -42,7 +41,7 @@ export const c = NodeId.make("c")
 export interface Node extends Endpoint {
   readonly id: NodeId
   /** Waits for the next message except probes, and fails if it is not from `from`. */
-  readonly receive: (from: NodeId) => Effect.Effect<RaftMessage, ContractViolation>
+  readonly receive: (from: NodeId) => Effect.Effect<RaftMessage.RaftMessage, ContractViolation>
   /** Number of messages that have arrived and were not received, without probes. */
   readonly waiting: () => number
   /** Whether any message has arrived from `from`, including probes. */
@@ -59,7 +58,7 @@ export interface Node extends Endpoint {
 }
 
 /** The message that {@link connect} repeats until one arrives. */
-export const probe: RaftMessage = { _tag: "ReadIndex", term: Term.make(0), requestId: 0 }
+export const probe: RaftMessage.RaftMessage = { _tag: "ReadIndex", term: Term.make(0), requestId: 0 }
 
 const maxInbox = 65_536
 
@@ -70,7 +69,9 @@ export const open = Effect.fnUntraced(function* (
   options: Partial<EndpointOptions> = {}
 ) {
   const scope = yield* Scope.fork(yield* Effect.scope)
-  const inbox = yield* Queue.dropping<{ readonly from: NodeId; readonly message: RaftMessage }>(maxInbox)
+  const inbox = yield* Queue.dropping<{ readonly from: NodeId; readonly message: RaftMessage.RaftMessage }>(
+    maxInbox
+  )
   const finds = yield* Queue.dropping<NodeId>(maxInbox)
   const losses = yield* Queue.dropping<NodeId>(maxInbox)
   const senders = new Set<NodeId>()
@@ -121,7 +122,8 @@ export const open = Effect.fnUntraced(function* (
 const untilTaken = (notifications: Queue.Dequeue<NodeId>, peer: NodeId): Effect.Effect<void> =>
   Effect.asVoid(Effect.repeat(Queue.take(notifications), { until: (taken) => taken === peer }))
 
-export const isProbe = (message: RaftMessage): boolean => message._tag === "ReadIndex" && message.term === 0
+export const isProbe = (message: RaftMessage.RaftMessage): boolean =>
+  message._tag === "ReadIndex" && message.term === 0
 
 export const addresses = (peers: Readonly<Record<string, Site>>): ReadonlyMap<NodeId, PeerAddress> =>
   new Map(Object.entries(peers).map(([id, { address }]) => [NodeId.make(id), address]))
@@ -145,7 +147,7 @@ export const connect = (one: Node, other: Node): Effect.Effect<void> =>
   })
 
 /** Sends a message, and retries while the send queue is full. */
-export const send = (from: Node, to: NodeId, message: RaftMessage): Effect.Effect<void> =>
+export const send = (from: Node, to: NodeId, message: RaftMessage.RaftMessage): Effect.Effect<void> =>
   Effect.suspend(() =>
     from.send(to, message) ? Effect.void : Effect.andThen(Effect.yieldNow, send(from, to, message))
   )
@@ -156,8 +158,8 @@ export const expect = (holds: boolean, detail: string): Effect.Effect<void, Cont
   holds ? Effect.void : violated(detail)
 
 export const expectSame = (
-  received: RaftMessage,
-  sent: RaftMessage
+  received: RaftMessage.RaftMessage,
+  sent: RaftMessage.RaftMessage
 ): Effect.Effect<void, ContractViolation> => {
   const [one, other] = [fingerprint(received), fingerprint(sent)]
   return expect(one === other, `sent ${other.slice(0, 500)}, received ${one.slice(0, 500)}`)
@@ -165,7 +167,7 @@ export const expectSame = (
 
 // --- messages -----------------------------------------------------------------------------------------
 
-export const numbered = (round: number): RaftMessage => ({
+export const numbered = (round: number): RaftMessage.RaftMessage => ({
   _tag: "AppendEntriesAccepted",
   term: Term.make(1),
   wallMillis: 0,
@@ -175,7 +177,7 @@ export const numbered = (round: number): RaftMessage => ({
 })
 
 /** An append with a payload derived from `round`. */
-export const append = (round: number, payloadBytes: number): AppendEntries => {
+export const append = (round: number, payloadBytes: number): RaftMessage.AppendEntries => {
   const payload = new Uint8Array(payloadBytes).map((_, at) => (at * 7 + round * 31) & 0xff)
   const options = {
     firstIndex: LogIndex.LogIndex.make(round + 1),

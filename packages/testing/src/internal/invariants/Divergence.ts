@@ -4,13 +4,12 @@
  * detected at the first index where the replies or state digests of two nodes differ.
  */
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
+import { CommandFailed } from "@effect-raft/core/RaftError"
 import {
-  CommandFailed,
   type CommandResult,
   encodeReply,
-  type RaftTracer,
+  type RaftTrace,
   ScheduleEntry,
-  type SessionAnswer,
   SessionRecord
 } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -47,7 +46,7 @@ const failed = new Uint8Array()
 export const makeTracer = (
   machines: ReadonlyArray<Internals>,
   onDiverged: (diverged: Diverged) => void
-): ((nodeId: NodeId) => RaftTracer) => {
+): ((nodeId: NodeId) => RaftTrace.RaftTracer) => {
   const byId = new Map(machines.map((each) => [each.machine.id, each]))
   /** The first reply at each index, and the node that gave it. */
   const replies = new ByteStrings()
@@ -67,7 +66,7 @@ export const makeTracer = (
       return bytes instanceof Uint8Array ? bytes : failed
     }
     if (kind !== "Session") return undefined
-    const answer = reply as SessionAnswer
+    const answer = reply as SessionRecord.SessionAnswer
     return answer._tag === "Applied" && !answer.isRepeated ? answer.reply : undefined
   }
 

@@ -1,8 +1,7 @@
 /**
  * Election Safety: "at most one leader can be elected in a given term" (paper, figure 3 and section 5.2).
  */
-import { entryAt, LogIndex, type NodeState, RaftLog, termAt } from "@effect-raft/core/unstable"
-import * as LogEntry from "@effect-raft/core/LogEntry"
+import { LogEntry, LogIndex, type NodeState, RaftLog } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { Term } from "@effect-raft/core/LogEntry"
 import { type Invariant, sameEntry, Violation } from "./Invariant.ts"
@@ -113,7 +112,7 @@ export const logMatching = (): Invariant => {
     if (first?.block === block && first.previousTerm === termBefore) return
     const last = LogEntry.lastIndex(block)
     for (let index = block.firstIndex; index <= last; index = LogIndex.plus(index, 1)) {
-      const term = termAt(block, index)
+      const term = LogEntry.termAt(block, index)
       const previousTerm = RaftLog.termAt(state.log, LogIndex.plus(index, -1))
       const known = find(index, term)
       if (known === undefined) seen[index] = { block, term, previousTerm, other: seen[index] }
@@ -142,7 +141,7 @@ export const logMatching = (): Invariant => {
 }
 
 const holdSame = (one: LogEntry.EntryBlock, other: LogEntry.EntryBlock, index: LogIndex.LogIndex): boolean =>
-  one === other || sameEntry(entryAt(one, index), entryAt(other, index))
+  one === other || sameEntry(LogEntry.entryAt(one, index), LogEntry.entryAt(other, index))
 
 /**
  * State Machine Safety: "if a server has applied a log entry at a given index to its state machine, no other server

@@ -5,7 +5,7 @@
  * soon as the property does not hold.
  */
 import * as Bytes from "effect/Bytes"
-import type { NodeState, Step, Turn } from "@effect-raft/core/unstable"
+import type { NodeState, RaftTrace } from "@effect-raft/core/unstable"
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 
@@ -26,9 +26,9 @@ export class Violation extends Error {
 export interface Invariant {
   readonly property: string
   readonly onStart?: (nodeId: NodeId, state: NodeState.NodeState) => void
-  readonly onTurn?: (nodeId: NodeId, turn: Turn) => void
+  readonly onTurn?: (nodeId: NodeId, turn: RaftTrace.Turn) => void
   /** One event of a turn. */
-  readonly onStep?: (nodeId: NodeId, step: Step) => void
+  readonly onStep?: (nodeId: NodeId, step: RaftTrace.Step) => void
   readonly onRestored?: (nodeId: NodeId, index: LogIndex) => void
   readonly onApplied?: (nodeId: NodeId, entry: LogEntry) => void
   /** The node has lost its disk and counts as a new one from now on. */

@@ -4,7 +4,7 @@
  * A violation is recorded and thrown in the node that caused it, which then stops.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { RaftTracer } from "@effect-raft/core/unstable"
+import type { RaftTrace } from "@effect-raft/core/unstable"
 import * as Figure3 from "./Figure3.ts"
 import type { Invariant, Violation } from "./Invariant.ts"
 import * as LeadershipBounds from "./LeadershipBounds.ts"
@@ -12,7 +12,7 @@ import * as MembershipSafety from "./MembershipSafety.ts"
 import * as Permanence from "./Permanence.ts"
 
 export interface Invariants {
-  readonly makeTracer: (nodeId: NodeId) => RaftTracer
+  readonly makeTracer: (nodeId: NodeId) => RaftTrace.RaftTracer
   /** Records and throws a violation that was found elsewhere. */
   readonly violate: (violation: Violation) => never
   /** A node has lost its disk. */

@@ -5,18 +5,9 @@
  * configurations have overlapping majorities, and a joint configuration is followed by its own new voters. A leader
  * appends a configuration only after an entry of its own term is committed. No removed node is elected.
  */
-import {
-  type Configuration,
-  Configurations,
-  isMember,
-  isSameMembership,
-  isVoter,
-  membershipFromPayload,
-  type NodeState
-} from "@effect-raft/core/unstable"
+import { Configurations, Membership, type NodeState } from "@effect-raft/core/unstable"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type * as LogIndex from "@effect-raft/core/LogEntry"
-import type * as Membership from "@effect-raft/core/Membership"
 import type { Member } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import { type Invariant, Violation } from "./Invariant.ts"
@@ -25,9 +16,9 @@ export const membershipSafety = (): Invariant => {
   const property = "Membership Safety"
   const committed = new Map<LogIndex.LogIndex, Membership.Membership>()
 
-  const isCommitted = ({ index, membership }: Configuration): boolean => {
+  const isCommitted = ({ index, membership }: Membership.Configuration): boolean => {
     const known = committed.get(index)
-    return known !== undefined && isSameMembership(known, membership)
+    return known !== undefined && Membership.isSame(known, membership)
   }
 
   const recordCommitted = ({ commitIndex, configurations: { first, later } }: NodeState.NodeState): void => {
@@ -45,7 +36,7 @@ export const membershipSafety = (): Invariant => {
   ): void => {
     const known = committed.get(first.index)
     if (!hasCluster || known === undefined || first.membership.voters.length === 0) return
-    if (!isSameMembership(known, first.membership))
+    if (!Membership.isSame(known, first.membership))
       throw new Violation(
         property,
         nodeId,
@@ -105,9 +96,9 @@ const isTooEarly = (before: NodeState.NodeState, after: NodeState.NodeState): bo
  * 4.2.2).
  */
 const isEligible = ({ self, membership, configurations, commitIndex }: NodeState.NodeState): boolean =>
-  isMember(membership, self) ||
+  Membership.isMember(membership, self) ||
   (Configurations.latest(configurations).index > commitIndex &&
-    isVoter(Configurations.previous(configurations).membership, self))
+    Membership.isVoter(Configurations.previous(configurations).membership, self))
 
 /** Why one membership must not follow the other; `undefined` if it may. */
 const invalidStep = (before: Membership.Membership, after: Membership.Membership): string | undefined => {
@@ -158,7 +149,7 @@ export const snapshotMembership = (): Invariant => {
   const check = (nodeId: NodeId, { snapshot }: NodeState.NodeState): void => {
     if (snapshot === undefined) return
     const expected = at(snapshot.lastIndex)
-    if (expected !== undefined && !isSameMembership(expected, snapshot.membership)) {
+    if (expected !== undefined && !Membership.isSame(expected, snapshot.membership)) {
       const detail = `the membership in its snapshot ${snapshot.id} is not the one in force at ${snapshot.lastIndex}`
       throw new Violation(property, nodeId, detail)
     }
@@ -176,7 +167,7 @@ export const snapshotMembership = (): Invariant => {
       if (after.snapshot !== before.snapshot) check(nodeId, after)
     },
     onApplied: (_nodeId, { index, kind, payload }: LogEntry) => {
-      if (kind === "Configuration" && !known.has(index)) known.set(index, membershipFromPayload(payload))
+      if (kind === "Configuration" && !known.has(index)) known.set(index, Membership.fromPayload(payload))
     }
   }
 }

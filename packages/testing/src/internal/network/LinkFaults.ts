@@ -9,7 +9,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
-import type { MemoryPeers } from "@effect-raft/core/unstable"
+import type { MemoryTransport } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import * as Presets from "./Presets.ts"
@@ -169,7 +169,7 @@ const sleepingTimers = (scope: Scope.Scope): Effect.Effect<SetTimer> =>
 // --- links ---------------------------------------------------------------------------------------------
 
 export interface Link extends Direction {
-  readonly group: MemoryPeers
+  readonly group: MemoryTransport.MemoryPeers
   readonly seed: number
   readonly traffic: TrafficCount
   settings: LinkSettings

@@ -13,9 +13,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
-import { isReply, type MemoryPeer, type MemoryPeers, MemoryTransport } from "@effect-raft/core/unstable"
+import { MemoryTransport, RaftMessage } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import * as LinkFaults from "./LinkFaults.ts"
 import {
   Rng,
@@ -40,7 +39,7 @@ export interface NetworkEvent {
   readonly from: NodeId
   readonly to: NodeId
   readonly number: number
-  readonly message: RaftMessage
+  readonly message: RaftMessage.RaftMessage
   /** When a message that was sent will arrive, unless something prevents it. */
   readonly dueMillis?: number | undefined
 }
@@ -89,7 +88,7 @@ export interface MemoryNetwork {
    * Delivers a message from a process that is not a node of this network to `to`, if that is open. The process
    * introduces itself like `to`, and so as a member of the same cluster.
    */
-  readonly inject: (from: NodeId, to: NodeId, message: RaftMessage) => void
+  readonly inject: (from: NodeId, to: NodeId, message: RaftMessage.RaftMessage) => void
   /** The messages sent since the start or the last `resetTraffic`, including lost ones. */
   readonly traffic: (filter?: TrafficFilter) => Traffic
   readonly resetTraffic: () => void
@@ -117,23 +116,23 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     const rng = new Rng()
     const observe = options.observe
     const ownSettings = new Map<string, LinkSettings>()
-    const links = new Map<MemoryPeers, Map<NodeId, Map<NodeId, Link>>>()
-    const senders = new Map<MemoryPeer, Sender>()
-    const open = new Set<MemoryPeer>()
+    const links = new Map<MemoryTransport.MemoryPeers, Map<NodeId, Map<NodeId, Link>>>()
+    const senders = new Map<MemoryTransport.MemoryPeer, Sender>()
+    const open = new Set<MemoryTransport.MemoryPeer>()
     const held = new Map<NodeId, Array<() => void>>()
     const due = new Map<number, Array<Transmission>>()
     let settings = options.settings ?? reliable
 
     // --- links ----------------------------------------------------------------------------------
 
-    const senderOf = (peer: MemoryPeer): Sender =>
+    const senderOf = (peer: MemoryTransport.MemoryPeer): Sender =>
       getOrMake(senders, peer, () => {
         const bySender = getOrMake(links, peer.group, () => new Map<NodeId, Map<NodeId, Link>>())
         const ownLinks = getOrMake(bySender, peer.nodeId, () => new Map<NodeId, Link>())
         return { links: ownLinks, isSilenced: false }
       })
 
-    const newLink = (group: MemoryPeers, { from, to }: Direction): Link => ({
+    const newLink = (group: MemoryTransport.MemoryPeers, { from, to }: Direction): Link => ({
       group,
       from,
       to,
@@ -168,7 +167,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     }
 
     /** The nodes to which a node can be connected now. */
-    const reachable = (peer: MemoryPeer): ReadonlyArray<MemoryPeer> =>
+    const reachable = (peer: MemoryTransport.MemoryPeer): ReadonlyArray<MemoryTransport.MemoryPeer> =>
       Array.from(peer.group.nodes.values()).filter(
         (other) =>
           MemoryTransport.linked(other, peer) &&
@@ -217,7 +216,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     }
 
     /** Messages that a node sent before it closed may still arrive. */
-    const isConnected = ({ from, group }: Link, receiver: MemoryPeer): boolean => {
+    const isConnected = ({ from, group }: Link, receiver: MemoryTransport.MemoryPeer): boolean => {
       const sender = group.nodes.get(from)
       return sender === undefined || MemoryTransport.connect(sender, receiver)
     }
@@ -251,11 +250,11 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       return dueMillis
     }
 
-    const dispatch = (link: Link, message: RaftMessage) => {
+    const dispatch = (link: Link, message: RaftMessage.RaftMessage) => {
       const number = link.sent++
       const transmission = { link, number, message }
       link.traffic.add(message)
-      const reply = isReply(message._tag)
+      const reply = RaftMessage.isReply(message._tag)
       rng.reset(link.seed, number)
       const delayMillis = drawDelay(rng, link.settings, reply)
       // The duplicate is drawn before the delivery, because a delivery may send messages and so reset the generator.
@@ -269,7 +268,11 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
         deliverAt(dueMillisOf(transmission, duplicateDelayMillis), transmission)
     }
 
-    const carry = (from: MemoryPeer, to: NodeId, message: RaftMessage): boolean => {
+    const carry = (
+      from: MemoryTransport.MemoryPeer,
+      to: NodeId,
+      message: RaftMessage.RaftMessage
+    ): boolean => {
       const sender = senderOf(from)
       if (sender.isSilenced) return false
       const receiver = from.group.nodes.get(to)
@@ -285,7 +288,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       return true
     }
 
-    const notifyPeersLost = (peer: MemoryPeer) => {
+    const notifyPeersLost = (peer: MemoryTransport.MemoryPeer) => {
       for (const other of peer.group.nodes.values()) {
         if (!MemoryTransport.linked(other, peer) || topology.isCut({ from: peer.nodeId, to: other.nodeId }))
           continue
@@ -293,7 +296,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       }
     }
 
-    const notifyPeersFound = (peer: MemoryPeer) => {
+    const notifyPeersFound = (peer: MemoryTransport.MemoryPeer) => {
       for (const other of reachable(peer)) {
         if (!MemoryTransport.connect(peer, other) || options.notifyLost === false) continue
         peer.handler.onPeerFound?.(other.nodeId)

@@ -1,7 +1,6 @@
 /** Counts messages and bytes by sender and kind, because tests limit both. */
 import type { NodeId } from "@effect-raft/core/Identity"
-import { type ForwardOutcome, Snapshot } from "@effect-raft/core/unstable"
-import type { RaftMessage } from "@effect-raft/core/RaftMessage"
+import { type RaftMessage, Snapshot } from "@effect-raft/core/unstable"
 
 /** A number of messages and their encoded size. */
 export interface Traffic {
@@ -12,7 +11,7 @@ export interface Traffic {
 /** Selects messages by sender and kind. Default: all. */
 export interface TrafficFilter {
   readonly from?: NodeId
-  readonly tag?: RaftMessage["_tag"]
+  readonly tag?: RaftMessage.RaftMessage["_tag"]
 }
 
 interface Tally {
@@ -22,9 +21,9 @@ interface Tally {
 
 /** The traffic of one link. */
 export class TrafficCount {
-  private readonly byTag = new Map<RaftMessage["_tag"], Tally>()
+  private readonly byTag = new Map<RaftMessage.RaftMessage["_tag"], Tally>()
 
-  add(message: RaftMessage): void {
+  add(message: RaftMessage.RaftMessage): void {
     let tally = this.byTag.get(message._tag)
     if (tally === undefined) this.byTag.set(message._tag, (tally = { messages: 0, bytes: 0 }))
     tally.messages += 1
@@ -32,7 +31,7 @@ export class TrafficCount {
   }
 
   /** Adds the counts of one kind, or of all, to a sum. */
-  addTo(sum: Tally, only: RaftMessage["_tag"] | undefined): void {
+  addTo(sum: Tally, only: RaftMessage.RaftMessage["_tag"] | undefined): void {
     for (const [tag, tally] of this.byTag) {
       if (only !== undefined && only !== tag) continue
       sum.messages += tally.messages
@@ -57,9 +56,10 @@ const lengthBytes = 4
  * The approximate encoded size of `message` with its frame. The binary codec belongs to the TCP transport; this
  * estimate is enough to check that entries are sent about once.
  */
-export const raftMessageSize = (message: RaftMessage): number => frameHeaderBytes + bodyBytes(message)
+export const raftMessageSize = (message: RaftMessage.RaftMessage): number =>
+  frameHeaderBytes + bodyBytes(message)
 
-const bodyBytes = (message: RaftMessage): number => {
+const bodyBytes = (message: RaftMessage.RaftMessage): number => {
   switch (message._tag) {
     case "AppendEntries":
       return message.blocks.reduce(
@@ -82,7 +82,7 @@ const bodyBytes = (message: RaftMessage): number => {
   }
 }
 
-const outcomeBytes = (outcome: ForwardOutcome): number =>
+const outcomeBytes = (outcome: RaftMessage.ForwardOutcome): number =>
   outcome._tag === "Applied"
     ? 2 * numberBytes + lengthBytes + outcome.reply.byteLength
     : lengthBytes + outcome.reason.message.length

@@ -1,5 +1,5 @@
 /** Counts the critical situations of a run. A run without any of them proves nothing. */
-import { type Action, type NodeState, RaftLog, type RaftTracer } from "@effect-raft/core/unstable"
+import { type Action, type NodeState, RaftLog, type RaftTrace } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { DiskEvent } from "../disk/FaultyDisk.ts"
 import type { StateEvent } from "../disk/StateDisk.ts"
@@ -119,7 +119,7 @@ export const add = (sum: Counters, run: Counters): Counters => {
 /** Counts the events of a node. */
 export const makeTracer =
   (counters: Counters) =>
-  (_nodeId: NodeId): RaftTracer => {
+  (_nodeId: NodeId): RaftTrace.RaftTracer => {
     let snapshotIndex = 0
     return {
       onRestored: (index) => {

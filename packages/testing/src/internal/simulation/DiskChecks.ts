@@ -4,8 +4,7 @@
  * replicas" (section 5.4.2).
  */
 import type { HardState } from "@effect-raft/core/RaftStorage"
-import { type NodeState, RaftLog, type RaftTracer, termAt, votingSets } from "@effect-raft/core/unstable"
-import * as LogEntry from "@effect-raft/core/LogEntry"
+import { LogEntry, Membership, type NodeState, RaftLog, type RaftTrace } from "@effect-raft/core/unstable"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
@@ -15,7 +14,7 @@ import type { LostData } from "./LostData.ts"
 /** Calls `onTooEarly` with a description of an entry that is committed too early. */
 export const commitmentTracer =
   (disks: Disks, onTooEarly: (what: string) => void) =>
-  (nodeId: NodeId): RaftTracer => ({
+  (nodeId: NodeId): RaftTrace.RaftTracer => ({
     // Not for a whole turn, because a later event of the turn may change the membership.
     onStep: ({ before, after }) => {
       const { role, currentTerm, commitIndex, log } = after
@@ -28,7 +27,7 @@ export const commitmentTracer =
           `${nodeId} leads term ${currentTerm} and commits index ${commitIndex} of term ${entry.term}${how}`
         )
       if (entry.term !== currentTerm) return report(" by counting")
-      for (const voters of votingSets(after.membership)) {
+      for (const voters of Membership.votingSets(after.membership)) {
         let holding = 0
         for (const voter of voters) if (disks.holds(voter, entry)) holding += 1
         if (holding * 2 <= voters.length)
@@ -68,7 +67,9 @@ export const of = (cluster: () => Pick<Nodes, "nodeIds" | "disk" | "ownerOf">, l
       let at = blocks.length - 1
       while (at >= 0 && blocks[at]!.firstIndex > index) at -= 1
       const block = blocks[at]
-      return block !== undefined && LogEntry.lastIndex(block) >= index && termAt(block, index) === term
+      return (
+        block !== undefined && LogEntry.lastIndex(block) >= index && LogEntry.termAt(block, index) === term
+      )
     }
   }
 }
@@ -82,7 +83,7 @@ export const of = (cluster: () => Pick<Nodes, "nodeIds" | "disk" | "ownerOf">, l
  */
 export const durabilityTracer =
   (disks: Disks, onMissing: (what: string) => void) =>
-  (nodeId: NodeId): RaftTracer => {
+  (nodeId: NodeId): RaftTrace.RaftTracer => {
     let state: NodeState.NodeState | undefined
     return {
       onStart: (initial) => {
@@ -145,9 +146,9 @@ const missingVote = (
  */
 export const votesTracer =
   (disks: Disks, onUnelected: (what: string) => void) =>
-  (nodeId: NodeId): RaftTracer => {
+  (nodeId: NodeId): RaftTrace.RaftTracer => {
     const expectElected = ({ currentTerm, membership }: NodeState.NodeState): void => {
-      for (const voters of votingSets(membership)) {
+      for (const voters of Membership.votingSets(membership)) {
         const votes = voters.filter((voter) => mayHaveVoted(disks, voter, { currentTerm, candidate: nodeId }))
         if (votes.length * 2 <= voters.length) {
           const count = `${votes.length} of ${voters.length} votes`

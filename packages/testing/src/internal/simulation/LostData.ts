@@ -9,7 +9,7 @@ import {
   Membership,
   type NodeState,
   Quorum,
-  type RaftTracer
+  type RaftTrace
 } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RecoveredState } from "@effect-raft/core/RaftStorage"
@@ -61,7 +61,7 @@ export class LostData {
     )
   }
 
-  makeTracer(nodeId: NodeId): RaftTracer {
+  makeTracer(nodeId: NodeId): RaftTrace.RaftTracer {
     return {
       onStart: (state) => {
         // With a log the node still has its old disk: another fault started it just before the disk was emptied.

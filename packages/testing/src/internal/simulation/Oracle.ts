@@ -9,7 +9,7 @@
 import * as Bytes from "effect/Bytes"
 import type { RaftErrorReason } from "@effect-raft/core/RaftError"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
-import { LogIndex, type RaftTracer } from "@effect-raft/core/unstable"
+import { LogIndex, type RaftTrace } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { Outcome } from "../linearizability/History.ts"
 import { type Answer, type Call, isRead } from "./Workload.ts"
@@ -187,7 +187,7 @@ const textOf = (bytes: Uint8Array): string => String.fromCharCode(...bytes)
  * the state machine are not.
  */
 export interface Breakdowns {
-  readonly makeTracer: (nodeId: NodeId) => RaftTracer
+  readonly makeTracer: (nodeId: NodeId) => RaftTrace.RaftTracer
   /** Whether a node has stopped for any reason. */
   readonly hasStopped: (nodeId: NodeId) => boolean
 }

@@ -5,13 +5,7 @@
  * An outsider does not send a newer configuration that contains both itself and the receiver: a node must accept that,
  * because others may have joined while it was unreachable (see `consensus/MessageCheck`).
  */
-import {
-  type Configuration,
-  Configurations,
-  LogEntry,
-  Membership,
-  type NodeState
-} from "@effect-raft/core/unstable"
+import { Configurations, LogEntry, Membership, type NodeState } from "@effect-raft/core/unstable"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
@@ -43,7 +37,7 @@ export const message = (draw: Draw, state: NodeState.NodeState): RaftMessage => 
   const round = () => pick([0, state.role._tag === "Leader" ? state.role.round : 1, most])
   const requestId = pick([0, state.nextRequestId - 1, state.nextRequestId, most])
   const term = drawTerm()
-  const attached = pick<{ readonly configuration?: Configuration }>([
+  const attached = pick<{ readonly configuration?: Membership.Configuration }>([
     {},
     {
       configuration: { index: drawIndex(), membership: Membership.ofVoters({ outsider: "memory:outsider" }) }

@@ -11,7 +11,7 @@ import {
   type Instance,
   type Machine,
   MissingReply,
-  type RaftTracer,
+  type RaftTrace,
   ScheduleEntry,
   toItemId
 } from "@effect-raft/core/unstable"
@@ -65,7 +65,7 @@ export class ScheduleCheck {
     }
   })
 
-  readonly makeTracer = (nodeId: NodeId): RaftTracer => ({
+  readonly makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer => ({
     onApplied: (entry, reply) => {
       if (entry.index > this.last.index) this.apply(entry)
       if (entry.kind !== "Schedule" || this.expected.get(entry.index) === (reply !== undefined)) return

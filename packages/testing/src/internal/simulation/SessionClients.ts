@@ -8,9 +8,8 @@ import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import { fromReason, NotLeader, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
 import {
-  type RaftTracer,
+  type RaftTrace,
   Session,
-  type SessionAnswer,
   type SessionId,
   type SessionLimits,
   SessionRecord
@@ -21,7 +20,7 @@ import type * as Coverage from "./Coverage.ts"
 
 /** The expected result of an entry. The model does not know the state machine's reply. */
 export type Expected =
-  | Exclude<SessionAnswer, { readonly _tag: "Applied" }>
+  | Exclude<SessionRecord.SessionAnswer, { readonly _tag: "Applied" }>
   | { readonly _tag: "Applied"; readonly index: LogIndex; readonly isRepeated: boolean }
 
 interface Session {
@@ -120,7 +119,7 @@ export class SessionModel {
 }
 
 /** The table's answer without the parts that the model does not have. */
-export const toExpected = (answer: SessionAnswer): Expected =>
+export const toExpected = (answer: SessionRecord.SessionAnswer): Expected =>
   answer._tag === "Applied" ? { _tag: "Applied", index: answer.index, isRepeated: answer.isRepeated } : answer
 
 // --- clients -------------------------------------------------------------------------------------------
@@ -212,7 +211,7 @@ const asTransient = (error: RaftError): RaftError => {
  * first answer.
  */
 export interface Sessions {
-  readonly makeTracer: (nodeId: NodeId) => RaftTracer
+  readonly makeTracer: (nodeId: NodeId) => RaftTrace.RaftTracer
   /**
    * An entry as this state machine received it: a session's command as an ordinary command if it was applied, otherwise
    * as an empty entry.
@@ -231,14 +230,17 @@ export const make = (
 ): Sessions => {
   const model = new SessionModel()
   /** The answer of the first node that applied an entry, and the expected answer. */
-  const known = new Map<LogIndex, { readonly answer: SessionAnswer; readonly expected: string }>()
+  const known = new Map<
+    LogIndex,
+    { readonly answer: SessionRecord.SessionAnswer; readonly expected: string }
+  >()
   /** The machine's reply to a command, by its index. */
   const replies = new Map<LogIndex, Uint8Array>()
   /** The last applied sequence number of each session, by the index that opened the session. */
   const lastApplied = new Map<LogIndex, number>()
   let modelIndex = 0
 
-  const count = (answer: SessionAnswer): void => {
+  const count = (answer: SessionRecord.SessionAnswer): void => {
     if (answer._tag === "Opened") counters.sessionsOpened += 1
     if (answer._tag === "Expired") counters.sessionsExpired += 1
     if (answer._tag === "Applied" && answer.isRepeated) counters.repeatsSuppressed += 1
@@ -257,7 +259,7 @@ export const make = (
   }
 
   /** Called for the first node that applies the entry. */
-  const first = (entry: LogEntry, answer: SessionAnswer | undefined): void => {
+  const first = (entry: LogEntry, answer: SessionRecord.SessionAnswer | undefined): void => {
     modelIndex = entry.index
     const expected = model.apply(
       entry.kind === "Session" && entry.machine !== machineId ? { ...entry, kind: "Command" } : entry
@@ -272,7 +274,11 @@ export const make = (
     if (wrong !== undefined) onWrong(wrong)
   }
 
-  const compare = (nodeId: NodeId, index: LogIndex, answer: SessionAnswer): string | undefined => {
+  const compare = (
+    nodeId: NodeId,
+    index: LogIndex,
+    answer: SessionRecord.SessionAnswer
+  ): string | undefined => {
     const found = JSON.stringify(toExpected(answer))
     const expected = known.get(index)?.expected
     if (found !== expected) return `${nodeId} answers ${found} at index ${index}, expected ${expected}`
@@ -286,7 +292,9 @@ export const make = (
     makeTracer: (nodeId) => ({
       onApplied: (entry, reply) => {
         const answer =
-          entry.kind === "Session" && entry.machine === machineId ? (reply as SessionAnswer) : undefined
+          entry.kind === "Session" && entry.machine === machineId
+            ? (reply as SessionRecord.SessionAnswer)
+            : undefined
         if (entry.index === modelIndex + 1) first(entry, answer)
         const wrong = answer === undefined ? undefined : compare(nodeId, entry.index, answer)
         if (wrong !== undefined) onWrong(wrong)

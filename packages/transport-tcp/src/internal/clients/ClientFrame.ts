@@ -6,7 +6,7 @@
  */
 import * as Zlib from "node:zlib"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
-import { isProposalRequest, type ProposalRequest, traceParentBytes } from "@effect-raft/core/unstable"
+import { isProposalRequest, type ProposalRequest } from "@effect-raft/core/unstable"
 import { OutcomeUnknown, RaftError, RaftErrorReason, Unreachable } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Option from "effect/Option"
@@ -82,6 +82,8 @@ export const requestToItem = (request: ClientRequest): FrameItem => {
 
 /** Added to the kind of a request that begins with the caller's span. */
 const withTraceParent = 128
+/** The length of a W3C `traceparent` header. */
+const traceParentBytes = 55
 
 const proposalItem = (kind: number, { id, traceParent }: ProposalRequest, bytes: Uint8Array): FrameItem => {
   if (traceParent === undefined) return { id, kind, bytes }
