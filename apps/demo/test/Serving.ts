@@ -18,7 +18,7 @@ export interface Place {
   readonly peerPort: number
   /** The port for native clients, used if `serve` gets the flag for it. */
   readonly clientsPort: number
-  /** The same for the etcd API. */
+  /** The port for the etcd API, used if `serve` gets the flag for it. */
   readonly etcdPort: number
   /** The flags of `serve`. */
   readonly flags: ReadonlyArray<string>

@@ -57,8 +57,8 @@ export const flights = computed(() => picture.value.flights)
 export const apart = computed(() => picture.value.apart)
 
 /**
- * The same value, but while the page plays only in every sixth frame. Parts with different values of `turn` are then not
- * drawn in the same frame, which would take too long.
+ * A copy of `source` that is updated only in every sixth frame while the page plays.
+ * Parts with different values of `turn` are then not drawn in the same frame, which would take too long.
  */
 export const inTurn = <Value>(source: ReadonlySignal<Value>, turn: number): ReadonlySignal<Value> => {
   const shown = signal(source.peek())

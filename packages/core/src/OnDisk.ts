@@ -83,7 +83,7 @@ export interface Migrations<State> {
  * @since 0.1.0
  */
 export interface Files<State> {
-  /** The same object until the files are closed. Commands, migrations and `install` change it in place. */
+  /** The state, which is one object until the files are closed. Commands, migrations and `install` change it in place. */
   readonly state: State
   /**
    * The position of the commit that was found, which is durable now; `undefined` for the initial state. The node trusts these

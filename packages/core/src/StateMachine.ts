@@ -126,7 +126,7 @@ type JobHandlers<Job> = {
   readonly [J in Extract<Job, { readonly _tag: string }> as J["_tag"]]: (
     payload: Omit<J, "_tag">,
     job: {
-      /** The same in every attempt, on every node, and after a restore. No other job has it. */
+      /** The unique id of the job. It is the same in every attempt, on every node, and after a restore. */
       readonly id: string
       /** 1 for the first attempt of this leader. */
       readonly attempt: number

@@ -33,7 +33,7 @@ const introduction: ClusterIdentity.Introduction = {
   address: null
 }
 
-/** Those of n1, a member of a created cluster. */
+/** The handshakes of n1, a member of a created cluster. */
 const make = Effect.gen(function* () {
   const { state } = follower({ term: 1, membership })
   return Handshakes.make({

@@ -4,7 +4,7 @@ import * as Actions from "./actions.ts"
 import { commitOf } from "./frames.ts"
 import * as NodeDialog from "./NodeDialog.tsx"
 import { colourOf } from "./picture/shapes.tsx"
-import { ailmentOf, counted, inFigures, inShortTime } from "./sentences.ts"
+import { describeHealth, counted, formatCount, inShortTime } from "./sentences.ts"
 import { committedSquares, type Extent, squareCount, squaresOf } from "./squares.ts"
 import * as state from "./state.ts"
 
@@ -38,7 +38,7 @@ export const Logs = ({ frame, hello }: { readonly frame: Frame; readonly hello: 
 }
 
 const legendOf = ({ first, size }: Extent): string =>
-  `From log index ${inFigures(first + 1)}. A square is ${counted(size, "entry", "entries")}. Committed up to the bar.`
+  `From log index ${formatCount(first + 1)}. A square is ${counted(size, "entry", "entries")}. Committed up to the bar.`
 
 interface RowProps {
   readonly node: NodeFrame
@@ -52,23 +52,25 @@ interface RowProps {
 const Row = ({ behind, extent, hello, member, node }: RowProps) => {
   const { id, role, state, term } = node
   const isUp = state === "up"
-  const ailment = ailmentOf(node)
+  const healthProblem = describeHealth(node)
   return (
     <li class={`${colourOf(term)} ${isUp ? role : "gone"}`}>
       <span class="lamp" aria-hidden="true" />
       <span class="owner">
         <b>{id}</b>{" "}
-        <span class={isUp && ailment === undefined ? "soft" : "bad"}>{ailment ?? inWords(node, member)}</span>
+        <span class={isUp && healthProblem === undefined ? "soft" : "bad"}>
+          {healthProblem ?? inWords(node, member)}
+        </span>
       </span>
       <Log node={node} extent={extent} />
       <span class="indexes">
         {node.term > 0 && (
           <span>
-            <span class="soft">commit</span> {inFigures(node.commit)} <span class="soft">last</span>{" "}
-            {inFigures(node.last)}
+            <span class="soft">commit</span> {formatCount(node.commit)} <span class="soft">last</span>{" "}
+            {formatCount(node.last)}
           </span>
         )}
-        <Behind behind={behind} isUp={isUp && ailment === undefined} />
+        <Behind behind={behind} isUp={isUp && healthProblem === undefined} />
       </span>
       <span class="acts">
         {hello.hasFaults && <FaultButtons node={node} />}

@@ -1,7 +1,7 @@
 /** The state machines, each with its version, its size, its commands and its schedule. */
 import type { Activity, MachineActivity } from "@effect-raft/dashboard/internal/Contract"
 import * as activity from "./activity.ts"
-import { asSentence, counted, inFigures, inMillis, inShortTime, inTime } from "./sentences.ts"
+import { asSentence, counted, formatCount, inMillis, inShortTime, inTime } from "./sentences.ts"
 
 interface Props {
   readonly machine: MachineActivity
@@ -67,7 +67,7 @@ const formatBytes = (bytes: number): string => {
     0,
     byteUnits.findLastIndex((_, at) => bytes >= 1024 ** at)
   )
-  return `${inFigures(bytes / 1024 ** power)} ${byteUnits[power]}`
+  return `${formatCount(bytes / 1024 ** power)} ${byteUnits[power]}`
 }
 
 const Size = ({ bytes, isPartial, quotaBytes }: NonNullable<MachineActivity["size"]>) => (
@@ -91,7 +91,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
       {error !== undefined && (answer.isRedacted ? "An operator sees its error." : <code>{error}</code>)}
     </p>
   )
-  const others = failingJobs > 1 ? `${inFigures(failingJobs)} jobs are failing. ` : ""
+  const others = failingJobs > 1 ? `${formatCount(failingJobs)} jobs are failing. ` : ""
   return (
     <>
       {failedUpgrade &&
@@ -135,13 +135,13 @@ const Commands = ({ answer, machine: { commands, status } }: Props) => (
       {commands.map(({ count, defects, errors, name, p50Millis, p99Millis }) => (
         <tr key={name}>
           <th scope="row">{name}</th>
-          <td>{orDash(activity.rateOf(status.name, name), inFigures)}</td>
+          <td>{orDash(activity.rateOf(status.name, name), formatCount)}</td>
           <td>{orDash(p50Millis, inMillis)}</td>
           <td>{orDash(p99Millis, inMillis)}</td>
-          <td>{inFigures(count)}</td>
+          <td>{formatCount(count)}</td>
           <td class={errors + defects === 0 ? "soft" : ""}>
-            {inFigures(errors + defects)}
-            {defects > 0 && <small class="bad">{`${inFigures(defects)} threw`}</small>}
+            {formatCount(errors + defects)}
+            {defects > 0 && <small class="bad">{`${formatCount(defects)} threw`}</small>}
           </td>
         </tr>
       ))}
@@ -175,7 +175,7 @@ const Tables = ({ tables }: Pick<MachineActivity, "tables">) => (
       {tables.map(({ isPartial, name, rows }) => (
         <tr key={name}>
           <th scope="row">{name}</th>
-          <td>{`${inFigures(rows)}${isPartial ? " or more" : ""}`}</td>
+          <td>{`${formatCount(rows)}${isPartial ? " or more" : ""}`}</td>
         </tr>
       ))}
     </tbody>

@@ -5,7 +5,7 @@ import * as Actions from "./actions.ts"
 import { durationMillis, reignsOf, windowMillis, writesPerSecond } from "./frames.ts"
 import { colourOf } from "./picture/shapes.tsx"
 import { Plot } from "./Plot.tsx"
-import { inFigures, inMillis, inTime, ofNote } from "./sentences.ts"
+import { formatCount, inMillis, inTime, ofNote } from "./sentences.ts"
 import * as state from "./state.ts"
 
 /** The frame under the mouse. */
@@ -36,9 +36,9 @@ export const Past = ({ frame }: { readonly frame: Frame }) => {
       <div class="chart">
         <Ribbon frame={frame} frames={frames} />
         <h3>
-          Writes per second {at !== undefined && <span class="soft">{inFigures(writes[at] ?? 0)}</span>}
+          Writes per second {at !== undefined && <span class="soft">{formatCount(writes[at] ?? 0)}</span>}
         </h3>
-        <Plot data={[secondsAgo, writes]} name="Writes per second" format={inFigures} onChoose={choose} />
+        <Plot data={[secondsAgo, writes]} name="Writes per second" format={formatCount} onChoose={choose} />
         <h3>
           Commit latency <Key name="p99" millis={at === undefined ? null : p99[at]} />
           <Key name="p50" millis={at === undefined ? null : p50[at]} />

@@ -1,7 +1,7 @@
 /** The first thing on the page: which node leads, how many may still fail, and what has happened last. */
 import { before } from "./frames.ts"
 import * as state from "./state.ts"
-import { detail, headline, inFigures, inMillis } from "./sentences.ts"
+import { detail, headline, formatCount, inMillis } from "./sentences.ts"
 
 export const Verdict = () => {
   const { value: hello } = state.hello
@@ -22,11 +22,11 @@ export const Verdict = () => {
         <p class="soft">{detail(state.notes.value, frame)}</p>
       </div>
       <dl>
-        <Figure name="writes per second" value={inFigures(writesPerSecond)} />
+        <Figure name="writes per second" value={formatCount(writesPerSecond)} />
         <Figure name="p50 latency" value={latency(p50Millis)} />
         <Figure name="p99 latency" value={latency(p99Millis)} />
         {frame.keys !== null && (
-          <Figure name={frame.keys === 1 ? "key" : "keys"} value={inFigures(frame.keys)} />
+          <Figure name={frame.keys === 1 ? "key" : "keys"} value={formatCount(frame.keys)} />
         )}
       </dl>
     </div>

@@ -44,7 +44,7 @@ export const inShortTime = (millis: number): string => {
   return unit === undefined ? "0 s" : `${Math.floor(millis / unit.millis)} ${unit.short}`
 }
 
-export const inFigures = (value: number): string =>
+export const formatCount = (value: number): string =>
   value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 })
 
 /** The duration of writes. The axis of a plot has room for six characters. */
@@ -72,7 +72,7 @@ const spareOf = (members: ReadonlyArray<Member>, taking: ReadonlyArray<string>):
 
 const isUp = ({ state }: NodeFrame): boolean => state === "up"
 
-const ailments: Readonly<Record<string, string>> = {
+const healthProblems: Readonly<Record<string, string>> = {
   DiskStalled: "has a stalled disk",
   Lagging: "lags behind",
   Diverged: "has a state that no majority shares",
@@ -80,9 +80,9 @@ const ailments: Readonly<Record<string, string>> = {
 }
 
 /** What is wrong with a node that runs, as a predicate; `undefined` if nothing is. A missing leader has other sentences. */
-export const ailmentOf = ({ health, state }: NodeFrame): string | undefined => {
+export const describeHealth = ({ health, state }: NodeFrame): string | undefined => {
   if (state !== "up") return undefined
-  return health && ailments[health.state]
+  return health && healthProblems[health.state]
 }
 
 /** Nodes are not asked at the same moment, so under load each of them seems to be a little behind. */
@@ -139,12 +139,12 @@ export const headline = ({ members }: Hello, frame: Frame, earlier: Frame = fram
       ? `${leader.id} leads, but does not reach a majority.`
       : `${leader.id} leads.`
   const sick = following.flatMap((node) => {
-    const ailment = ailmentOf(node)
-    return ailment === undefined ? [] : [`${node.id} ${ailment}`]
+    const healthProblem = describeHealth(node)
+    return healthProblem === undefined ? [] : [`${node.id} ${healthProblem}`]
   })
   const leads = `${leader.id} leads${sick.length === 0 ? "" : `, but ${listed(sick)}`}`
   if (voters.length === 1) return sick.length === 0 ? `${leads}, and is the only voter.` : `${leads}.`
-  const ready = idsOf(following.filter((node) => isNear(leader, node) && ailmentOf(node) === undefined))
+  const ready = idsOf(following.filter((node) => isNear(leader, node) && describeHealth(node) === undefined))
   const spare = spareOf(members, ready)
   if (spare <= 0) return `${leads}. No other node may fail.`
   const more = ready.length < voters.length ? "more " : ""

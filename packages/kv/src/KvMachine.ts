@@ -217,7 +217,7 @@ const mebibyte = 1024 * 1024
  */
 export class KvMachine extends define<KvMachine>(16 * mebibyte) {
   /**
-   * The same machine for a node that uses up to this much memory for recent changes, which serve watches and reads at an older
+   * `KvMachine` for a node that uses up to this much memory for recent changes, which serve watches and reads at an older
    * revision. Default: 16 MiB. Throws a `RangeError` above 1 GiB.
    */
   static readonly withHistory = (size: ByteSize.Input): ReturnType<typeof define<KvMachine>> => {

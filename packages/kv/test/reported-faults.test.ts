@@ -42,16 +42,16 @@ describe("a watch", () => {
     for (let revision = 1; revision <= 5; revision++) lost.put(revision)
     const restored = start()
     Machine.restoreFrom(restored, lost.snapshot(), { index: 1005, version: 0 })
-    const follower = restored.watch(8, "IfCompacted")
+    const subscriber = restored.watch(8, "IfCompacted")
     const upToDate = restored.watch(5)
     for (const isLater of [false, true]) {
       if (isLater) restored.put(1006)
       assert.strictEqual(restored.watch(8)()?._tag, "Compacted")
       assert.strictEqual(restored.view().range({ range: all, revision: 8 })._tag, "NoHistory")
       assert.strictEqual(restored.view().range({ range: all, revision: 5 })._tag, "Entries")
-      if (!isLater) assert.deepInclude(follower(), { _tag: "Entries", revision: 5, isLast: true })
+      if (!isLater) assert.deepInclude(subscriber(), { _tag: "Entries", revision: 5, isLast: true })
     }
-    for (const next of [follower, upToDate]) assert.deepInclude(next(), { _tag: "Changes", revision: 1006 })
+    for (const next of [subscriber, upToDate]) assert.deepInclude(next(), { _tag: "Changes", revision: 1006 })
   })
 
   // etcd #19487 and #20221
@@ -161,7 +161,7 @@ describe("the store", () => {
 
   it.effect(
     // nats.js #270, nats.net #789
-    "tells the follower of an empty range that it is empty, also if it had keys",
+    "tells the subscriber of an empty range that it is empty, also if it had keys",
     inMemory((kv) =>
       Effect.gen(function* () {
         const first = Stream.runHead(kv.follow({ prefix: "a/" }))

@@ -80,7 +80,7 @@ it.effect("a watch gets every change once and in order while nodes crash", () =>
   })
 )
 
-it.effect("a follower has the entries of each revision, also where the history does not reach", () =>
+it.effect("a subscriber has the entries of each revision, also where the history does not reach", () =>
   Effect.gen(function* () {
     const nodes = yield* VirtualNodes.make("follow", 1000)
     yield* nodes.awaitLeader()

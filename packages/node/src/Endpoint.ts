@@ -276,7 +276,7 @@ const isConnectFailure = (error: unknown): boolean => {
     syscall === "getaddrinfo" ||
     code === "UND_ERR_CONNECT_TIMEOUT" ||
     // Codes of Node and OpenSSL for a certificate that is not accepted, and for a server without TLS.
-    // Those of the HTTP parser (HPE_) come after the request was sent.
+    // The codes of the HTTP parser (HPE_) come after the request was sent.
     /^(?!HPE_).*(CERT|SIGNATURE|HOSTNAME|INVALID_|WRONG_VERSION|PACKET_LENGTH)/.test(code ?? "") ||
     error.message === badPort ||
     (errors === undefined ? isConnectFailure(cause) : errors.every(isConnectFailure))

@@ -110,7 +110,7 @@ export const layer = (
   )
 
 /**
- * The same server without a node and without routes, for a gateway in front of a cluster.
+ * An HTTP server without a node and without routes, for a gateway in front of a cluster.
  *
  * @category layers
  * @since 0.1.0

@@ -83,7 +83,7 @@ const value = new Uint8Array(valueBytes)
 const put: Call<Kv["Service"]> = (kv, sequence) => kv.put(toKey(sequence), value)
 const get: Call<Kv["Service"]> = (kv, sequence) => kv.get(toKey(sequence))
 
-// The same store through etcd's API, at the leader
+// The store through etcd's API, at the leader
 
 const etcd: Subject<EtcdCalls.Client> = {
   startNode: ({ clients, ...options }) =>

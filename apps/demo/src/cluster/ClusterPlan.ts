@@ -227,7 +227,7 @@ export const requireFreePorts = Effect.fnUntraced(function* (
   }
 })
 
-/** The same cluster with one more node, whose ports are free. {@link keep} stores it. */
+/** Returns `plan` with one more node, whose ports are free. {@link keep} stores it. */
 export const withAnother = Effect.fnUntraced(function* (plan: ClusterPlan) {
   if (plan.nodes.length === maxNodes) {
     return yield* fail(`A cluster on one machine has at most ${maxNodes} nodes`)

@@ -28,7 +28,7 @@ export const isFree = (port: number): Effect.Effect<boolean> =>
     return Effect.sync(() => server.close())
   })
 
-/** Those of the ports that are in use. */
+/** Returns the given ports that are in use. */
 export const taken = (ports: ReadonlyArray<number>): Effect.Effect<ReadonlyArray<number>> =>
   Effect.filter(ports, (port) => Effect.map(isFree(port), (free) => !free), { concurrency: 8 })
 

@@ -111,7 +111,7 @@ interface Stretch {
   readonly untilMillis: number
 }
 
-/** Those of a node that are visible. */
+/** The visible stretches of one node. */
 const stretchesOf = (
   moments: ReadonlyArray<Moment>,
   endMillis: number,

@@ -98,7 +98,7 @@ export const at = (recording: Recording, atMillis: number): Picture => ({
   apart: lastUntil(recording.partitions, atMillis)?.apart ?? noNodes
 })
 
-/** The same array each time, so that a page sees that nothing has changed. */
+/** One shared empty array, so that a page sees that nothing has changed. */
 const noNodes: Picture["apart"] = []
 
 /** The last item that is not after `atMillis`, by binary search. */

@@ -6,7 +6,7 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
 import { Journal } from "./Journal.ts"
 
-/** The same state machine with another name. */
+/** `Journal` with another name. */
 const Renamed = { internals: { machine: { ...Journal.internals.machine, name: "test/Renamed" } } }
 
 it.effect("a bootstrap member with another state machine is refused, and no cluster is created", () =>

@@ -13,7 +13,7 @@ import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { clusterTestOf } from "../cluster/ClusterTest.ts"
 
-const unless = (isAllowed: boolean) =>
+const denyUnless = (isAllowed: boolean) =>
   isAllowed ? undefined : new AccessDenied({ kind: "PermissionDenied", detail: "not yours" })
 
 /** The owner may do everything, and others may read their own note. */
@@ -21,8 +21,8 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   state: Schema.Struct({ owner: Schema.String, notes: Schema.Record(Schema.String, Schema.String) }),
   initial: { owner: "ann", notes: {} },
   authorize: ({ owner }, { id }, call) => {
-    if (call?._tag === "~Session") return unless(id !== null)
-    return unless(id === (call?._tag === "Write" || call?._tag === "Read" ? call.user : owner))
+    if (call?._tag === "~Session") return denyUnless(id !== null)
+    return denyUnless(id === (call?._tag === "Write" || call?._tag === "Read" ? call.user : owner))
   },
   commands: {
     HandOver: {

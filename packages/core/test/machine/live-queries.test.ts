@@ -1,4 +1,4 @@
-/** What followers of a query's `changes` share. `@effect-raft/sqlite` has the property test, for both kinds of state. */
+/** What subscribers of a query's `changes` share. `@effect-raft/sqlite` has the property test, for both kinds of state. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -41,7 +41,7 @@ const start = Effect.gen(function* () {
   const add = (by: number, machine: typeof Counter | typeof Other = Counter) =>
     Effect.andThen(cluster.client(machine).Add({ by }), cluster.advance(10))
   yield* add(0)
-  /** One follower in the node and one remote client. After each answer they wait for `consume`. */
+  /** One subscriber in the node and one remote client. After each answer they wait for `consume`. */
   const follow = (unit: number, consume: Effect.Effect<void> = Effect.void) =>
     Effect.forEach([cluster.at(Counter, "n1"), cluster.remote(Counter, "n1")], ({ Count }) => {
       const seen: Array<number> = []
@@ -56,7 +56,7 @@ const start = Effect.gen(function* () {
 })
 
 it.effect(
-  "a query runs once for all followers, only after its state has changed, and not after they left",
+  "a query runs once for all subscribers, only after its state has changed, and not after they left",
   () =>
     Effect.gen(function* () {
       const { add, follow } = yield* start
@@ -80,7 +80,7 @@ it.effect(
     })
 )
 
-it.effect("a slow follower gets the latest answer, and the others get each one meanwhile", () =>
+it.effect("a slow subscriber gets the latest answer, and the others get each one meanwhile", () =>
   Effect.gen(function* () {
     const { add, cluster, follow } = yield* start
     const mayContinue = yield* Latch.make()

@@ -127,7 +127,7 @@ export const reconfigured: Aim = (plan) => {
   }
 }
 
-/** The same, and members lose their data. */
+/** The plan of `reconfigured`, in which members also lose their data. */
 export const emptied: Aim = (drawn) => {
   const plan = reconfigured(drawn)
   const rng = diceOf(plan, "emptied")

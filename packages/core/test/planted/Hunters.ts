@@ -21,7 +21,7 @@ export interface Order {
 export interface Hunters {
   /** Looks for a bug that is planted. */
   readonly hunt: (bug: Bug, options: Options) => Promise<Catch | null>
-  /** The same plans on code without a bug. */
+  /** Runs the plans for `bug` on code without the bug. */
   readonly tryWithout: (bug: Bug, options: Options) => Promise<Catch | null>
   readonly close: () => void
 }

@@ -1,6 +1,6 @@
 /** What the workflows depend on: room in the store, and runners. */
 import type { Runner, Usage } from "@effect-raft/cluster/RaftWorkflows"
-import { inFigures } from "../sentences.ts"
+import { formatCount } from "../sentences.ts"
 import { inBytes, inDuration, inRanges } from "./texts.ts"
 
 /** As the alerts `MessagesAlmostFull` and `MessageUnprocessed`. */
@@ -52,7 +52,7 @@ export const Runners = ({ runners }: { readonly runners: ReadonlyArray<Runner> }
             <Share part={shards.length / Math.max(1, held)} isBad={!isHealthy} />
             <details>
               <summary class={isHealthy ? "soft" : "bad"}>
-                {`${inFigures(shards.length)} ${shards.length === 1 ? "shard" : "shards"}${isHealthy ? "" : ", unhealthy"}`}
+                {`${formatCount(shards.length)} ${shards.length === 1 ? "shard" : "shards"}${isHealthy ? "" : ", unhealthy"}`}
               </summary>
               {inRanges(shards).map((line) => (
                 <p key={line}>{line}</p>

@@ -1,6 +1,6 @@
 /** All workflows: how many have failed, a filtered list, the storage and the runners. */
 import type { Count, State, Summary } from "@effect-raft/cluster/RaftWorkflows"
-import { inFigures, inShortTime } from "../sentences.ts"
+import { formatCount, inShortTime } from "../sentences.ts"
 import * as state from "../state.ts"
 import { Runners, Storage } from "./Aside.tsx"
 import * as data from "./data.ts"
@@ -17,7 +17,7 @@ const headline = (counts: ReadonlyArray<Count>): string => {
   const failed = total(counts, "failed")
   if (counts.length === 0) return "No workflows are stored."
   if (failed === 0) return "No workflow has failed."
-  return failed === 1 ? "One workflow has failed." : `${inFigures(failed)} workflows have failed.`
+  return failed === 1 ? "One workflow has failed." : `${formatCount(failed)} workflows have failed.`
 }
 
 export const List = ({ filter }: { readonly filter: Filter }) => {
@@ -63,7 +63,9 @@ const States = ({ counts, filter }: Choices) => {
           href={hrefOfList({ ...filter, state: one, cursor: "" })}
           aria-current={filter.state === one ? "true" : undefined}
         >
-          <b class={one === "failed" && total(named, one) > 0 ? "bad" : ""}>{inFigures(total(named, one))}</b>{" "}
+          <b class={one === "failed" && total(named, one) > 0 ? "bad" : ""}>
+            {formatCount(total(named, one))}
+          </b>{" "}
           {one === "" ? <span>All</span> : <Badge state={one} />}
         </a>
       ))}

@@ -1,7 +1,7 @@
 /** The steps of a workflow as bars over time. A step can be opened to read its result or error. */
 import type { Details } from "@effect-raft/cluster/RaftWorkflows"
 import { useSignal } from "@preact/signals"
-import { inFigures } from "../sentences.ts"
+import { formatCount } from "../sentences.ts"
 import * as state from "../state.ts"
 import { type Bar, barsOf } from "./bars.ts"
 import { Badge } from "./parts.tsx"
@@ -29,7 +29,7 @@ export const Timeline = ({ workflow }: { readonly workflow: Details }) => {
           </span>
         </div>
       )}
-      {omittedSteps > 0 && <p class="soft">{`${inFigures(omittedSteps)} earlier steps are not shown.`}</p>}
+      {omittedSteps > 0 && <p class="soft">{`${formatCount(omittedSteps)} earlier steps are not shown.`}</p>}
       <ol>
         {bars.map((bar) => (
           <Row key={keyOf(bar)} bar={bar} percentOf={percentOf} />

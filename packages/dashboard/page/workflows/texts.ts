@@ -1,5 +1,5 @@
 /** Numbers, times and JSON as the pages of workflows show them. */
-import { inFigures, inMillis, inShortTime } from "../sentences.ts"
+import { formatCount, inMillis, inShortTime } from "../sentences.ts"
 
 /** Clocks differ, so a duration can be negative. */
 export const inDuration = (millis: number): string =>
@@ -7,7 +7,7 @@ export const inDuration = (millis: number): string =>
 
 export const inBytes = (bytes: number): string => {
   const power = Math.min(3, Math.floor(Math.log2(Math.max(1, bytes)) / 10))
-  return `${inFigures(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB"][power]!}`
+  return `${formatCount(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB"][power]!}`
 }
 
 /** In the time zone of the browser. */

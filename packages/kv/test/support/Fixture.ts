@@ -70,7 +70,7 @@ export const layerWith = (
     )
   })
 
-/** The same, without sessions, on a node of a test cluster. */
+/** The store's machine, without sessions, on a node of a test cluster. */
 export const layerOn = (cluster: Pick<KvCluster, "methods" | "node">, nodeId: string) =>
   layerWith(cluster.methods(nodeId), () => cluster.node(nodeId))
 

@@ -353,7 +353,7 @@ const cases: ReadonlyArray<Case> = [
       })
   },
   {
-    name: "a follower gets all entries, and then the changes",
+    name: "a subscriber gets all entries, and then the changes",
     program: (kv) =>
       Effect.gen(function* () {
         yield* putAll(kv, { a: "1", b: "1" })

@@ -9,7 +9,7 @@ import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import { apply, entry, execute } from "./Commands.ts"
 
-/** The same rows in a connection without a history. */
+/** Opens the rows of `database` in a new connection, which has not run any command. */
 const reopen = (database: Database) => {
   database.commit()
   return inMemory([], database.db.serialize())

@@ -1,4 +1,4 @@
-/** Followers of `changes` miss nothing, although a query runs again only after one of its tables was written. */
+/** Subscribers of `changes` miss nothing, although a query runs again only after one of its tables was written. */
 import * as Caller from "@effect-raft/core/Caller"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -118,7 +118,7 @@ const oneOf = <A>(items: ReadonlyArray<A>) => Effect.map(below(items.length), (a
 const seeds = Array.from({ length: scaled(8, 2) }, (_, seed) => String(seed))
 
 it.effect.each(seeds)(
-  "after random writes, an installed snapshot and a migration, each follower has the answer of a fresh query (seed %s)",
+  "after random writes, an installed snapshot and a migration, each subscriber has the answer of a fresh query (seed %s)",
   (seed) =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make([Migrated, Counter], {
@@ -126,7 +126,7 @@ it.effect.each(seeds)(
         startWith: [League, Counter],
         config: { snapshotEveryEntries: 8, snapshotTrailingEntries: 0 }
       })
-      // This node is upgraded first, and then keeps its followers.
+      // This node is upgraded first, and then keeps its subscribers.
       const nodeId = "n1"
       yield* cluster.deploy(nodeId, [Migrated, Counter])
       const [league, counter] = [cluster.at(Migrated, nodeId), cluster.at(Counter, nodeId)]
@@ -146,11 +146,11 @@ it.effect.each(seeds)(
         return { texts, seen, fiber }
       })
       const subjects = [...reads, undefined]
-      const followers = yield* Effect.forEach([...subjects, ...subjects], join)
+      const subscribers = yield* Effect.forEach([...subjects, ...subjects], join)
 
       const compare = Effect.gen(function* () {
         yield* cluster.advance(40)
-        for (const { fiber, seen, texts } of followers) {
+        for (const { fiber, seen, texts } of subscribers) {
           const options = { consistency: "stale" } as const
           const fresh = texts === undefined ? counter.Read({}, options) : league.Read({ texts }, options)
           expect(fiber.pollUnsafe()).toBeUndefined()
@@ -175,9 +175,9 @@ it.effect.each(seeds)(
       const randomSteps = Effect.gen(function* () {
         const leader = yield* cluster.awaitLeader()
         for (let step = 0; step < 25; step++) {
-          const at = yield* below(followers.length)
-          yield* Fiber.interrupt(followers[at]!.fiber)
-          followers[at] = yield* join(yield* oneOf(subjects))
+          const at = yield* below(subscribers.length)
+          yield* Fiber.interrupt(subscribers[at]!.fiber)
+          subscribers[at] = yield* join(yield* oneOf(subjects))
           yield* Effect.replicateEffect(write(leader), 1 + (yield* below(2)))
           yield* compare
         }

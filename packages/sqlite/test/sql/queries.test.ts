@@ -79,7 +79,7 @@ const Numbers = define("Numbers", {
 })
 const count = { text: "SELECT count(*) FROM t" }
 
-it.effect("local and remote callers and followers get the error, and authorize has no budget", () =>
+it.effect("local and remote callers and subscribers get the error, and authorize has no budget", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Numbers, { size: 1 })
     const reason = new QueryTooExpensive({ bound: "maxQueryRows", limit: 100 })

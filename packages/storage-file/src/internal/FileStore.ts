@@ -32,7 +32,7 @@ export const layer = (options: Options): Layer.Layer<RaftStorage, never, LogFile
     Effect.map(LogFileSystem, (files) => make(files, options))
   )
 
-/** The same without a layer. */
+/** The service that {@link layer} provides, for callers that have the file system as a value. */
 export const make = (files: LogFileSystem["Service"], options: Options): RaftStorage["Service"] =>
   RaftStorage.of({ open: (owner) => open(files, options, owner) })
 

@@ -22,7 +22,7 @@ export const make = Effect.fnUntraced(function* (options: {
   readonly directory: string
   readonly size: number
   readonly timing?: Timing
-  /** That of this checkout by default. */
+  /** The program that the members run. Default: the one of this checkout. */
   readonly program?: Program.Program
   /** Whether they serve the etcd API, which takes memory. */
   readonly hasEtcd?: boolean

@@ -1,6 +1,6 @@
 /**
- * Many followers of `changes` on one node under writes. The 50 queries each read one row of 10 tables. The writes go to
- * all tables in turn, and one in ten changes a row that is followed. Node, writer and followers share this process.
+ * Many subscribers of `changes` on one node under writes. The 50 queries each read one row of 10 tables. The writes go to
+ * all tables in turn, and one in ten changes a row that is followed. Node, writer and subscribers share this process.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -79,7 +79,7 @@ const machines = { SQLite: InSqlite as unknown as typeof InMemory, memory: InMem
 
 export const liveQueries: Scenario = {
   name: "live-queries",
-  summary: "5,000 followers of 50 queries on a node that takes 1,000 writes a second",
+  summary: "5,000 subscribers of 50 queries on a node that takes 1,000 writes a second",
   defaults: { rounds: 1, seconds: 5 },
   layout: {
     columns: [
@@ -95,10 +95,10 @@ export const liveQueries: Scenario = {
       bench,
       Object.entries(machines)
         .flatMap(([state, machine]) =>
-          (["none", "local", "remote"] as const).map((followers) => ({
+          (["none", "local", "remote"] as const).map((subscribers) => ({
             subject: "effect-raft",
-            case: { state, followers },
-            measure: Effect.scoped(measure(bench, machine, followers))
+            case: { state, subscribers },
+            measure: Effect.scoped(measure(bench, machine, subscribers))
           }))
         )
         .filter((variant) => describe(variant.case).includes(bench.only))
@@ -111,7 +111,7 @@ const waitUntil = (holds: () => boolean) =>
 const measure = Effect.fnUntraced(function* (
   bench: Bench,
   machine: typeof InMemory,
-  followers: "none" | "local" | "remote"
+  subscribers: "none" | "local" | "remote"
 ) {
   const fs = yield* FileSystem.FileSystem
   const directory = yield* fs.makeTempDirectoryScoped({ directory: bench.directory })
@@ -121,22 +121,22 @@ const measure = Effect.fnUntraced(function* (
   yield* local.Add({ row: queries })
   const connect = Layer.build(Layer.fresh(NodeRaft.layerClient(machine, { endpoints: [endpoint] })))
   const services =
-    followers === "remote"
+    subscribers === "remote"
       ? yield* Effect.replicateEffect(Effect.map(connect, Context.get(machine)), clients)
       : [local]
 
   /** For each followed row, when each of its writes was due. */
   const dueMillis = Array.from({ length: queries }, (): Array<number> => [])
-  const seen = Array.from({ length: followers === "none" ? 0 : bench.isQuick ? 500 : 5000 }, () => -1)
+  const seen = Array.from({ length: subscribers === "none" ? 0 : bench.isQuick ? 500 : 5000 }, () => -1)
   const delays: Array<number> = []
-  const follow = (follower: number) => {
-    const row = follower % queries
-    const service = services[Math.floor(follower / queries) % services.length]!
+  const follow = (subscriber: number) => {
+    const row = subscriber % queries
+    const service = services[Math.floor(subscriber / queries) % services.length]!
     return Stream.runForEach(service.Count.changes({ row }), (count) =>
       Effect.sync(() => {
-        // From the oldest write that the follower had not seen, so that a skipped result hides no delay.
-        if (count > 0) delays.push(performance.now() - dueMillis[row]![seen[follower]!]!)
-        seen[follower] = count
+        // From the oldest write that the subscriber had not seen, so that a skipped result hides no delay.
+        if (count > 0) delays.push(performance.now() - dueMillis[row]![seen[subscriber]!]!)
+        seen[subscriber] = count
       })
     )
   }
@@ -144,7 +144,7 @@ const measure = Effect.fnUntraced(function* (
     Effect.andThen(Effect.forEach(seen.keys(), follow, { concurrency: "unbounded" }), Effect.never)
   )
   const caughtUp = Effect.raceFirst(
-    waitUntil(() => seen.every((count, follower) => count === dueMillis[follower % queries]!.length)),
+    waitUntil(() => seen.every((count, subscriber) => count === dueMillis[subscriber % queries]!.length)),
     Fiber.join(following)
   )
   yield* caughtUp

@@ -15,8 +15,8 @@ type Payload<Fields extends Schema.Struct.Fields> = Schema.Struct.Type<Fields>
 /** A handler changes the state that it gets, and returns it. */
 const done = (state: ClusterState) => ({ state })
 
-/** The same, unless it has refused the command. */
-const unless = <E extends object>(state: ClusterState, error: E | undefined) =>
+/** The result of a handler that may refuse its command: the error if there is one, or else the changed state. */
+const doneOrRefused = <E extends object>(state: ClusterState, error: E | undefined) =>
   error === undefined ? { state } : { error }
 
 export const commands = {
@@ -25,7 +25,7 @@ export const commands = {
     error: QueuesFull,
     apply: (state: ClusterState, offer: Queues.OfferRequest, meta: ApplyMeta) =>
       state.messages.withKey(offer.resultKey ?? null) === undefined
-        ? unless(state, state.queues.offer(offer, meta))
+        ? doneOrRefused(state, state.queues.offer(offer, meta))
         : done(state)
   },
   ClaimElements: {

@@ -33,7 +33,7 @@ export const limited = <A, E>(
       )
   })
 
-/** The same, with the error of the cluster's storages. */
+/** Runs a call with a time limit. It fails with `PersistenceError`, the error of the cluster's storages. */
 export const call = <A, E>(
   effect: Effect.Effect<A, E>,
   duration?: Duration.Input

@@ -43,9 +43,9 @@ interface Unanswered {
   readonly entity: string
   /** The workflow run for which it was sent. */
   readonly caller: string | undefined
-  /** Those of the request and its interrupts. */
+  /** The positions of the request and its interrupts. */
   readonly positions: ReadonlyArray<number>
-  /** That of the last acknowledgement. The state machine has only that one, too. */
+  /** The position of the last acknowledgement. The state machine keeps no earlier ones either. */
   readonly acknowledgement: ReadonlyArray<number>
   readonly sinceMillis: number
 }

@@ -35,7 +35,7 @@ export const delayAmong = (state: NodeState, candidates: ReadonlySet<NodeId>): n
   return delayOf(slotAmong(voters, state, null), state.config)
 }
 
-/** The same delay for followers that have just lost `leader`. */
+/** How long a follower that has just lost `leader` waits before its election, in milliseconds. */
 export const delayAfter = (state: NodeState, leader: NodeId): number =>
   delayOf(slotAfter(state, leader), state.config)
 

@@ -79,7 +79,7 @@ export const call = (
     Effect.catch(Effect.map(method(payload), onSuccess), onFailure)
   )
 
-/** The same for the live form of a query. A declared error is its last answer. */
+/** Subscribes to the live query that `request` names. A declared error is its last answer. */
 export const follow = (
   machines: ReadonlyArray<MachineService>,
   request: Request

@@ -26,7 +26,7 @@ const followRemote = (channel: Channel, query: Uint8Array) => {
         after = index
         return answer
       }),
-      // The next node sends its first answer in any case.
+      // After a lost connection, the next node sends its current answer even if the client has it already.
       Stream.changesWith(Bytes.Equivalence)
     )
 }

@@ -1,10 +1,10 @@
 /**
- * The queries that are followed through `changes`, by this process and by remote clients.
+ * The live queries of one machine on a node, for subscribers in this process and in remote clients.
  *
- * A query does not see its caller, so all followers with the same payload share one run and its encoded answer. Whether a
- * caller may ask is a computation of its own, which is shared and kept current in the same way. A computation runs again
- * only after something that it has read was written, and only if a follower waits for it or asks. Nothing is queued for a
- * follower: it is woken once, and takes the latest answer when it is ready.
+ * A query does not see its caller, so all subscribers with the same payload share one run and its encoded answer.
+ * Whether a caller may ask is a computation of its own, which is shared and kept current in the same way. A computation
+ * runs again (`refresh`) only after something that it has read was written, and only if a subscriber waits for it or
+ * asks. Nothing is queued for a subscriber: it is woken once, and takes the latest answer when it is ready.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -18,18 +18,19 @@ import * as Authorization from "../machine/Authorization.ts"
 import type { Structure } from "../machine/Definition.ts"
 import type { Implementation } from "../machine/Implementation.ts"
 
-/** A query with its payload, or the check of one caller for it. */
+/** A query with its payload, or the check whether one caller may ask it. */
 interface Computation {
   readonly key: string
   readonly compute: (at: StateAt<unknown>) => Uint8Array
-  followers: number
-  /** The followers that have taken `result`, and are to be woken when it differs. */
+  subscribers: number
+  /** The subscribers that have taken `result`, and are to be woken when it differs. */
   readonly waiting: Set<() => void>
   result?: Result.Result<LiveAnswer, unknown>
   /** The state for which `result` holds, and whether a command has since written something that it depends on. */
   basis?: { at: StateAt<unknown>; readonly isWritten: () => boolean } | undefined
 }
 
+/** The result of an access check that has passed. */
 const allowed = new Uint8Array()
 
 export const make = (implementation: Implementation, applied: AppliedState): LiveQueries => {
@@ -42,19 +43,22 @@ export const make = (implementation: Implementation, applied: AppliedState): Liv
 
   const acquire = (key: string, compute: Computation["compute"]): Computation => {
     if (computations.size === 0) stopListening = applied.onChange(onChange)
-    const computation = computations.get(key) ?? { key, compute, followers: 0, waiting: new Set() }
+    const computation = computations.get(key) ?? { key, compute, subscribers: 0, waiting: new Set() }
     computations.set(key, computation)
-    computation.followers += 1
+    computation.subscribers += 1
     return computation
   }
 
   const release = (computation: Computation): void => {
-    computation.followers -= 1
-    if (computation.followers === 0) computations.delete(computation.key)
+    computation.subscribers -= 1
+    if (computation.subscribers === 0) computations.delete(computation.key)
     if (computations.size === 0) stopListening()
   }
 
-  /** Also lets go of the earlier state, which a slow follower would otherwise keep in memory. */
+  /**
+   * Whether the last result still holds. Also drops the reference to an earlier state, which a slow subscriber would
+   * otherwise keep in memory.
+   */
   const checkCurrent = (computation: Computation): boolean => {
     const { basis } = computation
     const { current } = applied
@@ -67,11 +71,12 @@ export const make = (implementation: Implementation, applied: AppliedState): Liv
   }
 
   const wake = ({ waiting }: Computation): void => {
-    const followers = Array.from(waiting)
+    const subscribers = Array.from(waiting)
     waiting.clear()
-    for (const onReady of followers) onReady()
+    for (const onReady of subscribers) onReady()
   }
 
+  /** Runs the computation again if its result is outdated, and wakes its subscribers if the new result differs. */
   const refresh = (computation: Computation): Result.Result<LiveAnswer, unknown> => {
     if (checkCurrent(computation)) return computation.result!
     const { appliedIndex: index, current: at } = applied
@@ -93,7 +98,8 @@ export const make = (implementation: Implementation, applied: AppliedState): Liv
   }
 
   const follow: LiveQueries["follow"] = (query, caller, onReady) => {
-    const [asked, key] = [machine.query.decode(query), Hex.encode(query)]
+    const asked = machine.query.decode(query)
+    const key = Hex.encode(query)
     const permission =
       caller &&
       acquire(JSON.stringify([key, caller.id, caller.role]), (at) => {
@@ -102,7 +108,7 @@ export const make = (implementation: Implementation, applied: AppliedState): Liv
         return allowed
       })
     const answers = acquire(key, (at) => answer(at, asked))
-    // A function of its own, because followers are told apart by it.
+    // `waiting` tells subscribers apart by their listeners, and two of them may pass the same `onReady`.
     const listener = () => onReady()
     const take = (computation: Computation): LiveAnswer => {
       computation.waiting.delete(listener)
@@ -140,7 +146,7 @@ export const make = (implementation: Implementation, applied: AppliedState): Liv
         if (computation.waiting.size > 0) yield* read(() => refresh(computation))
     }).pipe(
       Effect.forever({ disableYield: true }),
-      // The node has stopped, or the machine was removed. Each follower gets that error from its own read.
+      // The node has stopped, or the machine was removed. Each subscriber gets that error from its own read.
       Effect.catch(() => Effect.sync(() => computations.forEach(wake)))
     )
 

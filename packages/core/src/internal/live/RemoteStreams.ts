@@ -32,7 +32,7 @@ const answerItem = BinaryCodec.fromSchema(Schema.Struct({ index: Schema.Natural,
 
 export const decodeAnswer = answerItem.decode
 
-/** Once for all followers. */
+/** Memoized, so that an answer is encoded once for all its subscribers. */
 const encodeAnswer = memoize(({ bytes, index }: LiveAnswer) => answerItem.encode({ index, answer: bytes }))
 
 /** Serves each new answer to a remote client, whose last one is from the state at `after`. */
@@ -45,7 +45,7 @@ export const openAnswers = (
   const stopWaiting = applied.onReached(after, onReady)
   return {
     next: () => {
-      // A node that is behind the one before has no answer until it has applied the same entries.
+      // A node that is behind the client's previous node has no answer until it has applied the same entries.
       const answer = applied.appliedIndex < after ? undefined : answers.next()
       return answer && encodeAnswer(answer)
     },

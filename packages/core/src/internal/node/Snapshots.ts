@@ -47,7 +47,7 @@ export const start = Effect.fnUntraced(function* (node: Node, peers: Peers, appl
     lastIndex: node.recovered.snapshotIndex,
     onTaken: mailbox.post
   })
-  const offerState = (consider: (state: Snapshotter.AppliedState) => void) => (): void => {
+  const offerState = (consider: (state: Snapshotter.SnapshotSource) => void) => (): void => {
     if (!node.checked.isOpen() || onDisk?.isLogHeld() === true) return
     const { configurations, log } = node.state()
     const index = applier.appliedIndex()

@@ -34,14 +34,14 @@ const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number =>
 }
 
 /**
- * The same while there are no writes: half the size of the snapshot. So an idle node writes at most twice as many
- * bytes as clients had written.
+ * The bytes of log after which a snapshot is due while there are no writes: half the size of the snapshot. So an idle
+ * node writes at most twice as many bytes as clients had written.
  */
 const bytesUntilDueWhenIdle = (config: ResolvedConfig, snapshotBytes: number): number =>
   Math.min(bytesUntilDue(config, snapshotBytes), Math.max(config.snapshotAtLeastBytes, snapshotBytes / 2))
 
 /** The state machines after the entry at `index`. */
-export interface AppliedState {
+export interface SnapshotSource {
   readonly log: RaftLog.RaftLog
   readonly index: LogIndex.LogIndex
   /** The index of the last removal or upgrade of a machine, or 0. A binary without the old code starts only from a later snapshot. */
@@ -52,9 +52,9 @@ export interface AppliedState {
 
 export interface Snapshotter {
   /** Takes a snapshot of this state if one is due and none is being written. */
-  readonly consider: (state: AppliedState) => void
-  /** The same for a state that has not changed for a while. */
-  readonly considerIdle: (state: AppliedState) => void
+  readonly consider: (state: SnapshotSource) => void
+  /** Like `consider`, with the lower threshold for a state that has not changed for a while. */
+  readonly considerIdle: (state: SnapshotSource) => void
   /** Whether a snapshot is being written, or the pause after a failed one has not ended. */
   readonly isBusy: () => boolean
   /** A leader's snapshot was installed, so the next own snapshot is counted from its end. */
@@ -86,12 +86,12 @@ export const make = (options: {
     const sizeBytes = () => snapshotBytes + (options.onDiskBytes?.() ?? 0)
     let isBusy = false
 
-    const isDue = ({ index, log, machineChangeIndex }: AppliedState, dueBytes: number): boolean =>
+    const isDue = ({ index, log, machineChangeIndex }: SnapshotSource, dueBytes: number): boolean =>
       machineChangeIndex > lastIndex ||
       index - lastIndex >= config.snapshotEveryEntries ||
       RaftLog.bytesBetween(log, LogIndex.plus(lastIndex, 1), index) >= dueBytes
 
-    const consider = (state: AppliedState, dueBytes: number): void => {
+    const consider = (state: SnapshotSource, dueBytes: number): void => {
       if (isBusy || !isDue(state, dueBytes)) return
       // The entry is no longer in the log, because a leader's snapshot has been installed and will replace this state.
       if (state.index <= state.log.base.index) return

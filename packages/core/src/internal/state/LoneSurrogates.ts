@@ -24,7 +24,7 @@ export const makeCodec = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
   }
 }
 
-/** A frame of `SchemaBinary` begins with its length, which is never 0. */
+/** The first byte of a value with escapes. A plain frame of `SchemaBinary` begins with its length, which is never 0. */
 const escapedMark = 0
 
 /** Whether the bytes contain U+FFFD in UTF-8. */

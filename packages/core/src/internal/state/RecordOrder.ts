@@ -16,7 +16,8 @@ export const preserved: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.
   const [index, ...others] = rebuilt.indexSignatures
   if (index === undefined || others.length > 0) return rebuilt
   const entry = Schema.Tuple([Schema.String, schemaOf(AST.toEncoded(index.type))])
-  // In a Struct, so that a union can still tell it from an Array. The context has the optionality and id of a field.
+  // The entries are wrapped in a Struct, so that a union can still tell the Record from an Array.
+  // The context has the optionality and id of a field.
   const { propertySignatures } = Schema.Struct({ entries: Schema.Array(entry) }).ast
   const stored = new AST.Objects(propertySignatures, [], undefined, undefined, undefined, ast.context)
   return withEncoding(rebuilt, [new AST.Link(stored, asEntries)])

@@ -12,7 +12,7 @@ export const of = (
   schemas: Readonly<Record<string, { readonly ast: SchemaAST.AST } | undefined>>
 ): Signature => {
   const signature: Record<string, string> = {}
-  /** Where each suspended Schema is described. Once, because mutually recursive ones have very many paths. */
+  /** The path of each suspended Schema. It is described only once, because recursive ones have very many paths. */
   const described = new Map<SchemaAST.AST, string>()
   const add = (path: string, ...words: ReadonlyArray<string | false | undefined>) =>
     void (signature[path] = [signature[path], ...words].filter(Boolean).join(" "))

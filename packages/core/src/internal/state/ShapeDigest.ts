@@ -61,22 +61,22 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
   }
 }
 
-/** Of a value that does not match its Schema. A state without a digest would pass every comparison. */
+/** The digest of a value that does not match its Schema. A state without a digest would pass every comparison. */
 const invalidDigest = 4
 
-/** What a call of an encoder costs. */
+/** The units of work that one call of an encoder costs. */
 const opaqueUnits = 4
 
 const makeCodec = memoize(LoneSurrogates.makeCodec)
 
-/** The sum of two digests below it is exact. */
+/** Digests stay below this bound, so that the sum of two is exact in a double. */
 const modulus = 2 ** 52
 
 const ofBytes = (bytes: Uint8Array): number => StateDigest.ofBytes(bytes) % modulus
 
 const ofLabel = memoize(({ label }: Shape.Field) => ofText(label, "label"))
 
-/** `kind` tells 1 from "1". */
+/** The digest of a scalar as text. `kind` tells 1 from "1". */
 const ofText = (text: string, kind: string): number => {
   let low = scramble(kind.charCodeAt(1))
   let high = 0x9e3779b9

@@ -58,32 +58,43 @@ const verified = <A>({ decode, encode }: BinaryCodec<A>): BinaryCodec<A> => ({
 
 const makeCodec = memoize((ast: AST.AST) => verified(LoneSurrogates.makeCodec(RecordOrder.preserved(ast))))
 
-const batchOf = memoize(({ item }: Shape.Collection) => makeCodec(Schema.Array(Shape.schemaOf(item)).ast))
+const makeBatchCodec = memoize(({ item }: Shape.Collection) =>
+  makeCodec(Schema.Array(Shape.schemaOf(item)).ast)
+)
 
 /** A container within unions and transformations. `finish` runs their checks, and returns the outermost value. */
-interface Found {
+interface FoundContainer {
   readonly container: Shape.Container
   readonly finish: (value: unknown) => unknown
 }
 
-const find = (ast: AST.AST, accepts: (container: Shape.Container) => boolean): Found | undefined => {
+const findContainer = (
+  ast: AST.AST,
+  accepts: (container: Shape.Container) => boolean
+): FoundContainer | undefined => {
   const shape = Shape.of(ast)
-  const within = (found: Found | undefined, outer: Found["finish"]): Found | undefined =>
+  const within = (
+    found: FoundContainer | undefined,
+    outer: FoundContainer["finish"]
+  ): FoundContainer | undefined =>
     found && { container: found.container, finish: (value) => outer(found.finish(value)) }
   switch (shape._tag) {
     case "Opaque":
       return undefined
     case "Transformed":
-      return within(find(shape.inner, accepts), shape.wrap)
+      return within(findContainer(shape.inner, accepts), shape.wrap)
     case "Choice":
-      return within(shape.members.map((member) => find(member, accepts)).find(Boolean), checksOf(ast))
+      return within(
+        shape.members.map((member) => findContainer(member, accepts)).find(Boolean),
+        checksOf(ast)
+      )
     case "Collection":
     case "Fields":
       return accepts(shape) ? { container: shape, finish: checksOf(ast) } : undefined
   }
 }
 
-const checksOf = memoize(({ checks }: AST.AST): Found["finish"] =>
+const checksOf = memoize(({ checks }: AST.AST): FoundContainer["finish"] =>
   checks === undefined ? identity : Schema.decodeSync(Schema.Unknown.check(...checks))
 )
 
@@ -110,7 +121,7 @@ const containerOf = (ast: AST.AST, value: unknown): Opened | undefined => {
 const open = (ast: AST.AST, value: unknown, units: number, depth: number): Opened | undefined => {
   const opened = units > Shape.stepUnits && depth < maxDepth ? containerOf(ast, value) : undefined
   if (opened === undefined) return undefined
-  const found = find(ast, ({ id }) => id === opened.container.id)
+  const found = findContainer(ast, ({ id }) => id === opened.container.id)
   if (found?.container !== opened.container) return undefined
   found.finish(opened.value)
   return opened
@@ -123,7 +134,7 @@ function* framesOfState(ast: AST.AST, state: unknown): Generator<Frame> {
 }
 
 function* framesOf({ container, value }: Opened, depth: number): Generator<Frame> {
-  yield { kind: "Open", payload: utf8.encode(container.id) }
+  yield { kind: "Open", payload: textEncoder.encode(container.id) }
   if (container._tag === "Fields") yield* framesOfFields(container, value as Values, depth)
   else yield* framesOfItems(container, value, depth)
   yield { kind: "Close", payload: new Uint8Array(0) }
@@ -132,12 +143,12 @@ function* framesOf({ container, value }: Opened, depth: number): Generator<Frame
 type Values = Record<string, unknown>
 
 function* framesOfFields({ fields }: Shape.Fields, values: Values, depth: number): Generator<Frame> {
-  for (const { alone, ast, label, name } of fields) {
-    yield { kind: "Field", payload: utf8.encode(label) }
+  for (const { asStruct, ast, label, name } of fields) {
+    yield { kind: "Field", payload: textEncoder.encode(label) }
     const value = values[name]
     const opened = open(ast, value, Shape.unitsOf(value), depth)
     if (opened !== undefined) yield* framesOf(opened, depth + 1)
-    else yield { kind: "Items", payload: makeCodec(alone).encode(name in values ? { [name]: value } : {}) }
+    else yield { kind: "Items", payload: makeCodec(asStruct).encode(name in values ? { [name]: value } : {}) }
   }
 }
 
@@ -146,7 +157,7 @@ function* framesOfItems(collection: Shape.Collection, value: unknown, depth: num
   let batchUnits = 0
   const flush = (): Frame => {
     batchUnits = 0
-    return { kind: "Items", payload: batchOf(collection).encode(batch.splice(0)) }
+    return { kind: "Items", payload: makeBatchCodec(collection).encode(batch.splice(0)) }
   }
   for (const item of collection.items(value as never)) {
     const units = Shape.unitsOf(item)
@@ -161,8 +172,8 @@ function* framesOfItems(collection: Shape.Collection, value: unknown, depth: num
   if (batch.length > 0) yield flush()
 }
 
-const utf8 = new TextEncoder()
-const text = new TextDecoder()
+const textEncoder = new TextEncoder()
+const textDecoder = new TextDecoder()
 
 // --- decoding -----------------------------------------------------------------------------------------
 
@@ -177,11 +188,12 @@ interface Level {
 
 const invalid = (detail: string) => new Error(`invalid encoded state: ${detail}`)
 
+/** Ignores a container that the Schema no longer has. */
 const skipped: Level = { child: () => undefined, addChild: constVoid, add: constVoid, finish: constVoid }
 
 const levelOf = (ast: AST.AST | undefined, id: string): Level => {
   if (ast === undefined) return skipped
-  const found = find(ast, (container) => container.id === id)
+  const found = findContainer(ast, (container) => container.id === id)
   if (found === undefined) throw invalid(`it has a "${id}" where the Schema expects another type`)
   const { container, finish } = found
   const level = container._tag === "Fields" ? levelOfFields(container) : levelOfItems(container)
@@ -195,7 +207,7 @@ const levelOfItems = (collection: Shape.Collection): Level => {
     addChild: (item) => add(item as never),
     add: ({ kind, payload }) => {
       if (kind !== "Items") throw invalid(`unexpected ${kind} frame in a collection`)
-      for (const item of batchOf(collection).decode(payload) as Array<never>) add(item)
+      for (const item of makeBatchCodec(collection).decode(payload) as Array<never>) add(item)
     },
     finish: () => {
       const value = finish()
@@ -216,14 +228,15 @@ const levelOfFields = ({ empty, fields }: Shape.Fields): Level => {
     },
     add: ({ kind, payload }) => {
       if (kind === "Field") {
-        const label = text.decode(payload)
+        const label = textDecoder.decode(payload)
         field = fields.find((known) => known.label === label)
         if (field !== undefined) missing.delete(field)
-      } else if (field !== undefined) Object.assign(values, makeCodec(field.alone).decode(payload))
+      } else if (field !== undefined) Object.assign(values, makeCodec(field.asStruct).decode(payload))
     },
     finish: () => {
       // Adds the default of a new field, or throws if it is required.
-      for (const { alone } of missing) Object.assign(values, Schema.decodeSync(Shape.schemaOf(alone))({}))
+      for (const { asStruct } of missing)
+        Object.assign(values, Schema.decodeSync(Shape.schemaOf(asStruct))({}))
       return values
     }
   }
@@ -237,7 +250,8 @@ const decoder = (ast: AST.AST): Decoder<unknown> => {
   const take = (frame: Frame): void => {
     const level = levels.at(-1)
     if (result !== undefined) throw invalid("it continues after its end")
-    if (frame.kind === "Open") levels.push(levelOf(level ? level.child() : ast, text.decode(frame.payload)))
+    if (frame.kind === "Open")
+      levels.push(levelOf(level ? level.child() : ast, textDecoder.decode(frame.payload)))
     else if (level === undefined) {
       if (frame.kind !== "Whole") throw invalid(`it begins with a ${frame.kind} frame`)
       result = { state: makeCodec(ast).decode(frame.payload) }

@@ -68,7 +68,7 @@ export class FrameReader {
     return { kind, payload: this.take(length) }
   }
 
-  /** A copy, so that a decoded byte array does not keep a whole chunk in memory. */
+  /** Takes the next bytes as a copy, so that a decoded byte array does not keep a whole chunk in memory. */
   private take(length: number): Uint8Array {
     const taken = new Uint8Array(length)
     let used = 0

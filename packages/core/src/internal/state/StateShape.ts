@@ -23,7 +23,7 @@ export interface Collection {
   readonly _tag: "Collection"
   /** Tells the members of a union apart. It is stored in snapshots. */
   readonly id: string
-  /** Looks only at the container, not at its content. */
+  /** Whether a value is this kind of container. Its items are not checked. */
   readonly is: (value: unknown) => boolean
   readonly item: AST.AST
   readonly isOrdered: boolean
@@ -46,7 +46,7 @@ export interface Field {
   readonly label: string
   readonly ast: AST.AST
   /** A Struct of only this field, which knows whether it is optional and has a default. */
-  readonly alone: AST.AST
+  readonly asStruct: AST.AST
 }
 
 /** A Class, or another transformation. Both functions run the transformation, but not the Schema `inner`. */
@@ -84,21 +84,21 @@ export const of: (ast: AST.AST) => Shape = memoize((ast: AST.AST): Shape => {
 
 /** The member of a union that a value belongs to. If that is ambiguous, the whole value is checked. */
 export const memberOf = ({ members }: Choice, value: unknown): AST.AST | undefined => {
-  const candidates = members.length === 1 ? members : members.filter((member) => mayBe(member, value))
+  const candidates = members.length === 1 ? members : members.filter((member) => mayMatch(member, value))
   return candidates.length === 1 ? candidates[0] : candidates.find((member) => makeGuard(member)(value))
 }
 
 const makeGuard = memoize((ast: AST.AST): ((value: unknown) => boolean) => Schema.is(schemaOf(ast)))
 
-const mayBe = (ast: AST.AST, value: unknown): boolean => {
+const mayMatch = (ast: AST.AST, value: unknown): boolean => {
   const shape = of(ast)
-  if (shape._tag === "Choice") return shape.members.some((member) => mayBe(member, value))
+  if (shape._tag === "Choice") return shape.members.some((member) => mayMatch(member, value))
   return "is" in shape ? shape.is(value) : makeGuard(ast)(value)
 }
 
 // --- transformations ----------------------------------------------------------------------------------
 
-/** Effect has no public function that replaces a link. */
+/** A copy of `ast` with another encoding. Effect has no public function for this. */
 export const withEncoding = (ast: AST.AST, encoding: ReadonlyArray<AST.Link>): AST.AST =>
   Object.assign(Object.create(Reflect.getPrototypeOf(ast)) as object, ast, { encoding })
 
@@ -121,9 +121,10 @@ const transformed = (ast: AST.AST, encoding: AST.Encoding): Transformed => {
   const last = encoding.at(-1)!
   const link = new AST.Link(Schema.optionalKey(Schema.Unknown).ast, last.transformation)
   const shallow = withEncoding(ast, [...encoding.slice(0, -1), link])
-  // In a Struct, because a transformation may omit its key.
+  // The value is wrapped in a Struct, because a transformation may omit its key.
   const box = Schema.Struct({ value: schemaOf(shallow) })
-  const [encode, decode] = [Schema.encodeSync(box), Schema.decodeSync(box)]
+  const encode = Schema.encodeSync(box)
+  const decode = Schema.decodeSync(box)
   return {
     _tag: "Transformed",
     inner: last.to,
@@ -147,7 +148,7 @@ const fieldsOf = (kind: "struct" | "tuple", types: ReadonlyArray<readonly [strin
       name,
       label: `${fieldIdOf(ast) ?? name}`,
       ast,
-      alone: Schema.Struct({ [name]: schemaOf(ast) }).ast
+      asStruct: Schema.Struct({ [name]: schemaOf(ast) }).ast
     })),
     empty: () => (kind === "tuple" ? [] : {})
   }
@@ -177,14 +178,16 @@ const ofObjects = ({ indexSignatures, propertySignatures }: AST.Objects): Shape 
   if (index !== undefined)
     return indexSignatures.length === 1 && propertySignatures.length === 0 ? ofRecord(index) : opaque
   // A Struct without fields accepts nearly every value.
-  if (propertySignatures.length === 0 || propertySignatures.some(({ name }) => isUnusual(name))) return opaque
+  if (propertySignatures.length === 0 || propertySignatures.some(({ name }) => isSymbolOrInherited(name)))
+    return opaque
   return fieldsOf(
     "struct",
     propertySignatures.map(({ name, type }) => [String(name), type])
   )
 }
 
-const isUnusual = (name: PropertyKey): boolean => typeof name === "symbol" || name in Object.prototype
+const isSymbolOrInherited = (name: PropertyKey): boolean =>
+  typeof name === "symbol" || name in Object.prototype
 
 // --- collections --------------------------------------------------------------------------------------
 
@@ -329,7 +332,10 @@ export const unitsOf = (root: unknown): number => {
     if (typeof value === "string" || value instanceof Uint8Array) units += unitsOfLength(value.length)
     else units++
     if (typeof value !== "object" || value === null || value instanceof Uint8Array) continue
-    for (const child of childrenOf(value)) if (units + pending.push(child) > stepUnits) return stepUnits + 1
+    for (const child of childrenOf(value)) {
+      pending.push(child)
+      if (units + pending.length > stepUnits) return stepUnits + 1
+    }
   }
   return units
 }

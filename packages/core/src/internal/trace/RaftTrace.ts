@@ -75,7 +75,7 @@ const callAll = <A>(
   }
 }
 
-/** The same for functions with two arguments. A rest parameter would allocate an array for each call. */
+/** Combines callbacks with two arguments into one. A rest parameter would allocate an array for each call. */
 const callAllWithTwo = <A, B>(
   calls: ReadonlyArray<((first: A, second: B) => void) | undefined>
 ): ((first: A, second: B) => void) | undefined => {

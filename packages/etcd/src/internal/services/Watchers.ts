@@ -53,7 +53,7 @@ export interface Options {
 export class Watchers {
   private readonly options: Options
   private readonly all = new Map<bigint, Watcher>()
-  /** Those that may have something to send. All others have sent all changes up to the node's revision. */
+  /** The watchers that may have something to send. All others have sent all changes up to the node's revision. */
   private readonly ready = new Set<Watcher>()
   private nextId = 0n
   private wantsProgress = false

@@ -130,7 +130,7 @@ type Method = (
   options: unknown
 ) => Effect.Effect<unknown, RaftError> | Stream.Stream<unknown, RaftError>
 
-/** The same methods, on behalf of a caller. */
+/** The methods of `machine`, called on behalf of `caller`. */
 const methodsFor = (machine: KvMachine["Service"], caller: Caller.Caller): KvMachine["Service"] =>
   Object.fromEntries(
     Object.entries(machine as unknown as Record<string, Method>).map(([name, method]): [string, Method] => [

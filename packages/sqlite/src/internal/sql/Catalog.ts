@@ -12,7 +12,7 @@ export interface Table {
 
 export const isReserved = (name: string): boolean => name.toLowerCase().startsWith(Rules.reservedPrefix)
 
-/** Those of the state machine, by name. */
+/** The tables of the state machine, ordered by name. */
 export const tablesOf = (db: DatabaseSync): ReadonlyArray<Table> =>
   (
     db
@@ -42,14 +42,14 @@ export const listObjects = (db: DatabaseSync) =>
       .all() as Array<{ readonly type: string; readonly name: string; readonly sql: string }>
   ).filter(({ name }) => !isReserved(name))
 
-/** Quoted, and without the virtual generated ones, whose expression can fail for a row. */
+/** The quoted columns of a table, without the virtual generated ones, whose expression can fail for a row. */
 export const storedColumnsOf = (db: DatabaseSync, table: string): ReadonlyArray<string> =>
   db
     .prepare("SELECT name FROM pragma_table_xinfo(?) WHERE hidden <> 2 ORDER BY cid")
     .all(table)
     .map(({ name }) => quote(String(name)))
 
-/** Those of the primary key, quoted. */
+/** The quoted columns of the primary key. */
 export const keyColumnsOf = (db: DatabaseSync, table: string): ReadonlyArray<string> =>
   db
     .prepare("SELECT name FROM pragma_table_info(?) WHERE pk > 0")

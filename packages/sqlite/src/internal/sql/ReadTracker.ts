@@ -3,7 +3,7 @@
  *
  * The tables of a statement are those that its compiled program opens, which includes views, triggers and the actions of
  * foreign keys. The authorizer is not enough: it does not report a table of which a join uses only the columns in USING.
- * A command only notes the text of its statements, so a machine without followers explains none.
+ * A command only notes the text of its statements, so a machine without subscribers explains none.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"

@@ -70,7 +70,7 @@ export const beginAfter = (
   blocks
 })
 
-/** The same batch with a commit index. */
+/** Adds a commit index to `batch`. */
 export const knowing = (committed: number, batch: WriteBatch): WriteBatch => ({
   ...batch,
   committed: committed as LogIndex

@@ -49,7 +49,7 @@ export interface FaultyDisk {
   readonly failNextWrite: (owner: StoreOwner, fate?: Fate) => Effect.Effect<void>
   /** The state that the node would recover if it crashed now and lost its writes in progress. */
   readonly durable: (owner: StoreOwner) => Effect.Effect<RecoveredState>
-  /** The same without a copy; use it before the next write. */
+  /** The durable state, without a copy; use it before the next write. */
   readonly peek: (owner: StoreOwner) => Pick<RecoveredState, "hardState" | "base" | "blocks">
   /** Number of acknowledged batches, including earlier runs. */
   readonly acknowledgedWrites: (owner: StoreOwner) => Effect.Effect<number>

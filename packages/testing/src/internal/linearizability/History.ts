@@ -58,7 +58,7 @@ export interface Recorder<Input, Output> {
     effect: Effect.Effect<A, E, R>,
     asked: Asked<Input, Output, A, E>
   ) => Effect.Effect<A, E, R>
-  /** The same for code without Effect: the operation starts now and ends when the returned function is called. */
+  /** Records an operation of code without Effect: it starts now and ends when the returned function is called. */
   readonly begin: <A, E>(asked: Asked<Input, Output, A, E>) => (exit: Exit.Exit<A, E>) => Outcome<Output>
   /** All operations so far, in the order of their calls. Running ones are `Unknown`. */
   readonly operations: Effect.Effect<ReadonlyArray<Operation<Input, Output>>>

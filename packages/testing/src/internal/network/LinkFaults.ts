@@ -27,7 +27,7 @@ export interface LinkSettings {
   readonly duplication: number
   /** Probability that a request is delayed by a further `heldMillis`. */
   readonly heldRequests: number
-  /** The same for a reply. */
+  /** Probability that a reply is delayed by a further `heldMillis`. */
   readonly heldReplies: number
   readonly heldMillis: readonly [least: number, most: number]
   /** Whether messages arrive in order, as over TCP: a delay then also delays the later messages. */
