@@ -24,6 +24,14 @@ it("status names only the versions that none of the nodes needs", () => {
   expect(format(2, 0)).not.toContain("not needed")
 })
 
+it("status tells that a machine is over its quota", () => {
+  const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
+  expect(
+    MachinesText.formatRunning([{ nodeId: "n1", machines: [{ ...machine, isOverQuota: true }] }])
+  ).toContain("app/Bank: over its quota")
+  expect(format(0)).not.toContain("quota")
+})
+
 it("status tells why an upgrade has failed", () => {
   const failedUpgrade = { version: 3, error: "UNIQUE constraint failed" }
   const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const

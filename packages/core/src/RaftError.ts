@@ -105,7 +105,7 @@ export class Overloaded extends Schema.TaggedError<Overloaded>()("Overloaded", {
 const quotaAdvice = {
   disk: "The state on disk is over its quota. Delete data, or raise diskQuotaBytes",
   memory:
-    "The leader's heap is over its quota. Delete data with a command that has freesSpace, or give the nodes a larger heap (--max-old-space-size, memoryQuotaBytes)",
+    "The leader's heap is over its quota, so only commands with freesSpace run. Delete data with one and wait half a minute, or raise the quota (--max-old-space-size, memoryQuotaBytes). Adding freesSpace needs a new version",
   schedule: "The schedule is full. Check that jobs are run and succeed, or cancel items",
   store:
     "The write does not fit into the store's quota. Delete keys, write smaller values, or raise the quota"

@@ -46,6 +46,7 @@ export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
   }
   return [
     table,
+    ...machines.flatMap(formatQuota),
     ...machines.flatMap(formatPending),
     ...machines.flatMap(formatOldest),
     ...machines.flatMap(formatFailedUpgrade),
@@ -58,6 +59,11 @@ const formatOverdue = ({ oldestOverdue: item, overdueMillis }: MachineStatus["sc
   const rounded = overdueMillis < 1000 ? overdueMillis : overdueMillis - (overdueMillis % 1000)
   return `${item.name} (${item.id}) for ${Duration.format(Duration.millis(rounded))}`
 }
+
+const formatQuota = ({ isOverQuota, name, state }: MachineStatus): ReadonlyArray<string> =>
+  state === "Active" && isOverQuota === true
+    ? [Table.sanitize(`${name}: over its quota, so commands fail (docs/guides/operating.md#the-quota)`)]
+    : []
 
 const formatFailedUpgrade = ({ failedUpgrade: failed, name }: MachineStatus): ReadonlyArray<string> =>
   failed === undefined

@@ -76,6 +76,7 @@ it.effect("over the quota, commands fail also after a restart, while reads, time
     for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
     for (const nodeId of cluster.nodeIds) yield* assertRejected(cluster.at(Notes, nodeId).Add())
     assert.strictEqual(yield* notes.state(), 2)
+    assert.isTrue((yield* cluster.node("n1").status).machines[0]!.isOverQuota)
     yield* cluster.advance("30 seconds")
     assert.strictEqual(yield* notes.state(), 3)
 

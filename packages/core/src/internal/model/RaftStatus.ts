@@ -142,6 +142,8 @@ export const MachineStatus = Schema.Struct({
   pendingUpgrade: Schema.optionalKey(
     Schema.Struct({ version: Schema.Natural, waitingFor: Schema.Array(NodeId) })
   ),
+  /** Present while the leader's heap or disk is over its quota. */
+  isOverQuota: Schema.optionalKey(Schema.Boolean),
   schedule: ScheduleStatus
 })
 export type MachineStatus = typeof MachineStatus.Type

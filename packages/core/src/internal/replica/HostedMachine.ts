@@ -65,6 +65,7 @@ export const make = (node: RunningNode, replica: Replica): HostedMachine => {
         machine.firstVersion,
       ...findFailedUpgrade(),
       ...findPendingUpgrade(),
+      ...(replica.isFull() && { isOverQuota: true }),
       schedule: ScheduleReport.status(sources, logMillis())
     }),
     scheduled: (limit) => ScheduleReport.list(sources, limit)
