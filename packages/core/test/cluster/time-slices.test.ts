@@ -6,6 +6,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
+import * as BinaryCodec from "../../src/BinaryCodec.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 import { sliceMillis } from "../../src/internal/model/TimeSlice.ts"
@@ -25,11 +26,16 @@ const work = <A>(result: A): A => {
   return result
 }
 
+const SlowNatural = Schema.Int.check(Schema.makeFilter((value) => value >= 0 || work(false)))
+
 class Slow extends StateMachine.Service<Slow>()("test/Slow", {
   state: Schema.Int,
   initial: 0,
-  commands: { Add: { apply: (state) => work({ state: state + 1 }) } },
-  queries: { Get: { payload: { id: Schema.Int }, success: Schema.Int, read: (state) => work(state) } }
+  commands: {
+    Add: { apply: (state) => work({ state: state + 1 }) },
+    Set: { payload: { id: SlowNatural }, apply: (_, { id }) => ({ state: id }) }
+  },
+  queries: { Get: { payload: { id: SlowNatural }, success: Schema.Int, read: (state) => work(state) } }
 }) {}
 
 const withWork = (clock: Clock.Clock): Clock.Clock =>
@@ -51,7 +57,10 @@ const longestBlock = <E>(load: Effect.Effect<unknown, E, Slow | RaftNode>) =>
     yield* Fiber.join(fiber)
     assert.isAtLeast(workedMillis - began, count)
     return longest
-  }).pipe(
+  }).pipe(onSingleNode)
+
+const onSingleNode = <A, E>(test: Effect.Effect<A, E, Slow | RaftNode>) =>
+  test.pipe(
     Effect.provide(
       Slow.layer({ nodeId: "n1", members: { n1: "memory:1" }, exactlyOnce: false, config }).pipe(
         Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
@@ -104,4 +113,36 @@ const loads: Record<string, Effect.Effect<unknown, unknown, Slow | RaftNode>> = 
 
 it.live.each(Object.keys(loads))("many slow %s leave the event loop its turns", (name) =>
   Effect.map(longestBlock(loads[name]!), (millis) => assert.isAtMost(millis, 3 * sliceMillis))
+)
+
+it.live(
+  "a batch of malformed commands or subscriptions is not decoded to its end, and the next batch is",
+  () =>
+    Effect.gen(function* () {
+      yield* (yield* Slow).Add()
+      const negative = BinaryCodec.fromSchema(Schema.Struct({ id: Schema.Int })).encode({ id: -1 })
+      const withNegative = (valid: Uint8Array) => Uint8Array.of(...valid.subarray(0, 4), ...negative)
+      const command = withNegative(Slow.internals.machine.command.encode({ _tag: "Set", id: 0 } as never))
+      const request = RemoteStreams.request.encode({
+        _tag: "Answers",
+        after: -1,
+        query: withNegative(queryOf(0))
+      })
+      const answers: Array<ClientAnswer> = []
+      const { clientService } = yield* RaftNode
+      const connection = clientService.accept({
+        machineName: Slow.key,
+        answer: (answer) => void answers.push(answer)
+      })
+      for (const [sent, refusal] of [
+        [{ _tag: "Propose", command }, "InvalidCommand"],
+        [{ _tag: "Subscribe", creditBytes: 1, request }, "InvalidQuery"]
+      ] as const) {
+        const before = workedMillis
+        connection.take(ids.map((id) => ({ ...sent, id })))
+        assert.isBelow(workedMillis - before, count / 2)
+        const reasons = answers.splice(0).map((answer) => "reason" in answer && answer.reason?._tag)
+        assert.deepStrictEqual([reasons.length, reasons[0], reasons.at(-1)], [count, refusal, "Overloaded"])
+      }
+    }).pipe(onSingleNode)
 )

@@ -143,8 +143,10 @@ export class ConnectionStreams {
     this.client = client
   }
 
-  take(request: StreamRequest): void {
-    if (request._tag === "Subscribe") return this.subscribe(request)
+  /** With a `refusal`, a new stream ends at once. */
+  take(request: StreamRequest, refusal?: RaftErrorReason): void {
+    if (request._tag === "Subscribe")
+      return refusal === undefined ? this.subscribe(request) : this.sendEnd(request.id, refusal)
     const stream = this.streams.get(request.id)
     // The node may have ended the stream in the meantime.
     if (stream === undefined) return
