@@ -41,7 +41,7 @@ const intervalMillis = 200
 /** How long the watchers may take to receive the last changes, after the recovery. */
 const catchUpMillis = 20_000
 
-type Streams = RaftTest.Streams<KvMachine["Service"]>
+type Streams = Pick<KvMachine["Service"], "Watch">
 
 /** `Kv` for watches only. It sees the cluster at this revision. */
 const kvOn = Effect.fnUntraced(function* ({ Watch }: Streams, revision: number) {

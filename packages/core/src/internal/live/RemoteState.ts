@@ -14,7 +14,7 @@ import type { Channel } from "../calls/Channel.ts"
 import type { Implementation } from "../machine/Implementation.ts"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
 import type { Subscription } from "../model/Machine.ts"
-import type { Decoder, StateCodec } from "../state/StateCodec.ts"
+import type { Decoder } from "../state/StateCodec.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 
 /** The codec of the state in a version of the machine. */
