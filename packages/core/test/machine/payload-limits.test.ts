@@ -214,6 +214,25 @@ it("a small command that repeats a string is refused if it stands for too much t
   expect(() => command.decode(encode(1100))).toThrow("rows: repeated strings may have at most")
 })
 
+it.each<readonly [string, Schema.Codec<unknown, unknown>]>([
+  ["an array", Schema.Array(Schema.Null)],
+  ["a nested array", Schema.Array(Schema.NonEmptyArray(Schema.Undefined))],
+  ["a Chunk", Schema.Chunk(Schema.Void)],
+  ["a Set", Schema.ReadonlySet(Schema.Null)],
+  ["a suspended array", Schema.suspend(() => Schema.Array(Schema.Null))]
+])("%s of items that take no bytes is refused as a payload's Schema", (_, items) => {
+  expect(() => {
+    class Nulls extends StateMachine.Service<Nulls>()("test/Nulls", {
+      state: Schema.Int,
+      initial: 0,
+      commands: { Put: { payload: { items }, apply: (state) => ({ state }) } }
+    }) {}
+    const codec = Nulls.internals.implementation.machine.command
+    const put = { _tag: "Put", items: [] }
+    codec.decode(codec.encode(put))
+  }).toThrow("a collection of only Null")
+})
+
 it("a payload whose Schema cannot nest or hold a bigint has no check, and keeps its Schema", () => {
   const { ast, fields } = Schema.Struct({
     by: Schema.Int,

@@ -4,6 +4,7 @@
  * - Depth: Schemas, handlers and snapshots recurse, and a stack overflow in a handler stops every node.
  * - Digits: the time to decode, encode or reduce a number grows with the square of its length.
  * - Repeated text: the binary encoding refers to an earlier string with a few bytes, so 1 MiB can stand for 50 GB.
+ * - Items without bytes: a list of nulls is encoded as its length, so a few bytes stand for millions. Its Schema is refused.
  *
  * Only the fields whose Schema allows such a value are visited.
  */
@@ -135,6 +136,17 @@ const canRepeat = (ast: AST.AST): boolean =>
   (AST.isArrays(ast) || AST.isDeclaration(ast)) &&
   listParts(ast).some((part) => contains(part, AST.isObjects))
 
+const isWithoutBytes = (ast: AST.AST): boolean =>
+  AST.isUnion(ast)
+    ? ast.types.length === 1 && isWithoutBytes(ast.types[0]!)
+    : ["Null", "Undefined", "Void"].includes(ast._tag)
+
+const hasItemsWithoutBytes = (ast: AST.AST): boolean => {
+  const isCollection = isDeclared(ast, "ReadonlySet", "HashSet", "Chunk")
+  const [item] = AST.isArrays(ast) ? ast.rest : isCollection ? listParts(ast) : []
+  return item !== undefined && isWithoutBytes(item.encoding?.at(-1)?.to ?? item)
+}
+
 // --- values as text -----------------------------------------------------------------------------------
 
 /** A fraction has two numbers and their signs. `Check` has the exact limit. */
@@ -148,8 +160,13 @@ const depthCheck = new AST.Link(Schema.Unknown.check(isShallow).ast, SchemaTrans
 /**
  * A Schema with the same encoding, for the values in strings, which a `Check` of its input cannot see. It refuses a long
  * number before it parses it, and deep JSON before it recurses. For JSON, pass the result of `Schema.toCodecJson`.
+ * Throws if the Schema has a collection of items without bytes; inside a `suspend`, when that is first used.
  */
 export const limitText: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
+  if (contains(ast, hasItemsWithoutBytes))
+    throw new Error(
+      "a payload cannot have a collection of only Null, Undefined or Void, because a few bytes could stand for millions of items. Use a count"
+    )
   if (!contains(ast, isUnbounded)) return ast
   // These two are text in the binary encoding, too.
   if (isDeclared(ast, "Rational", "ByteSize"))
