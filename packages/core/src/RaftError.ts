@@ -589,7 +589,7 @@ export class HistoryChanged extends Schema.TaggedError<HistoryChanged>()("Histor
       `${finding} before this start: ${cause}. ` +
       "Start this node with the binary and version of Node.js with which it last ran, even if this start was a rollback, and leave any other nodes running as they are. " +
       "Change a handler only in a new version that names this one as previous. " +
-      "As a last resort, a cluster of one node can start once with acceptHistory, which changes what clients were told"
+      "As a last resort, a cluster that is down anyway can start once with acceptHistory on all nodes, which changes what clients were told"
     )
   }
 }

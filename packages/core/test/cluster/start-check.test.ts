@@ -284,8 +284,11 @@ test("two nodes that start with the same edit do not outvote the third", inMemor
 test("acceptHistory changes the history of all nodes, but not of one", inMemory, (bank) =>
   Effect.gen(function* () {
     yield* bank.deposit(3)
-    for (const nodeId of bank.cluster.nodeIds) bank.accepting.add(nodeId)
     yield* bank.cluster.stop(n3)
+    const { message } = yield* Effect.flip(bank.start(n3, WithFee))
+    assert.include(message, "down anyway can start once with acceptHistory on all nodes")
+
+    for (const nodeId of bank.cluster.nodeIds) bank.accepting.add(nodeId)
     yield* bank.start(n3, WithFee)
     assert.deepInclude(yield* bank.failureOf(n3), { _tag: "HistoryChanged" })
 
