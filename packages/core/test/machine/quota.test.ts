@@ -38,10 +38,11 @@ class Unbounded extends StateMachine.Service<Unbounded>()("test/Unbounded", defi
 class Bounded extends StateMachine.Service<Bounded>()("test/Bounded", defineStructure(true)) {}
 
 const start = Effect.fnUntraced(function* (config: RaftConfig) {
-  const heap = { usedBytes: 0, garbageBytes: 0 }
+  const heap = { usedBytes: 0, garbageBytes: 0, unmeasuredBytes: 0 }
   const withHeap = Effect.provideService(Heap, {
     limitBytes: 1000,
     usedBytes: () => heap.usedBytes + heap.garbageBytes,
+    allocatedBytes: () => heap.usedBytes + heap.garbageBytes + heap.unmeasuredBytes,
     requestCollection: Effect.sync(() => void (heap.garbageBytes = 0))
   })
   const cluster = yield* withHeap(RaftTest.make([Notes, Unbounded, Bounded], { config }))
@@ -90,6 +91,21 @@ it.effect("over the quota, commands fail also after a restart, while reads, time
   })
 )
 
+it.effect("a leader that has not yet measured its state keeps the alarm until there is room", () =>
+  Effect.gen(function* () {
+    const { cluster, growTo, heap, notes, withHeap } = yield* start({})
+    yield* growTo(400)
+    Object.assign(heap, { usedBytes: 0, unmeasuredBytes: 400 })
+    for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
+    yield* cluster.advance("5 seconds")
+    yield* assertRejected(notes.Add())
+    yield* cluster.advance("1 second")
+    heap.unmeasuredBytes = 0
+    yield* cluster.advance("1 second")
+    yield* notes.Add()
+  })
+)
+
 it("freesSpace is part of the signature, because a replay depends on it", () => {
   const [before, after] = [false, true].map((freesSpace) => {
     class Edited extends StateMachine.Service<Edited>()("test/Edited", {
@@ -127,6 +143,7 @@ it.effect(
       )
       yield* cluster.client(Unbounded).Touch()
       yield* growTo(100)
+      assert.include(lines.join(), "has reached its quota (memoryQuotaBytes) on the leader")
       yield* assertRejected(cluster.client(Unbounded).Touch())
       yield* cluster.client(Bounded).Touch()
     }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])))

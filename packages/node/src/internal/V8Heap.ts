@@ -64,6 +64,7 @@ const make = Effect.gen(function* () {
   return Heap.of({
     limitBytes: readLimitBytes(),
     usedBytes: () => usedBytes,
+    allocatedBytes: measureUsedBytes,
     requestCollection: Effect.asVoid(requested.open)
   })
 })

@@ -15,6 +15,8 @@ export class Heap extends Context.Service<
     readonly limitBytes: number
     /** The size without garbage, as of the last collection. Must be fast. */
     readonly usedBytes: () => number
+    /** The size right now, including garbage. Called only while an alarm is raised. */
+    readonly allocatedBytes: () => number
     /** Asks for a garbage collection, and does not wait for it. Called often while the heap is near its quota. */
     readonly requestCollection: Effect.Effect<void>
   }

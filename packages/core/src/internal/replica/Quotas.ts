@@ -39,6 +39,8 @@ interface Resource extends Pick<Quota, "replicas" | "quotaBytes"> {
   readonly name: string
   readonly setting: "diskQuotaBytes" | "memoryQuotaBytes"
   readonly measure: () => number
+  /** A size that is never too small, if `measure` can be out of date. */
+  readonly measureUpperBound?: () => number
   /** Asks for a garbage collection, without which the size of the heap does not shrink. */
   readonly requestCollection?: Effect.Effect<void>
   /** Delays the first measurement. */
@@ -105,7 +107,7 @@ const findMemory = (
             Effect.sleep(measureMillis)
           )
         }
-      : { requestCollection: heap.requestCollection })
+      : { measureUpperBound: heap.allocatedBytes, requestCollection: heap.requestCollection })
   }
 }
 
@@ -125,7 +127,7 @@ const makeQuota = (resource: Resource, node: QuotaNode, applier: Applier, calls:
       wasFull = !wasFull
       yield* wasFull
         ? Effect.logError(
-            `${describeUse()}, and is full on the leader. Commands that need space fail: delete data, or raise the quota`
+            `${name} has reached its quota (${setting}) on the leader. Commands that need space fail: delete data, or raise the quota`
           )
         : Effect.logInfo(`${name} is below its quota again`)
     } else if (!isNearQuota && !wasFull && usedBytes >= warnShare * quotaBytes)
@@ -141,7 +143,9 @@ const makeQuota = (resource: Resource, node: QuotaNode, applier: Applier, calls:
     }
     usedBytes = resource.measure()
     yield* report
-    const isFull = usedBytes >= quotaBytes
+    // The last collection of a new leader may be older than its state, so that size alone must not clear an alarm.
+    const isFull =
+      usedBytes >= quotaBytes || (isRaised() && (resource.measureUpperBound?.() ?? 0) >= quotaBytes)
     for (const replica of present) {
       if (isFull === replica.isFull() || node.state().role._tag !== "Leader") continue
       const payload = Uint8Array.of(Number(isFull))
@@ -153,7 +157,7 @@ const makeQuota = (resource: Resource, node: QuotaNode, applier: Applier, calls:
   const checkAndWait = Effect.gen(function* () {
     const index = applier.appliedIndex()
     yield* check
-    if (requestCollection !== undefined && isNearQuota) {
+    if (requestCollection !== undefined && (isNearQuota || isRaised())) {
       // An idle process does not collect, so it would never find that there is room again.
       yield* requestCollection
       yield* Effect.sleep(measureMillis)
