@@ -101,8 +101,15 @@ const tryMachine = Effect.fnUntraced(function* (lease: bigint) {
   const calls = [...KvCalls.commands, ...KvCalls.queries].map((call) =>
     "lease" in call ? { ...call, lease } : call
   )
-  expect(new Set(calls.map(({ _tag }) => _tag))).toEqual(new Set(Object.keys(KvMachine.internals.schemas)))
-  expect(Object.keys(KvMachine.internals.implementation.definition.streams!)).toEqual(["Watch"])
+  expect(new Set(calls.map(({ _tag }) => _tag))).toEqual(
+    new Set(
+      Object.keys({
+        ...KvMachine.internals.machine.definition.commands,
+        ...KvMachine.internals.machine.definition.queries
+      })
+    )
+  )
+  expect(Object.keys(KvMachine.internals.machine.definition.streams!)).toEqual(["Watch"])
   const answered: Array<string> = []
   for (const { _tag, ...payload } of calls) {
     const error = yield* Effect.match(methods[_tag]!(payload), {

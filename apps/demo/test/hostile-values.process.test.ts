@@ -5,7 +5,6 @@ import {
   type ClientRequest,
   RaftClientTransport
 } from "@effect-raft/core/RaftClientTransport"
-import type { Implementation } from "@effect-raft/core/internal/machine/Implementation"
 import { request as streamRequest } from "@effect-raft/core/internal/live/RemoteStreams"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
@@ -24,6 +23,7 @@ import { Profiles } from "./fuzz/Profiles.ts"
 import { brackets } from "./fuzz/Values.ts"
 import * as Http from "./Http.ts"
 import * as InProcess from "./InProcess.ts"
+import type { Machine } from "@effect-raft/core/internal/machine/Machine"
 
 const offsets = { peers: 0, clients: 10, admin: 20, shop: 30, profiles: 40 }
 type Port = keyof typeof offsets
@@ -86,7 +86,7 @@ const httpRequests: ReadonlyArray<Apis.Request & { readonly port: Port }> = [
 ]
 
 /** The name of a method, and then a payload that its Schema would not encode. */
-const forge = (codec: Implementation["machine"]["command"], _tag: string, payload: Uint8Array) => {
+const forge = (codec: Machine["command"], _tag: string, payload: Uint8Array) => {
   const valid = { _tag, seat: "Z1", user: "eve" }
   return Buffer.concat([codec.encode(valid).subarray(0, 4), payload])
 }
@@ -113,7 +113,7 @@ const nativeRequests = ({
   machine,
   query
 }: (typeof targets)[number]): Array<ClientRequest> => {
-  const codecs = machine.internals.implementation.machine
+  const codecs = machine.internals.machine
   const payloads = [
     longVarint,
     ...invalidJson.filter(({ length }) => length > 40).map((json) => Buffer.from(json))

@@ -76,8 +76,8 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
     const value = Uint8Array.of(1)
     yield* kv.put("first", value)
     const put = { _tag: "Put", key: "k", value }
-    const callsOf = ({ machines }: LocalNode.LocalNode) => {
-      const { channel } = machines.get(machine.name)!
+    const callsOf = ({ channels }: LocalNode.LocalNode) => {
+      const channel = channels.get(machine.name)!
       return [channel.propose(machine.command.encode(put)), channel.local().read(() => undefined)]
     }
     const served: ReadonlyArray<Effect.Effect<unknown, unknown>> = [

@@ -33,7 +33,9 @@ const protocols: ReadonlyArray<readonly [file: string, formats: Readonly<Record<
 
 it("releases/KvCalls.ts has each command of the store", () => {
   const recorded = new Set<string>(KvCalls.commands.map(({ _tag }) => _tag))
-  expect(Object.keys(KvMachine.internals.commands).filter((tag) => !recorded.has(tag))).toEqual([])
+  expect(
+    Object.keys(KvMachine.internals.machine.definition.commands).filter((tag) => !recorded.has(tag))
+  ).toEqual([])
 })
 
 for (const version of versions) {
@@ -100,7 +102,12 @@ describe("the recorded state machines", () => {
   it("have each command and query of Effect's cluster", () => {
     const { commands, queries } = machines["cluster"]!.record()
     const called = [...commands, ...queries].map(({ value }) => (value as { readonly _tag: string })._tag)
-    expect([...new Set(called)].toSorted()).toEqual(Object.keys(ClusterMachine.internals.schemas).toSorted())
+    expect([...new Set(called)].toSorted()).toEqual(
+      Object.keys({
+        ...ClusterMachine.internals.machine.definition.commands,
+        ...ClusterMachine.internals.machine.definition.queries
+      }).toSorted()
+    )
   })
 })
 

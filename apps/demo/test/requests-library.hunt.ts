@@ -94,13 +94,13 @@ for (const { machine, read } of machines)
   Command.scenario(
     `no argument of a method of ${machine.key} causes a defect or stops the node, and the log is replayed (seed ${seed})`,
     Effect.fnUntraced(function* () {
-      const { implementation } = machine.internals
-      const { commands, queries, streams } = Payloads.encoded(implementation, new Values(seed, hints), 1)
+      const compiled = machine.internals.machine
+      const { commands, queries, streams } = Payloads.encoded(compiled, new Values(seed, hints), 1)
       const values = new Values(seed, [
         ...hints,
         machine.key,
         ...[commands[0], queries[0]].filter(Predicate.isNotUndefined),
-        implementation.machine.command.decode(commands[0]!),
+        compiled.command.decode(commands[0]!),
         ...[streams[0], { from: "" }, ...new Values(seed).derive(Schema.Uint8Array)].map(
           (result) => () => result
         )
@@ -121,7 +121,7 @@ for (const { machine, read } of machines)
           yield* node.read(() => undefined)
           for (const [name, service] of Object.entries(services)) {
             const count = service === raft || service === node ? 20 * rounds : 3 * rounds
-            expect(yield* Library.fuzz(service, implementation, values, count), name).toEqual([])
+            expect(yield* Library.fuzz(service, compiled, values, count), name).toEqual([])
           }
           return yield* read(methods)
         })

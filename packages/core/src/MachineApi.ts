@@ -110,7 +110,7 @@ export const group = <
   names: ReadonlyArray<N>
 ): HttpApiGroup.HttpApiGroup<Id, N extends string ? Endpoint<Id, M["Service"], N> : never> =>
   names.reduce(
-    (all, name) => all.add(Routes.makeEndpoint(id, machine.internals.implementation, name)),
+    (all, name) => all.add(Routes.makeEndpoint(id, machine.internals.machine, name)),
     HttpApiGroup.make(id) as unknown as HttpApiGroup.Top
   ) as never
 
@@ -149,6 +149,6 @@ export const layer = <
     Effect.map(machine as unknown as AnyClass, (methods) => {
       const { endpoints } = (api as unknown as HttpApi.Top).groups[id]!
       for (const name of Object.keys(endpoints))
-        handlers.handleRaw(name, Routes.makeHandler(machine.internals.implementation, methods, name))
+        handlers.handleRaw(name, Routes.makeHandler(machine.internals.machine, methods, name))
       return handlers
     })) as never) as never

@@ -24,7 +24,6 @@ import type {
 } from "./RaftError.ts"
 import type { LogSummary } from "./internal/trace/LogSummary.ts"
 import type { QueryOptions } from "./internal/machine/Definition.ts"
-import type { MachineService } from "./internal/machine/Implementation.ts"
 import type { EntryId } from "./internal/model/LogEntry.ts"
 import type { Membership, MembershipChange } from "./internal/model/Membership.ts"
 import type { MachineStatus, RaftStatus, ScheduledItem } from "./internal/model/RaftStatus.ts"
@@ -33,6 +32,7 @@ import type { ClientListener, RaftClientService } from "./internal/ports/RaftCli
 import type { StorageError } from "./internal/ports/RaftStorage.ts"
 import type { TransportError } from "./internal/ports/RaftTransport.ts"
 import type { Scheduler } from "./internal/schedule/Scheduler.ts"
+import type { MachineService } from "./internal/node/RunningNode.ts"
 
 export { Heap } from "./internal/ports/Heap.ts"
 export type { LogSummary } from "./internal/trace/LogSummary.ts"

@@ -19,7 +19,7 @@ import type { AccessDenied, RaftError } from "./RaftError.ts"
 import type * as RaftNode from "./RaftNode.ts"
 import * as MachineLayers from "./internal/layers/MachineLayers.ts"
 import type * as D from "./internal/machine/Definition.ts"
-import type { WrittenDefinition } from "./internal/machine/Implementation.ts"
+import type { WrittenDefinition } from "./internal/machine/Machine.ts"
 import type { RaftClientTransport } from "./internal/ports/RaftClientTransport.ts"
 import type { RaftStorage } from "./internal/ports/RaftStorage.ts"
 import type { RaftTransport } from "./internal/ports/RaftTransport.ts"
@@ -50,7 +50,7 @@ export type {
 } from "./internal/machine/Definition.ts"
 export { hasLeaseEnded, leaseRemainingMillis } from "./internal/model/ApplyMeta.ts"
 export type { ApplyMeta, CommandMeta, LeaseTime, ScheduleOptions } from "./internal/model/ApplyMeta.ts"
-export { CommandDefect } from "./internal/model/Machine.ts"
+export { CommandDefect } from "./internal/model/Handler.ts"
 export { ofBytes as digestOf } from "./internal/model/StateDigest.ts"
 
 /**

@@ -16,6 +16,9 @@ export * as RaftLog from "./internal/consensus/RaftLog.ts"
 export * as Transition from "./internal/consensus/Transition.ts"
 export * as JsonCall from "./internal/http/JsonCall.ts"
 export * as HandlerChecks from "./internal/machine/HandlerChecks.ts"
+export { intercept, type Machine } from "./internal/machine/Machine.ts"
+export type { StateBackend } from "./internal/machine/StateBackend.ts"
+export * as Versions from "./internal/machine/Versions.ts"
 export * as LocalNode from "./internal/layers/LocalNode.ts"
 export * as NodeServices from "./internal/layers/NodeServices.ts"
 export { type AnyClass, connect, toContext } from "./internal/layers/MachineLayers.ts"
@@ -28,13 +31,11 @@ export * as LogEntry from "./internal/model/LogEntry.ts"
 export * as LogIndex from "./internal/model/LogIndex.ts"
 export {
   type CommandResult,
-  type Instance,
   isShortage,
-  type Machine,
   MissingReply,
   restoreFrom,
   type Tagged
-} from "./internal/model/Machine.ts"
+} from "./internal/model/Handler.ts"
 export * as Membership from "./internal/model/Membership.ts"
 export { defaultGroup } from "./internal/model/NodeId.ts"
 export { decodeOption, toBytes, toMillis } from "./internal/model/Options.ts"
@@ -48,7 +49,8 @@ export {
   type Shared as TimeSlices
 } from "./internal/model/TimeSlice.ts"
 export * as CommittedCommands from "./internal/replica/CommittedCommands.ts"
-export type { HostedMachine } from "./internal/replica/HostedMachine.ts"
+export type { MachineService } from "./internal/node/RunningNode.ts"
+export * as ReplicaStatus from "./internal/replica/ReplicaStatus.ts"
 export { RaftRules, type Rules } from "./internal/node/Node.ts"
 export { PriorityQueue } from "./internal/model/PriorityQueue.ts"
 export { Replicas } from "./internal/replica/Replicas.ts"

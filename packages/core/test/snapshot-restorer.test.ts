@@ -13,10 +13,11 @@ import { append, Journal, journalSection } from "./cluster/Journal.ts"
 import { metaAt } from "./cluster/Meta.ts"
 import * as Build from "./rules/Build.ts"
 import { index } from "./rules/Harness.ts"
+import { standalone } from "./machine/Standalone.ts"
 
 /** The state of a machine that has applied these commands. */
 const journal = (...commands: ReadonlyArray<string>): Uint8Array => {
-  const machine = Journal.internals.machine.make()
+  const machine = standalone(Journal.internals.machine)
   for (const [position, command] of commands.entries()) machine.apply(append(command), metaAt(position))
   return Uint8Array.from(Array.from(machine.snapshot()).flatMap((chunk) => Array.from(chunk)))
 }

@@ -58,8 +58,8 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
       Effect.annotateLogs({ fiber: "notes for the dashboard" }),
       Effect.forkScoped
     )
-    const sources = yield* Effect.forEach(node["~machines"], ({ hosted }) =>
-      Effect.map(CommandStats.make(hosted), (stats) => ({ hosted, stats }))
+    const sources = yield* Effect.forEach(node["~machines"], (service) =>
+      Effect.map(CommandStats.make(service), (stats) => ({ service, stats }))
     )
     const load = Effect.promise(() => import("./internal/NodeRoutes.ts")).pipe(
       Effect.flatMap(({ make }) => make(notes, sources)),

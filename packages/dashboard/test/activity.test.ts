@@ -48,8 +48,8 @@ class Rows extends SqlMachine.Service<Rows>()("test/Rows", {
 }) {}
 
 const start = Effect.gen(function* () {
-  const { hosted } = (yield* RaftNode)["~machines"][0]!
-  const read = yield* Activity.make("n1", [{ hosted, stats: yield* CommandStats.make(hosted) }])
+  const service = (yield* RaftNode)["~machines"][0]!
+  const read = yield* Activity.make("n1", [{ service, stats: yield* CommandStats.make(service) }])
   return (isRedacted: boolean) => Effect.map(read(isRedacted), ({ machines }) => machines[0]!)
 })
 

@@ -1,6 +1,6 @@
 /** Users, roles and key ranges on a cluster in virtual time, with nodes that are behind. */
 import * as Caller from "@effect-raft/core/Caller"
-import * as Machine from "@effect-raft/core/internal/model/Machine"
+import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
 import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
 import type { NodeId } from "@effect-raft/core/internal/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
@@ -247,7 +247,7 @@ describe("the replicated state", () => {
       copy.apply({ _tag: "AuthChange", change }, metaAt(at))
     const restored = Fixture.make()
     const empty = restored.digest()()
-    Machine.restoreFrom(restored, copy.snapshot())
+    restoreFrom(restored, copy.snapshot())
     assert.strictEqual(restored.view().store.auth.roles.get("app")?.permissions[0]?.range.from, "\udcff")
     assert.strictEqual(restored.digest()(), copy.digest()())
     assert.notStrictEqual(restored.digest()(), empty)

@@ -1,7 +1,7 @@
 /** The contents of the store's backups. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Backup from "@effect-raft/core/Backup"
-import * as Machine from "@effect-raft/core/internal/model/Machine"
+import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -16,7 +16,7 @@ const restored = (bytes: Stream.Stream<Uint8Array, unknown>) =>
   Effect.gen(function* () {
     const backup = yield* Backup.open(bytes)
     const instance = Fixture.make()
-    Machine.restoreFrom(instance, yield* Stream.runCollect(Backup.stateBytes(backup, KvMachine.key)))
+    restoreFrom(instance, yield* Stream.runCollect(Backup.stateBytes(backup, KvMachine.key)))
     return { header: backup.header, view: instance.view() }
   }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
 

@@ -1,5 +1,5 @@
 /** The binary form of commands and replies, invalid bytes, and the limits of keys. */
-import * as Machine from "@effect-raft/core/internal/model/Machine"
+import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { sample, scaled } from "../../../tools/vitest/Scale.ts"
@@ -111,7 +111,7 @@ describe("keys", () => {
       const chunks = Array.from(instance.snapshot())
       assert.isTrue(Buffer.concat(chunks).includes(key), "all of the key is kept")
       const restored = Fixture.make()
-      Machine.restoreFrom(restored, chunks)
+      restoreFrom(restored, chunks)
       for (const { view } of [instance, restored]) assert.strictEqual(view().get(key)?.revision, 1)
     }
     assert.isAbove(keys, scaled(1000))

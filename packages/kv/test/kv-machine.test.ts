@@ -1,5 +1,5 @@
 /** The key-value machine: replies compared with a plain Map, and snapshots. */
-import * as Machine from "@effect-raft/core/internal/model/Machine"
+import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
@@ -69,7 +69,7 @@ describe("the machine", () => {
     apply(put, 6)
     assert.deepStrictEqual(numbersOf(instance), { createRevision: 2, revision: 7, version: 3 })
     const restored = Fixture.make()
-    Machine.restoreFrom(restored, instance.snapshot())
+    restoreFrom(restored, instance.snapshot())
     assert.deepStrictEqual(numbersOf(restored), { createRevision: 2, revision: 7, version: 3 })
     apply({ _tag: "Delete", key: "a" }, 7)
     apply(put, 8)
@@ -81,7 +81,7 @@ describe("the machine", () => {
     const revisionAfter = (command: KvCommand, position: number) => {
       instance.apply(command, metaAt(position))
       const restored = Fixture.make()
-      Machine.restoreFrom(restored, instance.snapshot())
+      restoreFrom(restored, instance.snapshot())
       assert.strictEqual(restored.view().revision, instance.view().revision)
       return instance.view().revision
     }
@@ -135,7 +135,7 @@ describe("the machine", () => {
     assert.isAbove(chunks.length, 2)
     for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)
     const restored = Fixture.make()
-    Machine.restoreFrom(restored, chunks)
+    restoreFrom(restored, chunks)
     assert.deepStrictEqual(plain(restored.view().get("large")), { value: large, revision: 1 })
     assert.deepStrictEqual(plain(restored.view().get("small")), { value: bytes("x"), revision: 2 })
   })
@@ -151,7 +151,7 @@ describe("the machine", () => {
         const chunks = Array.from(instance.snapshot())
         for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)
         const restored = Fixture.make()
-        Machine.restoreFrom(restored, chunks)
+        restoreFrom(restored, chunks)
         assert.strictEqual(restored.view().size, position + 1)
         assert.deepStrictEqual(plain(restored.view().get(key)), { value, revision: position + 1 })
       }
@@ -177,7 +177,7 @@ describe("the machine", () => {
     const chunks = Array.from(taken)
     assert.isTrue(Buffer.concat(chunks).equals(Buffer.concat(before)))
     const restored = Fixture.make()
-    Machine.restoreFrom(restored, chunks)
+    restoreFrom(restored, chunks)
     assert.strictEqual(restored.view().get("k0")?.revision, 1)
     assert.strictEqual(restored.view().size, keys)
   })
@@ -207,7 +207,7 @@ describe("the machine", () => {
       Uint8Array.from(before.subarray(at * pageBytes, (at + 1) * pageBytes))
     )
     const restored = Fixture.make()
-    Machine.restoreFrom(restored, chunks)
+    restoreFrom(restored, chunks)
     for (let writes = 0; writes < 10 * keys; writes++) write(restored, writes % keys)
     assert.isTrue(Buffer.concat(chunks).equals(before))
   })
@@ -228,7 +228,7 @@ describe("the machine", () => {
     for (let key = 0; key < 4000; key++)
       original.apply({ _tag: "Delete", key: `key ${key}` }, metaAt(9001 + key))
     const restored = Fixture.make()
-    Machine.restoreFrom(restored, original.snapshot())
+    restoreFrom(restored, original.snapshot())
     for (const copy of [original, restored])
       for (let index = 20_000; index < 23_000; index++) put(copy, index % 4500, index)
 
@@ -280,7 +280,7 @@ describe("the machine", () => {
       return Buffer.concat(Array.from(original.snapshot()))
     }
     const assertRefused = (chunks: ReadonlyArray<Uint8Array>, reason: RegExp) =>
-      assert.throws(() => Machine.restoreFrom(Fixture.make(), chunks), Schema.SchemaError, reason)
+      assert.throws(() => restoreFrom(Fixture.make(), chunks), Schema.SchemaError, reason)
 
     it("is refused if a key has two records", () => {
       assertRefused([whole().copyWithin(secondRecord, 48, secondRecord)], /the key "[ab]" has two records/)
@@ -319,13 +319,13 @@ describe("the machine", () => {
     const instance = Fixture.make()
     instance.apply({ _tag: "Put", key: "own", value: bytes("mine") }, metaAt(0))
     for (let length = 0; length < whole.byteLength; length++) {
-      assert.throws(() => Machine.restoreFrom(instance, [whole.subarray(0, length)]), Schema.SchemaError)
+      assert.throws(() => restoreFrom(instance, [whole.subarray(0, length)]), Schema.SchemaError)
     }
-    assert.throws(() => Machine.restoreFrom(instance, [whole, whole]), Schema.SchemaError)
+    assert.throws(() => restoreFrom(instance, [whole, whole]), Schema.SchemaError)
     const thrice = Buffer.concat([whole, whole, whole])
     for (let cut = 0; cut < thrice.byteLength; cut++) {
       const chunks = [thrice.subarray(0, cut), thrice.subarray(cut)]
-      assert.throws(() => Machine.restoreFrom(instance, chunks), Schema.SchemaError)
+      assert.throws(() => restoreFrom(instance, chunks), Schema.SchemaError)
     }
     assert.strictEqual(instance.view().get("own")?.revision, 1)
     assert.strictEqual(instance.view().size, 1)

@@ -1,7 +1,7 @@
 /**
  * What went wrong in other stores, according to public bug reports, tried here. Each test names one or two of them.
  */
-import * as Machine from "@effect-raft/core/internal/model/Machine"
+import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -41,7 +41,7 @@ describe("a watch", () => {
     const lost = start()
     for (let revision = 1; revision <= 5; revision++) lost.put(revision)
     const restored = start()
-    Machine.restoreFrom(restored, lost.snapshot(), { index: 1005, version: 0 })
+    restoreFrom(restored, lost.snapshot(), { index: 1005, version: 0 })
     const subscriber = restored.watch(8, "IfCompacted")
     const upToDate = restored.watch(5)
     for (const isLater of [false, true]) {
@@ -61,7 +61,7 @@ describe("a watch", () => {
     for (let revision = 1; revision <= 5; revision++) other.put(revision)
     node.put(1)
     assert.isUndefined(next())
-    Machine.restoreFrom(node, other.snapshot(), { index: 5, version: 0 })
+    restoreFrom(node, other.snapshot(), { index: 5, version: 0 })
     for (let revision = 6; revision <= 12; revision++) {
       node.put(revision)
       if (revision <= 10) assert.isUndefined(next())
@@ -99,7 +99,7 @@ describe("a lease", () => {
     node.at(4, { _tag: "Put", key: "moves", value, lease: 2n })
     node.put(5, "leaves")
     const restored = start()
-    Machine.restoreFrom(restored, node.snapshot(), { index: 5, version: 0 })
+    restoreFrom(restored, node.snapshot(), { index: 5, version: 0 })
     restored.at(6, { _tag: "LeaseRevoke", lease: 1n })
     const keys = () => ["stays", "moves", "leaves"].filter((key) => restored.view().get(key) !== undefined)
     assert.deepStrictEqual(keys(), ["moves", "leaves"])
@@ -112,7 +112,7 @@ describe("a lease", () => {
     const [node, restored] = [start(), start()]
     node.at(1, { _tag: "LeaseGrant", id: 1n, ttlMillis: 1000 })
     for (const key of "abcdefgh") node.at(2, { _tag: "Put", key, value, lease: 1n })
-    Machine.restoreFrom(restored, node.snapshot(), { index: 2, version: 0 })
+    restoreFrom(restored, node.snapshot(), { index: 2, version: 0 })
     const [changes, others] = [node, restored].map(({ at, watch }) => {
       const next = watch(2)
       at(3, { _tag: "LeaseRevoke", lease: 1n })
@@ -131,8 +131,8 @@ describe("a snapshot", () => {
     node.put(1)
     const next = node.watch(1)
     const [chunk] = Array.from(other.snapshot())
-    assert.throws(() => Machine.restoreFrom(node, [chunk!.subarray(0, -1)]))
-    assert.throws(() => Machine.restoreFrom(node, [chunk!, Uint8Array.of(0, 0, 1)]))
+    assert.throws(() => restoreFrom(node, [chunk!.subarray(0, -1)]))
+    assert.throws(() => restoreFrom(node, [chunk!, Uint8Array.of(0, 0, 1)]))
     assert.isDefined(node.view().get("a"))
     node.put(2)
     assert.deepInclude(next(), { _tag: "Changes", revision: 2 })

@@ -1,6 +1,5 @@
 /** Calls of every method that a service has, and the verdict on a call. */
 import { payloadOf } from "@effect-raft/core/internal/machine/Codecs"
-import type { Implementation } from "@effect-raft/core/internal/machine/Implementation"
 import { parameters } from "@effect-raft/core/internal/layers/Parameters"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -10,6 +9,7 @@ import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { show, type Values } from "./Values.ts"
+import type { Machine } from "@effect-raft/core/internal/machine/Machine"
 
 /** What is wrong with the end of a call, if anything. It may succeed, or fail with a typed error that has a message. */
 export const judge = <A, E, R>(call: Effect.Effect<A, E, R>): Effect.Effect<string | undefined, never, R> =>
@@ -40,7 +40,7 @@ const methodsIn = (service: object, prefix = ""): Array<readonly [path: string, 
   })
 
 /** The parameters of a method. One that has no Schema gets arguments of all types. */
-const parametersOf = ({ definition }: Implementation, path: string): Schema.Struct.Fields => {
+const parametersOf = ({ definition }: Machine, path: string): Schema.Struct.Fields => {
   const { commands, queries = {}, streams = {} } = definition
   const [name = ""] = path.split(".")
   if (name in commands) return { payload: payloadOf(commands[name]!), ...parameters.command.fields }
@@ -57,13 +57,13 @@ const maxFaults = 3
 /** Calls each method at most `count` times, and returns the faults. */
 export const fuzz = Effect.fnUntraced(function* (
   service: object,
-  implementation: Implementation,
+  machine: Machine,
   values: Values,
   count: number
 ) {
   const faults: Array<string> = []
   for (const [path, method] of methodsIn(service)) {
-    const calls = values.derive(Schema.Tuple(Object.values(parametersOf(implementation, path))))
+    const calls = values.derive(Schema.Tuple(Object.values(parametersOf(machine, path))))
     const streams = []
     const earlierFaults = faults.length
     for (const args of values.sample(

@@ -104,7 +104,7 @@ export const fuzz = Effect.fnUntraced(function* (port: number, values: Values, c
     return done
   })
 
-  const { commands, queries, streams } = Payloads.encoded(KvMachine.internals.implementation, values, count)
+  const { commands, queries, streams } = Payloads.encoded(KvMachine.internals.machine, values, count)
   const [opened] = yield* exchange([{ _tag: "OpenSession", id: 0 }])
   const credits = [0, 1, 255].map((byte) => new Uint8Array(4).fill(byte))
   const bodies = [

@@ -1,14 +1,14 @@
 /** The commands, queries and streams of a state machine, derived from its definition. */
 import { payloadOf } from "@effect-raft/core/internal/machine/Codecs"
-import type { AnySchemas } from "@effect-raft/core/internal/machine/Implementation"
-import type { Implementation } from "@effect-raft/core/internal/machine/Implementation"
+import type { AnySchemas, Machine } from "@effect-raft/core/internal/machine/Machine"
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
 import type { Values } from "./Values.ts"
+import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
 
 /** At most `count` encoded calls of each method, and damaged copies of some. */
-export const encoded = (implementation: Implementation, values: Values, count: number) => {
-  const { commands, queries = {}, streams = {} } = implementation.definition
+export const encoded = (machine: Machine, values: Values, count: number) => {
+  const { commands, queries = {}, streams = {} } = machine.definition
   const encodeAll = (methods: Readonly<Record<string, AnySchemas>>, encode: Encode) =>
     Object.entries(methods).flatMap(([_tag, method]) => {
       const intact = values
@@ -22,10 +22,10 @@ export const encoded = (implementation: Implementation, values: Values, count: n
       return [...values.sample(intact, count), ...damaged]
     })
   return {
-    commands: encodeAll(commands, implementation.machine.command.encode),
-    queries: encodeAll(queries, implementation.machine.query.encode),
-    streams: encodeAll(streams, implementation.streamRequest)
+    commands: encodeAll(commands, machine.command.encode),
+    queries: encodeAll(queries, machine.query.encode),
+    streams: encodeAll(streams, (stream) => RemoteStreams.encodeStreamRequest(machine, stream))
   }
 }
 
-type Encode = Implementation["machine"]["command"]["encode"]
+type Encode = Machine["command"]["encode"]

@@ -7,7 +7,7 @@
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
 import { LogIndex } from "@effect-raft/core/internal/model/LogIndex"
-import { type Machine, restoreFrom, type Tagged } from "@effect-raft/core/internal/model/Machine"
+import { restoreFrom, type Tagged } from "@effect-raft/core/internal/model/Handler"
 import { Term } from "@effect-raft/core/internal/model/Term"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -17,6 +17,9 @@ import * as Schema from "effect/Schema"
 import * as ClusterCalls from "./ClusterCalls.ts"
 import * as KvCalls from "./KvCalls.ts"
 import { reencode, fromHex, type Recorded, toHex } from "./Recorded.ts"
+import type { Machine } from "@effect-raft/core/internal/machine/Machine"
+import * as Requests from "@effect-raft/core/internal/live/Requests"
+import { standalone } from "../../../../packages/core/test/machine/Standalone.ts"
 
 export interface Applied {
   readonly commands: ReadonlyArray<Recorded & { readonly reply: string }>
@@ -63,7 +66,7 @@ const repeated = (machine: Machine, calls: Calls): Repeated => {
   const { query } = machine
 
   const apply: Repeated["apply"] = ({ commands, subscriptions }) => {
-    const instance = machine.make()
+    const instance = standalone(machine)
     const replies = commands.map(({ bytes }, position) => {
       const encoded = fromHex(bytes)
       const reply = instance.apply(machine.command.decode(encoded), metaAt(position + 1))
@@ -82,12 +85,12 @@ const repeated = (machine: Machine, calls: Calls): Repeated => {
   }
 
   const ask: Repeated["ask"] = ({ queries, snapshot }) => {
-    const instance = machine.make()
+    const instance = standalone(machine)
     const chunks = [fromHex(snapshot)]
     restoreFrom(instance, chunks, { index: calls.commands.length, version: 0 })
     return {
       queries: queries.map(({ bytes }) => {
-        const encoded = machine.ask(instance.view(), fromHex(bytes))
+        const encoded = Requests.ask(machine, instance.view(), fromHex(bytes))
         return { ...reencode(query, fromHex(bytes)), answer: toHex(encoded) }
       })
     }

@@ -24,7 +24,7 @@ export const member = { id: nodeId, address: "127.0.0.1:7001" }
 /** The node below the methods, whose channel sends a command with a given session and sequence number. */
 const Raw = Context.Service<LocalNode.LocalNode>("test/Raw")
 
-const storeChannel = Raw.useSync((node) => node.machines.get(KvMachine.key)!.channel)
+const storeChannel = Raw.useSync((node) => node.channels.get(KvMachine.key)!)
 
 const text = { text: Schema.String }
 

@@ -3,6 +3,7 @@ import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../src/BinaryCodec.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
+import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 
 const utf8 = new TextEncoder()
 const fromUtf8 = new TextDecoder()
@@ -10,7 +11,7 @@ const fromUtf8 = new TextDecoder()
 /** The request for all commands from a position on. */
 export const requestFrom = (from: number): Uint8Array => {
   const request = { _tag: "Items", from }
-  return Feed.internals.implementation.streamRequest(request)
+  return RemoteStreams.encodeStreamRequest(Feed.internals.machine, request)
 }
 
 export const textOf = (item: Uint8Array): string => fromUtf8.decode(item)

@@ -325,9 +325,7 @@ clientTest(
       yield* cluster.until("it is answered", () => answers.length === 1)
       const [answer] = answers
       assert.strictEqual(
-        answer?._tag === "Done"
-          ? Tally.internals.implementation.decodeAnswer("Count", answer.bytes).value
-          : answer,
+        answer?._tag === "Done" ? Tally.internals.machine.decodeAnswer("Count", answer.bytes).value : answer,
         2
       )
     })

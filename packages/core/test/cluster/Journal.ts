@@ -27,7 +27,7 @@ export const decodeText = (bytes: Uint8Array): string =>
   (Journal.internals.machine.command.decode(bytes) as StateMachine.CommandOf<typeof Journal>).text
 
 export const decodeCount = (reply: Uint8Array): number =>
-  Journal.internals.implementation.decodeReply("Append", reply).value as number
+  Journal.internals.machine.decodeReply("Append", reply).value as number
 
 /** Its part of a snapshot without sessions. */
 export const journalSection = {

@@ -10,7 +10,7 @@ import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { proposeCommand } from "../../src/internal/server/LocalChannel.ts"
 import { clusterTest, type JournalCluster } from "./ClusterTest.ts"
-import { append, decodeCount, encodeText } from "./Journal.ts"
+import { append, decodeCount, encodeText, Journal } from "./Journal.ts"
 
 /** The request timeout, and the time until the node's next turn. */
 const givenUpWithin = "3105 millis"
@@ -30,7 +30,9 @@ clusterTest("every node accepts commands and returns their index", { size: 3 }, 
   Effect.gen(function* () {
     yield* elect(cluster)
     const places = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
-      cluster.drive(proposeCommand(cluster.hosted(nodeId), encodeText(nodeId)))
+      cluster.drive(
+        proposeCommand(cluster.hosted(nodeId).node, Journal.internals.machine, encodeText(nodeId))
+      )
     )
     assert.deepStrictEqual(
       places.map(({ index, reply }) => [index, decodeCount(reply)]),

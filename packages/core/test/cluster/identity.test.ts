@@ -236,8 +236,8 @@ optionsTest(
   (cluster) =>
     Effect.gen(function* () {
       yield* cluster.at().Append({ text: "ours" })
-      const other = (yield* startAlone(cluster, n4)).machines.get(Journal.key)!
-      yield* cluster.drive(other.channel.propose(encodeText("theirs")))
+      const other = (yield* startAlone(cluster, n4)).channels.get(Journal.key)!
+      yield* cluster.drive(other.propose(encodeText("theirs")))
       // In a later term than the other cluster's, the node would follow this leader.
       const leader = yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership())
       yield* cluster.at(leader).Append({ text: "more" })
@@ -245,9 +245,7 @@ optionsTest(
       yield* cluster.drive(cluster.node(leader).changeMembership(add))
       yield* cluster.advance("5 seconds")
       assert.strictEqual(cluster.state(leader).membership.voters.length, 3)
-      assert.deepStrictEqual(yield* cluster.drive(other.channel.local().read(({ state }) => state)), [
-        "theirs"
-      ])
+      assert.deepStrictEqual(yield* cluster.drive(other.local().read(({ state }) => state)), ["theirs"])
       assert.match(yield* refusalAt(cluster, leader, n4), /node n4 to cluster [0-9a-f]{8}/)
     }).pipe(Effect.scoped)
 )

@@ -11,6 +11,7 @@ import * as StateMachine from "../../src/StateMachine.ts"
 import type { NodeId } from "../../src/internal/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "./ClusterTest.ts"
+import * as ReplicaStatus from "../../src/internal/replica/ReplicaStatus.ts"
 
 const state = Schema.Array(Schema.String)
 type Texts = typeof state.Type
@@ -287,7 +288,10 @@ it.effect(
     const test = Effect.gen(function* () {
       const cluster = yield* TestCluster.make(New, { size: 3, seed: "1", startDown: true })
       const [first, second, third] = cluster.nodeIds
-      const pending = () => cluster.hosted(first!).status().pendingUpgrade
+      const pending = () => {
+        const { node, replica } = cluster.hosted(first!)
+        return ReplicaStatus.describe(node, replica).pendingUpgrade
+      }
       yield* cluster.start(first!)
       yield* cluster.start(second!)
       yield* cluster.advance("10 seconds")

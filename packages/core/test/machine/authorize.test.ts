@@ -12,6 +12,8 @@ import { AccessDenied, type RaftError } from "../../src/RaftError.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { clusterTestOf } from "../cluster/ClusterTest.ts"
+import { standalone } from "./Standalone.ts"
+import { checkProposal } from "../../src/internal/machine/Authorization.ts"
 
 const denyUnless = (isAllowed: boolean) =>
   isAllowed ? undefined : new AccessDenied({ kind: "PermissionDenied", detail: "not yours" })
@@ -186,6 +188,6 @@ it.each([
 ])("a writer calls the command of an operator, and the next version %s", (_, { internals }, expected) => {
   const { machine } = internals
   const flip = () => machine.command.decode(Switch.internals.machine.command.encode({ _tag: "Flip" }))
-  const denial = machine.guard?.(machine.make().view(), { id: "ann", role: "writer" }, flip)
+  const denial = checkProposal(machine, standalone(machine).view(), { id: "ann", role: "writer" }, flip)
   assert.strictEqual<string | undefined>(denial?._tag, expected)
 })

@@ -138,7 +138,7 @@ it.each([
 ] as const)("a new member does not apply a leader's %s entry of the old version", (kind, payload) => {
   const { machine } = Alone.internals
   const entry = { index: 1, term: 1, timestampMillis: 0, kind, machine: machine.id, payload } as LogEntry
-  assert.throws(() => new Replicas([machine]).apply(entry), "needs version 0")
+  assert.throws(() => new Replicas([machine]).routeEntry(entry), "needs version 0")
 })
 
 it.each([

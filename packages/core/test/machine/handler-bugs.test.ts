@@ -101,9 +101,9 @@ it.effect("a query, live query or authorize that throws for a client is logged, 
     const cluster = yield* RaftTest.make([Till, Guarded])
     yield* cluster.client(Till).state()
     const { clientService } = cluster.node(cluster.nodeIds[0]!)
-    const query = Till.internals.implementation.machine.query.encode({ _tag: "Price", ...hostile })
+    const query = Till.internals.machine.query.encode({ _tag: "Price", ...hostile })
     const request = RemoteStreams.request.encode({ _tag: "Answers", after: -1, query })
-    const command = Guarded.internals.implementation.machine.command.encode({ _tag: "Touch" })
+    const command = Guarded.internals.machine.command.encode({ _tag: "Touch" })
     const calls = [
       [Till.key, { _tag: "Query", consistency: "stale", query }],
       [Till.key, { _tag: "Subscribe", creditBytes: 1000, request }],

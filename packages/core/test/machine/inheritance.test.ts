@@ -57,7 +57,7 @@ it("without drops what it names, also for later versions", () => {
     previous: V0,
     without: ["Double", "Mail", "Balance", "authorize"]
   })
-  const { authorize, commands, jobs, queries } = define("test/Account", { previous }).internals.implementation
+  const { authorize, commands, jobs, queries } = define("test/Account", { previous }).internals.machine
     .definition
   assert.hasAllKeys({ ...commands, ...jobs, ...queries }, ["Deposit"])
   assert.isUndefined(authorize)

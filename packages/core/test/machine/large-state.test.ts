@@ -12,6 +12,7 @@ import { stepUnits } from "../../src/internal/state/StateShape.ts"
 import * as MemoryClientTransport from "../../src/internal/memory/MemoryClientTransport.ts"
 import { RaftClientTransport } from "../../src/internal/ports/RaftClientTransport.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
+import { standalone } from "./Standalone.ts"
 
 const size = 4 * stepUnits
 
@@ -125,7 +126,7 @@ it.live("a client whose connection breaks within a state gets a whole one from t
 const { machine } = Big.internals
 
 const startCopy = () => {
-  const instance = machine.make()
+  const instance = standalone(machine)
   const meta = {
     index: 1,
     term: 1,
@@ -150,7 +151,7 @@ it("a node that is behind sends the state when it has reached the entry, also on
   const request = RemoteStreams.request.encode({ _tag: "State", index: 2 })
   const { next } = instance.subscribe(request, () => (isReady = true))
   assert.isUndefined(next())
-  instance.onEntry(2 as never)
+  instance.view().reach(2)
   assert.isTrue(isReady)
   assert.isTrue(drain(next).at(-1)?.isLast)
 })

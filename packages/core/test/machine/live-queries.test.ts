@@ -9,6 +9,7 @@ import * as Stream from "effect/Stream"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 import { LogIndex } from "../../src/internal/model/LogIndex.ts"
+import { standalone } from "./Standalone.ts"
 
 let runs = 0
 
@@ -95,14 +96,14 @@ it.effect("a slow subscriber gets the latest answer, and the others get each one
 
 it("a client that resumes gets an answer when the node has reached its index, also with entries of other machines", () => {
   const { machine } = Counter.internals
-  const instance = machine.make()
+  const instance = standalone(machine)
   const query = machine.query.encode({ _tag: "Count", unit: 1 } as never)
   const request = RemoteStreams.request.encode({ _tag: "Answers", after: 2, query })
   let isReady = false
   const { next } = instance.subscribe(request, () => (isReady = true))
-  instance.onEntry(LogIndex.make(1))
+  instance.view().reach(LogIndex.make(1))
   assert.isUndefined(next())
-  instance.onEntry(LogIndex.make(2))
+  instance.view().reach(LogIndex.make(2))
   assert.isTrue(isReady)
   const item = next()
   assert.isDefined(item)

@@ -9,7 +9,6 @@ import * as MachineApi from "../../src/MachineApi.ts"
 import type { RaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as JsonCall from "../../src/internal/http/JsonCall.ts"
-import type { MachineService } from "../../src/internal/machine/Implementation.ts"
 import * as PayloadLimits from "../../src/internal/machine/PayloadLimits.ts"
 import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 
@@ -57,8 +56,8 @@ class Store extends StateMachine.Service<Store>()("test/Store", {
   },
   queries: { Ask: { payload, success: Schema.Boolean, read: () => true } }
 }) {}
-const { implementation } = Store.internals
-const { command, query } = implementation.machine
+const { machine } = Store.internals
+const { command, query } = machine
 
 const tooDeep = "a value may be nested at most 100 levels deep"
 const tooLong = "a number may have at most 1000 digits"
@@ -91,7 +90,7 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
   }
   for (const name of ["Put", "Ask"]) {
     const request = { name, payload: JSON.parse(body) as Schema.JsonObject }
-    const error = yield* Effect.flip(JsonCall.call([{ implementation, methods } as MachineService], request))
+    const error = yield* Effect.flip(JsonCall.call([{ machine, methods }], request))
     expect(error.message).toContain(problem)
   }
 }, Effect.provide(Store.layerMemory))

@@ -113,7 +113,7 @@ it("freesSpace is part of the signature, because a replay depends on it", () => 
       initial: 0,
       commands: { Clear: { freesSpace, apply: () => ({ state: 0 }) } }
     }) {}
-    return Edited.internals.implementation.machine.signatures()[0]!
+    return Edited.internals.machine.signatures()[0]!
   })
   assert.strictEqual(Signature.difference(before!, after!)?.path, "commands.Clear.freesSpace")
 })

@@ -14,7 +14,8 @@ import type { RaftError } from "../../src/RaftError.ts"
 import * as RaftStorage from "../../src/RaftStorage.ts"
 import * as RaftTransport from "../../src/RaftTransport.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
-import { restoreFrom } from "../../src/internal/model/Machine.ts"
+import { restoreFrom } from "../../src/internal/model/Handler.ts"
+import { standalone } from "./Standalone.ts"
 
 type Methods = Record<"Add" | "Slip" | "Total" | "state", () => Effect.Effect<unknown, RaftError>> & {
   readonly Items: (payload: () => object) => Stream.Stream<unknown, RaftError>
@@ -237,7 +238,7 @@ it.each<readonly [message: string, parts: object]>([
   ["returned a number. Return a function", { digest: () => 1 }],
   ["a function that ended with a string", { digest: () => () => "1" }]
 ])("a wrong function of a Structure throws: %s", (message, parts) => {
-  const instance = withStructure({}, { state: { ...structure, ...parts } }).internals.machine.make()
+  const instance = standalone(withStructure({}, { state: { ...structure, ...parts } }).internals.machine)
   assert.throws(() => {
     restoreFrom(instance, instance.snapshot())
     instance.digest()()
@@ -255,7 +256,7 @@ it.each<readonly [message: string, make: () => unknown]>([
   ["initial is undefined, but must be a value", () => withSchema({}, { initial: undefined })],
   ["initial is a function, but must be a value", () => withSchema({}, { initial: () => ({ total: 0 }) })],
   ["initial must be a function", () => withStructure({}, { initial: { total: 0 } })],
-  ["returned a Promise", () => withStructure({}, { initial: rejected }).internals.machine.make()],
+  ["returned a Promise", () => standalone(withStructure({}, { initial: rejected }).internals.machine)],
   ["the state is not a Schema", () => withSchema({}, { state: state.fields })],
   ['"Slip": apply must be a function', () => withSchema({ Slip: Total })],
   ['unknown field "authorise"', () => withSchema({}, { authorise: () => undefined })],

@@ -10,6 +10,7 @@ import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/live/RemoteStreams.ts"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { Bank, InsufficientFunds } from "./Bank.ts"
+import { standalone } from "./Standalone.ts"
 
 /** The same program runs in a cluster and without one. */
 const transfers = Effect.gen(function* () {
@@ -162,14 +163,14 @@ describe("the service of a state machine", () => {
       migrate: (count) => Math.max(0, count)
     }) {}
     const { machine } = Stock.internals
-    const instance = machine.make()
+    const instance = standalone(machine)
     const query = machine.query.encode({ _tag: "Count" })
     const request = RemoteStreams.request.encode({ _tag: "Answers", after: -1, query })
     const { next } = instance.subscribe(request, () => undefined)
     const first = next()
     assert.isDefined(first)
     assert.isUndefined(next())
-    instance.upgrade(0, 1)
+    instance.upgrade(1)
     assert.notDeepEqual(next(), first)
     assert.isUndefined(next())
   })

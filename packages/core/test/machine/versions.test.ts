@@ -214,7 +214,7 @@ describe("after the switch", () => {
     replicas.all[0]!.upgrade(replicas.clock, 1)
     assert.propertyVal(check(proposal), "_tag", "InvalidCommand")
     const entry = { index: 1, term: 1, timestampMillis: 0, ...proposal } as LogEntry
-    assert.deepInclude(replicas.apply(entry), { _tag: "CommandFailed", isApplied: false })
+    assert.deepInclude(replicas.routeEntry(entry), { _tag: "CommandFailed", isApplied: false })
   })
 
   it.effect("every node has logged the switch once", () => {
@@ -268,7 +268,7 @@ describe("a command with another filter in the next version", () => {
   it("fails, and does not stop the node, if it follows the switch in the log", () => {
     const replica = new Replicas([New.internals.machine])
     const apply = (index: number, kind: LogEntry["kind"], payload: Uint8Array) =>
-      replica.apply({
+      replica.routeEntry({
         index,
         term: 1,
         timestampMillis: 0,

@@ -86,7 +86,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     file: "node/Wiring.ts",
     find: "const replicas = yield* Effect.try({",
     replace:
-      'const kept = (yield* Effect.context<RaftTransport>()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Node.Options["machines"][number]["make"]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, make: () => (kept[options.nodeId] ??= machine.make()) })) }\n  const replicas = yield* Effect.try({'
+      'const kept = (yield* Effect.context<RaftTransport>()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Node.Options["machines"][number]["interceptors"][number]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, interceptors: [...machine.interceptors, (backend) => (kept[options.nodeId] ??= backend)] })) }\n  const replicas = yield* Effect.try({'
   },
   {
     name: "a read runs before the state is fresh enough",

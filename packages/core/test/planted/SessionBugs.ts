@@ -16,9 +16,9 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     seed: 4,
     claim: "all servers agree on when a session expires (thesis, 6.3)",
     file: "replica/Applier.ts",
-    find: "this.replicas.apply(entry,",
+    find: "this.replicas.routeEntry(entry,",
     replace:
-      "this.replicas.apply({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis },"
+      "this.replicas.routeEntry({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis },"
   },
   {
     name: "a snapshot leaves the sessions out",

@@ -9,7 +9,7 @@ import { makeItem } from "../../src/internal/schedule/ScheduleTable.ts"
 import { RaftNode } from "../../src/RaftNode.ts"
 import { Orders } from "./Orders.ts"
 
-const { bytes: fire } = Orders.internals.machine.encodeItem(0, "Fire", { name: "a" })
+const { bytes: fire } = Orders.internals.machine.encodeItem("Fire", { name: "a" })
 const item = (id: string, payload = fire) =>
   makeItem({ id, dueMillis: 0, key: undefined, isJob: false, isCancellable: true }, payload).record
 

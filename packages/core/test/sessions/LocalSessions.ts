@@ -6,13 +6,13 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { RaftError } from "../../src/RaftError.ts"
 import { LogIndex } from "../../src/internal/model/LogIndex.ts"
-import type { Machine } from "../../src/internal/model/Machine.ts"
 import type { SessionLimits } from "../../src/internal/model/SessionId.ts"
 import { Term } from "../../src/internal/model/Term.ts"
 import { Replicas } from "../../src/internal/replica/Replicas.ts"
 import * as Session from "../../src/internal/sessions/Session.ts"
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import { decodeCount, encodeText } from "../cluster/Journal.ts"
+import type { Machine } from "../../src/internal/machine/Machine.ts"
 
 export interface Options {
   readonly limits: SessionLimits
@@ -38,7 +38,7 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
         const record = request._tag === "Open" ? { ...request, limits, maxSessions: 4096 } : request
         const before = failBefore?.(record)
         if (before !== undefined) return Effect.fail(before)
-        const answer = replicas.apply({
+        const answer = replicas.routeEntry({
           index: LogIndex.make(records.push(record)),
           term: Term.make(1),
           kind: "Session",

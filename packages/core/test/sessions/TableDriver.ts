@@ -63,10 +63,16 @@ export class TableDriver {
   }
 
   applyEntry(entry: LogEntry): SessionAnswer {
-    return this.table.apply(SessionRecord.decode(entry.payload), this.passTo(entry), () => {
-      this.applied += 1
-      return new Uint8Array(this.replyBytes).fill(this.applied)
-    })
+    const record = SessionRecord.decode(entry.payload)
+    const meta = this.passTo(entry)
+    const verdict = this.table.admit(record, meta)
+    if (verdict !== undefined) return verdict
+    this.applied += 1
+    return this.table.recordReply(
+      record as SessionRecord.Command,
+      meta,
+      new Uint8Array(this.replyBytes).fill(this.applied)
+    )
   }
 
   /** A plain command is applied. */

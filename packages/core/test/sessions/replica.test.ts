@@ -2,7 +2,7 @@
  * The machine and the sessions beside it, as one snapshot.
  */
 import { assert, describe, it } from "@effect/vitest"
-import * as Machine from "../../src/internal/model/Machine.ts"
+import { restoreFrom } from "../../src/internal/model/Handler.ts"
 import type { LogEntry } from "../../src/internal/model/LogEntry.ts"
 import * as LogIndex from "../../src/internal/model/LogIndex.ts"
 import * as Membership from "../../src/internal/model/Membership.ts"
@@ -13,6 +13,8 @@ import type { SessionAnswer } from "../../src/internal/sessions/SessionRecord.ts
 import * as SessionRecord from "../../src/internal/sessions/SessionRecord.ts"
 import { append, encodeText, Journal } from "../cluster/Journal.ts"
 import { limits } from "./TableDriver.ts"
+import { intercept } from "../../src/internal/machine/Machine.ts"
+import { standalone } from "../machine/Standalone.ts"
 
 const { machine } = Journal.internals
 
@@ -58,7 +60,7 @@ const bytesOf = (chunks: Iterable<Uint8Array>): Uint8Array =>
   Uint8Array.from([...chunks].flatMap((chunk) => [...chunk]))
 
 const restore = (replica: Replicas, meta: SnapshotMeta, chunks: Iterable<Uint8Array>): void =>
-  Machine.restoreFrom({ restore: () => replica.restore(meta) }, chunks)
+  restoreFrom({ restore: () => replica.restore(meta) }, chunks)
 
 /** Splits into chunks of one size, as they are read from a disk. */
 const cut = (bytes: Uint8Array, size: number): ReadonlyArray<Uint8Array> =>
@@ -69,7 +71,7 @@ const cut = (bytes: Uint8Array, size: number): ReadonlyArray<Uint8Array> =>
 describe("Replica", () => {
   it("restores the machine and the sessions from chunks of any size", () => {
     const one = new Replicas([machine])
-    for (const each of [opening, plain(2, "a"), ofSession(3, 1, "b")]) one.apply(each)
+    for (const each of [opening, plain(2, "a"), ofSession(3, 1, "b")]) one.routeEntry(each)
     const { chunks, machines } = one.snapshot()
     const { sessionBytes } = machines[0]!
     const bytes = bytesOf(chunks)
@@ -78,7 +80,7 @@ describe("Replica", () => {
       const other = new Replicas([machine])
       restore(other, makeMeta(sessionBytes), cut(bytes, size))
       assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
-      const again = other.apply(ofSession(4, 1, "b")) as object
+      const again = other.routeEntry(ofSession(4, 1, "b")) as object
       assert.deepInclude(again, { _tag: "Applied", index: 3, isRepeated: true })
       assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
     }
@@ -87,23 +89,18 @@ describe("Replica", () => {
   it("gives commands the time at which their term began and the uptime, also after a snapshot", () => {
     const times: Array<number> = []
     const uptimes: Array<number> = []
-    const timed = {
-      ...machine,
-      make: () => {
-        const instance = machine.make()
-        const apply: typeof instance.apply = (command, meta) => {
-          times.push(meta.termStartMillis)
-          uptimes.push(meta.uptimeMillis)
-          return instance.apply(command, meta)
-        }
-        return { ...instance, apply }
+    const timed = intercept(machine, ({ execute }) => ({
+      execute: (command, meta) => {
+        times.push(meta.termStartMillis)
+        uptimes.push(meta.uptimeMillis)
+        return execute(command, meta)
       }
-    }
+    }))
     const inTerm = (term: number, each: LogEntry) => ({ ...each, term: Term.make(term) })
     const one = new Replicas([timed])
     // A recovered node's term begins with a configuration.
     const begin = inTerm(2, entry(3, "Configuration", new Uint8Array(0)))
-    for (const each of [plain(1, "a"), plain(2, "b"), begin, inTerm(2, plain(4, "c"))]) one.apply(each)
+    for (const each of [plain(1, "a"), plain(2, "b"), begin, inTerm(2, plain(4, "c"))]) one.routeEntry(each)
     const { chunks, clock } = one.snapshot()
     const { termStartMillis, uptimeMillis } = clock
     const other = new Replicas([timed])
@@ -112,37 +109,37 @@ describe("Replica", () => {
       { ...makeMeta(0), lastTerm: Term.make(2), lastTimestampMillis: 4, termStartMillis, uptimeMillis },
       chunks
     )
-    other.apply(inTerm(2, plain(10, "d")))
-    other.apply(inTerm(3, plain(11, "e")))
+    other.routeEntry(inTerm(2, plain(10, "d")))
+    other.routeEntry(inTerm(3, plain(11, "e")))
     assert.deepStrictEqual(times, [1, 1, 3, 3, 11])
     assert.deepStrictEqual(uptimes, [0, 1, 2, 8, 8])
   })
 
   it("later commands do not change a snapshot", () => {
     const one = new Replicas([machine])
-    for (const each of [opening, ofSession(2, 1, "a")]) one.apply(each)
+    for (const each of [opening, ofSession(2, 1, "a")]) one.routeEntry(each)
     const { chunks, machines } = one.snapshot()
     const { sessionBytes } = machines[0]!
-    one.apply(ofSession(3, 2, "b"))
+    one.routeEntry(ofSession(3, 2, "b"))
     const other = new Replicas([machine])
     restore(other, makeMeta(sessionBytes), chunks)
-    assert.deepInclude(other.apply(ofSession(3, 2, "b")) as object, { isRepeated: false })
+    assert.deepInclude(other.routeEntry(ofSession(3, 2, "b")) as object, { isRepeated: false })
     assert.deepStrictEqual(other.all[0]!.view().state, ["a", "b"])
   })
 
   it("a snapshot without sessions has only the machine's state", () => {
     const one = new Replicas([machine])
-    one.apply(plain(1, "a"))
+    one.routeEntry(plain(1, "a"))
     const { chunks, machines } = one.snapshot()
     const { sessionBytes } = machines[0]!
     assert.strictEqual(sessionBytes, 0)
-    const instance = machine.make()
-    Machine.restoreFrom(instance, chunks)
+    const instance = standalone(machine)
+    restoreFrom(instance, chunks)
     assert.deepStrictEqual(instance.view().state, ["a"])
   })
 
   it("restores a snapshot without sessions, and drops the sessions that it had", () => {
-    const instance = machine.make()
+    const instance = standalone(machine)
     instance.apply(append("old"), {
       index: LogIndex.plus(LogIndex.zero, 1),
       term: Term.make(1),
@@ -152,10 +149,10 @@ describe("Replica", () => {
       machineVersion: 0
     })
     const one = new Replicas([machine])
-    one.apply(opening)
+    one.routeEntry(opening)
     restore(one, makeMeta(0), instance.snapshot())
     assert.deepStrictEqual(one.all[0]!.view().state, ["old"])
-    assert.strictEqual((one.apply(ofSession(3, 1, "x")) as SessionAnswer)._tag, "Expired")
+    assert.strictEqual((one.routeEntry(ofSession(3, 1, "x")) as SessionAnswer)._tag, "Expired")
   })
 
   it("refuses a snapshot that is shorter than its sessions", () => {

@@ -1,5 +1,5 @@
 /** What a node tells a page about its state machines: `Activity` in the contract. */
-import { CommittedCommands, type HostedMachine } from "@effect-raft/core/unstable"
+import { CommittedCommands, ReplicaStatus, type MachineService } from "@effect-raft/core/unstable"
 import * as Admin from "@effect-raft/node/Admin"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -10,7 +10,7 @@ import type { CommandStats } from "./CommandStats.ts"
 import type { Activity, MachineActivity } from "./Contract.ts"
 
 export interface Source {
-  readonly hosted: HostedMachine
+  readonly service: MachineService
   readonly stats: CommandStats
 }
 
@@ -22,7 +22,7 @@ const shownItems = 5
 const maxEncodedBytes = 16 * 1024 * 1024
 
 /** Commands run between two steps. */
-const measure = Effect.fnUntraced(function* ({ machine, node, replica, scheduled }: HostedMachine) {
+const measure = Effect.fnUntraced(function* ({ machine, node, replica }: MachineService) {
   const tables = new Map<string, Measured["tables"][number]>()
   let size: Measured["size"] = null
   if (machine.usedBytes !== undefined) {
@@ -41,7 +41,11 @@ const measure = Effect.fnUntraced(function* ({ machine, node, replica, scheduled
     tables.set(table.name, table)
     yield* Effect.yieldNow
   }
-  return { size, tables: Array.from(tables.values()), scheduled: scheduled(shownItems) } satisfies Measured
+  return {
+    size,
+    tables: Array.from(tables.values()),
+    scheduled: ReplicaStatus.listScheduled(node, replica, shownItems)
+  } satisfies Measured
 })
 
 const unmeasured: Measured = { size: null, tables: [], scheduled: [] }
@@ -51,13 +55,13 @@ const pauseFactor = 30
 
 /** Measures again and again until the Scope closes. */
 const keepMeasuring = Effect.fnUntraced(function* (sources: ReadonlyArray<Source>) {
-  const latest = new Map<HostedMachine, Measured>()
+  const latest = new Map<MachineService, Measured>()
   const first = yield* Deferred.make<void>()
-  yield* Effect.forEach(sources, ({ hosted }) =>
-    measure(hosted).pipe(
-      Effect.map((measured) => void latest.set(hosted, measured)),
+  yield* Effect.forEach(sources, ({ service }) =>
+    measure(service).pipe(
+      Effect.map((measured) => void latest.set(service, measured)),
       // A migration or a restore can remove what is being measured.
-      Effect.catchDefect((defect) => Effect.logDebug(`${hosted.machine.name} could not be measured`, defect))
+      Effect.catchDefect((defect) => Effect.logDebug(`${service.machine.name} could not be measured`, defect))
     )
   ).pipe(
     Effect.timed,
@@ -82,7 +86,7 @@ function toReadable(this: Readonly<Record<string, unknown>>, key: string, value:
   return typeof value === "bigint" ? String(value) : value
 }
 
-const readPayload = ({ machine, node }: HostedMachine, index: number): string | null => {
+const readPayload = ({ machine, node }: MachineService, index: number): string | null => {
   try {
     const command = CommittedCommands.at(node, machine.command.decode, index, maxPayloadBytes)
     if (command === undefined) return null
@@ -105,15 +109,18 @@ export const make = Effect.fnUntraced(function* (nodeId: string, sources: Readon
   const measuring = yield* RcRef.make({ acquire: keepMeasuring(sources), idleTimeToLive: "1 minute" })
   return Effect.fnUntraced(function* (isRedacted: boolean) {
     const latest = yield* RcRef.get(measuring)
-    const machines = sources.map(({ hosted, stats }): MachineActivity => {
+    const machines = sources.map(({ service, stats }): MachineActivity => {
       const { commands, last } = stats()
-      const { scheduled, ...measured } = latest.get(hosted) ?? unmeasured
+      const status = ReplicaStatus.describe(service.node, service.replica)
+      const { scheduled, ...measured } = latest.get(service) ?? unmeasured
       return {
         ...measured,
-        status: isRedacted ? Admin.redactMachine(hosted.status()) : hosted.status(),
-        isFull: hosted.replica.isFull(),
+        status: isRedacted ? Admin.redactMachine(status) : status,
+        isFull: service.replica.isFull(),
         commands,
-        last: isRedacted ? last : last.map((each) => ({ ...each, payload: readPayload(hosted, each.index) })),
+        last: isRedacted
+          ? last
+          : last.map((each) => ({ ...each, payload: readPayload(service, each.index) })),
         scheduled: isRedacted ? scheduled.map((item) => ({ ...item, key: null, lastError: null })) : scheduled
       }
     })

@@ -1,5 +1,5 @@
 /** Counts the commands that one state machine applies. It runs from the start, so it does little: no payload is kept. */
-import type { HostedMachine } from "@effect-raft/core/unstable"
+import type { MachineService } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import type { MachineActivity } from "./Contract.ts"
@@ -20,7 +20,7 @@ interface Counts {
 export type CommandStats = Effect.Success<ReturnType<typeof make>>
 
 /** Counts until the Scope closes. */
-export const make = Effect.fnUntraced(function* ({ node, replica }: HostedMachine) {
+export const make = Effect.fnUntraced(function* ({ node, replica }: MachineService) {
   /** By tag, of which a definition has few. */
   const byTag = new Map<string, Counts>()
   /** A ring. */

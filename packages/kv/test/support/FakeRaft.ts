@@ -3,7 +3,6 @@
  * It goes through the machine's codecs, as a log would.
  */
 import * as Backup from "@effect-raft/core/Backup"
-import * as Authorization from "@effect-raft/core/internal/machine/Authorization"
 import * as CallerHeader from "@effect-raft/core/internal/model/CallerHeader"
 import { ResolvedConfig } from "@effect-raft/core/internal/model/ResolvedConfig"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
@@ -20,7 +19,7 @@ import {
   type LocalState,
   tryEager
 } from "@effect-raft/core/internal/calls/Channel"
-import type { Subscription } from "@effect-raft/core/internal/model/Machine"
+import type { Subscription } from "@effect-raft/core/internal/model/Handler"
 import type { LocalChannel } from "@effect-raft/core/internal/server/LocalChannel"
 import * as Cause from "effect/Cause"
 import * as Digest from "effect/crypto/Digest"
@@ -35,6 +34,9 @@ import { metaAt } from "../../../core/test/cluster/Meta.ts"
 import * as Fixture from "./Fixture.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 import * as References from "effect/References"
+import * as Requests from "@effect-raft/core/internal/live/Requests"
+import { standalone } from "../../../core/test/machine/Standalone.ts"
+import { readAs, withAuthorization } from "@effect-raft/core/internal/layers/AuthorizedChannel"
 
 export interface FakeRaft {
   /** The error of every call from now on, if any. */
@@ -56,8 +58,8 @@ const unsupported = Effect.die(new Error("a fake node has no cluster to operate"
 /** `historyBytes` limits the history of the machine. */
 export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const { internals } = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const { implementation, machine } = internals
-  const instance = machine.make()
+  const { machine } = internals
+  const instance = standalone(machine)
   const nodeId = NodeId.make(name)
   const failure = Deferred.makeUnsafe<never, RaftError>()
   let applied = 0
@@ -143,7 +145,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
   const proposeRecord = () => Effect.die(new Error("a fake node has no sessions"))
   const query: LocalChannel["query"] = (bytes, options, caller) =>
     Effect.flatten(
-      read((history) => tryEager(() => machine.ask(history, bytes, caller), invalidQuery), options)
+      read((history) => tryEager(() => Requests.ask(machine, history, bytes, caller), invalidQuery), options)
     )
   const own = {
     propose,
@@ -152,7 +154,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     subscribe,
     local: () => local
   }
-  const channel = Authorization.around(implementation, own, own)
+  const channel = withAuthorization(machine, own, own)
   const attributesOf = (id: string): Record<string, string> =>
     id === "n2" ? { http: "http://127.0.0.1:8002", client: "127.0.0.1:9002" } : {}
 
@@ -170,9 +172,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     committed: () => Stream.empty,
     read: (f, options) => read(({ state }) => f(state as KvState), options),
     authorize: (caller, options) =>
-      CallerHeader.isChecked(caller)
-        ? Authorization.readAs(implementation, local, caller)(() => undefined, options)
-        : Effect.void,
+      CallerHeader.isChecked(caller) ? readAs(machine, local, caller)(() => undefined, options) : Effect.void,
     authenticateWith: () => undefined,
     catchUp: attempt(() => undefined),
     transferLeadership: () => unsupported,

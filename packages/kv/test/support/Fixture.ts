@@ -9,10 +9,11 @@ import { constVoid } from "effect/Function"
 import * as Layer from "effect/Layer"
 import type { WatchRequest } from "../../src/internal/watch/WatchCodec.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
+import * as RemoteStreams from "@effect-raft/core/internal/live/RemoteStreams"
+import { standalone } from "../../../core/test/machine/Standalone.ts"
 
 const { internals } = KvMachine
 
-/** The codecs of the machine, and `make` for a copy as a node uses it. */
 export const { machine } = internals
 
 /** The success of a command, or the fields of its error. */
@@ -24,7 +25,7 @@ export interface Reply {
 
 /** The reply to a command, as plain data. */
 export const replyOf = (command: KvCommand, reply: Uint8Array): Reply => {
-  const { isError, value } = internals.implementation.decodeReply(command._tag, reply)
+  const { isError, value } = internals.machine.decodeReply(command._tag, reply)
   const error = value instanceof RaftError ? value.reason : value
   return isError ? { ...(error as Reply) } : { _tag: "Done", value }
 }
@@ -32,8 +33,8 @@ export const replyOf = (command: KvCommand, reply: Uint8Array): Reply => {
 /** The bytes with which a client opens a watch. */
 export const watchRequest = (
   request: WatchRequest,
-  client: { readonly internals: Pick<typeof internals, "implementation"> } = KvMachine
-): Uint8Array => client.internals.implementation.streamRequest({ _tag: "Watch", ...request })
+  client: { readonly internals: Pick<typeof internals, "machine"> } = KvMachine
+): Uint8Array => RemoteStreams.encodeStreamRequest(client.internals.machine, { _tag: "Watch", ...request })
 
 /** Without a node nothing is scheduled, so the test sends `LeaseExpire` itself. */
 export const withoutSchedule = (meta: ApplyMeta): CommandMeta => ({
@@ -45,7 +46,7 @@ export const withoutSchedule = (meta: ApplyMeta): CommandMeta => ({
 /** A copy of the machine. */
 export const make = (historyBytes?: number) => {
   const defined = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const instance = defined.internals.machine.make()
+  const instance = standalone(defined.internals.machine)
   return {
     ...instance,
     apply: (command: KvCommand, meta: ApplyMeta) =>

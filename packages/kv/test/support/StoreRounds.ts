@@ -1,5 +1,5 @@
 /** Random commands, reads, snapshots and restores of the machine, compared with the `StoreModel`. */
-import * as Machine from "@effect-raft/core/internal/model/Machine"
+import { restoreFrom } from "@effect-raft/core/internal/model/Handler"
 import { assert } from "@effect/vitest"
 import { metaAt } from "../../../core/test/cluster/Meta.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"
@@ -126,7 +126,7 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
     }
     if (isOneOf(40)) {
       const restored = Fixture.make()
-      Machine.restoreFrom(restored, instance.snapshot())
+      restoreFrom(restored, instance.snapshot())
       instance = restored
       firstRevision = model.revision
       count("restored")

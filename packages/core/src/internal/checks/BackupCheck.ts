@@ -8,13 +8,15 @@ import * as Stream from "effect/Stream"
 import type { Digest } from "effect/crypto/Digest"
 import { messageOf } from "../../RaftError.ts"
 import { type Backup, BackupError, Unloadable } from "../backup/BackupFormat.ts"
-import { CommandDefect, type Machine } from "../model/Machine.ts"
+import { CommandDefect } from "../model/Handler.ts"
 import * as Signature from "../model/Signature.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { Replica } from "../replica/Replica.ts"
 import { Replicas } from "../replica/Replicas.ts"
 import { payloadOf } from "../schedule/ScheduleTable.ts"
 import { compile } from "../machine/Compiler.ts"
+import { type Machine, intercept } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
 
 /**
  * Reads the contents of a backup to their end and loads them as a node would, so it needs as much memory as a node.
@@ -68,8 +70,7 @@ const checkCommands = ({ machine, schedule, version }: Replica): void => {
   for (const item of schedule.all()) {
     if (item.isJob) continue
     try {
-      if (machine.decodeAt === undefined) machine.command.decode(payloadOf(item))
-      else machine.decodeAt(version(), payloadOf(item))
+      Versions.decodeCommand(machine, version(), payloadOf(item))
     } catch (cause) {
       if (!(cause instanceof CommandDefect))
         throw new Error(
@@ -83,12 +84,12 @@ const checkCommands = ({ machine, schedule, version }: Replica): void => {
 /** Stands in for a state machine that the caller does not have. */
 const makePlaceholder = (name: string, version: number): Machine => {
   const restore = () => ({ add: constVoid, finish: constVoid })
-  const { machine } = compile(name, {
+  const machine = compile(name, {
     state: Schema.Null,
     initial: null,
     commands: { None: { apply: (state) => ({ state }) } }
   })
-  return { ...machine, version, make: () => ({ ...machine.make(), restore }) }
+  return intercept({ ...machine, version, firstVersion: version }, () => ({ restore }))
 }
 
 const tryLoad = <A>(use: () => A): Effect.Effect<A, BackupError> =>

@@ -12,7 +12,6 @@ import { HistoryChanged } from "../../RaftError.ts"
 import * as Configurations from "../consensus/Configurations.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { Machine } from "../model/Machine.ts"
 import * as Membership from "../model/Membership.ts"
 import type { ReplicasSnapshot } from "../model/Snapshot.ts"
 import type { RecordedDigests } from "../model/StateDigest.ts"
@@ -24,6 +23,7 @@ import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 import { Replicas } from "../replica/Replicas.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 /**
  * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it continues.
@@ -69,7 +69,7 @@ export const complete = Effect.fnUntraced(function* (
   for (const each of blocks)
     for (const entry of LogEntry.entries(each)) {
       if (entry.index <= snapshotIndex) continue
-      yield* tryAtIndex(entry.index, () => replicas.apply(entry))
+      yield* tryAtIndex(entry.index, () => replicas.routeEntry(entry))
       if (entry.index === recorded?.index) yield* checkReplay(recorded)
     }
 

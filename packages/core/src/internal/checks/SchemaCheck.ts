@@ -9,7 +9,6 @@ import { InvalidOptions } from "../../RaftConfig.ts"
 import { IncompatibleSchema } from "../../RaftError.ts"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import * as LogEntry from "../model/LogEntry.ts"
-import type { Machine } from "../model/Machine.ts"
 import * as MachineId from "../model/MachineId.ts"
 import * as Signature from "../model/Signature.ts"
 import type { Section, SnapshotMeta } from "../model/Snapshot.ts"
@@ -17,8 +16,9 @@ import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { isUsed, type RecoveredState, type SnapshotStore } from "../ports/RaftStorage.ts"
 import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
-import { toDeletedVersionError } from "../replica/Replica.ts"
+import { toDeletedVersionError } from "../machine/Versions.ts"
 import { Replicas } from "../replica/Replicas.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 export const hasData = (recovered: RecoveredState): boolean =>
   recovered.snapshot !== undefined || isUsed(recovered)

@@ -4,7 +4,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { fromReason, InvalidArgument, RaftError } from "../../RaftError.ts"
 import { payloadOf } from "../machine/Codecs.ts"
-import type { AnySchemas, MachineService } from "../machine/Implementation.ts"
+import type { AnySchemas, Machine } from "../machine/Machine.ts"
 import * as Payloads from "./Payloads.ts"
 
 export { toStatus } from "./ApiError.ts"
@@ -29,12 +29,18 @@ export interface Answer {
 const invalid = (method: string, detail: string) =>
   fromReason(new InvalidArgument({ method: method.slice(0, 200), detail }))
 
-const schemasOf = ({ implementation: { definition } }: MachineService): Record<string, AnySchemas> => ({
+/** A state machine with the methods of its service. */
+interface MachineService {
+  readonly machine: Machine
+  readonly methods: object
+}
+
+const schemasOf = ({ machine: { definition } }: MachineService): Record<string, AnySchemas> => ({
   ...definition.commands,
   ...definition.queries
 })
 
-const nameOf = ({ implementation }: MachineService) => implementation.machine.name
+const nameOf = ({ machine }: MachineService) => machine.name
 
 const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineService>, request: Request) {
   const { machine, name } = request

@@ -11,26 +11,21 @@ import {
 import * as LocalChannel from "../server/LocalChannel.ts"
 import * as RaftOptions from "./RaftOptions.ts"
 import * as LeadershipTransfer from "../consensus/LeadershipTransfer.ts"
-import type { Machine } from "../model/Machine.ts"
-import type { HostedMachine } from "../replica/HostedMachine.ts"
 import * as Wiring from "../node/Wiring.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import * as ClientService from "../server/ClientService.ts"
 import * as ClientStreams from "../server/ClientStreams.ts"
+import type { Machine } from "../machine/Machine.ts"
 
-/** A node that this process has started, and the ways to it. */
+/** A node that this process has started, with its entry points for local and remote callers. */
 export interface LocalNode {
   readonly running: RunningNode
-  /** By name, in the order of the list. */
-  readonly machines: ReadonlyMap<string, LocalMachine>
+  /** The channel to each state machine, by its name. */
+  readonly channels: ReadonlyMap<string, LocalChannel.LocalChannel>
   readonly listener: ClientListener
   readonly clientService: RaftClientService["Service"]
-  /** What it tells its peers when they connect. */
+  /** What the node tells its peers when they connect. */
   readonly attributes: Readonly<Record<string, string>>
-}
-
-export interface LocalMachine extends HostedMachine {
-  readonly channel: LocalChannel.LocalChannel
 }
 
 /**
@@ -50,16 +45,19 @@ export const start = Effect.fnUntraced(function* (
     ),
     listener.address
   )
-  const { machines: hosted, running } = yield* Wiring.make({ machines, ...checked })
+  const running = yield* Wiring.make({ machines, ...checked })
   const streams = yield* ClientStreams.make(running, checked.config)
-  const clientService = ClientService.make(running, hosted, streams)
+  const clientService = ClientService.make(running, streams)
   yield* listener.serve(clientService)
   // Finalizers run in reverse order, so here the node still works and its clients are still connected.
   yield* Effect.addFinalizer((exit) => transferOnShutdown(running, exit))
   const node: LocalNode = {
     running,
-    machines: new Map(
-      hosted.map((each) => [each.machine.name, { ...each, channel: LocalChannel.make(each, streams) }])
+    channels: new Map(
+      running.replicas.listed.map((replica) => [
+        replica.machine.name,
+        LocalChannel.make(running, replica, streams)
+      ])
     ),
     listener,
     clientService,

@@ -11,18 +11,12 @@ import { decodeOption } from "../model/Options.ts"
 import * as RaftNode from "../../RaftNode.ts"
 import type { Channel } from "../calls/Channel.ts"
 import * as RemoteChannel from "../client/RemoteChannel.ts"
-import type { Machine, Tagged } from "../model/Machine.ts"
+import type { Tagged } from "../model/Handler.ts"
 import { toNumbers } from "../model/Settings.ts"
 import type { JobHandler } from "../schedule/Scheduler.ts"
 import type { LocalChannel } from "../server/LocalChannel.ts"
 import * as Session from "../sessions/Session.ts"
-import * as Authorization from "../machine/Authorization.ts"
-import type {
-  AnySchemas,
-  Implementation,
-  MachineService,
-  WrittenDefinition
-} from "../machine/Implementation.ts"
+import type { WrittenDefinition, Machine } from "../machine/Machine.ts"
 import { compile } from "../machine/Compiler.ts"
 import * as LocalNode from "./LocalNode.ts"
 import * as MemoryNode from "./MemoryNode.ts"
@@ -30,33 +24,32 @@ import * as Methods from "./Methods.ts"
 import * as NodeServices from "./NodeServices.ts"
 import * as RaftOptions from "./RaftOptions.ts"
 import { describe } from "../machine/Results.ts"
+import { withAuthorization } from "./AuthorizedChannel.ts"
+import type { MachineService } from "../node/RunningNode.ts"
 
-/** What the testing kit needs of a class. */
+/** The compiled machine behind a class, for the layers and the test kit. */
 export interface Internals<Methods> {
   readonly machine: Machine
-  readonly implementation: Implementation
   readonly makeMethods: (channel: Channel) => Methods
-  readonly commands: Readonly<Record<string, AnySchemas>>
-  readonly schemas: Readonly<Record<string, AnySchemas>>
 }
 
 /** The channel that the methods of a node's own process use: with a session, and on behalf of the current caller. */
 export const connect = (
-  implementation: Implementation,
+  machine: Machine,
   channel: LocalChannel,
   { exactlyOnce }: Pick<RaftNode.Options, "exactlyOnce">
 ): Effect.Effect<Channel, never, Scope.Scope> =>
   Effect.map(Session.make(channel, { exactlyOnce }), (session) =>
-    Authorization.around(implementation, channel, session)
+    withAuthorization(machine, channel, session)
   )
 
-/** A class without its types. */
+/** The class of a state machine, without its types. */
 export interface AnyClass extends Context.Service<object, object> {
   readonly Node: Context.Service<RaftNode.Of<unknown>, RaftNode.MachineNode<unknown, Tagged>>
   readonly internals: Internals<object>
 }
 
-/** A class alone is the list of one. */
+/** Validates the `machines` of a layer: one class, or a list of classes. */
 export const toList = (machines: unknown): Effect.Effect<ReadonlyArray<AnyClass>, InvalidOptions> => {
   const list: ReadonlyArray<unknown> = Array.isArray(machines) ? machines : [machines]
   const wrong = list.findIndex((each) => !Predicate.hasProperty(each, "internals"))
@@ -72,20 +65,20 @@ export const toContext = Effect.fnUntraced(function* (
   options: Pick<RaftNode.Options, "exactlyOnce">,
   wrap: (channel: Channel) => Channel = identity
 ) {
-  const implementations = classes.map(({ internals }) => internals.implementation)
+  const { channels, running } = node
   const services: Array<MachineService> = []
   let context = Context.empty()
   for (const each of classes) {
-    const { implementation, makeMethods } = each.internals
-    const machine = node.machines.get(implementation.machine.name)!
-    const methods = makeMethods(wrap(yield* connect(implementation, machine.channel, options)))
-    services.push({ implementation, methods, hosted: machine })
+    const { machine, makeMethods } = each.internals
+    const channel = channels.get(machine.name)!
+    const methods = makeMethods(wrap(yield* connect(machine, channel, options)))
+    services.push({ machine, methods, node: running, replica: running.replicas.get(machine.id)! })
     context = context.pipe(
       Context.add(each, methods),
-      Context.add(each.Node, NodeServices.toMachineNode(implementation, machine))
+      Context.add(each.Node, NodeServices.toMachineNode(machine, node))
     )
   }
-  const raftNode = NodeServices.toRaftNode(implementations, node, services)
+  const raftNode = NodeServices.toRaftNode(node, services)
   return Context.add(context, RaftNode.RaftNode, raftNode) as Context.Context<never>
 })
 
@@ -105,7 +98,7 @@ export const layerMemory = (machines: unknown) =>
   Layer.effectContext(
     Effect.gen(function* () {
       const classes = yield* toList(machines)
-      const { node, wrap } = yield* MemoryNode.start(classes.map(({ internals }) => internals.implementation))
+      const { node, wrap } = yield* MemoryNode.start(classes.map(({ internals }) => internals.machine))
       return yield* toContext(classes, node, { exactlyOnce: false }, wrap)
     }).pipe(Effect.orDie)
   )
@@ -147,9 +140,9 @@ const layerJobs = (
 ) =>
   Layer.effectDiscard(
     Effect.gen(function* () {
-      const { definition, machine } = internals.implementation
+      const { machine } = internals
       const invalid = (detail: string) => new InvalidOptions({ option: `${machine.name}.layerJobs`, detail })
-      const names = Object.keys(definition.jobs ?? {})
+      const names = Object.keys(machine.definition.jobs ?? {})
       const missing = names.find((name) => typeof handlers?.[name] !== "function")
       if (missing !== undefined)
         return yield* invalid(`the job ${missing} has no handler; add a function that returns an Effect`)
@@ -175,17 +168,10 @@ const layerJobs = (
 
 /** The key of a state machine's service, with the static members of its class. */
 export const make = (name: string, written: WrittenDefinition) => {
-  const implementation = compile(name, written)
-  const { definition } = implementation
+  const machine = compile(name, written)
   const self: AnyClass = Object.assign(Context.Service<object, object>(name), {
     Node: Context.Service<RaftNode.Of<unknown>, RaftNode.MachineNode<unknown, Tagged>>(`${name}/Node`),
-    internals: {
-      machine: implementation.machine,
-      implementation,
-      makeMethods: (channel: Channel) => Methods.make(implementation, channel),
-      commands: definition.commands,
-      schemas: { ...definition.commands, ...definition.queries }
-    }
+    internals: { machine, makeMethods: (channel: Channel) => Methods.make(machine, channel) }
   })
   return Object.assign(self, {
     layer: (options: RaftNode.Options) => layer(self, options),

@@ -13,8 +13,9 @@ import { until } from "../model/Condition.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { noListener, RaftClientListener } from "../ports/RaftClientTransport.ts"
 import * as HandlerChecks from "../machine/HandlerChecks.ts"
-import type { Implementation } from "../machine/Implementation.ts"
 import * as LocalNode from "./LocalNode.ts"
+import { type Machine, intercept } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
 
 const dayMillis = 86_400_000
 
@@ -45,16 +46,16 @@ const inMicrotasks = (): Scheduler.Scheduler => {
 }
 
 /** Returns when all machines run their newest version. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
-export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray<Implementation>) {
+export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machine>) {
   const violations: Array<string> = []
   const onViolation = (message: string) => void violations.push(message)
   const report = Effect.suspend(() =>
     violations.length === 0 ? Effect.void : Effect.die(new Error(violations.splice(0)[0]))
   )
-  const machines = implementations.map(({ isImmutable, machine }) => ({
-    ...machine,
-    make: () => HandlerChecks.around(machine.make(), { machineName: machine.name, isImmutable, onViolation })
-  }))
+  const checked = machines.map((machine) => {
+    const options = { machineName: machine.name, isImmutable: Versions.isImmutable(machine), onViolation }
+    return intercept(machine, (backend) => HandlerChecks.withChecks(backend, options))
+  })
   // A synchronous runtime, such as the simulator, would not wait for a microtask.
   const current = yield* Scheduler.Scheduler
   const withScheduler = Effect.provideService(
@@ -62,7 +63,7 @@ export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray
     current.executionMode === "async" ? inMicrotasks() : current
   )
   const ports = yield* Layer.build(Layer.fresh(Layer.merge(MemoryStorage.layer, MemoryTransport.layer)))
-  const node = yield* LocalNode.start(machines, {
+  const node = yield* LocalNode.start(checked, {
     nodeId: "memory",
     members: { memory: "memory" },
     config
@@ -102,10 +103,9 @@ export const start = Effect.fnUntraced(function* (implementations: ReadonlyArray
         report.pipe(Effect.andThen(reportFailure), Effect.andThen(exit))
       )
   })
-  const hosted = Array.from(node.machines, ([name, machine]) => {
-    const runJobs: typeof machine.scheduler.runJobs = (...args) =>
-      withScheduler(machine.scheduler.runJobs(...args))
-    return [name, { ...machine, scheduler: { ...machine.scheduler, runJobs } }] as const
-  })
-  return { node: { ...node, machines: new Map(hosted) }, wrap }
+  const schedulerOf: typeof running.schedulerOf = (replica) => {
+    const scheduler = running.schedulerOf(replica)
+    return { ...scheduler, runJobs: (...args) => withScheduler(scheduler.runJobs(...args)) }
+  }
+  return { node: { ...node, running: { ...running, schedulerOf } }, wrap }
 })

@@ -10,27 +10,29 @@ import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { fromReason, messageOf, OutcomeUnknown, RaftError } from "../../RaftError.ts"
 import { type Channel, invalidCommand, invalidQuery, tryEager } from "../calls/Channel.ts"
-import type { Exit as MethodExit } from "../model/Machine.ts"
+import type { Exit as MethodExit } from "../model/Handler.ts"
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "../live/Answers.ts"
 import * as RemoteState from "../live/RemoteState.ts"
 import type { CommandOptions, QueryOptions, StreamOptions } from "../machine/Definition.ts"
-import { type Implementation, stateQuery } from "../machine/Implementation.ts"
 import { validate } from "./Parameters.ts"
+import { type Machine, stateQuery } from "../machine/Machine.ts"
+import * as RemoteStreams from "../live/RemoteStreams.ts"
+import * as Versions from "../machine/Versions.ts"
 
-export const make = (implementation: Implementation, channel: Channel): Record<string, unknown> => {
-  const { commands, queries = {}, streams = {} } = implementation.definition
-  const methods: Record<string, unknown> = { state: makeState(implementation, channel) }
-  for (const tag of Object.keys(commands)) methods[tag] = makeCommand(implementation, channel, tag)
-  for (const tag of Object.keys(queries)) methods[tag] = makeQuery(implementation, channel, tag)
-  for (const tag of Object.keys(streams)) methods[tag] = makeStream(implementation, channel, tag)
+export const make = (machine: Machine, channel: Channel): Record<string, unknown> => {
+  const { commands, queries = {}, streams = {} } = machine.definition
+  const methods: Record<string, unknown> = { state: makeState(machine, channel) }
+  for (const tag of Object.keys(commands)) methods[tag] = makeCommand(machine, channel, tag)
+  for (const tag of Object.keys(queries)) methods[tag] = makeQuery(machine, channel, tag)
+  for (const tag of Object.keys(streams)) methods[tag] = makeStream(machine, channel, tag)
   return methods
 }
 
-const makeCommand = (implementation: Implementation, channel: Channel, tag: string) => {
-  const { decodeReply, machine, variants } = implementation
-  const makePayload = implementation.payloadMaker(tag)
-  const propose = variants.command.get(tag)!.since === 0 ? channel.propose : untilActive(channel.propose)
+const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
+  const { decodeReply, variants } = machine
+  const makePayload = machine.payloadMaker(tag)
+  const propose = variants.command.get(tag)!.since === 0 ? channel.propose : retryUntilActive(channel.propose)
   const span = Spans.nameOf(machine.name, tag)
   const toResult = (reply: Uint8Array): Effect.Effect<unknown, unknown> => {
     try {
@@ -59,7 +61,7 @@ const makeCommand = (implementation: Implementation, channel: Channel, tag: stri
 }
 
 /** A new cluster switches to the newest version right after its first election, so a command waits briefly for that. */
-const untilActive =
+const retryUntilActive =
   (propose: Channel["propose"]): Channel["propose"] =>
   (command, options) =>
     Effect.retry(
@@ -71,9 +73,9 @@ const untilActive =
       }
     )
 
-const makeQuery = (implementation: Implementation, channel: Channel, tag: string) => {
-  const { decodeAnswer, machine } = implementation
-  const makePayload = implementation.payloadMaker(tag)
+const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
+  const { decodeAnswer } = machine
+  const makePayload = machine.payloadMaker(tag)
   const span = Spans.nameOf(machine.name, tag)
   const encode = (payload: object | undefined) =>
     tryEager(() => machine.query.encode({ _tag: tag, ...makePayload(payload) }), invalidQuery)
@@ -103,20 +105,21 @@ const makeQuery = (implementation: Implementation, channel: Channel, tag: string
   return Object.assign(ask, { changes })
 }
 
-const makeState = (implementation: Implementation, channel: Channel) => {
-  const { machine, stateOf } = implementation
+const makeState = (machine: Machine, channel: Channel) => {
   const span = Spans.nameOf(machine.name, "state")
   const read = (options: QueryOptions | undefined) =>
     channel.local === undefined
       ? Effect.flatMap(channel.query(machine.query.encode({ _tag: stateQuery }), options), (answer) =>
           // A decoder throws if this client has another Schema.
-          Effect.catchDefect(RemoteState.receive(implementation, channel, answer), (cause) =>
+          Effect.catchDefect(RemoteState.receive(machine, channel, answer), (cause) =>
             Effect.fail(invalidQuery(cause))
           )
         )
       : // Before the switch to this version, `stateOf` runs the migration, which may throw.
         Effect.flatten(
-          channel.local().read(({ current }) => tryEager(() => stateOf(current), invalidQuery), options)
+          channel
+            .local()
+            .read(({ current }) => tryEager(() => Versions.stateOf(machine, current), invalidQuery), options)
         )
   return (options?: QueryOptions) =>
     Effect.withFiber((fiber) =>
@@ -131,11 +134,11 @@ const makeState = (implementation: Implementation, channel: Channel) => {
     )
 }
 
-const makeStream = (implementation: Implementation, channel: Channel, tag: string) => {
-  const makePayload = implementation.payloadMaker(tag)
-  const decode = (item: Uint8Array) => implementation.decodeAnswer(tag, item).value
+const makeStream = (machine: Machine, channel: Channel, tag: string) => {
+  const makePayload = machine.payloadMaker(tag)
+  const decode = (item: Uint8Array) => machine.decodeAnswer(tag, item).value
   const open = (payload: () => object, { isMiss }: StreamOptions<unknown> = {}) => {
-    const request = () => implementation.streamRequest({ _tag: tag, ...makePayload(payload()) })
+    const request = () => RemoteStreams.encodeStreamRequest(machine, { _tag: tag, ...makePayload(payload()) })
     const items = channel.subscribe({ request, isMiss: isMiss && ((item) => isMiss(decode(item))) })
     // An invalid first payload is the caller's error; a later one is a defect.
     return Effect.as(tryEager(request, invalidQuery), Stream.map(items, decode))
@@ -158,7 +161,7 @@ const querySpan = <A, E>(
     ? call
     : Effect.withSpan(call, name, { kind: "client", attributes: attributes?.(), captureStackTrace: false })
 
-/** The same for a command. The span also gets its outcome. */
+/** Runs a command in a span that also records its outcome, if the fiber has a tracer. */
 const commandSpan: typeof querySpan = (fiber, name, attributes, call) =>
   fiber.cache.tracer === undefined
     ? call

@@ -16,22 +16,24 @@ import * as CallerHeader from "../model/CallerHeader.ts"
 import { fromReason, InvalidArgument, NotLeader, type RaftError } from "../../RaftError.ts"
 import type { MachineNode, RaftNode } from "../../RaftNode.ts"
 import * as LogSummary from "../trace/LogSummary.ts"
-import * as Authorization from "../machine/Authorization.ts"
-import type { Implementation, MachineService } from "../machine/Implementation.ts"
 import { validate } from "./Parameters.ts"
-import type { Tagged } from "../model/Machine.ts"
+import type { Tagged } from "../model/Handler.ts"
 import type { AnnouncedStatus, RaftStatus } from "../model/RaftStatus.ts"
 import * as CommittedCommands from "../replica/CommittedCommands.ts"
 import * as Node from "../node/Node.ts"
-import type { RunningNode } from "../node/RunningNode.ts"
+import type { RunningNode, MachineService } from "../node/RunningNode.ts"
 import * as ClientService from "../server/ClientService.ts"
-import type { LocalMachine, LocalNode } from "./LocalNode.ts"
+import type { LocalNode } from "./LocalNode.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import * as Scheduler from "../schedule/Scheduler.ts"
 import * as Reads from "../calls/Reads.ts"
+import type { Machine } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
+import * as ReplicaStatus from "../replica/ReplicaStatus.ts"
+import { readAs } from "./AuthorizedChannel.ts"
 
 /** A reader that is slow misses changes, but never the latest one. */
 const statusChanges = (node: RunningNode): Stream.Stream<AnnouncedStatus, RaftError> =>
@@ -45,15 +47,13 @@ const invalid = (method: string, detail: string) => fromReason(new InvalidArgume
 
 const defaultListLimit = 100
 
-/** `implementations` are those of the node's machines. */
 export const toRaftNode = (
-  implementations: ReadonlyArray<Implementation>,
-  { attributes, clientService, listener, machines, running: node }: LocalNode,
+  { attributes, channels, clientService, listener, running: node }: LocalNode,
   services: ReadonlyArray<MachineService> = []
 ): RaftNode["Service"] => {
   const { config, owner } = node
-  const all = Array.from(machines.values())
-  const present = () => all.filter(({ replica }) => replica.lifecycle() !== "Removed")
+  const all = node.replicas.listed
+  const present = () => all.filter((replica) => replica.lifecycle() !== "Removed")
   /** Two removals at once would each count on the other machine to remain. */
   const removals = Semaphore.makeUnsafe(1)
 
@@ -65,25 +65,25 @@ export const toRaftNode = (
     refusals: node.refusals(),
     commitIndex: node.state().commitIndex,
     appliedIndex: node.appliedIndex(),
-    machines: all.map(({ status }) => status()),
+    machines: all.map((replica) => ReplicaStatus.describe(node, replica)),
     lastIndex: node.state().log.lastIndex,
     health: node.health.current()
   })
   const attributesOf = (nodeId: string) => (nodeId === owner.nodeId ? attributes : node.attributesOf(nodeId))
   const confirmRead = Effect.mapError(Reads.read(node, constVoid, { mayUseLease: false }), fromReason)
   /** An operator's change must see the entries of earlier leaders. */
-  const asLeader = Effect.suspend(() =>
+  const confirmLeadership = Effect.suspend(() =>
     node.state().role._tag === "Leader"
       ? confirmRead
       : Effect.fail(fromReason(node.stopped() ?? new NotLeader({ leader: NodeState.leaderOf(node.state()) })))
   )
-  const named = (method: string, name: string) => {
-    const found = machines.get(name)
+  const findReplica = (method: string, name: string) => {
+    const found = all.find(({ machine }) => machine.name === name)
     return found === undefined
       ? Effect.fail(
           invalid(
             method,
-            `this node has no state machine ${name.slice(0, 200)}; expected one of: ${[...machines.keys()].join(", ")}`
+            `this node has no state machine ${name.slice(0, 200)}; expected one of: ${[...channels.keys()].join(", ")}`
           )
         )
       : Effect.succeed(found)
@@ -92,7 +92,7 @@ export const toRaftNode = (
   return {
     nodeId: owner.nodeId,
     groupId: owner.groupId,
-    machineNames: Array.from(machines.keys()),
+    machineNames: Array.from(channels.keys()),
     config: {
       electionTimeout: Duration.millis(config.electionTimeoutMillis),
       requestTimeout: Duration.millis(config.requestTimeoutMillis),
@@ -118,11 +118,9 @@ export const toRaftNode = (
     authorize: Effect.fnUntraced(function* (given, givenOptions) {
       const { caller, options } = yield* validate("authorize", { caller: given, options: givenOptions })
       if (!CallerHeader.isChecked(caller)) return
-      for (const implementation of implementations) {
-        const machine = machines.get(implementation.machine.name)!
-        if (implementation.machine.hasAuthorize && present().includes(machine))
-          yield* Authorization.readAs(implementation, machine.channel.local(), caller)(constVoid, options)
-      }
+      for (const { lifecycle, machine } of all)
+        if (machine.hasAuthorize && lifecycle() !== "Removed")
+          yield* readAs(machine, channels.get(machine.name)!.local(), caller)(constVoid, options)
     }),
     authenticateWith: (authenticate) => listener.authenticateWith?.(authenticate),
     changeMembership: (change) =>
@@ -136,18 +134,18 @@ export const toRaftNode = (
     scheduled: Effect.fnUntraced(function* (given) {
       const { limit = defaultListLimit, machine } =
         (yield* validate("scheduled", { options: given })).options ?? {}
-      const selected = machine === undefined ? all : [yield* named("scheduled", machine)]
+      const selected = machine === undefined ? all : [yield* findReplica("scheduled", machine)]
       return selected
-        .flatMap(({ scheduled }) => scheduled(limit))
+        .flatMap((replica) => ReplicaStatus.listScheduled(node, replica, limit))
         .sort((a, b) => a.dueMillis - b.dueMillis)
         .slice(0, limit)
     }),
     cancelScheduled: Effect.fnUntraced(function* (given) {
       const { id } = yield* validate("cancelScheduled", { id: given })
-      yield* asLeader
-      const found = all.find(({ replica }) => replica.schedule.get(id) !== undefined)
+      yield* confirmLeadership
+      const found = all.find((replica) => replica.schedule.get(id) !== undefined)
       if (found === undefined) return false
-      if (!found.replica.schedule.get(id)!.isCancellable)
+      if (!found.schedule.get(id)!.isCancellable)
         return yield* invalid(
           "cancelScheduled",
           `${found.machine.name} needs the item ${id}, so it cannot be cancelled`
@@ -156,17 +154,20 @@ export const toRaftNode = (
       return reply === true
     }),
     removeMachine: Effect.fnUntraced(function* (given) {
-      const found = yield* named("removeMachine", (yield* validate("removeMachine", { name: given })).name)
-      yield* asLeader
+      const found = yield* findReplica(
+        "removeMachine",
+        (yield* validate("removeMachine", { name: given })).name
+      )
+      yield* confirmLeadership
       if (!present().includes(found)) return
       const { id, name } = found.machine
       // A member that lacks the machine would stop at the entry.
-      if (node.admission.isWaiting(found.replica))
+      if (node.admission.isWaiting(found))
         return yield* invalid(
           "removeMachine",
           `${name} is not created yet, so it has no data: take it out of the lists that have it`
         )
-      if (present().filter(({ replica }) => !node.admission.isWaiting(replica)).length === 1)
+      if (present().filter((replica) => !node.admission.isWaiting(replica)).length === 1)
         return yield* invalid("removeMachine", `${name} is the only state machine of the cluster`)
       const payload = UpgradeEntry.toPayload(UpgradeEntry.removed)
       yield* Effect.mapError(node.propose({ kind: "Upgrade", machine: id, payload }), fromReason)
@@ -191,10 +192,11 @@ export const toRaftNode = (
 }
 
 export const toMachineNode = (
-  { machine, stateOf }: Implementation,
-  { channel, node, scheduler, status }: LocalMachine
+  machine: Machine,
+  { channels, running: node }: LocalNode
 ): MachineNode<unknown, Tagged> => {
-  const local = channel.local()
+  const local = channels.get(machine.name)!.local()
+  const replica = node.replicas.get(machine.id)!
   const submit = (payload: Uint8Array) => {
     const checked = node.check({ kind: "Command", machine: machine.id, payload })
     return Effect.mapBoth(
@@ -203,10 +205,10 @@ export const toMachineNode = (
     )
   }
   return {
-    status: Effect.sync(status),
+    status: Effect.sync(() => ReplicaStatus.describe(node, replica)),
     read: (f, options) =>
       Effect.flatMapEager(validate("read", { f, options }), (valid) =>
-        local.read((applied) => f(stateOf(applied.current)), valid.options)
+        local.read((applied) => f(Versions.stateOf(machine, applied.current)), valid.options)
       ),
     submit: (command) =>
       Effect.flatMap(validate("submit", { command }), () =>
@@ -221,6 +223,6 @@ export const toMachineNode = (
           CommittedCommands.from(node, machine, valid.options.from)
         )
       ),
-    "~runJobs": scheduler.runJobs
+    "~runJobs": node.schedulerOf(replica).runJobs
   }
 }

@@ -7,14 +7,14 @@ import { InvalidOptions } from "../../RaftConfig.ts"
 import { decodeOption } from "../model/Options.ts"
 import { messageOf } from "../../RaftError.ts"
 import type * as RaftNode from "../../RaftNode.ts"
-import type { Machine } from "../model/Machine.ts"
 import { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { type Membership, none, ofVoters } from "../model/Membership.ts"
 import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import { toNumbers } from "../model/Settings.ts"
 import type * as Node from "../node/Node.ts"
+import type { Machine } from "../machine/Machine.ts"
 
-/** The options of a node, with numbers in its `config`. */
+/** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
 export interface Options extends Omit<RaftNode.Options, "config"> {
   readonly config?: (typeof ResolvedConfig)["~type.make.in"]
 }

@@ -13,10 +13,35 @@ import { constTrue, constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import * as Result from "effect/Result"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
-import type { LiveAnswer, LiveQueries } from "../model/Machine.ts"
+import type { Subscription } from "../model/Handler.ts"
 import * as Authorization from "../machine/Authorization.ts"
 import type { Structure } from "../machine/Definition.ts"
-import type { Implementation } from "../machine/Implementation.ts"
+import type { Machine } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
+import type { Caller } from "../../Caller.ts"
+import type { RaftErrorReason } from "../../RaftError.ts"
+
+export interface LiveQueries {
+  /**
+   * Follows an encoded query; throws if it is invalid. `next` returns the current answer unless that equals the one
+   * before, and throws if the query does or the caller may not ask it. `onReady` is as in `Subscribe`.
+   */
+  readonly follow: (
+    query: Uint8Array,
+    caller: Caller | undefined,
+    onReady: () => void
+  ) => Subscription<LiveAnswer>
+  /** The fiber that runs the queries again after a change, each through `read`. It ends when that fails. */
+  readonly run: (read: <A>(f: () => A) => Effect.Effect<A, RaftErrorReason>) => Effect.Effect<void>
+  /** The machine was removed, so `read` fails from now on. */
+  readonly onRemoved: () => void
+}
+
+/** An encoded answer, which has held since the entry at `index` or longer. */
+export interface LiveAnswer {
+  readonly index: number
+  readonly bytes: Uint8Array
+}
 
 /** A query with its payload, or the check whether one caller may ask it. */
 interface Computation {
@@ -33,9 +58,8 @@ interface Computation {
 /** The result of an access check that has passed. */
 const allowed = new Uint8Array()
 
-export const make = (implementation: Implementation, applied: AppliedState): LiveQueries => {
-  const { answer, definition, machine } = implementation
-  const { trackReads } = definition.state as Partial<Structure<unknown>>
+export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
+  const { trackReads } = machine.definition.state as Partial<Structure<unknown>>
   const computations = new Map<string, Computation>()
   const changed = Latch.makeUnsafe(false)
   const onChange = () => void changed.openUnsafe()
@@ -103,11 +127,11 @@ export const make = (implementation: Implementation, applied: AppliedState): Liv
     const permission =
       caller &&
       acquire(JSON.stringify([key, caller.id, caller.role]), (at) => {
-        const denial = Authorization.checkAccess(implementation, at, caller, () => asked)
+        const denial = Authorization.checkAccess(machine, at, caller, () => asked)
         if (denial !== undefined) throw denial
         return allowed
       })
-    const answers = acquire(key, (at) => answer(at, asked))
+    const answers = acquire(key, (at) => Versions.answer(machine, at, asked))
     // `waiting` tells subscribers apart by their listeners, and two of them may pass the same `onReady`.
     const listener = () => onReady()
     const take = (computation: Computation): LiveAnswer => {

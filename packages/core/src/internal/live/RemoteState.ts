@@ -11,14 +11,12 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import type { Channel } from "../calls/Channel.ts"
-import type { Implementation } from "../machine/Implementation.ts"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
-import type { Subscription } from "../model/Machine.ts"
+import type { Subscription } from "../model/Handler.ts"
 import type { Decoder } from "../state/StateCodec.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
-
-/** The codec of the state in a version of the machine. */
-type CodecOf = Implementation["stateCodec"]
+import type { Machine } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
 
 /** One chunk of the encoded state after the entry at `index`. */
 export const item = BinaryCodec.fromSchema(
@@ -37,13 +35,13 @@ const maxItemBytes = 64 * 1024
 
 function* encodeItems(
   { index, state, version }: StateAt<unknown>,
-  makeCodec: CodecOf
+  machine: Machine
 ): Generator<Uint8Array, void> {
   let isFirst = true
   let held: Uint8Array | undefined
   const encode = (bytes: Uint8Array, isLast: boolean) =>
     item.encode({ index, version, isFirst, isLast, bytes })
-  for (const chunk of makeCodec(version).encode(state))
+  for (const chunk of Versions.stateCodec(machine, version).encode(state))
     for (let at = 0; at < chunk.byteLength; at += maxItemBytes) {
       if (held !== undefined) {
         yield encode(held, false)
@@ -65,20 +63,20 @@ const stateAtLastEntry = ({ appliedIndex, state, version }: AppliedState) => ({
 })
 
 /** The answer to the query for the state: the first item. If more follow, the client gets them from {@link openState}. */
-export const firstItem = (applied: AppliedState, makeCodec: CodecOf): Uint8Array =>
-  encodeItems(stateAtLastEntry(applied), makeCodec).next().value!
+export const firstItem = (applied: AppliedState, machine: Machine): Uint8Array =>
+  encodeItems(stateAtLastEntry(applied), machine).next().value!
 
 /** Serves one state, as soon as this node has applied the entry at `index`. */
 export const openState = (
   applied: AppliedState,
-  makeCodec: CodecOf,
+  machine: Machine,
   index: number,
   onReady: () => void
 ): Subscription => {
   let items: Iterator<Uint8Array, void> | undefined
   return {
     next: () => {
-      if (applied.appliedIndex >= index) items ??= encodeItems(stateAtLastEntry(applied), makeCodec)
+      if (applied.appliedIndex >= index) items ??= encodeItems(stateAtLastEntry(applied), machine)
       return items?.next().value ?? undefined
     },
     close: applied.onReached(index, onReady)
@@ -91,18 +89,14 @@ export const openState = (
  * Decodes the state, given the answer to its query. A large state follows in a stream, from any node that has applied as
  * much as the one that answered. Other fibers run between the steps of decoding.
  */
-export const receive = Effect.fnUntraced(function* (
-  implementation: Implementation,
-  channel: Channel,
-  answer: Uint8Array
-) {
+export const receive = Effect.fnUntraced(function* (machine: Machine, channel: Channel, answer: Uint8Array) {
   let decoder: Decoder<unknown>
   const addItem = Effect.fnUntraced(function* (encoded: Uint8Array) {
     const chunk = item.decode(encoded)
     // The state of a newer version is readable if this client's Schema accepts it.
-    const version = Math.min(chunk.version, implementation.version)
+    const version = Math.min(chunk.version, machine.version)
     // After a lost connection, the next node begins again with a first chunk.
-    if (chunk.isFirst) decoder = implementation.stateCodec(version).decoder()
+    if (chunk.isFirst) decoder = Versions.stateCodec(machine, version).decoder()
     decoder.add(chunk.bytes)
     while (decoder.step()) yield* Effect.yieldNow
     if (chunk.isLast) return { index: chunk.index, version, state: decoder.finish() }
@@ -119,5 +113,5 @@ export const receive = Effect.fnUntraced(function* (
     Stream.filter((state) => state !== undefined),
     Stream.runHead
   )
-  return implementation.stateOf(Option.getOrThrow(received))
+  return Versions.stateOf(machine, Option.getOrThrow(received))
 })

@@ -5,9 +5,11 @@
 import { memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
 import type { AppliedState } from "../model/AppliedState.ts"
-import type { LiveAnswer, Subscription } from "../model/Machine.ts"
+import type { Subscription, Tagged } from "../model/Handler.ts"
 import * as BinaryCodec from "../../BinaryCodec.ts"
 import * as Varints from "../machine/Varints.ts"
+import type { LiveAnswer } from "./LiveQueries.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 /** One state, which includes the entry at `index`. */
 const StateRequest = Schema.TaggedStruct("State", { index: Schema.Natural })
@@ -24,6 +26,10 @@ export const request: typeof requestCodec = {
   encode: requestCodec.encode,
   decode: (bytes) => Varints.decodeBounded(requestCodec.decode, bytes)
 }
+
+/** The request that subscribes to a stream of a machine's definition. */
+export const encodeStreamRequest = (machine: Machine, stream: Tagged): Uint8Array =>
+  request.encode({ _tag: "Stream", payload: machine.stream.encode(stream) })
 
 // --- the answers to a query ---------------------------------------------------------------------------
 

@@ -9,7 +9,7 @@ import type { CertificateRole } from "../../CertificateRole.ts"
 import type { OnDisk } from "../../OnDisk.ts"
 import type { RaftError } from "../../RaftError.ts"
 import type { CommandMeta } from "../model/ApplyMeta.ts"
-import type { Restoration, SnapshotOrigin } from "../model/Machine.ts"
+import type { Restoration, SnapshotOrigin } from "../model/Handler.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 
 /** A schema without services, because handlers and codecs are synchronous. */

@@ -3,8 +3,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as Codecs from "./Codecs.ts"
-import type { AnyDefinition, AnySchemas } from "./Implementation.ts"
-import { isSchema } from "./Instance.ts"
+import { type AnyDefinition, type AnySchemas, isSchema } from "./Machine.ts"
 import { describe } from "./Results.ts"
 
 const definitionKeys = [
@@ -25,7 +24,7 @@ const maxFirstVersion = 10_000
 
 const handlerNames = { commands: "apply", queries: "read", streams: "open" } as const
 
-/** An issue on one line. */
+/** Formats the issue of a Schema as one line. */
 export const formatIssue = (issue: SchemaIssue.Issue): string =>
   SchemaIssue.makeFormatterDefault()(issue).replaceAll(/\s*\n\s*/g, " ")
 
@@ -70,7 +69,7 @@ const checkMethod = (where: string, schemas: AnySchemas): void => {
 export const checkDefinition = (name: string, definition: AnyDefinition): void => {
   const { commands, jobs, migrate, previous, queries, state, streams, version } = definition
   checkKeys(name, definition, definitionKeys)
-  const previousName = previous?.internals.implementation.machine.name ?? name
+  const previousName = previous?.internals.machine.name ?? name
   if (previousName !== name)
     throw new Error(`${name}: the previous version is named ${previousName}; all versions need the same name`)
   if (previous === undefined && migrate !== undefined)
@@ -83,7 +82,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     )
   checkState(name, definition)
   const isOnDisk = !isSchema(state) && state.onDisk !== undefined
-  if (previous && isOnDisk !== (previous.internals.implementation.machine.onDisk !== undefined))
+  if (previous && isOnDisk !== (previous.internals.machine.onDisk !== undefined))
     throw new Error(
       `${name}: either all versions keep their state on disk, or none; copy the data to a new machine`
     )

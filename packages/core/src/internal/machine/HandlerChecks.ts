@@ -5,8 +5,9 @@
 import * as Bytes from "effect/Bytes"
 import { messageOf } from "../../RaftError.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
-import type { Instance, Tagged } from "../model/Machine.ts"
+import type { Tagged } from "../model/Handler.ts"
 import * as Nondeterminism from "./Nondeterminism.ts"
+import type { StateBackend } from "./StateBackend.ts"
 
 export interface Options {
   readonly machineName: string
@@ -28,18 +29,18 @@ const alternatives: Record<Nondeterminism.Source["kind"], string> = {
  */
 const fullCheckBytes = 16 * 1024
 
-/** The instance, with the checks around its handlers. */
-export const around = (
-  instance: Instance,
+/** The functions of a backend that call handlers, with the checks around them. For `Machine.intercept`. */
+export const withChecks = (
+  backend: StateBackend,
   { isImmutable, machineName, onChecked, onViolation }: Options
-): Instance => {
-  const deterministic = <A>(handler: string, handle: () => A): A => {
+): Pick<StateBackend, "execute" | "upgrade"> => {
+  const runDeterministic = <A>(handler: string, handle: () => A): A => {
     const sources: Array<Nondeterminism.Source> = []
-    const before = instance.view().current
+    const before = backend.applied.current
     try {
       return Nondeterminism.observe(handle, (source) => {
         // Publishing the new state resumes the fibers of live queries at once. They are no part of the handler.
-        if (instance.view().current === before) sources.push(source)
+        if (backend.applied.current === before) sources.push(source)
       })
     } finally {
       const [source] = sources
@@ -50,7 +51,7 @@ export const around = (
     }
   }
 
-  const bytesOf = (chunks: Iterable<Uint8Array>, problem: string): Uint8Array | undefined => {
+  const encodeOrReport = (chunks: Iterable<Uint8Array>, problem: string): Uint8Array | undefined => {
     try {
       return Bytes.concat(Array.from(chunks))
     } catch (cause) {
@@ -60,41 +61,41 @@ export const around = (
   }
 
   /** Returns the check for a mutation of the current state. */
-  const watch = (handler: string): (() => void) => {
-    const before = bytesOf(instance.snapshot(), `the Schema refuses the state before ${handler}`)
+  const watchForMutation = (handler: string): (() => void) => {
+    const before = encodeOrReport(backend.snapshot(), `the Schema refuses the state before ${handler}`)
     // A snapshot is encoded when it is read, so this one will show what has become of the previous state.
-    const previous = instance.snapshot()
+    const previous = backend.snapshot()
     return () => {
       const mutated = `${handler} changed its state in place. Return a new one, and leave the argument as it is`
-      const again = before && bytesOf(previous, mutated)
+      const again = before && encodeOrReport(previous, mutated)
       if (again !== undefined && !Bytes.Equivalence(before!, again)) onViolation(`${machineName}: ${mutated}`)
     }
   }
 
   let stride = 1
-  const apply: typeof instance.apply = (command, meta) => {
+  const execute: StateBackend["execute"] = (command, meta) => {
     const handler = `the handler of ${command._tag}`
-    const run = () => deterministic(handler, () => instance.apply(command, meta))
+    const run = () => runDeterministic(handler, () => backend.execute(command, meta))
     if (!isImmutable || meta.index % stride !== 0) return run()
-    const checkUnchanged = watch(handler)
+    const checkUnchanged = watchForMutation(handler)
     try {
       return run()
     } finally {
       checkUnchanged()
-      const after = bytesOf(instance.snapshot(), `${handler} returned a state that its Schema refuses`)
+      const after = encodeOrReport(backend.snapshot(), `${handler} returned a state that its Schema refuses`)
       stride = 2 ** Math.max(0, Math.ceil(Math.log2((after?.byteLength ?? 0) / fullCheckBytes)))
       if (after !== undefined) onChecked?.(command, meta)
     }
   }
 
   return {
-    ...instance,
-    apply,
-    upgrade: (from, to) => {
+    execute,
+    upgrade: (to, clock, payload) => {
       const migration = `the migration to version ${to}`
-      const checkUnchanged = isImmutable ? watch(migration) : undefined
-      deterministic(migration, () => instance.upgrade(from, to))
+      const checkUnchanged = isImmutable ? watchForMutation(migration) : undefined
+      const failure = runDeterministic(migration, () => backend.upgrade(to, clock, payload))
       checkUnchanged?.()
+      return failure
     }
   }
 }

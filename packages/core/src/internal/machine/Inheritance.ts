@@ -1,10 +1,9 @@
 /** A version of a state machine inherits from the previous one what it does not replace. */
 import { identity } from "effect/Function"
 import * as Record from "effect/Record"
-import type { AnyDefinition, WrittenDefinition } from "./Implementation.ts"
-import { isSchema } from "./Instance.ts"
+import { type AnyDefinition, type WrittenDefinition, isSchema } from "./Machine.ts"
 
-/** The names of everything that takes the state. */
+/** The names of all functions that take the state as an argument. */
 const listHandlers = ({ authorize, commands, queries, streams }: WrittenDefinition): ReadonlyArray<string> =>
   Object.keys({ ...commands, ...queries, ...streams, ...(authorize && { authorize }) })
 
@@ -17,7 +16,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
   }
   if (own.previous.internals === undefined)
     throw new Error(`${name}: previous must be the class of the previous version`)
-  const before = own.previous.internals.implementation.unchecked
+  const before = own.previous.internals.machine.unchecked
   const { authorize, commands, jobs = {}, queries = {}, streams = {} } = before
   const handlers = listHandlers(before)
   const known = [...handlers, ...Object.keys(jobs)]

@@ -32,7 +32,7 @@ const isHashing = (): boolean => {
   return /effect[/\\](dist|src)[/\\]Hash\.[jt]s/.test(stack)
 }
 
-const noting = (original: Callable, source: Source): Callable =>
+const withReport = (original: Callable, source: Source): Callable =>
   new Proxy(original, {
     apply: (target, self, args: Array<unknown>) => {
       if (report !== undefined && !isHashing()) report(source)
@@ -76,7 +76,7 @@ const trapNodeFunctions = (): void => {
   if (builtin === undefined) return
   const keys = ["randomBytes", "randomFillSync", "randomInt", "randomUUID"]
   for (const { key, owner, source } of trapsOf(builtin("crypto"), "crypto.", "randomness", keys))
-    owner[key] = noting(owner[key] as Callable, source)
+    owner[key] = withReport(owner[key] as Callable, source)
   ;(builtin("module") as { readonly syncBuiltinESMExports?: () => void }).syncBuiltinESMExports?.()
 }
 
@@ -100,7 +100,7 @@ export const observe = <A>(handle: () => A, onUse: (source: Source) => void): A 
   ]
   const originals = traps.map(({ key, owner, source }) => {
     const original = owner[key] as Callable
-    if (!proxies.has(original)) proxies.set(original, noting(original, source))
+    if (!proxies.has(original)) proxies.set(original, withReport(original, source))
     owner[key] = proxies.get(original)
     return original
   })

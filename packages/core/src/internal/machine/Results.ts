@@ -12,18 +12,18 @@ import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import { AccessDenied, messageOf } from "../../RaftError.ts"
 import * as LocalCause from "../model/LocalCause.ts"
-import { CommandDefect, isShortage, MissingReply } from "../model/Machine.ts"
+import { CommandDefect, isShortage, MissingReply } from "../model/Handler.ts"
 import type { PlainSchema, Structure } from "./Definition.ts"
-import type { AnyDefinition } from "./Implementation.ts"
+import { type AnyDefinition, isSchema } from "./Machine.ts"
 
 type Command = AnyDefinition["commands"][string]
 type Query = NonNullable<AnyDefinition["queries"]>[string]
 type Stream = NonNullable<AnyDefinition["streams"]>[string]
 type Outcome = ReturnType<Command["apply"]>
 
-/** The definition, with a check around each of its functions. The exceptions of these name the function and the fix. */
+/** Wraps each function of a definition in a check, whose error names the function and the fix. For commands, see `prepareHandler`. */
 export const checked = (name: string, definition: AnyDefinition): AnyDefinition => {
-  const { authorize, commands, initial, migrate, queries = {}, state, streams = {} } = definition
+  const { authorize, initial, migrate, queries = {}, state, streams = {} } = definition
   const schema = Schema.isSchema(state) ? (state as PlainSchema) : undefined
   const structure = schema === undefined ? (state as Structure<unknown>) : undefined
   return {
@@ -37,10 +37,6 @@ export const checked = (name: string, definition: AnyDefinition): AnyDefinition 
         initial: returningState(`the initial of ${name}`, initial as () => unknown, undefined)
       }),
     ...(migrate && { migrate: returningState(`the migrate of ${name}`, migrate, schema) }),
-    commands: Record.map(commands, (command, tag) => ({
-      ...command,
-      apply: checkedApply(`the handler of ${tag}`, command, schema)
-    })),
     queries: Record.map(queries, (query, tag) => ({
       ...query,
       read: checkedRead(`the query ${tag}`, query)
@@ -67,27 +63,27 @@ export const describe = (value: unknown): string => {
   return type === "Object" ? `{ ${Object.keys(value).slice(0, 5).join(", ")} }` : `an object of type ${type}`
 }
 
-const inCaller =
+const mustBeSynchronous =
   "It must be synchronous: do asynchronous work in the caller, and pass the result in the payload"
 
-/** Errors are Effects too. An `Exit` is one as well, but a Schema may accept it. */
+/** Whether a value is a Promise or an Effect other than an error. That includes an `Exit`, which a Schema may still accept. */
 const isLazy = (value: unknown): boolean =>
   typeof value === "object" &&
   value !== null &&
   (value instanceof Promise || (Effect.TypeId in value && !(value instanceof Error)))
 
 const explain = (what: string, value: unknown, fix: string): string =>
-  `${what} ${describe(value)}. ${fix}${isLazy(value) ? `. ${inCaller}` : ""}`
+  `${what} ${describe(value)}. ${fix}${isLazy(value) ? `. ${mustBeSynchronous}` : ""}`
 
 /** An `async` function is never called, because what follows its first `await` would change a Structure at any time. */
 const synchronous = <Args extends Array<unknown>, A>(where: string, run: (...args: Args) => A) =>
   Object.prototype.toString.call(run).startsWith("[object Async")
     ? (): never => {
-        throw new CommandDefect(`${where} is an async function. Remove "async". ${inCaller}`)
+        throw new CommandDefect(`${where} is an async function. Remove "async". ${mustBeSynchronous}`)
       }
     : run
 
-/** Compiled at first use, because most machines never need it. Without a Schema nothing matches. */
+/** Tests values against a Schema, which is compiled at first use because few machines need it. Without a Schema nothing matches. */
 const matcher = (schema: PlainSchema | undefined): ((value: unknown) => boolean) => {
   let is: ((value: unknown) => boolean) | undefined
   return (value) =>
@@ -98,9 +94,12 @@ const matcher = (schema: PlainSchema | undefined): ((value: unknown) => boolean)
 
 // --- commands -----------------------------------------------------------------------------------------
 
-const checkedApply = (where: string, command: Command, schema: PlainSchema | undefined): Command["apply"] => {
-  const apply = synchronous(where, command.apply)
-  const [isState, isError] = [matcher(schema), matcher(command.error)]
+/** A command's handler, and the check for what it returns. The check is no wrapper, which keeps the handler's stack short. */
+export const prepareHandler = (tag: string, command: Command, form: AnyDefinition["state"]) => {
+  const where = `the handler of ${tag}`
+  const schema = isSchema(form) ? form : undefined
+  const isState = matcher(schema)
+  const isError = matcher(command.error)
   const isNextState = (state: unknown, next: unknown): boolean =>
     schema === undefined
       ? next !== undefined && !isLazy(next) && (typeof next === "object" || typeof state !== "object")
@@ -115,8 +114,7 @@ const checkedApply = (where: string, command: Command, schema: PlainSchema | und
       : new MissingReply(`${message}. What the handler has changed in the Structure stays`)
   }
 
-  return (state, payload, meta) => {
-    const outcome: unknown = apply(state, payload, meta)
+  const checkOutcome = (state: unknown, outcome: unknown): Outcome => {
     if (!isOutcome(outcome)) throw failure("", outcome, "Return { state }, { state, success } or { error }")
     const { error, state: next, success } = outcome
     if (error !== undefined) {
@@ -129,6 +127,7 @@ const checkedApply = (where: string, command: Command, schema: PlainSchema | und
     if (success instanceof Promise) throw failure(" { success } with", success, "Put the reply there", false)
     return outcome
   }
+  return { apply: synchronous(where, command.apply), checkOutcome }
 }
 
 /** Another field shows a misspelling, or a bare state or error that happens to have a field `state` or `error`. */
@@ -142,18 +141,13 @@ const isSameKind = (a: unknown, b: unknown): boolean =>
   typeof a === typeof b && (a === null) === (b === null) && Array.isArray(a) === Array.isArray(b)
 
 /**
- * Calls a handler of an immutable state, which is unchanged after it throws, so that only this command fails.
+ * The error for a handler of an immutable state that has thrown. The state is unchanged, so only this command fails.
  *
  * That is not safe when the stack or memory is exhausted. How deep a recursion can go depends on the process, so another
  * node may have applied the command, and the states would differ. Then the node stops.
  */
-export const attempt = <A>(handle: () => A, command = "a command"): A => {
-  try {
-    return handle()
-  } catch (cause) {
-    throw isShortage(cause) ? new HandlerExhausted(command, cause) : new CommandDefect(cause)
-  }
-}
+export const toHandlerFailure = (command: string, cause: unknown): Error =>
+  isShortage(cause) ? new HandlerExhausted(command, cause) : new CommandDefect(cause)
 
 class HandlerExhausted extends Error {
   constructor(command: string, cause: RangeError) {

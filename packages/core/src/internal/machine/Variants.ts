@@ -6,7 +6,7 @@
  */
 import * as Signature from "../model/Signature.ts"
 import { payloadOf } from "./Codecs.ts"
-import type { AnySchemas, Variant, Variants } from "./Implementation.ts"
+import type { AnySchemas, Variant, Variants } from "./Machine.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 
 /** The variants of one kind of method in `version`, after those of the version before it. */
@@ -58,12 +58,15 @@ export const toCommandSignature = (
  */
 export const hasCompatibleSuccess = (earlier: AnySchemas, later: AnySchemas): boolean => {
   if (earlier.success === undefined) return true
-  const [before, after] = [earlier, later].map(({ codecs, success }): Signature.Signature => ({
-    codec: String(codecs?.success !== undefined),
-    success: "none",
-    ...SchemaSignature.of({ success })
-  }))
-  return Object.entries(before!).every(
-    ([path, type]) => (after![path] ?? (type.startsWith("optional") ? type : "")) === type
+  const before = toSuccessSignature(earlier)
+  const after = toSuccessSignature(later)
+  return Object.entries(before).every(
+    ([path, type]) => (after[path] ?? (type.startsWith("optional") ? type : "")) === type
   )
 }
+
+const toSuccessSignature = ({ codecs, success }: AnySchemas): Signature.Signature => ({
+  codec: String(codecs?.success !== undefined),
+  success: "none",
+  ...SchemaSignature.of({ success })
+})

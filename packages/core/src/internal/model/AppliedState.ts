@@ -11,7 +11,7 @@ export interface StateAt<State> {
 }
 
 export class AppliedState<State = unknown> {
-  /** Replaced at each change. Its state is in the form of the group's version; see `Implementation.stateOf`. */
+  /** Replaced at each change. Its state is in the form of the group's version; see `Versions.stateOf`. */
   current: StateAt<State>
   private readonly listeners = new Set<() => void>()
   private readonly waiting = new Set<{ readonly index: number; readonly listener: () => void }>()

@@ -1,7 +1,7 @@
 /** The exception behind a typed error. It is no field of the error's Schema, so it never leaves this process. */
 import { messageOf } from "../../RaftError.ts"
 import * as ErrorText from "./ErrorText.ts"
-import { CommandDefect } from "./Machine.ts"
+import { CommandDefect } from "./Handler.ts"
 
 /** Sets `error.cause`. As in any `Error` it is not enumerable, so JSON omits it too. */
 export const attach = <E extends Error>(error: E, cause: unknown): E =>

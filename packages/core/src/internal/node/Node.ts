@@ -20,7 +20,6 @@ import type { Action, Persist } from "../consensus/Action.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import * as Transition from "../consensus/Transition.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { Machine } from "../model/Machine.ts"
 import type { Membership, PeerAddress } from "../model/Membership.ts"
 import type { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/RaftStatus.ts"
@@ -31,6 +30,7 @@ import type { ApplyMessage } from "../replica/Applier.ts"
 import * as Mailbox from "./Mailbox.ts"
 import * as Recovery from "./Recovery.ts"
 import type { Supervisor } from "./Supervisor.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 /** The options of a node. The caller has checked all ids. */
 export interface Options {

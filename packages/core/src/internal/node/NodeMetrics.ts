@@ -12,9 +12,9 @@ import * as NodeState from "../consensus/NodeState.ts"
 import type { GroupId, NodeId } from "../model/NodeId.ts"
 import { type AnnouncedStatus, Role } from "../model/RaftStatus.ts"
 import type { Term } from "../model/Term.ts"
-import type { HostedMachine } from "../replica/HostedMachine.ts"
 import * as PeerDirectory from "../peers/PeerDirectory.ts"
 import type { RunningNode } from "./RunningNode.ts"
+import * as ReplicaStatus from "../replica/ReplicaStatus.ts"
 
 /** Adds the attributes of a node to all metrics that `effect` records. */
 export const withAttributes = <A, E, R>(
@@ -57,7 +57,6 @@ export interface Sources {
 /** Registers the metrics until the Scope closes. */
 export const register = Effect.fnUntraced(function* (
   node: RunningNode,
-  machines: ReadonlyArray<HostedMachine>,
   { connected, initialTerm, proposals, snapshotBytes }: Sources
 ) {
   const context = yield* Effect.context()
@@ -114,7 +113,9 @@ export const register = Effect.fnUntraced(function* (
     }),
     gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds),
     gauge(RaftMetrics.snapshotBytes, snapshotBytes),
-    ...machines.flatMap(({ machine, replica, status }) => {
+    ...node.replicas.listed.flatMap((replica) => {
+      const { machine } = replica
+      const status = () => ReplicaStatus.describe(node, replica)
       const quota = node.quotaOf(replica)
       const machineGauge = (metric: Metric.Gauge<number>, read: () => number) =>
         gauge(Metric.withAttributes(metric, { machine: machine.name }), read)

@@ -11,7 +11,6 @@ import * as Snapshotting from "../consensus/Snapshotting.ts"
 import * as ClusterIdentity from "../model/ClusterIdentity.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { Machine } from "../model/Machine.ts"
 import { type Membership, allMembers } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
@@ -27,6 +26,7 @@ import {
 import * as DiskState from "../snapshots/DiskState.ts"
 import * as ForcedRecovery from "../checks/ForcedRecovery.ts"
 import * as SchemaCheck from "../checks/SchemaCheck.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 export interface Options {
   readonly machines: ReadonlyArray<Machine>

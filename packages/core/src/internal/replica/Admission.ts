@@ -5,11 +5,11 @@
  * machine whose earlier versions were deleted is always created by an entry, so that the log names its version.
  */
 import * as NodeState from "../consensus/NodeState.ts"
-import type { Machine } from "../model/Machine.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { MachineStatus } from "../model/RaftStatus.ts"
-import * as SupportedVersion from "../model/SupportedVersion.ts"
+import * as SupportedVersion from "../machine/SupportedVersion.ts"
 import type { Replica } from "./Replica.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 export interface Admission {
   /** Whether the machine still has to be created by the leader. */

@@ -20,7 +20,7 @@ import * as RaftLog from "../consensus/RaftLog.ts"
 import { until } from "../model/Condition.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { CommandResult } from "../model/Machine.ts"
+import type { CommandResult } from "../model/Handler.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
@@ -126,7 +126,7 @@ export class Applier {
       const first = LogIndex.plus(replicas.clock.index, 1)
       const last = LogIndex.min(filesIndex, LogIndex.plus(first, maxBatchEntries - 1))
       for (const entry of RaftLog.blocksBetween(log, first, last).flatMap(LogEntry.entries)) {
-        replicas.apply(entry)
+        replicas.routeEntry(entry)
         startCheck.onApplied(entry)
         if (isOver()) break
       }
@@ -166,7 +166,7 @@ export class Applier {
         const blockEnd = LogEntry.lastIndex(block)
         for (let index = block.firstIndex; index <= blockEnd; index = LogIndex.plus(index, 1)) {
           const entry = LogEntry.entryAt(block, index)
-          const reply = this.replicas.apply(entry, proposals.takeDecoded(entry))
+          const reply = this.replicas.routeEntry(entry, proposals.takeDecoded(entry))
           // One reading of the clock per entry times the handler and ends the slice.
           const nowMillis = this.node.nowMillis()
           slowSteps.check("a command", previousMillis, nowMillis)

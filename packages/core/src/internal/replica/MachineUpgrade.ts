@@ -15,12 +15,12 @@ import { constVoid } from "effect/Function"
 import * as Result from "effect/Result"
 import { messageOf } from "../../RaftError.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
-import * as SupportedVersion from "../model/SupportedVersion.ts"
+import * as SupportedVersion from "../machine/SupportedVersion.ts"
 import { hasScripts, toPayload } from "../model/UpgradeEntry.ts"
 import * as Replica from "./Replica.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 
-/** After a failed rehearsal. The state may have changed by then. */
+/** The pause after a failed rehearsal. The next one may succeed, because the state changes. */
 const retryMillis = 60_000
 
 /** Runs until the group has the highest version that this node supports. */
@@ -59,7 +59,7 @@ export const run = Effect.fnUntraced(function* (node: RunningNode, replica: Repl
       isReady()
     ) {
       const payload = makePayload()
-      const checked = yield* Effect.result(check(node, replica, common, payload))
+      const checked = yield* Effect.result(checkUpgrade(node, replica, common, payload))
       if (Result.isFailure(checked)) {
         replica.upgradeFailure = { version: common, error: checked.failure }
         yield* Effect.logError(Replica.describeFailure(replica, replica.upgradeFailure))
@@ -84,7 +84,7 @@ const describeWait = ({ admission }: RunningNode, replica: Replica.Replica): str
 }
 
 /** Fails with the reason why the upgrade must not be proposed. */
-const check = Effect.fnUntraced(function* (
+const checkUpgrade = Effect.fnUntraced(function* (
   { config: { maxCommandBytes }, replicas }: RunningNode,
   replica: Replica.Replica,
   to: number,
@@ -114,7 +114,7 @@ const rehearse = Effect.fnUntraced(function* (replica: Replica.Replica, clock: L
   const copy = yield* Effect.try(() => Replica.make(replica.machine))
   if (taken !== undefined) {
     const restoration = yield* Effect.try(() => copy.restore(taken.section, clock.index))
-    yield* inSteps(taken.chunks, (chunk) => {
+    yield* forEachChunk(taken.chunks, (chunk) => {
       restoration.add(chunk)
       // A chunk that was encoded in one step is also decoded in one.
       while (restoration.step?.() === true);
@@ -125,10 +125,10 @@ const rehearse = Effect.fnUntraced(function* (replica: Replica.Replica, clock: L
     copy.upgrade(clock, to)
     return copy.snapshot()
   })
-  yield* inSteps(upgraded.chunks, constVoid)
+  yield* forEachChunk(upgraded.chunks, constVoid)
 })
 
-const inSteps = (bytes: Iterable<Uint8Array>, use: (chunk: Uint8Array) => void) => {
+const forEachChunk = (bytes: Iterable<Uint8Array>, use: (chunk: Uint8Array) => void) => {
   const iterator = bytes[Symbol.iterator]()
   const step = Effect.try(() => {
     const next = iterator.next()

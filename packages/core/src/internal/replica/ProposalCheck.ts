@@ -11,11 +11,12 @@ import {
   VersionNotActive
 } from "../../RaftError.ts"
 import type { DecodedCommand, Proposal } from "../calls/Proposals.ts"
-import type { Tagged } from "../model/Machine.ts"
+import type { Tagged } from "../model/Handler.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { Replica } from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
+import * as Versions from "../machine/Versions.ts"
 
 type Rejection = CommandTooLarge | InvalidCommand | MachineNotActive | VersionNotActive
 
@@ -53,10 +54,8 @@ export const make = (self: NodeId, config: ResolvedConfig, replicas: Pick<Replic
     if (bytes.byteLength > maxBytes) return new CommandTooLarge({ bytes: bytes.byteLength, maxBytes })
     try {
       const command = machine.command.decode(bytes)
-      const needed = machine.sinceVersion(command)
-      const current = version()
-      if (needed > current) return new VersionNotActive({ needed, current })
-      if (machine.checkAt?.(current, command, bytes) === false) return { kind, machine: machine.id, payload }
+      if (!Versions.checkCommand(machine, version(), command, bytes))
+        return { kind, machine: machine.id, payload }
       // A command counts as at least 64 bytes, so that tiny commands do not make the list long.
       return { kind, machine: machine.id, payload, decoded: keep(command, Math.max(64, bytes.byteLength)) }
     } catch (cause) {

@@ -1,14 +1,13 @@
 /**
- * The replicated state of one state machine on a node: its instance, its version, its schedule, and the sessions of its
- * clients, which decide whether a command from a session is applied.
+ * A state machine as it runs on one node: its state, its version, its schedule, its live queries, and the sessions of its
+ * clients, which decide whether a command is applied. Its `StateBackend` changes and saves the state.
  *
  * Sessions belong to a machine, not to the log. Their limits depend on the sizes of replies, and a node that replays the
  * log past a state on disk lacks those.
  */
 import type * as Effect from "effect/Effect"
-import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
-import { BinaryTooOld, CommandFailed, IncompatibleSchema, messageOf } from "../../RaftError.ts"
+import { CommandFailed, messageOf, MachineNotActive } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
 import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
 import * as ErrorText from "../model/ErrorText.ts"
@@ -19,14 +18,11 @@ import type { LogIndex } from "../model/LogIndex.ts"
 import {
   CommandDefect,
   type CommandResult,
-  type Instance,
-  type LiveQueries,
-  type Machine,
   MissingReply,
   type Restoration,
   type Subscribe,
   type Tagged
-} from "../model/Machine.ts"
+} from "../model/Handler.ts"
 import * as Signature from "../model/Signature.ts"
 import type { Section } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
@@ -38,6 +34,13 @@ import { payloadOf, ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { SessionAnswer } from "../sessions/SessionRecord.ts"
 import { SessionTable } from "../sessions/SessionTable.ts"
+import * as LiveQueries from "../live/LiveQueries.ts"
+import type { Machine, Interceptor } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
+import type { StateBackend } from "../machine/StateBackend.ts"
+import * as Requests from "../live/Requests.ts"
+import * as DiskBackend from "./DiskBackend.ts"
+import * as MemoryBackend from "./MemoryBackend.ts"
 
 /** The group has not switched to `version`, and the state is unchanged. */
 export interface UpgradeFailure {
@@ -61,7 +64,9 @@ export interface Replica {
   readonly schedule: ScheduleTable
   /** "Absent" until the first entry of this machine is applied. */
   readonly lifecycle: () => "Absent" | "Present" | "Removed"
-  /** The state machine's current version. */
+  /** The error for a read after the machine was removed. */
+  readonly checkRemoved: () => MachineNotActive | undefined
+  /** The version that the group runs, which may be older than `machine`. */
   readonly version: () => number
   /** The index of the entry with which that version began; `undefined` for version 0. */
   readonly upgradeIndex: () => LogIndex | undefined
@@ -79,19 +84,21 @@ export interface Replica {
   readonly advance: (from: LogClock, to: LogClock) => void
   /**
    * Applies an entry of this machine. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for
-   * a session's entry, `true` if it has removed an item of the schedule, and otherwise `undefined`. `decoded` is the entry's command, if the newest version has decoded it.
+   * a session's entry, `true` if it has removed an item of the schedule, and otherwise `undefined`.
+   * `decoded` is the entry's command, if the newest version has decoded it.
    */
-  readonly apply: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => unknown
+  readonly applyEntry: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => unknown
+  /** The current state for reads, which must neither modify nor keep it. */
   readonly view: () => AppliedState
   readonly subscribe: Subscribe
-  readonly liveQueries: () => LiveQueries
-  /** What an `Upgrade` entry without scripts does. */
+  readonly liveQueries: () => LiveQueries.LiveQueries
+  /** Switches the version without an entry, so that the leader can try a migration on a copy. */
   readonly upgrade: (clock: LogClock, to: number) => void
   /** Throws if that version could not run an item of the schedule. */
   readonly checkSchedule: (version: number) => void
   /** Drops the state, the sessions and the schedule. */
   readonly remove: () => void
-  /** Later entries do not change it. The chunks are the sessions, the schedule, and the state unless that is on disk. */
+  /** Captures the sessions, the schedule, and the state unless that is in files. Later entries do not change the chunks. */
   readonly snapshot: () => { readonly section: Section; readonly chunks: Iterable<Uint8Array> }
   /** The chunks of `snapshot` that are the state. */
   readonly encodeState: () => Iterable<Uint8Array>
@@ -101,13 +108,26 @@ export interface Replica {
   readonly restore: (section: Section, index: LogIndex) => Restoration
 }
 
-/** With `files` the state is theirs, and is neither in the snapshots that are taken, nor read from those that are restored. */
-export const make = (machine: Machine, files?: { readonly state: unknown }): Replica => {
-  let instance = files === undefined ? machine.make() : overFiles(machine, files.state)
+type Files = { readonly state: unknown }
+
+/** A machine's initial state, or the one in its open `files`. */
+export const makeBackend = (machine: Machine, files?: Files): StateBackend => {
+  const backend = machine.kind === "Disk" ? DiskBackend.make(machine) : MemoryBackend.make(machine)
+  const intercepted = machine.interceptors.reduce(applyInterceptor, backend)
+  return files === undefined ? intercepted : DiskBackend.inFiles(intercepted, files.state)
+}
+
+const applyInterceptor = (backend: StateBackend, interceptor: Interceptor): StateBackend => ({
+  ...backend,
+  ...interceptor(backend)
+})
+
+export const make = (machine: Machine, files?: Files): Replica => {
+  let backend = makeBackend(machine, files)
+  let liveQueries = LiveQueries.make(machine, backend.applied)
   const sessions = new SessionTable()
   const schedule = new ScheduleTable()
   const planner = new Planner(machine, schedule)
-  const supported = machine.version
   let version = machine.firstVersion
   let upgradeIndex: LogIndex | undefined
   let isFull = false
@@ -136,38 +156,23 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     cancel: planner.cancel
   })
 
-  /**
-   * Runs the scripts of an entry, and returns whether they have succeeded. An entry that creates the machine lacks those of
-   * the versions that its leader's binary has deleted, so this binary's own come first.
-   */
-  const migrate = (clock: LogClock, to: number, payload: Uint8Array): boolean => {
-    const { migrations } = machine
-    const carried = UpgradeEntry.decodeScripts(payload).slice(version - to)
-    if (migrations === undefined || to - carried.length > supported) return true
-    const scripts = [...migrations.scripts.slice(version + 1, to + 1 - carried.length), ...carried]
-    try {
-      migrations.run(instance.view().state, scripts, { ...clock, machineVersion: version })
-      return true
-    } catch (cause) {
-      if (!(cause instanceof CommandDefect)) throw cause
-      const entry = { index: clock.index, payload: payload.slice() }
-      replica.upgradeFailure = { version: to, error: cause.message, entry }
-      return false
+  /** The version switches here, at the same entry on every node. */
+  const upgrade = (clock: LogClock, to: number, payload = UpgradeEntry.toPayload(to)): void => {
+    if (to <= version) {
+      // A machine whose earlier versions were deleted is created at its first one.
+      if (to > 0) upgradeIndex ??= clock.index
+      return
+    }
+    const error = backend.upgrade(to, clock, payload)
+    if (error === undefined) {
+      version = to
+      upgradeIndex = clock.index
+    } else {
+      replica.upgradeFailure = { version: to, error, entry: { index: clock.index, payload: payload.slice() } }
     }
   }
 
-  const upgrade = (clock: LogClock, to: number, payload = UpgradeEntry.toPayload(to)): void => {
-    // A binary without the version runs the scripts too: only if they succeed is it too old.
-    if (to > version && !migrate(clock, to, payload)) return
-    // A machine whose earlier versions were deleted is created at its first one.
-    if (to > version || (to > 0 && upgradeIndex === undefined)) upgradeIndex = clock.index
-    if (to <= version) return
-    if (to > supported)
-      throw new BinaryTooOld({ machine: machine.name, index: clock.index, version: to, supported })
-    instance.upgrade(version, to)
-    version = to
-  }
-
+  /** Executes a command, and changes the schedule as its handler has asked if it succeeds. */
   const applyCommand = (
     bytes: Uint8Array,
     meta: ApplyMeta,
@@ -178,11 +183,8 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     let command: Tagged | undefined
     let result: CommandResult | CommandFailed
     try {
-      command =
-        decoded !== undefined && version === supported
-          ? decoded
-          : (machine.decodeAt?.(version, bytes) ?? machine.command.decode(bytes))
-      result = instance.apply(command, isFull ? { ...meta, overQuota } : meta)
+      command = backend.decode(bytes, decoded)
+      result = backend.execute(command, isFull ? { ...meta, overQuota } : meta)
       planner.end(!result.isError)
     } catch (cause) {
       const isApplied = cause instanceof MissingReply
@@ -197,11 +199,16 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     return result
   }
 
-  const applyRecord = (record: Uint8Array, meta: ApplyMeta, decoded: Tagged | undefined): SessionAnswer =>
-    sessions.apply(SessionRecord.decode(record), meta, (command) => {
-      const reply = applyCommand(command, meta, decoded)
-      return reply instanceof CommandFailed ? reply : encodeReply(machine, meta.index, reply)
-    })
+  /** Applies the entry of a session. Its command runs only if the session table has not seen it before. */
+  const applyOnce = (payload: Uint8Array, meta: ApplyMeta, decoded: Tagged | undefined): SessionAnswer => {
+    const record = SessionRecord.decode(payload)
+    const verdict = sessions.admit(record, meta)
+    if (verdict !== undefined) return verdict
+    const admitted = record as SessionRecord.Command
+    const result = applyCommand(admitted.command, meta, decoded)
+    const reply = result instanceof CommandFailed ? result : encodeReply(machine, meta.index, result)
+    return sessions.recordReply(admitted, meta, reply)
+  }
 
   /** The item may be gone: it was fired, cancelled or replaced since the leader has proposed this entry. */
   const applyScheduled = (
@@ -217,7 +224,7 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     return command === undefined ? true : applyCommand(command, meta, undefined, "Allow")
   }
 
-  const removed = () => `the state machine ${machine.name} was removed`
+  const removedMessage = `the state machine ${machine.name} was removed`
 
   const replica: Replica = {
     machine,
@@ -225,31 +232,34 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
     upgradeFailure: undefined,
     onCommand: undefined,
     lifecycle: () => lifecycle,
+    checkRemoved: () =>
+      lifecycle === "Removed"
+        ? new MachineNotActive({ machine: machine.name, isRemoved: true, lacking: [] })
+        : undefined,
     version: () => version,
     upgradeIndex: () => upgradeIndex,
     isFull: () => isFull,
     firstAlarm: firstAlarm.await,
     advance: (from, to) => {
       sessions.passTime(from, to)
-      instance.onEntry(to.index)
-      if (machine.scrub !== undefined && lifecycle === "Present" && scrubStep(from) !== scrubStep(to))
-        machine.scrub(instance.view().state)
+      backend.beforeEntry?.(from, to, lifecycle === "Present")
+      backend.applied.reach(to.index)
     },
-    apply: ({ index, kind, payload }, clock, decoded) => {
+    applyEntry: ({ index, kind, payload }, clock, decoded) => {
       // The entry was admitted before the removal was applied.
       if (lifecycle === "Removed")
         return kind === "Command" || kind === "Session"
-          ? new CommandFailed({ index, isApplied: false, detail: removed() })
+          ? new CommandFailed({ index, isApplied: false, detail: removedMessage })
           : undefined
       // Only at version 0 does a machine begin without an upgrade.
       if (lifecycle === "Absent")
-        checkNotDeleted(machine, kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0)
+        Versions.checkNotDeleted(machine, kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0)
       lifecycle = "Present"
       switch (kind) {
         case "Command":
           return applyCommand(payload, toMeta(clock), decoded)
         case "Session":
-          return applyRecord(payload, toMeta(clock), decoded)
+          return applyOnce(payload, toMeta(clock), decoded)
         case "Schedule":
           return applyScheduled(payload, toMeta(clock))
         case "Upgrade":
@@ -263,23 +273,23 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
           return undefined
       }
     },
-    view: () => instance.view(),
+    view: () => backend.applied,
     subscribe: (request, onReady) => {
-      const subscription = instance.subscribe(request, onReady)
+      const subscription = Requests.subscribe(machine, backend.applied, liveQueries, request, onReady)
       return {
         next: () => {
-          if (lifecycle === "Removed") throw new Error(removed())
+          if (lifecycle === "Removed") throw new Error(removedMessage)
           return subscription.next()
         },
         close: () => subscription.close()
       }
     },
-    liveQueries: () => instance.liveQueries,
+    liveQueries: () => liveQueries,
     upgrade,
     checkSchedule: (to) => {
       for (const item of schedule.all()) {
         try {
-          machine.checkItem(to, item.isJob, payloadOf(item))
+          Versions.checkItem(machine, to, item.isJob, payloadOf(item))
         } catch (cause) {
           throw new Error(
             `the scheduled item ${item.id} could not run: ${messageOf(cause)}. Keep its command or job, or cancel it`,
@@ -293,11 +303,14 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
       lifecycle = "Removed"
       sessions.restore(undefined)
       schedule.restore(new Uint8Array())
-      const { state } = instance.view()
-      // Wakes those who follow the state, so that they fail.
-      instance.view().upgrade(state, version)
-      instance.liveQueries.onRemoved()
-      if (files === undefined) instance = machine.make()
+      const { state } = backend.applied
+      // Wakes the subscribers, so that they fail.
+      backend.applied.upgrade(state, version)
+      liveQueries.onRemoved()
+      if (files !== undefined) return
+      // Frees the memory of the state.
+      backend = makeBackend(machine)
+      liveQueries = LiveQueries.make(machine, backend.applied)
     },
     snapshot: () => {
       const tables = [sessions.toSection() ?? new Uint8Array(), schedule.toSection()] as const
@@ -313,23 +326,22 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
         },
         chunks: prepend(
           tables.filter(({ byteLength }) => byteLength > 0),
-          instance.snapshot()
+          backend.snapshot()
         )
       }
     },
-    encodeState: () => instance.snapshot(),
+    encodeState: () => backend.snapshot(),
     digest: () =>
       StateDigest.combine([
         StateDigest.ofChunks([sessions.toSection() ?? new Uint8Array(), ...toChunks(schedule.toSection())]),
-        instance.digest()
+        backend.digest()
       ]),
     restore: (section, index) => {
       const { scheduleBytes, sessionBytes, version: to } = section
-      checkNotDeleted(machine, to)
-      if (to > supported) throw new BinaryTooOld({ machine: machine.name, index, version: to, supported })
+      Versions.checkSupported(machine, to, index)
       const tables = new Uint8Array(sessionBytes + scheduleBytes)
       let filled = 0
-      const restoration = instance.restore({ index, version: to })
+      const restoration = backend.restore({ index, version: to })
       return {
         add: (chunk) => {
           const taken = Math.min(tables.byteLength - filled, chunk.byteLength)
@@ -357,27 +369,6 @@ export const make = (machine: Machine, files?: { readonly state: unknown }): Rep
   return replica
 }
 
-/** The error for data of a version whose class was deleted. */
-export const toDeletedVersionError = ({ firstVersion, name }: Machine, version: number) =>
-  new IncompatibleSchema({ machine: name, version, detail: "its class was deleted", firstVersion })
-
-const checkNotDeleted = (machine: Machine, version: number): void => {
-  if (version < machine.firstVersion) throw toDeletedVersionError(machine, version)
-}
-
-/** The interval decides the contents of the state, so it is the same in every release and configuration. */
-const scrubStep = ({ timestampMillis }: LogClock): number => Math.floor(timestampMillis / 2_000)
-
-const overFiles = (machine: Machine, state: unknown): Instance => {
-  const instance = machine.make()
-  instance.adopt(state, { index: 0, version: machine.firstVersion })
-  return {
-    ...instance,
-    snapshot: () => [],
-    restore: (origin) => ({ add: constVoid, finish: () => instance.adopt(state, origin) })
-  }
-}
-
 /** Encodes a reply. If it does not match its schema, only the call fails, not the node. */
 export const encodeReply = (
   machine: Machine,
@@ -385,7 +376,8 @@ export const encodeReply = (
   result: CommandResult
 ): Uint8Array | CommandFailed => {
   try {
-    return machine.encodeReply(result)
+    const author = result.version === machine.version ? machine : Versions.at(machine, result.version)
+    return author.encodeReply(result)
   } catch (cause) {
     return new CommandFailed({
       index,
@@ -412,7 +404,7 @@ const prepend = <A>(first: ReadonlyArray<A>, others: Iterable<A>): Iterable<A> =
   }
 })
 
-/** What one step of a digest hashes. */
+/** The bytes of the schedule that one step of a digest hashes. */
 const digestStepBytes = 256 * 1024
 
 const toChunks = (bytes: Uint8Array): ReadonlyArray<Uint8Array> =>

@@ -9,7 +9,7 @@ import { constVoid } from "effect/Function"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import type { LogEntry } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { Machine, Restoration, Tagged } from "../model/Machine.ts"
+import type { Restoration, Tagged } from "../model/Handler.ts"
 import * as MachineId from "../model/MachineId.ts"
 import {
   type RemovedMachine,
@@ -24,6 +24,7 @@ import type { Position } from "../snapshots/Position.ts"
 import * as Sections from "../snapshots/Sections.ts"
 import type { SnapshotRestoration } from "../snapshots/SnapshotRestorer.ts"
 import * as Replica from "./Replica.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 /** The open files of the machine that has `onDisk`. */
 export interface OpenFiles {
@@ -32,9 +33,11 @@ export interface OpenFiles {
 }
 
 export class Replicas {
-  /** In the order of their sections in a snapshot. */
+  /** The replicas in the order in which the application lists their machines. */
+  readonly listed: ReadonlyArray<Replica.Replica>
+  /** The replicas in the order of their sections in a snapshot. */
   readonly all: ReadonlyArray<Replica.Replica>
-  /** The one whose state is in files. */
+  /** The replica whose state is in files. */
   readonly onDisk: Replica.Replica | undefined
   private readonly byId: ReadonlyMap<MachineId.MachineId, Replica.Replica>
   /** The index of the position with which the files were opened. */
@@ -43,7 +46,7 @@ export class Replicas {
   removed: ReadonlyArray<RemovedMachine> = []
   /** The number of `Upgrade` entries that were applied. */
   upgrades = 0
-  /** Of the last entry, so that the next one shows whether a new term begins. */
+  /** The log's clock at the last entry. The next entry shows whether a new term begins. */
   clock: LogClock = {
     index: LogIndex.zero,
     term: Term.zero,
@@ -57,6 +60,7 @@ export class Replicas {
       .toSorted((a, b) => Number(a.onDisk !== undefined) - Number(b.onDisk !== undefined) || a.id - b.id)
       .map((machine) => Replica.make(machine, machine.onDisk && disk?.files))
     this.byId = new Map(this.all.map((replica) => [replica.machine.id, replica]))
+    this.listed = machines.map(({ id }) => this.byId.get(id)!)
     this.onDisk = disk && this.all.at(-1)
     this.recoveredIndex = disk?.position?.meta.lastIndex ?? 0
     if (disk?.position === undefined) return
@@ -70,8 +74,8 @@ export class Replicas {
     return this.byId.get(id)
   }
 
-  /** Applies the next entry, and returns what its replica returns. */
-  apply(entry: LogEntry, decoded?: Tagged): unknown {
+  /** Advances the log's clock, passes the entry to the replica of its machine, and returns that replica's reply. */
+  routeEntry(entry: LogEntry, decoded?: Tagged): unknown {
     const { index, term, timestampMillis } = entry
     const before = this.clock
     const isSameTerm = term === before.term
@@ -89,7 +93,7 @@ export class Replicas {
     const replica = this.byId.get(entry.machine)
     if (replica === undefined) {
       if (this.removed.some(({ name }) => MachineId.fromName(name) === entry.machine)) return undefined
-      throw new Error(lacking("a state machine"))
+      throw new Error(describeMissing("a state machine"))
     }
     if (entry.kind === "Upgrade") this.upgrades += 1
     if (entry.kind === "Upgrade" && UpgradeEntry.fromPayload(entry.payload) === UpgradeEntry.removed) {
@@ -97,7 +101,7 @@ export class Replicas {
       if (!this.removed.some((each) => each.name === name)) this.removed = [...this.removed, { name, index }]
       return replica.remove()
     }
-    return replica === skipped ? undefined : replica.apply(entry, clock, decoded)
+    return replica === skipped ? undefined : replica.applyEntry(entry, clock, decoded)
   }
 
   /** The index of the last removal or upgrade of a machine, or 0. */
@@ -111,10 +115,10 @@ export class Replicas {
     return this.all.filter((replica) => replica.lifecycle() === "Present")
   }
 
-  /** All machines after the last entry. Of the one on disk it has the sessions and the schedule, which end the chunks. */
+  /** A snapshot after the last entry. Of the machine on disk it has only the sessions and the schedule, which end the chunks. */
   readonly snapshot = (): ReplicasSnapshot => this.join(this.present().map((replica) => replica.snapshot()))
 
-  /** The same for the node's own store. It leaves the section of the machine on disk empty, because the files have it. */
+  /** A snapshot for the node's own store. It leaves the section of the machine on disk empty, because the files have it. */
   readonly snapshotWithoutDisk = (): ReplicasSnapshot =>
     this.join(
       this.present().map((replica) => {
@@ -156,7 +160,7 @@ export class Replicas {
     const { lastIndex, machines = [], removed = [] } = meta
     const parts = machines.map((section): Restoration => {
       const replica = this.byId.get(MachineId.fromName(section.name))
-      if (replica === undefined) throw new Error(lacking(`the state machine ${section.name}`))
+      if (replica === undefined) throw new Error(describeMissing(`the state machine ${section.name}`))
       if (replica === this.onDisk && section !== machines.at(-1))
         throw new Error(
           `the snapshot has ${section.name} as a state in memory, but this binary keeps it on disk`
@@ -187,5 +191,5 @@ export class Replicas {
   }
 }
 
-const lacking = (what: string): string =>
+const describeMissing = (what: string): string =>
   `the cluster runs ${what} that this binary lacks. The data is intact: add that machine to the list of this node`

@@ -2,7 +2,9 @@
  * Warns when a handler of the state machine, or a step of a snapshot, restore or digest, blocks the event loop for a fifth
  * of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks cause elections.
  */
-import { type Instance, lastHandler, type Machine, type Restoration } from "../model/Machine.ts"
+import { lastHandler, type Restoration, type Subscribe } from "../model/Handler.ts"
+import { type Machine, intercept } from "../machine/Machine.ts"
+import type { Replica } from "./Replica.ts"
 
 /** The least time between two warnings about the same step. */
 const quietMillis = 60_000
@@ -53,38 +55,28 @@ export const make = (options: {
   return { time, check }
 }
 
-/** The machine, with every call into its copies timed, except for `apply`, which the applier times. */
+/** Times the migrations, snapshots and digests of a machine's replicas. The applier times the commands. */
 export const timed = (machine: Machine, timeAny: Timer): Machine => {
-  const { migrations } = machine
   const time: Timer = (name, step) => timeAny(`${machine.name}: ${name}`, step)
-  return {
-    ...machine,
-    make: () => timedInstance(machine.make(), time),
-    migrations: migrations && {
-      ...migrations,
-      run: (state, scripts, meta) => time("a migration", () => migrations.run(state, scripts, meta))
-    }
-  }
-}
-
-const timedInstance = (instance: Instance, time: Timer): Instance => {
-  const { digest, restore, snapshot, subscribe, upgrade } = instance
-  return {
-    ...instance,
-    upgrade: (from, to) => time(`the upgrade to version ${to}`, () => upgrade(from, to)),
+  return intercept(machine, ({ digest, restore, snapshot, upgrade }) => ({
+    upgrade: (to, clock, payload) => time(`the upgrade to version ${to}`, () => upgrade(to, clock, payload)),
     snapshot: () => timedChunks(time("a snapshot step", snapshot), time),
     restore: (origin) => timedRestoration(restore(origin), time),
     digest: () => {
       const steps = time("a digest step", digest)
       return () => time("a digest step", steps)
-    },
-    subscribe: (request, onReady) => {
-      const subscription = time("a stream", () => subscribe(request, onReady))
-      const next = () => subscription.next()
-      return { next: () => time("an item of a stream", next), close: () => subscription.close() }
     }
-  }
+  }))
 }
+
+/** Times the opening of a replica's subscriptions, and each of their items. */
+export const timedSubscribe =
+  ({ machine, subscribe }: Replica, time: Timer): Subscribe =>
+  (request, onReady) => {
+    const { close, next } = time(`${machine.name}: a stream`, () => subscribe(request, onReady))
+    const step = `${machine.name}: an item of a stream`
+    return { next: () => time(step, next), close }
+  }
 
 const timedChunks = (chunks: Iterable<Uint8Array>, time: Timer): Iterable<Uint8Array> => ({
   [Symbol.iterator]: () => {

@@ -7,8 +7,10 @@ import * as Formatter from "effect/Formatter"
 import * as Option from "effect/Option"
 import { messageOf, QuotaExceeded } from "../../RaftError.ts"
 import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
-import { CommandDefect, isShortage, type Machine } from "../model/Machine.ts"
+import { CommandDefect, isShortage } from "../model/Handler.ts"
 import { type Item, makeItem, maxTableBytes, type ScheduleTable } from "./ScheduleTable.ts"
+import type { Machine } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
 
 /** A command that is due goes into a log entry, which must fit into a message whatever `maxCommandBytes` is. */
 const maxItemBytes = 64 * 1024
@@ -21,7 +23,7 @@ export const toItemId = (meta: Pick<ApplyMeta, "index" | "timestampMillis">, ste
   [meta.timestampMillis, meta.index, step].map((part) => part.toString(36)).join("-")
 
 export class Planner {
-  private readonly machine: Pick<Machine, "encodeItem">
+  private readonly machine: Machine
   private readonly table: ScheduleTable
   /** The command whose handler runs. */
   private meta: ApplyMeta | undefined
@@ -31,7 +33,7 @@ export class Planner {
   private readonly bytesByKey = new Map<string, number>()
   private addedBytes = 0
 
-  constructor(machine: Pick<Machine, "encodeItem">, table: ScheduleTable) {
+  constructor(machine: Machine, table: ScheduleTable) {
     this.machine = machine
     this.table = table
   }
@@ -62,7 +64,7 @@ export class Planner {
         throw new Error(`unknown option ${option}; expected after, key or cancellable`)
       if (typeof cancellable !== "boolean") throw new Error("cancellable must be true or false")
       if (key !== undefined) validateKey(key)
-      const { bytes, isJob } = this.machine.encodeItem(machineVersion, name, payload)
+      const { bytes, isJob } = Versions.at(this.machine, machineVersion).encodeItem(name, payload)
       if (bytes.byteLength > maxItemBytes)
         throw new Error(
           `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`

@@ -1,8 +1,8 @@
 /** Describes a machine's schedule for its status, its metrics and operators. */
-import type { Machine } from "../model/Machine.ts"
 import type { ScheduledItem, ScheduleStatus } from "../model/RaftStatus.ts"
 import type { Scheduler } from "./Scheduler.ts"
 import { type Item, payloadOf, type ScheduleTable } from "./ScheduleTable.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 export interface Sources {
   readonly machine: Machine

@@ -21,11 +21,12 @@ import type { ReadingNode } from "../calls/Reads.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
-import type { Machine } from "../model/Machine.ts"
 import type { AnnouncedStatus } from "../model/RaftStatus.ts"
 import * as DueQueue from "./DueQueue.ts"
 import * as ScheduleEntry from "./ScheduleEntry.ts"
 import { type Item, payloadOf, type ScheduleTable } from "./ScheduleTable.ts"
+import type { Machine } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
 
 export interface SchedulingNode
   extends ProposingNode, Pick<ReadingNode, "confirmRead" | "nowMillis" | "state"> {
@@ -144,7 +145,7 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
     const fibers = yield* FiberSet.make()
     const attempt = (item: Item) =>
       Effect.suspend(() => {
-        const { _tag, ...payload } = machine.decodeJob(payloadOf(item))
+        const { _tag, ...payload } = Versions.decodeJob(machine, payloadOf(item))
         return Effect.scoped(
           handler(payload, { id: item.id, attempt: (failures.get(item)?.attempts ?? 0) + 1 })
         )

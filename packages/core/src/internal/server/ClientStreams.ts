@@ -21,7 +21,7 @@ import {
 import { invalidQuery } from "../calls/Channel.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { InvalidQuery, Overloaded, type RaftErrorReason, ShuttingDown } from "../../RaftError.ts"
-import type { Subscribe, Subscription } from "../model/Machine.ts"
+import type { Subscribe, Subscription } from "../model/Handler.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 

@@ -12,15 +12,18 @@ import { invalidQuery, type LocalState, type ReadOptions, tryEager } from "../ca
 import * as Proposals from "../calls/Proposals.ts"
 import type { ProposalKind } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
-import type { LiveQueries, Machine, Subscribe } from "../model/Machine.ts"
+import type { Subscribe } from "../model/Handler.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
-import { encodeApplied } from "../replica/Replica.ts"
-import type { HostedMachine } from "../replica/HostedMachine.ts"
+import { encodeApplied, type Replica } from "../replica/Replica.ts"
 import { creditOf } from "../ports/RaftClientTransport.ts"
 import { fromReason, type RaftError } from "../../RaftError.ts"
 import type { NodeChannel } from "../sessions/Session.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
+import type { LiveQueries } from "../live/LiveQueries.ts"
+import type { Machine } from "../machine/Machine.ts"
+import type { RunningNode } from "../node/RunningNode.ts"
+import * as Requests from "../live/Requests.ts"
 
 export interface LocalChannel extends NodeChannel {
   /** With a `caller`, the state machine's rules decide whether it may ask. */
@@ -32,13 +35,17 @@ export interface LocalChannel extends NodeChannel {
   readonly local: () => LocalState
 }
 
-export const make = (hosted: HostedMachine, streams: ClientStreams): LocalChannel => {
-  const { machine, node, replica } = hosted
+export const make = (node: RunningNode, replica: Replica, streams: ClientStreams): LocalChannel => {
+  const { machine } = replica
   const { config, owner } = node
   const local: LocalState = {
     read: (f, { consistency } = {}) =>
       Effect.mapError(
-        hosted.read(f, consistency === "stale" ? undefined : { mayUseLease: consistency === "lease" }),
+        node.readState(
+          replica,
+          f,
+          consistency === "stale" ? undefined : { mayUseLease: consistency === "lease" }
+        ),
         fromReason
       ),
     follow: (query, caller) => follow(replica.liveQueries(), local, query, caller),
@@ -46,11 +53,12 @@ export const make = (hosted: HostedMachine, streams: ClientStreams): LocalChanne
     outdated: node.untilOutdated
   }
   return {
-    propose: (command) => Effect.map(proposeCommand(hosted, command), ({ reply }) => reply),
+    propose: (command) => Effect.map(proposeCommand(node, machine, command), ({ reply }) => reply),
     proposeRecord: (record) =>
       Effect.mapBoth(
         propose(
-          hosted,
+          node,
+          machine,
           "Session",
           SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
         ),
@@ -66,7 +74,7 @@ export const make = (hosted: HostedMachine, streams: ClientStreams): LocalChanne
     subscribe: ({ request }) =>
       Stream.unwrap(
         Effect.map(Effect.try({ try: request, catch: invalidQuery }), (bytes) =>
-          subscribe(streams, replica.subscribe, bytes)
+          subscribe(streams, node.subscribeTo(replica), bytes)
         )
       ),
     local: () => local,
@@ -74,7 +82,7 @@ export const make = (hosted: HostedMachine, streams: ClientStreams): LocalChanne
   }
 }
 
-const propose = ({ machine, node }: HostedMachine, kind: ProposalKind, payload: Uint8Array) =>
+const propose = (node: RunningNode, machine: Machine, kind: ProposalKind, payload: Uint8Array) =>
   Effect.suspend(() => {
     const checked = node.check({ kind, machine: machine.id, payload })
     return "_tag" in checked ? Effect.fail(checked) : Proposals.propose(node, checked)
@@ -85,16 +93,15 @@ const propose = ({ machine, node }: HostedMachine, kind: ProposalKind, payload: 
  * one is encoded too, so that a reply that violates its Schema fails the call on every node.
  */
 export const proposeCommand = (
-  hosted: HostedMachine,
+  node: RunningNode,
+  machine: Machine,
   command: Uint8Array
 ): Effect.Effect<{ readonly index: LogIndex; readonly reply: Uint8Array }, RaftError> =>
-  Effect.matchEffect(propose(hosted, "Command", command), {
+  Effect.matchEffect(propose(node, machine, "Command", command), {
     onFailure: (reason) => Effect.fail(fromReason(reason)),
     onSuccess: (applied) => {
       const reply =
-        applied.reply instanceof Uint8Array
-          ? applied.reply
-          : encodeApplied(hosted.machine, "Command", applied)
+        applied.reply instanceof Uint8Array ? applied.reply : encodeApplied(machine, "Command", applied)
       return reply instanceof Uint8Array
         ? Effect.succeed({ index: applied.index, reply })
         : Effect.fail(fromReason(reply))
@@ -112,7 +119,10 @@ const makeQuery =
           )
         )
       : Effect.flatten(
-          read((applied) => tryEager(() => machine.ask(applied, query, caller), invalidQuery), options)
+          read(
+            (applied) => tryEager(() => Requests.ask(machine, applied, query, caller), invalidQuery),
+            options
+          )
         )
 
 /** An answer is taken when the consumer asks for it, so a slow one gets only the latest. */

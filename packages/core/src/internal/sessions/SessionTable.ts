@@ -53,9 +53,6 @@ const SavedTable = Schema.Array(SavedSession)
 
 const savedTable = BinaryCodec.fromSchema(SavedTable)
 
-/** Applies an encoded command to the state machine, and returns the encoded reply. */
-export type Run = (command: Uint8Array) => Uint8Array | CommandFailed
-
 /** The interval of the search for expired sessions, in milliseconds of the log's time. */
 const sweepEveryMillis = 1_000
 
@@ -89,7 +86,11 @@ export class SessionTable {
     if (isNewTerm || intervalOf(to) !== intervalOf(from)) this.sweep(from)
   }
 
-  apply(record: SessionRecord.SessionRecord, at: ApplyMeta, run: Run): SessionAnswer {
+  /**
+   * Applies a record to the table, and returns its answer. For a new command it returns `undefined`: then apply that command,
+   * and pass its reply to {@link recordReply}.
+   */
+  admit(record: SessionRecord.SessionRecord, at: ApplyMeta): SessionAnswer | undefined {
     if (record._tag === "Open") return this.open(record, at)
     const session = this.live(record.session, at)
     // Its id is easy to guess, and its replies are only for its owner.
@@ -101,10 +102,28 @@ export class SessionTable {
     }
     const othersBytes = this.bytes - bytesOf(session)
     acknowledge(session, record.acknowledgedBelow)
-    const answer: SessionAnswer =
-      record._tag === "Command" ? answerCommand(session, record, at, run, othersBytes) : { _tag: "Done" }
     this.bytes = othersBytes + bytesOf(session)
-    return answer
+    return record._tag === "Command" ? findVerdict(session, record, at, this.bytes) : { _tag: "Done" }
+  }
+
+  /** Keeps the encoded reply of the command that was just admitted, for a retry. */
+  recordReply(
+    { sequence, session: id }: SessionRecord.Command,
+    { index, term }: EntryId,
+    reply: Uint8Array | CommandFailed
+  ): SessionAnswer {
+    const session = this.sessions.get(id.index)!
+    if (reply instanceof CommandFailed) {
+      session.replies.set(sequence, { index, term, answer: { isApplied: reply.isApplied } })
+      this.bytes += keptReplyOverheadBytes
+      return { _tag: "Failed", reason: reply, isRepeated: false }
+    }
+    const isKept = reply.byteLength <= smallReplyBytes || this.bytes + reply.byteLength <= maxTableBytes / 2
+    const keptBytes = isKept ? reply.byteLength : 0
+    session.replies.set(sequence, { index, term, answer: isKept ? reply : { isApplied: true } })
+    session.replyBytes += keptBytes
+    this.bytes += keptBytes + keptReplyOverheadBytes
+    return { _tag: "Applied", index, term, reply, isRepeated: false }
   }
 
   private remove(session: OpenSession): void {
@@ -166,14 +185,16 @@ export class SessionTable {
 const hasExpired = ({ lastActiveMillis, limits }: OpenSession, at: LeaseTime): boolean =>
   hasLeaseEnded({ renewedMillis: lastActiveMillis, ttlMillis: limits.timeoutMillis }, at)
 
-/** "If the serial number has already been executed, the server responds without executing it again." */
-const answerCommand = (
+/**
+ * The answer to a command that must not be applied, such as a duplicate (thesis, section 6.3); `undefined` for a new one.
+ * Changes nothing.
+ */
+const findVerdict = (
   session: OpenSession,
   record: SessionRecord.Command,
-  at: EntryId,
-  run: Run,
-  othersBytes: number
-): SessionAnswer => {
+  at: Pick<EntryId, "term">,
+  tableBytes: number
+): SessionAnswer | undefined => {
   const { limits, replies } = session
   const { sequence } = record
   const known = replies.get(sequence)
@@ -196,21 +217,11 @@ const answerCommand = (
     return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }
   }
   // The lowest command is always applied, because the replies to later ones are kept until it has ended.
-  const tableBytes = othersBytes + bytesOf(session)
   const isFull = session.replyBytes >= limits.maxReplyBytes || tableBytes >= maxTableBytes
   if (isFull && sequence > session.acknowledgedBelow) {
     return { _tag: "Full", bound: "maxSessionReplyBytes", limit: limits.maxReplyBytes }
   }
-  const { index, term } = at
-  const reply = run(record.command)
-  if (reply instanceof CommandFailed) {
-    replies.set(sequence, { index, term, answer: { isApplied: reply.isApplied } })
-    return { _tag: "Failed", reason: reply, isRepeated: false }
-  }
-  const isKept = reply.byteLength <= smallReplyBytes || tableBytes + reply.byteLength <= maxTableBytes / 2
-  replies.set(sequence, { index, term, answer: isKept ? reply : { isApplied: true } })
-  if (isKept) session.replyBytes += reply.byteLength
-  return { _tag: "Applied", index, term, reply, isRepeated: false }
+  return undefined
 }
 
 /** Removes the replies to commands below `sequence`. A lower number than before changes nothing. */

@@ -17,7 +17,6 @@ import type { Copy, Files } from "../../OnDisk.ts"
 import { InvalidOptions } from "../../RaftConfig.ts"
 import { messageOf } from "../../RaftError.ts"
 import type { StoreId } from "../model/ClusterIdentity.ts"
-import type { Machine } from "../model/Machine.ts"
 import { type SnapshotMeta, withoutTables } from "../model/Snapshot.ts"
 import {
   DamagedStore,
@@ -29,6 +28,7 @@ import {
   StorageError
 } from "../ports/RaftStorage.ts"
 import * as Position from "./Position.ts"
+import type { Machine } from "../machine/Machine.ts"
 
 /** The number of bytes that are read from a snapshot at once. */
 const readBytes = 512 * 1024

@@ -13,7 +13,7 @@ import * as LocalCause from "../model/LocalCause.ts"
 import { type SnapshotReader, type SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
-import type { Restoration } from "../model/Machine.ts"
+import type { Restoration } from "../model/Handler.ts"
 import type { DiskState } from "./DiskState.ts"
 
 /** A chunk of a leader's snapshot. Each one begins where the previous one ended. */

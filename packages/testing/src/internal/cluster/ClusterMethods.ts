@@ -49,14 +49,14 @@ export interface ClusterMethods<State, Command, Methods> {
 }
 
 export const make = Effect.fnUntraced(function* <State, Command, Methods>(
-  { implementation, makeMethods }: Internals,
+  { machine, makeMethods }: Internals,
   cluster: Nodes,
   raftNode: (nodeId: NodeId) => RaftNode["Service"]
 ): Effect.fn.Return<ClusterMethods<State, Command, Methods>, never, Scope.Scope> {
   const { nodeIds } = cluster
-  const { name } = implementation.machine
+  const { name } = machine
   const running = () =>
-    nodeIds.filter((nodeId) => cluster.isRunning(nodeId) && cluster.local(nodeId).machines.has(name))
+    nodeIds.filter((nodeId) => cluster.isRunning(nodeId) && cluster.local(nodeId).channels.has(name))
   /** Preferably a member of the cluster, as far as it knows. */
   const anyRunning = () =>
     running().find((nodeId) => Membership.isMember(cluster.state(nodeId).membership, nodeId)) ??
@@ -79,7 +79,7 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   )
   const connectTo = (select: () => NodeId, exactlyOnce: boolean) =>
     connect(
-      implementation,
+      machine,
       delegate(() => cluster.hosted(select(), name).channel),
       { exactlyOnce }
     )
@@ -95,10 +95,7 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
   for (const nodeId of nodeIds) each.set(nodeId, yield* open(() => nodeId, false))
   const channel = (nodeId: NodeId) => each.get(nodeId)!.channel
   const machineNode = (nodeId: NodeId) =>
-    NodeServices.toMachineNode(implementation, cluster.hosted(nodeId, name)) as unknown as MachineNode<
-      State,
-      Command
-    >
+    NodeServices.toMachineNode(machine, cluster.local(nodeId)) as unknown as MachineNode<State, Command>
 
   return {
     client: client.driven,

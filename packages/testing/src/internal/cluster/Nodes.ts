@@ -5,7 +5,7 @@ import type * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import type { StartError } from "@effect-raft/core/RaftNode"
-import type { LocalNode, NodeState } from "@effect-raft/core/unstable"
+import type { LocalNode, NodeState, LocalChannel, MachineService } from "@effect-raft/core/unstable"
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -58,7 +58,10 @@ export interface Nodes {
   /** A node's latest run. Its calls fail with `ShuttingDown` while the node is stopped. */
   readonly local: (nodeId: NodeId) => LocalNode.LocalNode
   /** A state machine of that run. Default: the first. Throws if the run lacks it. */
-  readonly hosted: (nodeId: NodeId, name?: string) => LocalNode.LocalMachine
+  readonly hosted: (
+    nodeId: NodeId,
+    name?: string
+  ) => Omit<MachineService, "methods"> & { readonly channel: LocalChannel.LocalChannel }
   /** The state of a node after its last turn. */
   readonly state: (nodeId: NodeId) => NodeState.NodeState
 

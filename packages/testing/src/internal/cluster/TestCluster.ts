@@ -199,7 +199,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     const { close, handleOf, isRunning, isStarting, runningApp, start } = NodeLives.make({
       machinesOf: (nodeId) => {
         const running = toList(versionOf(nodeId))
-          .map(({ internals }) => checks?.around(internals.machine, nodeId) ?? internals.machine)
+          .map(({ internals }) => checks?.withChecks(internals.machine, nodeId) ?? internals.machine)
           .map(options.around ?? identity)
         return states === undefined ? running : StatesOnDisk.machines(running, states)
       },
@@ -245,18 +245,13 @@ export const make = <Self, Name extends string, State, Command, Methods>(
 
     const local = (nodeId: NodeId) => handleOf(nodeId) ?? neverStarted(nodeId)
     const hosted: Nodes["hosted"] = (nodeId, name) => {
-      const running = local(nodeId).machines
-      const found = name === undefined ? running.values().next().value : running.get(name)
-      if (found === undefined) throw new Error(`${nodeId} does not run the state machine ${name}`)
-      return found
+      const { channels, running: node } = local(nodeId)
+      const replica = node.replicas.listed.find(({ machine }) => name === undefined || machine.name === name)
+      if (replica === undefined) throw new Error(`${nodeId} does not run the state machine ${name}`)
+      const { machine } = replica
+      return { node, replica, machine, channel: channels.get(machine.name)! }
     }
-    const raftNode = (nodeId: NodeId) =>
-      NodeServices.toRaftNode(
-        listed.flatMap(({ implementation, machine }) =>
-          local(nodeId).machines.has(machine.name) ? [implementation] : []
-        ),
-        local(nodeId)
-      )
+    const raftNode = (nodeId: NodeId) => NodeServices.toRaftNode(local(nodeId))
     const state = (nodeId: NodeId) => observer.stateOf(nodeId) ?? neverStarted(nodeId)
 
     // --- time -------------------------------------------------------------------------------------

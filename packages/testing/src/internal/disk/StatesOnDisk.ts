@@ -3,7 +3,7 @@
  * machine's snapshots are the contents of the files.
  */
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
-import { type Instance, type Machine, restoreFrom } from "@effect-raft/core/unstable"
+import { type Machine, restoreFrom, intercept, type StateBackend } from "@effect-raft/core/unstable"
 import * as Bytes from "effect/Bytes"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -64,9 +64,7 @@ interface Link {
 export const machines = (all: ReadonlyArray<Machine>, states: StateDisk): ReadonlyArray<Machine> => {
   const selected = all.find(({ onDisk }) => onDisk !== undefined) ?? all[0]
   return all.map((machine) =>
-    machine === selected
-      ? { ...machine, onDisk: states.onDisk(format), make: () => linked(machine.make()) }
-      : machine
+    machine === selected ? intercept({ ...machine, onDisk: states.onDisk(format) }, linkToFiles) : machine
   )
 }
 
@@ -91,24 +89,23 @@ const lengthBytes = 4
 
 const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
-const linked = (instance: Instance): Instance => {
+const linkToFiles = (backend: StateBackend): Pick<StateBackend, "adopt" | "beforeEntry"> => {
   let link: Link | undefined
   return {
-    ...instance,
     adopt: (state, origin) => {
       link = state as Link
-      link.snapshot = instance.snapshot
+      link.snapshot = backend.snapshot
       // A node first adopts the files as index 0, and learns their position later.
       if (origin.index === 0) return
       if (link.loaded === undefined) throw new Error(`the files were not replaced for index ${origin.index}`)
-      restoreFrom(instance, [link.loaded], origin)
+      restoreFrom(backend, [link.loaded], origin)
       link.loaded = undefined
     },
-    onEntry: (index) => {
+    beforeEntry: (from, to, isPresent) => {
       if (link?.loaded !== undefined)
         throw new Error("an entry is applied to files whose position the node ignores")
       link?.beforeChange()
-      instance.onEntry(index)
+      backend.beforeEntry?.(from, to, isPresent)
     }
   }
 }

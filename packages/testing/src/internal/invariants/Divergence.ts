@@ -70,11 +70,7 @@ export const makeTracer = (
     return answer._tag === "Applied" && !answer.isRepeated ? answer.reply : undefined
   }
 
-  const showReply = (
-    { implementation, machine }: Internals,
-    { kind, payload }: LogEntry,
-    reply: Uint8Array
-  ): unknown => {
+  const showReply = ({ machine }: Internals, { kind, payload }: LogEntry, reply: Uint8Array): unknown => {
     if (reply.byteLength === 0) return "an exception"
     const { _tag } = machine.command.decode(
       kind === "Session"
@@ -83,7 +79,7 @@ export const makeTracer = (
           ? ScheduleEntry.decode(payload).command!
           : payload
     )
-    return implementation.decodeReply(_tag, reply).value
+    return machine.decodeReply(_tag, reply).value
   }
 
   return (nodeId) => ({

@@ -4,7 +4,14 @@
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { ApplyMeta, Class } from "@effect-raft/core/StateMachine"
-import { HandlerChecks, type Instance, type Machine, type Tagged } from "@effect-raft/core/unstable"
+import {
+  HandlerChecks,
+  type StateBackend,
+  type Machine,
+  type Tagged,
+  intercept,
+  Versions
+} from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Difference from "./Difference.ts"
 import { Violation } from "./Invariant.ts"
@@ -46,7 +53,7 @@ interface Seen {
 const maxKept = 1024
 
 export interface Checks {
-  readonly around: (machine: Machine, nodeId: string) => Machine
+  readonly withChecks: (machine: Machine, nodeId: string) => Machine
   /** Called when the test ends, after the running nodes have had time to catch up. */
   readonly atEnd: () => void
 }
@@ -62,11 +69,11 @@ export const make = (
     if (!byName.has(machine.key))
       throw new Error(`an invariant is for ${machine.key}, which is not in the list`)
   return {
-    around: (machine, nodeId) => {
+    withChecks: (machine, nodeId) => {
       const checks = byName.get(machine.name)
       if (checks === undefined)
         throw new Error(`${nodeId} would run ${machine.name}, which is not in the list of the cluster`)
-      return { ...machine, make: () => checks.around(machine.make(), nodeId) }
+      return intercept(machine, (backend) => checks.withChecks(backend, nodeId))
     },
     atEnd: () => byName.forEach((checks) => checks.atEnd())
   }
@@ -77,14 +84,14 @@ const makeForMachine = (
   { invariants: all = [], mustNotThrow }: Options,
   violate: (violation: Violation) => void
 ) => {
-  const { isImmutable, stateCodec, stateOf } = internals.implementation
+  const isImmutable = Versions.isImmutable(internals.machine)
   const { name } = internals.machine
   const invariants = all.filter(({ machine }) => machine.key === name)
   const first = new Map<string, Seen>()
   /** The last command of each node. */
   const latest = new Map<
     string,
-    { readonly instance: Instance; readonly command: Tagged; readonly index: number }
+    { readonly backend: StateBackend; readonly command: Tagged; readonly index: number }
   >()
 
   const after = (command: Tagged, index: number) => `after ${Difference.show(command)} at index ${index}`
@@ -111,7 +118,7 @@ const makeForMachine = (
 
   /** A node that restores a snapshot must continue with the state of the others. */
   const compareWithRestored = ({ nodeId, state }: Seen, version: number, where: () => string): void => {
-    const { decoder, encode } = stateCodec(version)
+    const { decoder, encode } = Versions.stateCodec(internals.machine, version)
     const restoring = decoder()
     for (const chunk of encode(state)) restoring.add(chunk)
     const found = Difference.find(state, restoring.finish())
@@ -165,27 +172,30 @@ const makeForMachine = (
   }
 
   return {
-    around: (instance: Instance, nodeId: string): Instance => {
+    withChecks: (backend: StateBackend, nodeId: string): Partial<StateBackend> => {
       const onViolation = (message: string) => violate(new MachineViolation("Handler", nodeId, message))
-      const checked = HandlerChecks.around(instance, {
+      const checked = HandlerChecks.withChecks(backend, {
         machineName: name,
         isImmutable,
         onViolation,
         onChecked: (command, meta) =>
-          compareWithFirst({ nodeId, state: instance.view().state }, command, meta)
+          compareWithFirst({ nodeId, state: backend.applied.state }, command, meta)
       })
       return {
         ...checked,
-        apply: (command, meta) => {
-          latest.set(nodeId, { instance, command, index: meta.index })
+        execute: (command, meta) => {
+          latest.set(nodeId, { backend, command, index: meta.index })
           try {
-            const reply = checked.apply(command, meta)
+            const reply = checked.execute(command, meta)
             // A state on disk cannot be migrated just to look at it.
             const hasNewestForm =
               internals.machine.onDisk === undefined || meta.machineVersion === internals.machine.version
             for (const invariant of hasNewestForm ? invariants : [])
-              checkInvariant(invariant, nodeId, stateOf(instance.view().current), () =>
-                after(command, meta.index)
+              checkInvariant(
+                invariant,
+                nodeId,
+                Versions.stateOf(internals.machine, backend.applied.current),
+                () => after(command, meta.index)
               )
             return reply
           } catch (cause) {
@@ -197,7 +207,7 @@ const makeForMachine = (
           }
         },
         restore: (origin) => {
-          const restoration = checked.restore(origin)
+          const restoration = backend.restore(origin)
           return {
             add: restoration.add,
             finish: () => {
@@ -211,24 +221,24 @@ const makeForMachine = (
     atEnd: () => {
       const byPosition = Map.groupBy(
         latest,
-        ([, { index, instance }]) => `${index}/${instance.view().version}`
+        ([, { index, backend }]) => `${index}/${backend.applied.version}`
       )
       for (const [head, ...others] of byPosition.values()) {
-        const [firstId, { command, index, instance }] = head!
+        const [firstId, { command, index, backend }] = head!
         const where = () => `${after(command, index)}, or earlier`
-        const seenAt = (nodeId: string, running: Instance) => ({
+        const seenAt = (nodeId: string, running: StateBackend) => ({
           nodeId,
-          state: isImmutable ? running.view().state : { digest: digestOf(running) }
+          state: isImmutable ? running.applied.state : { digest: digestOf(running) }
         })
         for (const [nodeId, other] of others)
-          compare(seenAt(firstId, instance), seenAt(nodeId, other.instance), where)
+          compare(seenAt(firstId, backend), seenAt(nodeId, other.backend), where)
       }
     }
   }
 }
 
-export const digestOf = (instance: Pick<Instance, "digest">): number => {
-  const step = instance.digest()
+export const digestOf = (backend: Pick<StateBackend, "digest">): number => {
+  const step = backend.digest()
   let digest = step()
   while (digest === undefined) digest = step()
   return digest

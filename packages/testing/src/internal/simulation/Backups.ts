@@ -74,9 +74,9 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
 
   const expected = new Replicas(machines)
   for (let index = 1; index <= backup.meta.lastIndex; index++)
-    expected.apply(appliedAt(LogIndex.plus(LogIndex.zero, index))!)
+    expected.routeEntry(appliedAt(LogIndex.plus(LogIndex.zero, index))!)
   const onApplied = (entry: LogEntry) => {
-    if (entry.index > expected.clock.index) expected.apply(entry)
+    if (entry.index > expected.clock.index) expected.routeEntry(entry)
   }
 
   const lives = NodeLives.make({

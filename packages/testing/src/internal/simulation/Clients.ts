@@ -8,7 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Random from "effect/Random"
-import { invalidCommand, LocalChannel, type Tagged } from "@effect-raft/core/unstable"
+import { invalidCommand, LocalChannel, type Tagged, Versions } from "@effect-raft/core/unstable"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { Nodes } from "../cluster/Nodes.ts"
 import type { Internals } from "../invariants/MachineChecks.ts"
@@ -66,19 +66,29 @@ const runClient = (options: Options, client: number): Effect.Effect<void> =>
       { internals, session }: (typeof callers)[number],
       request: Tagged | Read<unknown>
     ): Effect.Effect<Answer, RaftError> => {
-      const { decodeReply, machine, stateOf } = internals.implementation
+      const { machine } = internals
       const hosted = cluster.hosted(node, machine.name)
       if (isRead(request))
-        return hosted.channel
-          .local()
-          .read(({ current }) => ({ value: request(stateOf(current)), isError: false, index: 0 }), {
+        return hosted.channel.local().read(
+          ({ current }) => ({
+            value: request(Versions.stateOf(machine, current)),
+            isError: false,
+            index: 0
+          }),
+          {
             consistency
-          })
+          }
+        )
       const encoded = Effect.try({ try: () => machine.command.encode(request), catch: invalidCommand })
       const applied = Effect.flatMapEager(encoded, (bytes) =>
-        plan.sessions === null ? LocalChannel.proposeCommand(hosted, bytes) : session.propose(bytes)
+        plan.sessions === null
+          ? LocalChannel.proposeCommand(hosted.node, hosted.machine, bytes)
+          : session.propose(bytes)
       )
-      return Effect.map(applied, ({ index, reply }) => ({ ...decodeReply(request._tag, reply), index }))
+      return Effect.map(applied, ({ index, reply }) => ({
+        ...machine.decodeReply(request._tag, reply),
+        index
+      }))
     }
     const timeout = new RequestTimeout(
       plan.requestTimeoutMillis,

@@ -8,12 +8,13 @@ import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type { CommandMeta } from "@effect-raft/core/StateMachine"
 import {
-  type Instance,
   type Machine,
   MissingReply,
   type RaftTrace,
   ScheduleEntry,
-  toItemId
+  toItemId,
+  intercept,
+  Versions
 } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
 import type * as Coverage from "./Coverage.ts"
@@ -45,15 +46,13 @@ export class ScheduleCheck {
   }
 
   /** The machine, whose calls to `meta` are recorded when a command is applied for the first time. */
-  readonly around = (machine: Machine): Machine => ({
-    ...machine,
-    make: () => {
-      const instance = machine.make()
-      const apply: Instance["apply"] = (command, meta) => {
-        if (meta.index <= this.last.index) return instance.apply(command, meta)
+  readonly around = (machine: Machine): Machine =>
+    intercept(machine, ({ execute }) => ({
+      execute: (command, meta) => {
+        if (meta.index <= this.last.index) return execute(command, meta)
         const steps: Array<Item | string> = []
         try {
-          const result = instance.apply(command, record(machine, meta as CommandMeta, steps))
+          const result = execute(command, record(machine, meta as CommandMeta, steps))
           if (!result.isError) this.steps = steps
           return result
         } catch (cause) {
@@ -61,9 +60,7 @@ export class ScheduleCheck {
           throw cause
         }
       }
-      return { ...instance, apply }
-    }
-  })
+    }))
 
   readonly makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer => ({
     onApplied: (entry, reply) => {
@@ -126,7 +123,7 @@ const record = (machine: Machine, meta: CommandMeta, steps: Array<Item | string>
     steps.push({
       id: toItemId(meta, steps.length),
       name,
-      isJob: machine.encodeItem(meta.machineVersion, name, payload).isJob,
+      isJob: Versions.at(machine, meta.machineVersion).encodeItem(name, payload).isJob,
       dueMillis: meta.timestampMillis + Math.ceil(Duration.toMillis(options?.after ?? 0)),
       key: options?.key === undefined ? undefined : `${machine.id}/${options.key}`
     })

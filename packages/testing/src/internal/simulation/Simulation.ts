@@ -441,7 +441,7 @@ const startSubscribers = (
       for (let item = subscription.next(); item !== undefined; item = subscription.next()) items.push(item)
       const entry = appliedAt(index)
       if (entry === undefined) return items
-      replicas.apply(entry)
+      replicas.routeEntry(entry)
     }
   }
 

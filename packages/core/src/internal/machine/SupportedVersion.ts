@@ -1,7 +1,7 @@
 /** How a node tells its peers which state machines it has, and the highest version of each that it supports. */
 import type { Machine } from "./Machine.ts"
-import type { ResolvedConfig } from "./ResolvedConfig.ts"
-import * as StateDigest from "./StateDigest.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 
 type Versioned = Pick<Machine, "id" | "firstVersion" | "migrations" | "version">
 

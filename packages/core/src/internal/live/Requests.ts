@@ -1,0 +1,70 @@
+/** Serves the encoded queries and subscriptions of callers from the applied state, after checking their access. */
+import * as CallerHeader from "../model/CallerHeader.ts"
+import type { Subscription } from "../model/Handler.ts"
+import * as Authorization from "../machine/Authorization.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
+import type { LiveQueries } from "./LiveQueries.ts"
+import * as RemoteState from "./RemoteState.ts"
+import * as RemoteStreams from "./RemoteStreams.ts"
+import { type Machine, stateQuery } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
+import type { Caller } from "../../Caller.ts"
+
+/** Returns the encoded answer. Throws if the query is invalid, and `AccessDenied` if the caller may not ask it. */
+export const ask = (
+  machine: Machine,
+  applied: AppliedState,
+  query: Uint8Array,
+  caller?: Caller
+): Uint8Array => {
+  const asked = machine.query.decode(query)
+  const denial = caller && Authorization.checkAccess(machine, applied.current, caller, () => asked)
+  if (denial !== undefined) throw denial
+  return asked._tag === stateQuery
+    ? RemoteState.firstItem(applied, machine)
+    : Versions.answer(machine, applied.current, asked)
+}
+
+/**
+ * Opens a subscription. Throws if its request is invalid.
+ *
+ * After a lost connection a client subscribes again at any node, with a request that says which items it has seen. If this
+ * node has not applied those yet, the subscription has no item until it has.
+ */
+export const subscribe = (
+  machine: Machine,
+  applied: AppliedState,
+  liveQueries: LiveQueries,
+  bytes: Uint8Array,
+  onReady: () => void
+): Subscription => {
+  const parts = CallerHeader.split(bytes)
+  const request = RemoteStreams.request.decode(parts?.rest ?? bytes)
+  if (request._tag === "Answers")
+    return RemoteStreams.openAnswers(
+      applied,
+      liveQueries.follow(request.query, parts?.caller, onReady),
+      request.after,
+      onReady
+    )
+  const open = () =>
+    request._tag === "Stream"
+      ? Versions.openStream(machine, applied.current, request.payload, onReady)
+      : RemoteState.openState(applied, machine, request.index, onReady)
+  if (parts === undefined) return open()
+  const { caller } = parts
+  const method = request._tag === "Stream" ? machine.stream.decode(request.payload) : undefined
+  const check = () => {
+    const denial = Authorization.checkAccess(machine, applied.current, caller, () => method)
+    if (denial !== undefined) throw denial
+  }
+  check()
+  const subscription = open()
+  return {
+    next: () => {
+      check()
+      return subscription.next()
+    },
+    close: () => subscription.close()
+  }
+}

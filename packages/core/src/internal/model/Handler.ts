@@ -1,0 +1,99 @@
+/** The values and errors that pass between a node and the handlers of a state machine. */
+import type { Caller } from "../../Caller.ts"
+
+/**
+ * The error that `apply` throws when a command has failed and the state is unchanged. The caller gets the message,
+ * and the cluster continues. Any other error of `apply` stops every node, because the state may be partially updated.
+ */
+export class CommandDefect extends Error {
+  constructor(cause: unknown) {
+    super(cause instanceof Error ? cause.message : String(cause), { cause })
+    this.name = "CommandDefect"
+  }
+}
+
+/** The error that `apply` throws when a handler has changed a mutable state, but has returned no valid result. */
+export class MissingReply extends CommandDefect {}
+
+/** Whether the stack or the memory of this process is exhausted. Another node may have more, so this is no {@link CommandDefect}. */
+export const isShortage = (cause: unknown): cause is RangeError =>
+  // No regular expression: near the end of the stack, compiling one throws a SyntaxError.
+  cause instanceof RangeError &&
+  (cause.message.includes("call stack") || cause.message.toLowerCase().includes("allocation failed"))
+
+/** A command or query as a value. */
+export interface Tagged {
+  readonly _tag: string
+  /** The client on whose behalf a node has proposed a command. */
+  readonly "~caller"?: Caller
+}
+
+/** A success or an error of a method. */
+export interface Exit {
+  readonly isError: boolean
+  readonly value: unknown
+}
+
+/** The result of a command. It is encoded only for a caller or a session, so followers usually drop it. */
+export interface CommandResult extends Exit {
+  readonly tag: string
+  /** The version whose handler returned it, and whose Schemas encode it. */
+  readonly version: number
+}
+
+/**
+ * Opens a {@link Subscription}. `onReady` says that `next` may return an item again. It returns immediately and may be
+ * called at any time, also while a command is applied.
+ */
+export type Subscribe = (request: Uint8Array, onReady: () => void) => Subscription
+
+/** A stream of items for one remote client. It continues when the state is restored from a snapshot. */
+export interface Subscription<Item = Uint8Array> {
+  /**
+   * The next item, or `undefined` if there is none now. It is called after `subscribe`, after each item, after each
+   * `onReady`, and every 10 seconds, so that a stream without items can report its progress. Must be fast. The bytes must
+   * not be modified afterwards, and several subscriptions may return the same ones. If it throws, the stream ends with
+   * that message, for example because the next item is no longer stored.
+   */
+  readonly next: () => Item | undefined
+  /** The stream has ended. Called once; nothing is called after it. */
+  readonly close: () => void
+}
+
+/** Where a snapshot was taken: after the entry at `index`, with this version of the state machine. */
+export interface SnapshotOrigin {
+  readonly index: number
+  readonly version: number
+}
+
+/** A state that is being restored from a snapshot. Only the last one that was begun is used. */
+export interface Restoration {
+  /**
+   * Adds the next chunk, which may have any size. Its bytes are never modified, so they may be kept. Should take at
+   * most a few milliseconds.
+   */
+  readonly add: (chunk: Uint8Array) => void
+
+  /** For an `add` that only queues its chunk: decodes for a few milliseconds, and returns whether more is queued. */
+  readonly step?: (() => boolean) | undefined
+
+  /** Replaces the state. Throws, and leaves the state unchanged, if the snapshot is invalid. */
+  readonly finish: () => void
+}
+
+/** Restores a state from a complete snapshot. */
+export const restoreFrom = (
+  target: { readonly restore: (origin: SnapshotOrigin) => Restoration },
+  chunks: Iterable<Uint8Array>,
+  origin: SnapshotOrigin = { index: 0, version: 0 }
+): void => {
+  const restoring = target.restore(origin)
+  for (const chunk of chunks) restoring.add(chunk)
+  restoring.finish()
+}
+
+/** The handler that was called last, so that `SlowSteps` can name it in a warning. */
+export const lastHandler: { machine: string; name: string | undefined } = { machine: "", name: undefined }
+
+/** The call that `authorize` gets when a client opens, renews or closes a session. */
+export const sessionCall = { _tag: "~Session" } as const

@@ -1,0 +1,49 @@
+/** Describes a replica for the status of its node, the metrics and the dashboard. */
+import * as Timestamps from "../consensus/Timestamps.ts"
+import type { MachineStatus, ScheduledItem } from "../model/RaftStatus.ts"
+import type { Scheduler, SchedulingNode } from "../schedule/Scheduler.ts"
+import * as ScheduleReport from "../schedule/ScheduleReport.ts"
+import type { Admission } from "./Admission.ts"
+import type { Replica } from "./Replica.ts"
+
+interface ReportingNode extends Pick<SchedulingNode, "nowMillis" | "state" | "wallMillis"> {
+  readonly admission: Admission
+  readonly schedulerOf: (replica: Replica) => Scheduler
+}
+
+export const describe = (node: ReportingNode, replica: Replica): MachineStatus => {
+  const { machine, upgradeFailure: failure } = replica
+  const version = replica.version()
+  const isRemoved = replica.lifecycle() === "Removed"
+  const hasFailed =
+    failure !== undefined && !isRemoved && version < failure.version && failure.version <= machine.version
+  const pendingUpgrade = node.admission.pendingUpgrade(replica)
+  const inSnapshot = node.state().snapshot?.machines?.find(({ name }) => name === machine.name)
+  const logMillis = Timestamps.current(node.state(), {
+    nowMillis: node.nowMillis(),
+    wallMillis: node.wallMillis()
+  })
+  return {
+    name: machine.name,
+    state: isRemoved ? "Removed" : node.admission.isWaiting(replica) ? "Waiting" : "Active",
+    version,
+    oldestVersion: inSnapshot?.version ?? machine.firstVersion,
+    ...(hasFailed && { failedUpgrade: { version: failure.version, error: failure.error } }),
+    ...(pendingUpgrade && { pendingUpgrade }),
+    ...(replica.isFull() && { isOverQuota: true }),
+    schedule: ScheduleReport.status(toSources(node, replica), logMillis)
+  }
+}
+
+/** The scheduled items that are due first. */
+export const listScheduled = (
+  node: ReportingNode,
+  replica: Replica,
+  limit: number
+): ReadonlyArray<ScheduledItem> => ScheduleReport.list(toSources(node, replica), limit)
+
+const toSources = (node: ReportingNode, replica: Replica) => ({
+  machine: replica.machine,
+  table: replica.schedule,
+  failureOf: node.schedulerOf(replica).failureOf
+})

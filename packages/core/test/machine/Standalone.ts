@@ -1,0 +1,23 @@
+/** The state of a machine without a node, a log or sessions, for tests that apply commands by hand. */
+import * as LiveQueries from "../../src/internal/live/LiveQueries.ts"
+import * as Requests from "../../src/internal/live/Requests.ts"
+import type { Machine } from "../../src/internal/machine/Machine.ts"
+import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
+import { makeBackend } from "../../src/internal/replica/Replica.ts"
+import { metaAt } from "../cluster/Meta.ts"
+
+export const standalone = (machine: Machine) => {
+  const backend = makeBackend(machine)
+  const { applied, digest, execute, restore, snapshot } = backend
+  const liveQueries = LiveQueries.make(machine, applied)
+  return {
+    apply: execute,
+    snapshot,
+    restore,
+    digest,
+    view: () => applied,
+    upgrade: (to: number) => backend.upgrade(to, metaAt(applied.index), UpgradeEntry.toPayload(to)),
+    subscribe: (request: Uint8Array, onReady: () => void) =>
+      Requests.subscribe(machine, applied, liveQueries, request, onReady)
+  }
+}
