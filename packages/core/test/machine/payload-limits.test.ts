@@ -226,7 +226,7 @@ it.each<readonly [string, Schema.Codec<unknown, unknown>]>([
       initial: 0,
       commands: { Put: { payload: { items }, apply: (state) => ({ state }) } }
     }) {}
-    const codec = Nulls.internals.implementation.machine.command
+    const codec = Nulls.internals.machine.command
     const put = { _tag: "Put", items: [] }
     codec.decode(codec.encode(put))
   }).toThrow("a collection of only Null")

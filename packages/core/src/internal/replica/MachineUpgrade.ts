@@ -18,13 +18,23 @@ import type { LogClock } from "../model/ApplyMeta.ts"
 import * as SupportedVersion from "../machine/SupportedVersion.ts"
 import { hasScripts, toPayload } from "../model/UpgradeEntry.ts"
 import * as Replica from "./Replica.ts"
-import type { RunningNode } from "../node/RunningNode.ts"
+import type { ProposingNode } from "../calls/Proposals.ts"
+import type { ReadingNode } from "../calls/Reads.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { Admission } from "./Admission.ts"
+import type { Replicas } from "./Replicas.ts"
+
+interface UpgradingNode extends ProposingNode, ReadingNode {
+  readonly config: ResolvedConfig
+  readonly admission: Admission
+  readonly replicas: Replicas
+}
 
 /** The pause after a failed rehearsal. The next one may succeed, because the state changes. */
 const retryMillis = 60_000
 
 /** Runs until the group has the highest version that this node supports. */
-export const run = Effect.fnUntraced(function* (node: RunningNode, replica: Replica.Replica) {
+export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Replica.Replica) {
   const { lifecycle, machine, version } = replica
   const supported = SupportedVersion.highest(machine, node.config)
   const current = () => (node.admission.isWaiting(replica) ? -1 : version())
@@ -73,7 +83,7 @@ export const run = Effect.fnUntraced(function* (node: RunningNode, replica: Repl
   }
 })
 
-const describeWait = ({ admission }: RunningNode, replica: Replica.Replica): string | undefined => {
+const describeWait = ({ admission }: UpgradingNode, replica: Replica.Replica): string | undefined => {
   const pending = admission.pendingUpgrade(replica)
   return (
     pending &&
@@ -85,7 +95,7 @@ const describeWait = ({ admission }: RunningNode, replica: Replica.Replica): str
 
 /** Fails with the reason why the upgrade must not be proposed. */
 const checkUpgrade = Effect.fnUntraced(function* (
-  { config: { maxCommandBytes }, replicas }: RunningNode,
+  { config: { maxCommandBytes }, replicas }: UpgradingNode,
   replica: Replica.Replica,
   to: number,
   payload: Uint8Array
