@@ -18,7 +18,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     file: "replica/Applier.ts",
     find: "this.replicas.routeEntry(entry,",
     replace:
-      "this.replicas.routeEntry({ ...entry, timestampMillis: (this.node as Node).takeReadings().wallMillis },"
+      "this.replicas.routeEntry({ ...entry, timestampMillis: (this.node as ApplyingNode & { takeReadings(): { wallMillis: number } }).takeReadings().wallMillis },"
   },
   {
     name: "a snapshot leaves the sessions out",
