@@ -94,19 +94,18 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
 
   const recorded = recovered.history === "Accept" ? undefined : recovered.digests
   const expected = recorded?.digests.filter(({ machine }) => savedIndex(machine) < recorded.index) ?? []
-  const captured = Deferred.makeUnsafe<Captured>()
+  /** The states at the recorded index, until the check takes them. As the value of a `Deferred` they would never be freed. */
+  const captured: Array<Captured[number]> = []
+  const reached = Deferred.makeUnsafe<void>()
   const replayed = Deferred.makeUnsafe<void>()
 
   const checkReplay = Effect.gen(function* () {
     if (recorded === undefined || expected.length === 0) return
     // A leader's snapshot may replace the state before the replay gets there.
-    const skipped = Effect.as(
-      until(node.applied, (applied) => applied >= recorded.index),
-      []
-    )
-    const state = yield* Effect.raceFirst(Deferred.await(captured), skipped)
+    const skipped = until(node.applied, (applied) => applied >= recorded.index)
+    yield* Effect.raceFirst(Deferred.await(reached), skipped)
     const machine = DigestComparison.findDifference(
-      yield* ConsistencyCheck.compute(state, nowMillis),
+      yield* ConsistencyCheck.compute(captured.splice(0), nowMillis),
       expected
     )
     if (machine === undefined) return
@@ -176,7 +175,8 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
     onApplied: ({ index }) => {
       if (index !== recorded?.index || expected.length === 0) return
       const names = expected.map(({ machine }) => machine)
-      Deferred.doneUnsafe(captured, Effect.succeed(replicas.digest(names)))
+      captured.push(...replicas.digest(names))
+      Deferred.doneUnsafe(reached, Effect.void)
     },
     replayed: Deferred.await(replayed),
     run: Effect.fnUntraced(function* (peers) {
