@@ -7,7 +7,7 @@ import * as Codecs from "../../src/internal/machine/Codecs.ts"
 const value = Uint8Array.of(1, 2, 3)
 
 it("an encoded reply, which the session table keeps, has its own buffer", () => {
-  const { decode, encode } = Codecs.ofExit({ success: Schema.Uint8Array })
+  const { decode, encode } = Codecs.ofExit({ success: Schema.Uint8Array }, Codecs.binary)
   const reply = encode({ isError: false, value })
   encode({ isError: false, value: Uint8Array.of(4, 5, 6) })
   assert.strictEqual(reply.buffer.byteLength, reply.byteLength)
@@ -18,7 +18,7 @@ it.each([
   ["a Schema", {}],
   ["a codec that returns views", { success: BinaryCodec.bytes as BinaryCodec.BinaryCodec<unknown> }]
 ])("a reply decoded by %s does not keep the buffer of its connection", (_, codecs) => {
-  const { decode, encode } = Codecs.ofExit({ success: Schema.Uint8Array, codecs })
+  const { decode, encode } = Codecs.ofExit({ success: Schema.Uint8Array, codecs }, Codecs.binary)
   const reply = encode({ isError: false, value })
   const received = new Uint8Array(64 * 1024)
   received.set(reply, 100)
@@ -33,7 +33,8 @@ it("a field of a decoded command, which the state may keep, has its own buffer",
     "test",
     "command",
     { first: 0, last: 0 },
-    new Map([["Put", variant]])
+    new Map([["Put", variant]]),
+    Codecs.binary
   )
   const put = (value: Uint8Array) => ({ _tag: "Put", value })
   const bytes = encode(put(value))

@@ -25,6 +25,7 @@ import {
 } from "./Machine.ts"
 import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
 import * as Inheritance from "./Inheritance.ts"
+import * as JsonFormat from "./JsonFormat.ts"
 import * as Results from "./Results.ts"
 
 export const compile = (name: string, written: WrittenDefinition): Machine => {
@@ -42,11 +43,13 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     stream: Variants.next(previous?.variants.stream, version, streams)
   }
   const versions = { first: firstVersion, last: version }
+  const format =
+    isSchema(definition.state) || definition.state.onDisk === undefined ? Codecs.binary : JsonFormat.lenient
   const codecs = {
-    command: Codecs.ofMethods(name, "command", versions, variants.command),
-    job: Codecs.ofMethods(name, "job", versions, variants.job),
-    query: Codecs.ofMethods(name, "query", versions, variants.query),
-    stream: Codecs.ofMethods(name, "stream", versions, variants.stream)
+    command: Codecs.ofMethods(name, "command", versions, variants.command, format),
+    job: Codecs.ofMethods(name, "job", versions, variants.job, format),
+    query: Codecs.ofMethods(name, "query", versions, variants.query, format),
+    stream: Codecs.ofMethods(name, "stream", versions, variants.stream, format)
   }
   const makeReplicated = (kind: "command" | "job", methods: Readonly<Record<string, AnySchemas>>) =>
     previous === undefined
@@ -55,12 +58,18 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
           name,
           kind,
           { first: version, last: version },
-          Variants.next(undefined, version, methods)
+          Variants.next(undefined, version, methods),
+          format
         )
   const replicated = { command: makeReplicated("command", commands), job: makeReplicated("job", jobs) }
-  const replies = new Map(Array.from(variants.command, ([tag, { schemas }]) => [tag, Codecs.ofExit(schemas)]))
+  const replies = new Map(
+    Array.from(variants.command, ([tag, { schemas }]) => [tag, Codecs.ofExit(schemas, format)])
+  )
   const answers = new Map(
-    [...variants.query, ...variants.stream].map(([tag, { schemas }]) => [tag, Codecs.ofAnswer(schemas)])
+    [...variants.query, ...variants.stream].map(([tag, { schemas }]) => [
+      tag,
+      Codecs.ofAnswer(schemas, format)
+    ])
   )
 
   const validators = new Map(

@@ -93,6 +93,14 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
   const methods = [commands, jobs, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
     checkMethod(`${name}: "${tag}"`, schemas)
+    if (isOnDisk && schemas.codecs !== undefined)
+      throw new Error(
+        `${name}: "${tag}" has codecs, but a machine on disk sends the JSON of its Schemas; remove them`
+      )
+    if ("~caller" in Codecs.payloadOf(schemas).fields)
+      throw new Error(
+        `${name}: the payload of "${tag}" has a field ~caller, which holds the caller; rename it`
+      )
     if (tag === "state")
       throw new Error(
         `${name}: every machine has a method "${tag}"; use another name for the command or query`
