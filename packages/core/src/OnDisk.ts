@@ -57,6 +57,49 @@ export interface OnDisk<State> {
    * All nodes call it before the same entries, once in every two seconds of the log's time. If it throws, the node stops.
    */
   scrub?(this: void, state: State): void
+  /** With it only the leader runs handlers, and the log gets what they wrote. */
+  readonly evaluation?: Evaluation<State> | undefined
+}
+
+/**
+ * Records what handlers write on the leader, and repeats that on every node.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Evaluation<State> {
+  /** Runs `batch`, in which each command sees the writes of those before it, and then undoes them all. Live queries notice nothing. */
+  evaluate(state: State, batch: () => void): void
+  /**
+   * Runs one command of a batch. `run` calls `authorize` and the handler, encodes the reply, and returns whether the writes
+   * are kept. Returns them as self-contained bytes, or `undefined` if none are kept.
+   *
+   * If `run` throws or the command exceeds a limit, its writes are undone and this throws `CommandDefect`; a `QuotaExceeded`
+   * is passed on as it is. Any other exception is a fault of this node.
+   */
+  capture(state: State, context: CaptureContext, run: () => boolean): Uint8Array | undefined
+  /** Repeats writes on the state on which they were captured, without code of the application. If it throws, the node stops. */
+  replay(state: State, writes: Uint8Array): void
+  /** The number of rows that these writes insert, update or delete, without those of triggers and foreign keys. */
+  countChanges(writes: Uint8Array): number
+}
+
+/**
+ * What the evaluation of one command depends on, and its limits.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface CaptureContext {
+  readonly timestampMillis: number
+  /** A safe integer, from which the random numbers of statements follow. */
+  readonly seed: number
+  /** Present while the quota's alarm is raised, for a whole batch. The `meta` of the handler decides whether it may make the state grow. */
+  readonly overQuota?: ApplyMeta["overQuota"] | undefined
+  /** The limit on the size of the returned bytes. */
+  readonly maxBytes: number
+  /** Is asked before each statement and at the end. Once it has returned `true`, the command fails. */
+  readonly isOverdue: () => boolean
 }
 
 /**

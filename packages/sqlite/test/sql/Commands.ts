@@ -1,12 +1,49 @@
-/** Runs commands directly on a database. */
-import type { Database } from "../../src/internal/sql/Database.ts"
+/** Runs commands on a database as a single node does: it evaluates them, and replays their writes. */
+import type { CaptureContext } from "@effect-raft/core/OnDisk"
+import type { Database, Outcome } from "../../src/internal/sql/Database.ts"
+import { evaluation } from "../../src/internal/sql/Evaluation.ts"
+import type { Handler } from "../../src/internal/sql/Statements.ts"
 import type { Sql } from "../../src/SqlMachine.ts"
 
 export const entry = { index: 7, timestampMillis: Date.parse("2001-02-03T04:05:06.789Z") }
 
+export type Options = Partial<CaptureContext & typeof entry>
+
+/** One command within a batch. */
+export const capture = (
+  database: Database,
+  options: Options,
+  handle: (sql: Sql) => Outcome,
+  handler?: Handler
+) => {
+  const { index, overQuota, timestampMillis } = { ...entry, ...options }
+  const context = { timestampMillis, seed: index, maxBytes: 2 ** 24, isOverdue: () => false, ...options }
+  let outcome: Outcome = {}
+  const writes = evaluation.capture(database, context, () => {
+    outcome = database.command({ ...entry, ...(overQuota && { overQuota }) }, handle, handler)
+    return outcome.error === undefined
+  })
+  return { outcome, writes }
+}
+
+/** A batch of one command. */
+export const evaluate: typeof capture = (database, ...rest) => {
+  let captured!: ReturnType<typeof capture>
+  evaluation.evaluate(database, () => void (captured = capture(database, ...rest)))
+  return captured
+}
+
+export const command = (...parameters: Parameters<typeof capture>): Outcome => {
+  const { outcome, writes } = evaluate(...parameters)
+  if (writes !== undefined) evaluation.replay(parameters[0], writes)
+  return outcome
+}
+
 /** Returns the success or the error of a command. */
-export const apply = (database: Database, handle: (sql: Sql) => unknown, at = entry) => {
-  const { error, success } = database.command(at, (sql) => ({ success: handle(sql) }))
+export const apply = (database: Database, handle: (sql: Sql) => unknown, options: Options = {}) => {
+  const { error, success } = command(database, options, (sql) => ({ success: handle(sql) }), {
+    maxRows: Infinity
+  })
   return error ?? success
 }
 

@@ -288,11 +288,6 @@ describe("errors", () => {
     expect(() => rowsOf(database)).toThrow("full")
   })
 
-  it("a stack overflow stops the node, because another one may have more stack", () => {
-    const recurse = (): number => recurse() + 1
-    expect(() => apply(inMemory([]), recurse)).toThrow(RangeError)
-  })
-
   it("a stack overflow in a query fails only that query", () => {
     const database = inMemory([table])
     const recurse = (): number => recurse() + 1

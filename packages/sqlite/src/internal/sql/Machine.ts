@@ -114,6 +114,7 @@ export const make = (name: string, definition: Definition): object => {
     version.statements.set(tag, texts)
     return {
       functions: version.functions,
+      maxRows: maxQueryRows,
       onPrepared: (text) => {
         if (texts.size < maxStatements) texts.add(text)
       }

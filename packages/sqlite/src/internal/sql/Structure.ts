@@ -5,6 +5,7 @@ import * as Files from "../files/Files.ts"
 import * as Catalog from "./Catalog.ts"
 import { type Database, inMemory } from "./Database.ts"
 import * as Digest from "./Digest.ts"
+import { evaluation } from "./Evaluation.ts"
 import * as Functions from "./Functions.ts"
 import * as SchemaComparison from "./SchemaComparison.ts"
 
@@ -24,6 +25,7 @@ export const make = (
     },
     usedBytes: (database) => database.usedBytes(),
     countRows,
+    evaluation,
     scrub: (database) => database.maintain((db) => Digest.scrub(db, () => database.begin())),
     migrations: {
       scripts,

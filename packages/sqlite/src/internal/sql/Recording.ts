@@ -1,0 +1,82 @@
+/** The writes of the command that the leader is evaluating, and its limits. No handler can hide a failure from it. */
+import type { CaptureContext } from "@effect-raft/core/OnDisk"
+import type { SQLInputValue } from "node:sqlite"
+import type * as Functions from "./Functions.ts"
+import * as Values from "./Values.ts"
+import * as Writes from "./Writes.ts"
+
+/** Ends an endless loop also where the clock stands still, as in a test. */
+const maxStatements = 100_000
+/** A short statement can write much, as with INSERT … SELECT. SQLite cannot be interrupted, so it is found afterwards. */
+const maxGrowthBytes = 64 * 2 ** 20
+/** Reading the size of the database costs as much as a statement. */
+const writesPerSizeCheck = 32
+
+export const toLimitError = (excess: string): Error =>
+  new Error(`the command ${excess}; do less in one command, and schedule another for the rest`)
+
+export class Recording {
+  readonly entry: Functions.Entry
+  /** Why the command fails, whatever its handler returns. */
+  failure: unknown
+  /** The handler has returned an error or has thrown. */
+  isRejected = false
+  private readonly context: CaptureContext
+  private readonly measureGrowth: () => number
+  private encoder: Writes.Encoder | undefined
+  private statements = 0
+  private writes = 0
+
+  constructor(context: CaptureContext, measureGrowth: () => number) {
+    this.context = context
+    this.measureGrowth = measureGrowth
+    this.entry = { index: context.seed, timestampMillis: context.timestampMillis }
+  }
+
+  beforeStatement(): void {
+    if (++this.statements > maxStatements) this.exceed(`has run more than ${maxStatements} statements`)
+    this.check()
+  }
+
+  /** Refuses large values before SQLite writes them. */
+  beforeWrite(values: ReadonlyArray<SQLInputValue>): void {
+    let bytes = 0
+    for (const value of values) bytes += Values.lengthOf(value)
+    this.checkBytes(bytes)
+  }
+
+  add(write: Writes.Write): void {
+    const { overQuota, seed, timestampMillis } = this.context
+    this.encoder ??= new Writes.Encoder({ timestampMillis, seed, isOverQuota: overQuota !== undefined })
+    this.encoder.add(write)
+    this.checkBytes(this.encoder.sizeBytes)
+    if (++this.writes % writesPerSizeCheck === 0) this.checkGrowth()
+  }
+
+  /** Returns the writes to keep, if there are any. Throws if the command has failed. */
+  finish(isKept: boolean): Uint8Array | undefined {
+    this.check()
+    if (!isKept || this.isRejected || this.encoder === undefined) return undefined
+    this.checkGrowth()
+    return this.encoder.finish()
+  }
+
+  private check(): void {
+    if (this.failure !== undefined) throw this.failure
+    if (this.context.isOverdue()) this.exceed("has taken too much time")
+  }
+
+  private checkBytes(bytes: number): void {
+    const { maxBytes } = this.context
+    if (bytes > maxBytes) this.exceed(`has written more than ${maxBytes} bytes of statements and values`)
+  }
+
+  private checkGrowth(): void {
+    if (this.measureGrowth() > maxGrowthBytes)
+      this.exceed(`has made the database grow by more than ${maxGrowthBytes} bytes`)
+  }
+
+  private exceed(excess: string): never {
+    throw (this.failure ??= toLimitError(excess))
+  }
+}

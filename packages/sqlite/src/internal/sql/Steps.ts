@@ -1,0 +1,39 @@
+/** How each function of `Sql` runs a prepared statement. */
+import type { SQLInputValue, StatementSync } from "node:sqlite"
+import type { Prepared } from "./Statements.ts"
+import * as Values from "./Values.ts"
+
+export type Text = TemplateStringsArray | string
+export type Step<A> = (
+  statement: StatementSync,
+  values: ReadonlyArray<SQLInputValue>,
+  prepared: Prepared
+) => A
+
+export const all: Step<never> = (statement, values, { columns, duplicate }) => {
+  Values.refuseDuplicate(duplicate)
+  return Values.readRows(statement, values).map((row) => Values.toObject(columns, row)) as never
+}
+export const get: Step<never> = (statement, values, prepared) => {
+  // A write runs to its end, because `get` would not report an error after the first row of RETURNING.
+  if (prepared.writes) return all(statement, values, prepared)[0]
+  const { columns, duplicate } = prepared
+  Values.refuseDuplicate(duplicate)
+  const row = statement.get(...values) as Values.Row | undefined
+  return (row && Values.toObject(columns, row.map(Values.toOutput))) as never
+}
+export const arrays: Step<never> = (statement, values, { columns }) =>
+  ({ columns: columns.slice(), rows: Values.readRows(statement, values) }) as never
+export const run: Step<number> = (statement, values, { writes }) => {
+  const { changes } = statement.run(...values)
+  // After a SELECT it is the count of an earlier statement.
+  return writes ? Number(changes) : 0
+}
+
+const texts = new WeakMap<TemplateStringsArray, string>()
+
+export const textOf = (text: Text): string => {
+  if (typeof text === "string") return text
+  if (!texts.has(text)) texts.set(text, text.join("?"))
+  return texts.get(text)!
+}
