@@ -91,7 +91,7 @@ const findMemory = (
   all: ReadonlyArray<Replica>,
   heap?: Heap["Service"]
 ): Resource | undefined => {
-  const replicas = all.filter(({ machine }) => machine.hasMemoryQuota === true)
+  const replicas = all.filter(({ machine }) => machine.hasMemoryQuota)
   if (replicas.length === 0) return undefined
   return {
     replicas,
