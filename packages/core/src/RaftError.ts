@@ -449,14 +449,14 @@ export class StaleToken extends Schema.TaggedError<StaleToken>()("StaleToken", {
 }
 
 /**
- * The group does not run the version of the state machine that introduced this command, because some members still run
+ * The group does not run the version of the state machine that introduced this method, because some members still run
  * an older binary. The call had no effect.
  *
  * @category errors
  * @since 0.1.0
  */
 export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("VersionNotActive", {
-  /** The version that introduced the command. */
+  /** The version that introduced the method. */
   needed: Schema.Natural,
   /** The version that the group runs. */
   current: Schema.Natural

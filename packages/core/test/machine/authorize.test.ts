@@ -191,3 +191,32 @@ it.each([
   const denial = checkProposal(machine, standalone(machine).view(), { id: "ann", role: "writer" }, flip)
   assert.strictEqual<string | undefined>(denial?._tag, expected)
 })
+
+class Board extends StateMachine.Service<Board>()("test/Board", {
+  state: Schema.Int,
+  initial: 0,
+  authorize: (_state, _caller, call?: object) => denyUnless(call !== undefined),
+  commands: { Post: { apply: (count) => ({ state: count + 1 }) } }
+}) {}
+
+class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {
+  previous: Board,
+  commands: { Post: { payload: { text: Schema.optionalKey(Schema.String) }, apply: (state) => ({ state }) } },
+  queries: { Count: { success: Schema.Int, read: (count) => count } }
+}) {}
+
+it.effect("before the switch, a caller of a new or changed method gets VersionNotActive, not a denial", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(NextBoard, { size: 1, config: { maxMachineVersion: 0 } })
+    const board = cluster.at(NextBoard, "n1")
+    const calls: ReadonlyArray<Effect.Effect<unknown, RaftError>> = [
+      board.Post({}),
+      board.Count(),
+      Stream.runHead(board.Count.changes())
+    ]
+    for (const call of calls) {
+      const { reason } = yield* Effect.flip(Effect.provideService(call, Caller.Current, { id: "bob" }))
+      assert.strictEqual(reason._tag, "VersionNotActive")
+    }
+  })
+)

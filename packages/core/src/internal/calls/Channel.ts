@@ -17,7 +17,8 @@ import {
   QueryTooExpensive,
   messageOf,
   type RaftError,
-  StorageFailure
+  StorageFailure,
+  VersionNotActive
 } from "../../RaftError.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import * as LocalCause from "../model/LocalCause.ts"
@@ -81,7 +82,7 @@ export const invalidCommand = (cause: unknown): RaftError =>
 /** Why a query has thrown. After a `StorageFailure` the node stops, and a client asks another one. */
 export const invalidQuery = (cause: unknown): RaftError =>
   fromReason(
-    cause instanceof AccessDenied || cause instanceof QueryTooExpensive
+    cause instanceof AccessDenied || cause instanceof QueryTooExpensive || cause instanceof VersionNotActive
       ? cause
       : cause instanceof StorageError
         ? new StorageFailure({ detail: cause.message })

@@ -1,7 +1,7 @@
 /** Decides what a caller may do, by the `authorize` hook and the roles in a state machine's definition. */
 import type * as Caller from "../../Caller.ts"
 import * as CertificateRole from "../../CertificateRole.ts"
-import { type AccessDenied, Forbidden } from "../../RaftError.ts"
+import { type AccessDenied, Forbidden, type VersionNotActive } from "../../RaftError.ts"
 import { sessionCall, type Tagged } from "../model/Handler.ts"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
 import type { Machine } from "./Machine.ts"
@@ -13,7 +13,7 @@ export const checkAccess = (
   { state, version }: Omit<StateAt<unknown>, "index">,
   caller: Caller.Caller,
   method?: () => Tagged | undefined
-): AccessDenied | undefined => {
+): AccessDenied | VersionNotActive | undefined => {
   const { authorize } = Versions.at(machine, version).definition
   // Without the call first, so that it need not be decoded for a caller who may do everything.
   const denial = authorize?.(state, caller)
@@ -22,7 +22,9 @@ export const checkAccess = (
   if (asked === sessionCall) return authorize?.(state, caller, asked)
   const call = Versions.callAt(machine, version, asked)
   // The hook of another version would not understand the payload.
-  return call === undefined ? denial : authorize?.(state, caller, call)
+  return call === undefined
+    ? (Versions.checkActive(machine, version, asked) ?? denial)
+    : authorize?.(state, caller, call)
 }
 
 /**
@@ -34,7 +36,7 @@ export const checkProposal = (
   applied: AppliedState,
   caller: Caller.Caller,
   call: () => Tagged
-): AccessDenied | Forbidden | undefined => {
+): AccessDenied | Forbidden | VersionNotActive | undefined => {
   const { role } = caller
   if (role !== undefined) {
     const needed = Versions.findCommand(machine, call()._tag)?.role ?? "writer"

@@ -106,10 +106,19 @@ const checkPayload = (machine: Machine, kind: "command" | "job", method: Tagged,
     throw notAccepted(machine, kind, machine.variants[kind].get(method._tag)!)
 }
 
+const findVariant = ({ variants }: Machine, { _tag }: Tagged): Variant | undefined =>
+  variants.command.get(_tag) ?? variants.query.get(_tag) ?? variants.stream.get(_tag)
+
+/** The error for a call that needs a version after the active one. */
+export const checkActive = (machine: Machine, active: number, call: Tagged): VersionNotActive | undefined => {
+  const needed = Codecs.isNewer(call) ? call.since : (findVariant(machine, call)?.since ?? active)
+  return needed > active ? new VersionNotActive({ needed, current: active }) : undefined
+}
+
 /** A call with the tag by which `version` knows it; `undefined` if that version lacks the method, or has other Schemas. */
-export const callAt = ({ variants }: Machine, version: number, call: Tagged): Tagged | undefined => {
+export const callAt = (machine: Machine, version: number, call: Tagged): Tagged | undefined => {
   const { _tag } = call
-  const variant = variants.command.get(_tag) ?? variants.query.get(_tag) ?? variants.stream.get(_tag)
+  const variant = findVariant(machine, call)
   if (variant === undefined || version < variant.since || version > variant.until) return undefined
   return _tag === variant.name ? call : { ...call, _tag: variant.name }
 }
