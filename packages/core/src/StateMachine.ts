@@ -322,7 +322,7 @@ export const Service =
        * previous version until every member supports this one; see the guide "Rolling upgrade".
        */
       readonly previous?: Previous
-      /** The methods and jobs of the previous version that this one drops, or `"authorize"`. */
+      /** The methods of the previous version that this one drops, or `"authorize"`. A job cannot be dropped. */
       readonly without?: ReadonlyArray<Without>
       /**
        * Why a client may not make a call; `undefined` if it may. It is first asked without a `call`: a caller that it allows

@@ -55,11 +55,11 @@ it("without drops what it names, also for later versions", () => {
   const define = StateMachine.Service<never>()
   const previous = define("test/Account", {
     previous: V0,
-    without: ["Double", "Mail", "Balance", "authorize"]
+    without: ["Double", "Balance", "authorize"]
   })
   const { authorize, commands, jobs, queries } = define("test/Account", { previous }).internals.machine
     .definition
-  assert.hasAllKeys({ ...commands, ...jobs, ...queries }, ["Deposit"])
+  assert.hasAllKeys({ ...commands, ...jobs, ...queries }, ["Deposit", "Mail"])
   assert.isUndefined(authorize)
 })
 
@@ -76,3 +76,28 @@ it.each<readonly [message: string, definition: object]>([
 ])("a wrong version throws in JavaScript too: %s", (message, definition) =>
   assert.throws(() => StateMachine.Service()("test/Account", definition as never), message)
 )
+
+const to = Schema.Literals(["ann", "bob"])
+const withMail = (fields: Schema.Struct.Fields) => ({ jobs: { Mail: { payload: fields } } })
+const defineAfterMail = (definition: object) => {
+  const define = StateMachine.Service<never>()
+  const previous = define("test/Mailer", {
+    state: Schema.Int,
+    initial: 0,
+    commands: {},
+    jobs: { Mail: { payload: { to } } }
+  })
+  return define("test/Mailer", { previous, ...definition } as never)
+}
+
+it.each<readonly [message: string, definition: object]>([
+  ["Remove it from without", { without: ["Mail"] }],
+  ["payload.language differs", withMail({ to, lang: Schema.optional(to), language: Schema.String })],
+  ["payload.to differs", withMail({ to: Schema.Int })],
+  ['payload.to("bob") differs', withMail({ to: Schema.Literals(["ann", "carol"]) })]
+])("a version that could not run a job of the previous one is rejected: %s", (message, definition) =>
+  assert.throws(() => defineAfterMail(definition), message)
+)
+
+it("a version may add an optional field to a job, also one with required parts", () =>
+  assert.doesNotThrow(() => defineAfterMail(withMail({ to, copy: Schema.optional(Schema.Struct({ to })) }))))

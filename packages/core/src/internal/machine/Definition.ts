@@ -144,9 +144,7 @@ export type Inherited<
  * @category models
  * @since 0.1.0
  */
-export type Droppable<P> = P extends Previous
-  ? keyof OwnMethods<P> | Tags<P["~types"]["job"]> | "authorize"
-  : never
+export type Droppable<P> = P extends Previous ? keyof OwnMethods<P> | "authorize" : never
 
 /** The Schema or Structure of a version: its own `S`, or one like that of the previous version. */
 export type Form<S, P> = [S] extends [undefined]

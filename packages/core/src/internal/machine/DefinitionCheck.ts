@@ -5,6 +5,7 @@ import * as SchemaIssue from "effect/SchemaIssue"
 import * as Codecs from "./Codecs.ts"
 import { type AnyDefinition, type AnySchemas, isSchema } from "./Machine.ts"
 import { describe } from "./Results.ts"
+import * as Variants from "./Variants.ts"
 
 const definitionKeys = [
   "state",
@@ -65,6 +66,20 @@ const checkMethod = (where: string, schemas: AnySchemas): void => {
       throw new Error(`${where}: ${key} must be one Schema; combine several with Schema.Union`)
 }
 
+/** The previous version schedules its jobs until the switch, and a leader with this version's handlers must run them. */
+const checkPreviousJobs = (name: string, { jobs = {}, previous }: AnyDefinition): void => {
+  for (const [tag, earlier] of Object.entries(previous?.internals.machine.definition.jobs ?? {})) {
+    const problem = `${name}: this version could not run the job "${tag}", which the previous one schedules until the switch`
+    const later = jobs[tag]
+    if (later === undefined) throw new Error(`${problem}. Remove it from without, and keep its handler`)
+    const path = Variants.findBreakingChange(earlier, later)
+    if (path !== undefined)
+      throw new Error(
+        `${problem}: ${path} differs. Add only optional fields, or keep the job and add one with another name`
+      )
+  }
+}
+
 /** Throws an error that names the first mistake and its fix. */
 export const checkDefinition = (name: string, definition: AnyDefinition): void => {
   const { commands, jobs, migrate, previous, queries, state, streams, version } = definition
@@ -112,6 +127,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
   }
   for (const [tag, job] of Object.entries(jobs ?? {}))
     checkKeys(`${name}: the job "${tag}", whose handler belongs in layerJobs,`, job, ["payload"])
+  checkPreviousJobs(name, definition)
   for (const kind of ["commands", "queries", "streams"] as const)
     for (const [tag, method] of Object.entries<AnySchemas>(definition[kind] ?? {}))
       checkFunction(`${name}: "${tag}"`, method, handlerNames[kind])

@@ -65,6 +65,16 @@ export const hasCompatibleSuccess = (earlier: AnySchemas, later: AnySchemas): bo
   )
 }
 
+/** The path of the outermost difference between two payloads, other than an added optional field. */
+export const findBreakingChange = (earlier: AnySchemas, later: AnySchemas): string | undefined => {
+  const before = SchemaSignature.of({ payload: payloadOf(earlier) })
+  const after = Object.entries(SchemaSignature.of({ payload: payloadOf(later) }))
+  const added = after.filter(([path, type]) => !(path in before) && type.startsWith("optional"))
+  const isAdded = (path: string) =>
+    added.some(([field]) => path.startsWith(field) && /^($|[.[(])/.test(path.slice(field.length)))
+  return Signature.difference(before, Object.fromEntries(after.filter(([path]) => !isAdded(path))))?.path
+}
+
 const toSuccessSignature = ({ codecs, success }: AnySchemas): Signature.Signature => ({
   codec: String(codecs?.success !== undefined),
   success: "none",
