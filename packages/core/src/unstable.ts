@@ -56,7 +56,7 @@ export { PriorityQueue } from "./internal/model/PriorityQueue.ts"
 export { Replicas } from "./internal/replica/Replicas.ts"
 export * as Replica from "./internal/replica/Replica.ts"
 export { encodeReply } from "./internal/replica/Replica.ts"
-export { toItemId } from "./internal/schedule/Planner.ts"
+export { nextItemNumber, toItemId } from "./internal/schedule/Planner.ts"
 export * as ScheduleEntry from "./internal/schedule/ScheduleEntry.ts"
 export {
   isProposalRequest,

@@ -8,6 +8,7 @@ import * as Option from "effect/Option"
 import { messageOf, QuotaExceeded } from "../../RaftError.ts"
 import type { ApplyMeta, ScheduleOptions } from "../model/ApplyMeta.ts"
 import { CommandDefect, isShortage } from "../model/Handler.ts"
+import * as StateDigest from "../model/StateDigest.ts"
 import { type Item, makeItem, maxTableBytes, type ScheduleTable } from "./ScheduleTable.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
@@ -18,9 +19,22 @@ const maxKeyLength = 1024
 /** A thousand years. A due time stays a valid date. */
 const maxDelayMillis = 1000 * 366 * 86_400_000
 
-/** `step` counts the calls of one handler. The id has the time, because a restored cluster may reuse an index. */
-export const toItemId = (meta: Pick<ApplyMeta, "index" | "timestampMillis">, step: number): string =>
-  [meta.timestampMillis, meta.index, step].map((part) => part.toString(36)).join("-")
+const encoder = new TextEncoder()
+
+/**
+ * Numbers an item by its name, and by how many of that name the handler has scheduled before, which `counts` tracks. So when
+ * the log is replayed by a handler that now also cancels or schedules something else, a job keeps its idempotency key.
+ */
+export const nextItemNumber = (counts: Map<number, number>, name: string): number => {
+  const hash = StateDigest.ofBytes(encoder.encode(name)) >>> 0
+  const count = counts.get(hash) ?? 0
+  counts.set(hash, count + 1)
+  return count * 2 ** 32 + hash
+}
+
+/** `itemNumber` is unique within one command. The id has the time, because a restored cluster may reuse an index. */
+export const toItemId = (meta: Pick<ApplyMeta, "index" | "timestampMillis">, itemNumber: number): string =>
+  [meta.timestampMillis, meta.index, itemNumber].map((part) => part.toString(36)).join("-")
 
 export class Planner {
   private readonly machine: Machine
@@ -32,6 +46,8 @@ export class Planner {
   /** The size of the item that each of its keys has after these steps. */
   private readonly bytesByKey = new Map<string, number>()
   private addedBytes = 0
+  /** See {@link nextItemNumber}. */
+  private counts: Map<number, number> | undefined
 
   constructor(machine: Machine, table: ScheduleTable) {
     this.machine = machine
@@ -44,6 +60,7 @@ export class Planner {
 
   end(hasSucceeded: boolean): void {
     this.meta = undefined
+    this.counts = undefined
     if (this.steps.length === 0) return
     const { steps, table } = this
     this.steps = []
@@ -69,8 +86,9 @@ export class Planner {
         throw new Error(
           `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`
         )
-      const id = toItemId({ index, timestampMillis }, this.steps.length)
       const dueMillis = timestampMillis + toDelayMillis(after)
+      this.counts ??= new Map()
+      const id = toItemId({ index, timestampMillis }, nextItemNumber(this.counts, name))
       this.add(makeItem({ id, dueMillis, key, isJob, isCancellable: cancellable }, bytes))
     } catch (cause) {
       if (isShortage(cause) || cause instanceof QuotaExceeded) throw cause

@@ -10,6 +10,7 @@ import type { CommandMeta } from "@effect-raft/core/StateMachine"
 import {
   type Machine,
   MissingReply,
+  nextItemNumber,
   type RaftTrace,
   ScheduleEntry,
   toItemId,
@@ -116,12 +117,17 @@ export class ScheduleCheck {
 }
 
 /** Each call goes to the node first, which throws if it is invalid. */
-const record = (machine: Machine, meta: CommandMeta, steps: Array<Item | string>): CommandMeta => ({
+const record = (
+  machine: Machine,
+  meta: CommandMeta,
+  steps: Array<Item | string>,
+  counts = new Map<number, number>()
+): CommandMeta => ({
   ...meta,
   schedule: (name, payload, options) => {
     meta.schedule(name, payload, options)
     steps.push({
-      id: toItemId(meta, steps.length),
+      id: toItemId(meta, nextItemNumber(counts, name)),
       name,
       isJob: Versions.at(machine, meta.machineVersion).encodeItem(name, payload).isJob,
       dueMillis: meta.timestampMillis + Math.ceil(Duration.toMillis(options?.after ?? 0)),
