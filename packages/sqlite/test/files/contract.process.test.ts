@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Structure from "../../src/internal/sql/Structure.ts"
+import { command } from "../sql/Commands.ts"
 import { addRow, commitRow, countRows, schema, temporaryDirectory } from "./support.ts"
 
 const structure = Structure.make([schema])
@@ -13,7 +14,7 @@ describe("the files of a database meet OnDiskContract", () => {
     structure,
     initial: () => inMemory([schema]),
     add: (database, item) =>
-      void database.command({ index: item, timestampMillis: 0 }, (sql) => ({
+      void command(database, { index: item, timestampMillis: 0 }, (sql) => ({
         success: sql.run`INSERT INTO rows (id) VALUES (${item})`
       })),
     items: (database) => database.all<{ id: number }>`SELECT id FROM rows ORDER BY id`.map(({ id }) => id),

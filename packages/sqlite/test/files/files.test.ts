@@ -11,6 +11,7 @@ import { vi } from "vitest"
 import * as SqlAdmin from "../../src/SqlAdmin.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { onDisk } from "../../src/internal/files/Files.ts"
+import { command } from "../sql/Commands.ts"
 import { bytesOf, commitRow, countRows, filesOf, namesIn, schema, temporaryDirectory } from "./support.ts"
 
 const limits = { checkpointFrames: 16, maxFramesDuringCopy: 64 }
@@ -42,7 +43,7 @@ describe("the files", () => {
       const { files } = yield* withRows(0)
       const run = (text: string) =>
         Effect.suspend(() => {
-          files.state.command({ index: 1, timestampMillis: 0 }, (sql) => (sql.execute(text), {}))
+          command(files.state, { index: 1, timestampMillis: 0 }, (sql) => (sql.execute(text), {}))
           return commitRow(files)
         })
       yield* run(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 9000)

@@ -12,6 +12,7 @@ import * as Position from "../../src/internal/files/Position.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Structure from "../../src/internal/sql/Structure.ts"
 import * as SqlBackup from "../../src/SqlBackup.ts"
+import { command } from "../sql/Commands.ts"
 import { namesIn, temporaryDirectory } from "./support.ts"
 
 const schema = `CREATE TABLE orders (id INTEGER PRIMARY KEY AUTOINCREMENT, up REFERENCES orders DEFERRABLE INITIALLY DEFERRED);
@@ -29,7 +30,7 @@ const listInternal = (db: DatabaseSync) =>
 /** A database that is large enough to be scrubbed, and has the temporary tables too. */
 const makeUsedDatabase = () => {
   const database = inMemory([schema])
-  database.command({ index: 1, timestampMillis: 0 }, (sql) => {
+  command(database, { index: 1, timestampMillis: 0 }, (sql) => {
     for (let row = 0; row < rows; row++) sql.run`INSERT INTO orders DEFAULT VALUES`
     return {}
   })

@@ -7,7 +7,7 @@ import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { apply, entry, execute } from "./Commands.ts"
+import { apply, command, entry, execute } from "./Commands.ts"
 
 /** Opens the rows of `database` in a new connection, which has not run any command. */
 const reopen = (database: Database) => {
@@ -103,7 +103,7 @@ describe("FTS5", () => {
     const [commanded, migrated] = [reopen(inMemory([schema])), reopen(inMemory([schema]))]
     const before = commanded.execute(search)
     execute(commanded, search)
-    commanded.command(entry, (sql) => ({ error: sql.execute(option) }))
+    command(commanded, entry, (sql) => ({ error: sql.execute(option) }))
     expect(() => migrated.migrate([`${option}; SELECT mistake`])).toThrow(CommandDefect)
     expect([commanded.execute(search), migrated.execute(search)]).toEqual([before, before])
   })
@@ -138,7 +138,7 @@ it("a command works after a migration has written an R*Tree, which may stay open
   ])
   const insert = "INSERT INTO r VALUES (NULL, 0, 1)"
   execute(database, insert)
-  database.command(entry, (sql) => ({ error: sql.execute(insert) }))
+  command(database, entry, (sql) => ({ error: sql.execute(insert) }))
   database.migrate([insert])
   execute(database, insert)
   expect(reopen(database).all`SELECT id FROM r`).toHaveLength(3)
@@ -181,7 +181,7 @@ describe("a function of the machine", () => {
   it("is unknown to other handlers and to migrations, whether or not the connection has run it", () => {
     const used = inMemory(["CREATE TABLE words (text)"])
     const text = "SELECT reverse('ab')"
-    used.command(entry, (sql) => ({ success: sql.execute(text) }), {
+    command(used, entry, (sql) => ({ success: sql.execute(text) }), {
       functions: new Map([["reverse", reverse]])
     })
     for (const database of [used, reopen(used)]) {

@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import { command } from "./Commands.ts"
 
 it.each([
   ["INSERT INTO t VALUES (NULL, NULL)", true],
@@ -24,7 +25,7 @@ it.each([
      CREATE TRIGGER adding INSTEAD OF INSERT ON through BEGIN INSERT INTO t VALUES ('', new.n); END`
   ])
   const run = (overQuota?: "Allow" | "Refuse") =>
-    database.command({ index: 1, timestampMillis: 0, ...(overQuota && { overQuota }) }, (sql) => {
+    command(database, { index: 1, timestampMillis: 0, ...(overQuota && { overQuota }) }, (sql) => {
       for (const text of script.split(";")) sql.execute(text)
       return {}
     }).error
@@ -43,7 +44,7 @@ it("over the quota, a DELETE that has failed makes no room", () => {
      CREATE TABLE child (id REFERENCES t); INSERT INTO child VALUES (1)`
   ])
   const run = () =>
-    database.command({ index: 1, timestampMillis: 0, overQuota: "Refuse" }, (sql) => {
+    command(database, { index: 1, timestampMillis: 0, overQuota: "Refuse" }, (sql) => {
       assert.throws(() => sql.run`DELETE FROM t`)
       return { success: sql.run`INSERT INTO t VALUES (2, zeroblob(500))` }
     })

@@ -28,6 +28,7 @@ export interface Write {
 }
 
 const headerBytes = 17
+const maxNatural = BigInt(Number.MAX_SAFE_INTEGER)
 const types = { null: 0, natural: 1, integer: 2, real: 3, text: 4, blob: 5 }
 
 /** Copies each value at once, because a handler may reuse a `Uint8Array`. */
@@ -64,7 +65,7 @@ export class Encoder {
     this.reserve(9)
     if (value === null) {
       this.varint(types.null)
-    } else if (typeof value === "bigint" && value >= 0n && value <= Number.MAX_SAFE_INTEGER) {
+    } else if (typeof value === "bigint" && value >= 0n && value <= maxNatural) {
       this.varint(types.natural)
       this.varint(Number(value))
     } else if (typeof value === "bigint") {
