@@ -467,6 +467,41 @@ export class VersionNotActive extends Schema.TaggedError<VersionNotActive>()("Ve
 }
 
 /**
+ * The members run different releases of a SQL machine, and this node's cannot decode the call exactly. The call had no
+ * effect. Sessions and remote clients retry it, until a node that understands it has taken over or their time is up.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class ReleaseMismatch extends Schema.TaggedError<ReleaseMismatch>()("ReleaseMismatch", {
+  machine: Schema.String,
+  nodeId: NodeId,
+  detail: Schema.String
+}) {
+  override get message() {
+    return `The members run different releases of ${this.machine}, and that of ${this.nodeId} cannot decode the call exactly: ${this.detail}. Try again when the deploy is finished`
+  }
+}
+
+/**
+ * The reply to a command does not match the caller's Schema. With `isApplied` the command took effect. Otherwise its
+ * handler has returned an error, and nothing has changed. It is never retried.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class InvalidReply extends Schema.TaggedError<InvalidReply>()("InvalidReply", {
+  command: Schema.String,
+  isApplied: Schema.Boolean,
+  detail: Schema.String
+}) {
+  override get message() {
+    const what = this.isApplied ? "took effect, but its reply" : "had no effect, and its error"
+    return `The command ${this.command} ${what} does not match this caller's Schema: ${this.detail}. Give the caller the leader's release, and keep a new field of a reply optional for one release`
+  }
+}
+
+/**
  * The state machine does not exist in the cluster: it was added to the list of some nodes, but not yet of all, or it was removed.
  *
  * @category errors
@@ -661,7 +696,9 @@ export const RaftErrorReason = Schema.Union([
   InvalidArgument,
   QueryTooExpensive,
   QueryStalled,
-  QuotaExceeded
+  QuotaExceeded,
+  ReleaseMismatch,
+  InvalidReply
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 
@@ -697,6 +734,7 @@ export class RaftError extends Schema.TaggedError<RaftError>()("RaftError", { re
       case "TransferFailed":
         return this.reason.hasBegun === true ? "unknown" : "none"
       case "AnswerTooLarge":
+      case "InvalidReply":
       case "CommandFailed":
         return this.reason.isApplied ? "unknown" : "none"
       case "OutcomeUnknown":

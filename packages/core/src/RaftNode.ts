@@ -81,6 +81,8 @@ export interface Options {
   readonly preferredLeader?: string | undefined
   /** Timeouts and limits. */
   readonly config?: RaftConfig | undefined
+  /** A label for this release in `status`, such as a tag or a commit: 1 to 64 printable ASCII characters. Default: none. */
+  readonly release?: string | undefined
   /** Information for the peers of this node, such as the URL of its HTTP API. See `RaftNode.attributesOf`. */
   readonly attributes?: Readonly<Record<string, string>> | undefined
   /**

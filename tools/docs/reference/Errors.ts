@@ -19,6 +19,8 @@ const raftAdvice: Record<RaftErrorReason["_tag"], string> = {
   AnswerTooLarge: "Ask for less.",
   InvalidCommand: "Fix the caller.",
   InvalidQuery: "Fix the caller.",
+  InvalidReply: "Update the caller.",
+  ReleaseMismatch: "Finish the deploy; retry.",
   QueryTooExpensive: "Add an index.",
   QueryStalled: "Retry only a fast query.",
   InvalidArgument: "Fix the caller.",

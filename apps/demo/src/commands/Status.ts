@@ -76,6 +76,7 @@ export const status = Command.make(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
       "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking or Diverged (docs/guides/operating.md). " +
+      "RELEASE is the node's label, and a hash of the methods of its SQL machine. " +
       "Then each state machine with its version and schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
   ),
@@ -169,8 +170,19 @@ const heading = [
   "HEALTH"
 ]
 
-const tableOf = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): string =>
-  Table.format([heading, ...answers.map((answer) => rowOf(answer, colours))])
+const tableOf = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): string => {
+  const hasReleases = answers.some(({ status }) => status?.releases !== undefined)
+  return Table.format([
+    hasReleases ? [...heading, "RELEASE"] : heading,
+    ...answers.map((answer) => rowOf(answer, colours))
+  ])
+}
+
+/** The cell with the node's own label and hash, if it has any. */
+const formatRelease = ({ nodeId, releases = [] }: Admin.Status): ReadonlyArray<string> =>
+  releases
+    .filter((release) => release.nodeId === nodeId)
+    .map(({ hash, label }) => [label, hash].filter((part) => part !== null).join(" "))
 
 const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): ReadonlyArray<string> => {
   if (status === null) {
@@ -187,6 +199,7 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
     leader ?? "none",
     ...[commitIndex, appliedIndex, lastIndex].map(String),
     `${health.fsyncMillis.toFixed(1)}ms`,
-    health.state === "Healthy" ? health.state : colours.down(health.state)
+    health.state === "Healthy" ? health.state : colours.down(health.state),
+    ...formatRelease(status)
   ]
 }

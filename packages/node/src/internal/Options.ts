@@ -46,6 +46,7 @@ export const node = {
   preferredLeader: checkedLater,
   config: Schema.optional(Schema.ObjectKeyword),
   attributes: Schema.optional(Schema.ObjectKeyword),
+  release: checkedLater,
   exactlyOnce: checkedLater,
   acceptHistory: checkedLater,
   directory: Schema.String.annotate({ message: "expected the path of the node's data" }),

@@ -17,6 +17,7 @@ import {
   QueryTooExpensive,
   messageOf,
   type RaftError,
+  ReleaseMismatch,
   StorageFailure,
   VersionNotActive
 } from "../../RaftError.ts"
@@ -72,9 +73,14 @@ export interface LocalState {
   readonly follow: (query: Uint8Array, caller?: Caller) => Stream.Stream<Uint8Array, RaftError>
   /** The applied state, at once. Only for a short check that must not wait behind reads. */
   readonly view: () => AppliedState
+  /** Whether a connected member runs another release. */
+  readonly releasesDiffer: () => boolean
   /** Fails when the node stops or is not up to date. */
   readonly outdated: Effect.Effect<never, RaftError>
 }
+
+/** The key under which the methods of a machine on disk have `LocalState.releasesDiffer`, for its HTTP routes. */
+export const releasesDifferKey = Symbol("releasesDiffer")
 
 export const invalidCommand = (cause: unknown): RaftError =>
   fromReason(new InvalidCommand({ detail: messageOf(cause) }))
@@ -82,7 +88,10 @@ export const invalidCommand = (cause: unknown): RaftError =>
 /** Why a query has thrown. After a `StorageFailure` the node stops, and a client asks another one. */
 export const invalidQuery = (cause: unknown): RaftError =>
   fromReason(
-    cause instanceof AccessDenied || cause instanceof QueryTooExpensive || cause instanceof VersionNotActive
+    cause instanceof AccessDenied ||
+      cause instanceof QueryTooExpensive ||
+      cause instanceof ReleaseMismatch ||
+      cause instanceof VersionNotActive
       ? cause
       : cause instanceof StorageError
         ? new StorageFailure({ detail: cause.message })

@@ -60,7 +60,9 @@ export const make = (options: {
   /** Whether a node is a member. Commands are only accepted from members. */
   readonly isMember: (id: NodeId) => boolean
   /** Returns the checked proposal, or why the leader cannot accept it. */
-  readonly check: (proposal: Proposal) => Proposal | RaftErrorReason
+  readonly check: (proposal: Proposal, from: NodeId) => Proposal | RaftErrorReason
+  /** Answers a leader that only asks whether this node understands a command (see `Handover`). */
+  readonly answerProbe?: ((from: NodeId, message: ForwardProposal) => RaftErrorReason | undefined) | undefined
   readonly encodeReply: EncodeReply
   readonly propose: ProposingNode["propose"]
   /** Starts a fiber in the Scope of the node. */
@@ -103,13 +105,15 @@ export const make = (options: {
     const resolve = (outcome: ForwardOutcome): void => {
       if (!reply(outcome) && outcome._tag === "Applied") reply(withoutReply(outcome))
     }
+    const probed = options.answerProbe?.(from, message)
+    if (probed !== undefined) return resolve({ _tag: "Failed", reason: probed })
     const [currentTerm, isLeader] = [options.currentTerm(), options.isLeader()]
     const decision = options.dedup.check({ from, requestId, term, currentTerm, isLeader })
     if (decision === "Ignore") return
     // A refused command must stay refused. The sender may have become a member when a copy of the message arrives, so
     // the membership is checked after the command was recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(notAccepted)
-    const checked = options.check({ kind, machine, payload })
+    const checked = options.check({ kind, machine, payload }, from)
     if ("_tag" in checked) return resolve({ _tag: "Failed", reason: checked })
     return options.runFork(
       Effect.match(options.propose(checked, Spans.fromTraceParent(message.traceParent)), {

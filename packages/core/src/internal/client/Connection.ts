@@ -111,8 +111,11 @@ export class Connection implements ConnectionHandler {
   private readonly pending = new PendingCalls<Call>()
   private wire: ClientConnection | undefined
   private lastId = 0
+  /** Whether the client needs no particular node, and so leaves one whose release does not understand a query. */
+  private readonly takesAnyNode: boolean
 
-  constructor(endpoint: string) {
+  constructor(endpoint: string, takesAnyNode = false) {
+    this.takesAnyNode = takesAnyNode
     this.endpoint = endpoint
   }
 
@@ -167,7 +170,11 @@ export class Connection implements ConnectionHandler {
       call.isSent = false
       if (answer._tag === "Done") this.hasServed = true
       // Before the caller continues, because it may send its next call at once.
-      else if (nodeFaultOf(answer.reason) !== undefined) this.retire(retirementOf(answer))
+      else if (
+        nodeFaultOf(answer.reason) !== undefined ||
+        (this.takesAnyNode && answer.reason._tag === "ReleaseMismatch")
+      )
+        this.retire(retirementOf(answer))
       const outcome = answer._tag === "Done" ? Effect.succeed(answer.bytes) : Effect.fail(answer.reason)
       Deferred.doneUnsafe(call.answer, outcome)
     }

@@ -57,8 +57,9 @@ export const make = Effect.fnUntraced(function* (
 ): Effect.fn.Return<RemoteChannel, InvalidOptions, RaftClientTransport | Scope.Scope> {
   const transport = yield* RaftClientTransport
   const settings = { ...(yield* check(options, transport)), machineName, transport }
-  const leader = yield* Router.make(settings, "leader")
-  const reader = options.queryAt === "any" ? yield* Router.make(settings, "any") : leader
+  const anyNode = yield* Router.make(settings, "any")
+  const leader = yield* Router.make(settings, "leader", anyNode)
+  const reader = options.queryAt === "any" ? anyNode : leader
   return {
     propose: (command) => leader.call((id) => ({ _tag: "Propose", id, command }), false, identity),
     // A record whose answer is lost is retried by `Session`, which knows whether an earlier attempt may have been applied.

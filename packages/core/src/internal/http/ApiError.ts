@@ -76,6 +76,7 @@ export const toStatus = ({ outcome, reason }: RaftError): ApiError["status"] => 
     case "Forbidden":
     case "CommandFailed":
     case "AnswerTooLarge":
+    case "InvalidReply":
     case "QueryStalled":
       return 500
     default:

@@ -88,6 +88,21 @@ export const makeDecoder = (payload: Schema.Struct<Fields>, options?: SchemaAST.
   })
 }
 
+/** For the JSON of a valid payload: fails with 503 if it has an unknown field, which a node of another release may know. */
+export const makeExactCheck = (payload: Schema.Struct<Fields>) => {
+  const decode = makeDecoder(payload, { onExcessProperty: "error" })
+  const refusal = ApiError.make(
+    503,
+    "A deploy is in progress, and this server does not know a field of the request. It had no effect; try again."
+  )
+  // A Struct without fields accepts every key.
+  const isEmpty = Record.isEmptyReadonlyRecord(payload.fields)
+  return (json: unknown): Effect.Effect<unknown, ApiError.ApiError> =>
+    isEmpty && Object.keys(json as object).length > 0
+      ? Effect.fail(refusal)
+      : Effect.mapError(decode(json), () => refusal)
+}
+
 /** Names the field that takes the most of `json`, which may be cut off and so cannot be parsed. */
 export const toTooLarge = (json: string, message: string): ApiError.ApiError => {
   let largest: { readonly field?: string; readonly length: number } = { length: 0 }

@@ -8,13 +8,14 @@ import type * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import { fromReason, messageOf, OutcomeUnknown, RaftError } from "../../RaftError.ts"
-import { type Channel, invalidCommand, invalidQuery, tryEager } from "../calls/Channel.ts"
+import { fromReason, InvalidReply, messageOf, RaftError } from "../../RaftError.ts"
+import { type Channel, invalidCommand, invalidQuery, releasesDifferKey, tryEager } from "../calls/Channel.ts"
 import type { Exit as MethodExit } from "../model/Handler.ts"
 import * as Spans from "../model/Spans.ts"
 import * as Answers from "../live/Answers.ts"
 import * as RemoteState from "../live/RemoteState.ts"
 import type { CommandOptions, QueryOptions, StreamOptions } from "../machine/Definition.ts"
+import { isSuccess } from "../machine/Codecs.ts"
 import { validate } from "./Parameters.ts"
 import { type Machine, stateQuery } from "../machine/Machine.ts"
 import * as RemoteStreams from "../live/RemoteStreams.ts"
@@ -22,10 +23,12 @@ import * as Versions from "../machine/Versions.ts"
 
 export const make = (machine: Machine, channel: Channel): Record<string, unknown> => {
   const { commands, queries = {}, streams = {} } = machine.definition
-  const methods: Record<string, unknown> = { state: makeState(machine, channel) }
+  const methods: Record<string | symbol, unknown> = { state: makeState(machine, channel) }
   for (const tag of Object.keys(commands)) methods[tag] = makeCommand(machine, channel, tag)
   for (const tag of Object.keys(queries)) methods[tag] = makeQuery(machine, channel, tag)
   for (const tag of Object.keys(streams)) methods[tag] = makeStream(machine, channel, tag)
+  if (machine.release !== undefined)
+    methods[releasesDifferKey] = () => channel.local?.().releasesDiffer() === true
   return methods
 }
 
@@ -38,8 +41,9 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
     try {
       return toEffect(decodeReply(tag, reply))
     } catch (cause) {
-      const detail = `the reply to ${tag} does not match this client's Schema: ${messageOf(cause)}`
-      return Effect.fail(fromReason(new OutcomeUnknown({ detail })))
+      return Effect.fail(
+        fromReason(new InvalidReply({ command: tag, isApplied: isSuccess(reply), detail: messageOf(cause) }))
+      )
     }
   }
   return (payload?: object, options?: CommandOptions) =>

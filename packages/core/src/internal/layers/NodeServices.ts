@@ -63,6 +63,7 @@ export const toRaftNode = (
     clusterId: node.clusterId(),
     missingBootstrapMembers: node.missingBootstrapMembers(),
     refusals: node.refusals(),
+    ...node.releases.status(),
     commitIndex: node.state().commitIndex,
     appliedIndex: node.appliedIndex(),
     machines: all.map((replica) => ReplicaStatus.describe(node, replica)),

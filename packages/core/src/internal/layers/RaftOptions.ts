@@ -30,6 +30,9 @@ export const schemas = {
   preferredLeader: Schema.optional(NodeId),
   config: Schema.optional(Schema.ObjectKeyword),
   attributes: Schema.optional(Schema.Record(Schema.String, Schema.String)),
+  release: Schema.optional(
+    Schema.String.check(Schema.isPattern(/^[ -~]{1,64}$/, { expected: "1 to 64 printable ASCII characters" }))
+  ),
   exactlyOnce: Schema.optional(Schema.Boolean),
   acceptHistory: Schema.optional(Schema.Boolean)
 } satisfies Record<keyof RaftNode.Options, Schema.Top>
@@ -116,6 +119,7 @@ export const check = (options: Options, isOnDisk = false): Effect.Effect<Checked
       address: options.address ?? addresses.get(nodeId) ?? null,
       config,
       acceptHistory: options.acceptHistory,
+      release: options.release,
       attributes: options.attributes ?? {}
     }
   })

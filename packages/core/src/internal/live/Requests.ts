@@ -1,6 +1,6 @@
 /** Serves the encoded queries and subscriptions of callers from the applied state, after checking their access. */
 import * as CallerHeader from "../model/CallerHeader.ts"
-import type { Subscription } from "../model/Handler.ts"
+import type { Subscribe, Subscription } from "../model/Handler.ts"
 import * as Authorization from "../machine/Authorization.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LiveQueries } from "./LiveQueries.ts"
@@ -23,6 +23,21 @@ export const ask = (
   return asked._tag === stateQuery
     ? RemoteState.firstItem(applied, machine)
     : Versions.answer(machine, applied.current, asked)
+}
+
+/** Refuses a live query that needs another release, so that its client asks another node. */
+export const withExactQueries = (
+  machine: Machine,
+  checkExact: (machine: Machine, kind: "query", bytes: Uint8Array) => Error | undefined,
+  open: Subscribe
+): Subscribe => {
+  if (machine.release === undefined) return open
+  return (bytes, onReady) => {
+    const request = RemoteStreams.request.decode(CallerHeader.split(bytes)?.rest ?? bytes)
+    const mismatch = request._tag === "Answers" ? checkExact(machine, "query", request.query) : undefined
+    if (mismatch !== undefined) throw mismatch
+    return open(bytes, onReady)
+  }
 }
 
 /**

@@ -105,3 +105,9 @@ const ofPayload = (payload: Payload, options?: AST.ParseOptions): BinaryCodec<ob
 
 /** Ignores unknown fields, as a web server does. */
 export const lenient = { ofPayload, ofValue, ofBorrowedValue: ofValue }
+
+/** Refuses a payload with an unknown field, at any depth. */
+export const exact = {
+  ...lenient,
+  ofPayload: (payload: Payload) => ofPayload(payload, { onExcessProperty: "error" })
+}

@@ -47,6 +47,8 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
 
   // --- encoding ---
 
+  /** Only a machine on disk has one. */
+  readonly release: Release | undefined
   /** The codecs for the log and the schedule. They know only this version, because another node may lack the earlier ones. */
   readonly replicated: Readonly<Record<"command" | "job", BinaryCodec<Tagged>>>
   /** Returns a function that adds the constructor defaults to a method's payload, and throws if that is invalid. */
@@ -93,6 +95,13 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   readonly validate: (() => void) | undefined
   /** See {@link intercept}. */
   readonly interceptors: ReadonlyArray<Interceptor>
+}
+
+export interface Release {
+  /** Eight hexadecimal digits for the names and Schemas of all methods and jobs. Handlers do not count. */
+  readonly hash: () => string
+  /** Why well-formed bytes cannot be decoded exactly: an unknown method, an unknown field, or a value that does not fit. */
+  readonly findMismatch: (kind: MethodKind, bytes: Uint8Array) => string | undefined
 }
 
 /** Returns the functions that replace those of a replica's backend. */

@@ -166,6 +166,19 @@ export const RaftStatus = Schema.Struct({
   appliedIndex: LogIndex,
   /** The state machines in this node's list, as of the entries that it has applied. */
   machines: Schema.Array(MachineStatus),
+  /**
+   * The releases of this node and of the members that are connected to it. `hash` stands for the methods and jobs of a SQL
+   * machine, and `label` is the node's option `release`. Nodes with neither are left out.
+   */
+  releases: Schema.optionalKey(
+    Schema.Array(
+      Schema.Struct({
+        nodeId: NodeId,
+        hash: Schema.NullOr(Schema.String),
+        label: Schema.NullOr(Schema.String)
+      })
+    )
+  ),
   lastIndex: LogIndex,
   health: Health,
   /** The latest membership in the log, which is in effect whether it is committed or not. */

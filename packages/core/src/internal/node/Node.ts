@@ -47,6 +47,7 @@ export interface Options {
   readonly address: PeerAddress | null
   readonly config: ResolvedConfig
   readonly acceptHistory?: boolean | undefined
+  readonly release?: string | undefined
   readonly attributes: Readonly<Record<string, string>>
 }
 

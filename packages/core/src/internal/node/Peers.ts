@@ -25,6 +25,7 @@ import * as EngineCheck from "../peers/EngineCheck.ts"
 import * as Handshakes from "../peers/Handshakes.ts"
 import type { Node, Options } from "./Node.ts"
 import * as PeerDirectory from "../peers/PeerDirectory.ts"
+import * as Releases from "../peers/Releases.ts"
 import * as Reasons from "../calls/Reasons.ts"
 import type { Turn } from "./Turn.ts"
 
@@ -36,6 +37,7 @@ export interface Peers {
   /** Forwarded commands, their replies and digests, in order with the losses of connections. */
   readonly inbox: Queue.Dequeue<Received | PeerLost>
   readonly connected: ReadonlySet<NodeId>
+  readonly releases: Releases.Releases
   /** Follows changes of the membership, and logs what the rules have found wrong with a peer or with this log. */
   readonly onTurn: (turn: Turn) => Effect.Effect<void>
 }
@@ -105,10 +107,12 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       reportPeers()
     }
   }
+  const release = Releases.toAttributes(machines, options.release)
   const endpoint = yield* (yield* RaftTransport).open({
     ...node.owner,
     attributes: {
       ...attributes,
+      ...release,
       ...SupportedVersion.toAttributes(machines, node.config),
       ...(node.v8 !== undefined && { [V8Version.attribute]: node.v8 }),
       ...EngineCheck.attributesOf(engine)
@@ -133,6 +137,12 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     handshakes,
     inbox,
     connected,
+    releases: Releases.make({
+      own: release,
+      state: node.state,
+      connected,
+      attributesOf: endpoint.attributesOf
+    }),
     send: (to, message) => {
       tracer.onSend?.(to, message)
       return endpoint.send(to, message)

@@ -21,7 +21,7 @@ import * as Versions from "../machine/Versions.ts"
 type Rejection = CommandTooLarge | InvalidCommand | MachineNotActive | VersionNotActive
 
 /** Returns the proposal with its decoded command, or why it is rejected. */
-export type Check = (proposal: Proposal) => Proposal | Rejection
+type Check = (proposal: Proposal) => Proposal | Rejection
 
 /**
  * A decoded command can take 200 times its bytes, which `maxUncommittedBytes` does not count. So after commands of this size,

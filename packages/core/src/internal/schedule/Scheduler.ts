@@ -10,6 +10,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FiberSet from "effect/FiberSet"
+import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
@@ -36,6 +37,9 @@ export interface SchedulingNode
   ) => Effect.Effect<void>
   readonly status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>
   readonly wallMillis: () => number
+  readonly releases: {
+    readonly checkExact: (machine: Machine, kind: "command" | "job", bytes: Uint8Array) => Error | undefined
+  }
 }
 
 /** A job's handler. It is interrupted when this node no longer leads. */
@@ -67,6 +71,8 @@ const batchSize = 128
 const retryMillis = 100
 const initialBackoffMillis = 1_000
 const maxBackoffMillis = 60_000
+/** How often an item that does not fit this release is looked at again. */
+const misfitRetryMillis = 1_000
 const maxErrorLength = 500
 /** `layerJobs` is built after the node, so a due job may have to wait for it at a start. */
 const handlerGraceMillis = 10_000
@@ -102,10 +108,49 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
     return Effect.andThen(firstItem, Stream.runDrain(terms))
   }
 
+  const warnedNames = new Set<string>()
+
+  /**
+   * Returns the items that this release can run, and puts the others back. Another release may have scheduled them: they wait
+   * for it silently while releases differ, and otherwise with one warning for each name.
+   */
+  const keepFitting = Effect.fnUntraced(function* (queue: DueQueue.DueQueue, items: ReadonlyArray<Item>) {
+    const fitting: Array<Item> = []
+    for (const item of items) {
+      const kind = item.isJob ? "job" : "command"
+      const bytes = payloadOf(item)
+      const mismatch = node.releases.checkExact(machine, kind, bytes)
+      const decoded = Result.try(() => machine[kind].decode(bytes))
+      if (mismatch === undefined && Result.isSuccess(decoded)) fitting.push(item)
+      else queue.retry(item, misfitRetryMillis)
+      if (mismatch !== undefined || Result.isSuccess(decoded)) continue
+      const name = machine.nameItem(item.isJob, bytes)
+      if (warnedNames.has(name)) continue
+      warnedNames.add(name)
+      yield* Effect.logWarning(
+        `${machine.name}: the scheduled ${kind} ${name} (${item.id}) does not fit this release, and stays pending: ` +
+          `${ErrorText.escape(messageOf(decoded.failure))}. Deploy a release that accepts it, or cancel it`
+      )
+    }
+    return fitting
+  })
+
+  const takeDue = (queue: DueQueue.DueQueue, max: number): Effect.Effect<ReadonlyArray<Item>> =>
+    machine.release === undefined
+      ? queue.take(max)
+      : queue.take(max).pipe(
+          Effect.flatMap((items) => keepFitting(queue, items)),
+          Effect.flatMap((items) => (items.length > 0 ? Effect.succeed(items) : takeDue(queue, max)))
+        )
+
+  /** No handler takes such a job, so it waits among the commands for its warning. */
+  const isUnknownJob = (item: Item) =>
+    machine.release !== undefined && !machine.variants.job.has(machine.nameItem(true, payloadOf(item)))
+
   const fireCommands = Effect.gen(function* () {
-    const queue = yield* DueQueue.make(table, logMillis, ({ isJob }) => !isJob)
+    const queue = yield* DueQueue.make(table, logMillis, (item) => !item.isJob || isUnknownJob(item))
     while (true) {
-      const items = yield* queue.take(batchSize)
+      const items = yield* takeDue(queue, batchSize)
       const entries = items.map((item) => toEntry(machine, item.id, payloadOf(item)))
       let hasFailed = false
       yield* node.proposeAll(entries, (_, outcome) => void (hasFailed ||= Exit.isFailure(outcome)))
@@ -117,7 +162,7 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
 
   const warnWithoutHandlers = Effect.gen(function* () {
     if (hasHandlers) return
-    const dueJobs = DueQueue.make(table, logMillis, ({ isJob }) => isJob)
+    const dueJobs = DueQueue.make(table, logMillis, (item) => item.isJob && !isUnknownJob(item))
     yield* Effect.scoped(Effect.flatMap(dueJobs, (queue) => queue.take(1)))
     yield* Effect.sleep(handlerGraceMillis)
     if (!hasHandlers)
@@ -158,7 +203,7 @@ export const make = (node: SchedulingNode, machine: Machine, table: ScheduleTabl
     while (true) {
       // The permit first, so that a job that is cancelled while it waits does not begin.
       yield* permits.take(1)
-      const item = (yield* queue.take(1))[0]!
+      const item = (yield* takeDue(queue, 1))[0]!
       const run = Effect.matchCauseEffect(attempt(item), {
         onSuccess: () => remove(item),
         onFailure: (cause) => onFailure(queue, name, item, cause)

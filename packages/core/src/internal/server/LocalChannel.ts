@@ -50,6 +50,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
       ),
     follow: (query, caller) => follow(replica.liveQueries(), local, query, caller),
     view: replica.view,
+    releasesDiffer: node.releases.differ,
     outdated: node.untilOutdated
   }
   return {

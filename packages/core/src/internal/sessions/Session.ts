@@ -473,6 +473,7 @@ const isTransient = ({ reason }: RaftError): boolean =>
   reason._tag === "OutcomeUnknown" ||
   reason._tag === "NotLeader" ||
   reason._tag === "NoLeader" ||
+  reason._tag === "ReleaseMismatch" ||
   // With `maxSessionReplies`, the command has already waited for room.
   (reason._tag === "Overloaded" && reason.bound !== "maxSessionReplies") ||
   // The nodes may be starting.

@@ -60,6 +60,8 @@ export const Status = Schema.Struct({
   health: RaftNode.Health,
   /** The state machines, each with its version and its schedule. The `key` and `lastError` of its items, and the `error` of a failed upgrade, are always `null` here. */
   machines: Schema.Array(RaftNode.MachineStatus),
+  /** The releases of this node and of the members that are connected to it. */
+  releases: RaftNode.RaftStatus.fields.releases,
   members: Schema.Array(Member)
 }).annotate({ identifier: "Status" })
 export type Status = typeof Status.Type
