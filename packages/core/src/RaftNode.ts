@@ -31,6 +31,7 @@ import type { Committed } from "./internal/replica/CommittedCommands.ts"
 import type { ClientListener, RaftClientService } from "./internal/ports/RaftClientTransport.ts"
 import type { StorageError } from "./internal/ports/RaftStorage.ts"
 import type { TransportError } from "./internal/ports/RaftTransport.ts"
+import type { Tagged } from "./internal/model/Handler.ts"
 import type { Scheduler } from "./internal/schedule/Scheduler.ts"
 import type { MachineService } from "./internal/node/RunningNode.ts"
 
@@ -276,17 +277,26 @@ export interface MachineNode<State, Command> {
   /**
    * Appends a command to the leader's log and returns its position at once: `Start` in the MIT 6.824 labs. It may not be
    * on any disk yet, and `committed` may show another command at its index. Fails with `NotLeader` on other nodes and
-   * during a leadership transfer.
+   * during a leadership transfer. A SQL machine's command may be evaluated more than once, so its position is returned only
+   * when it is applied.
    */
   readonly submit: (command: Command) => Effect.Effect<EntryId, RaftError>
 
   /**
    * The committed commands from a log index on, in order, and then each new one: `applyCh` in the labs. Fails with
    * `Compacted` if the log no longer has the next one, and like `RaftNode.outdated`. A command whose Schemas have changed
-   * since its version has that version in its tag, such as "Hold@0".
+   * since its version has that version in its tag, such as "Hold@0". Of a SQL machine's command the log has only name and caller.
    */
-  readonly committed: (options: { readonly from: number }) => Stream.Stream<Committed<Command>, RaftError>
+  readonly committed: (options: {
+    readonly from: number
+  }) => Stream.Stream<Committed<Logged<State, Command>>, RaftError>
 
   /** @internal For `layerJobs`. */
   readonly "~runJobs": Scheduler["runJobs"]
 }
+
+/** What the log has of a command. The type of a state whose commands are evaluated has the key `~evaluated`. */
+type Logged<State, Command> =
+  Required<State> extends { readonly "~evaluated": true }
+    ? { readonly _tag: Command extends Tagged ? Command["_tag"] : never } & Pick<Tagged, "~caller">
+    : Command

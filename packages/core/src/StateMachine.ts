@@ -49,7 +49,13 @@ export type {
   SuccessAt
 } from "./internal/machine/Definition.ts"
 export { hasLeaseEnded, leaseRemainingMillis } from "./internal/model/ApplyMeta.ts"
-export type { ApplyMeta, CommandMeta, LeaseTime, ScheduleOptions } from "./internal/model/ApplyMeta.ts"
+export type {
+  ApplyMeta,
+  CommandMeta,
+  EvaluationMeta,
+  LeaseTime,
+  ScheduleOptions
+} from "./internal/model/ApplyMeta.ts"
 export { CommandDefect } from "./internal/model/Handler.ts"
 export { ofBytes as digestOf } from "./internal/model/StateDigest.ts"
 

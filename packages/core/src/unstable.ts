@@ -14,6 +14,7 @@ export * as NodeState from "./internal/consensus/NodeState.ts"
 export * as Quorum from "./internal/consensus/Quorum.ts"
 export * as RaftLog from "./internal/consensus/RaftLog.ts"
 export * as Transition from "./internal/consensus/Transition.ts"
+export * as EvaluatedCommand from "./internal/evaluation/EvaluatedCommand.ts"
 export * as JsonCall from "./internal/http/JsonCall.ts"
 export * as HandlerChecks from "./internal/machine/HandlerChecks.ts"
 export { intercept, type Machine } from "./internal/machine/Machine.ts"
@@ -34,6 +35,7 @@ export {
   isShortage,
   MissingReply,
   restoreFrom,
+  stale,
   type Tagged
 } from "./internal/model/Handler.ts"
 export * as Membership from "./internal/model/Membership.ts"
@@ -56,7 +58,8 @@ export { PriorityQueue } from "./internal/model/PriorityQueue.ts"
 export { Replicas } from "./internal/replica/Replicas.ts"
 export * as Replica from "./internal/replica/Replica.ts"
 export { encodeReply } from "./internal/replica/Replica.ts"
-export { nextItemNumber, toItemId } from "./internal/schedule/Planner.ts"
+export { moveItemId, nextItemNumber, toItemId } from "./internal/schedule/Planner.ts"
+export { payloadOf as payloadOfItem } from "./internal/schedule/ScheduleTable.ts"
 export * as ScheduleEntry from "./internal/schedule/ScheduleEntry.ts"
 export {
   isProposalRequest,

@@ -5,7 +5,10 @@
  * A node with a directory keeps the database in a file there; tests keep it in memory. A node needs Node 24.16 or a later 24,
  * or 26.1 or later, while a remote client runs anywhere.
  *
- * Every node runs every command, so SQL must be deterministic. In a command or migration, `'now'`, `CURRENT_TIMESTAMP`
+ * Only the leader runs the handler of a command, and the log gets the statements that it wrote. A handler may run more than
+ * once, and takes effect once. It is synchronous and does no I/O, but it may read the clock, random numbers and settings.
+ *
+ * Every node replays those statements, so SQL must be deterministic. In a command or migration, `'now'`, `CURRENT_TIMESTAMP`
  * and `random()` come from the log entry, and are predictable. A query has the time of its node, unless it is followed, and
  * no random values. SQL whose result could differ between nodes is refused, with a message that names the alternative. A
  * recursive CTE fails beyond 1,000,000 rows.
@@ -151,7 +154,8 @@ export const Service =
         CN,
         | StateMachine.Items<JN, JP>
         | StateMachine.Inherited<Previous, "command", CN | Without>
-        | StateMachine.Inherited<Previous, "job", JN | Without>
+        | StateMachine.Inherited<Previous, "job", JN | Without>,
+        "Disk"
       >
       /** As in `StateMachine.Service`. */
       readonly jobs?: StateMachine.Jobs<JN, JP>

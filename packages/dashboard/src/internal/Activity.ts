@@ -88,9 +88,11 @@ function toReadable(this: Readonly<Record<string, unknown>>, key: string, value:
 
 const readPayload = ({ machine, node }: MachineService, index: number): string | null => {
   try {
-    const command = CommittedCommands.at(node, machine.command.decode, index, maxPayloadBytes)
+    const command = CommittedCommands.at(node, machine, index, maxPayloadBytes)
     if (command === undefined) return null
-    const { _tag, "~caller": _caller, ...payload } = command
+    const { _tag, "~caller": caller, ...rest } = command
+    // The log has no payload of an evaluated command.
+    const payload = machine.kind === "Disk" ? { caller: caller?.id } : rest
     const fields = Object.entries(JSON.parse(JSON.stringify(payload, toReadable)) as object)
     // Sorted, because a decoder returns the fields in any order.
     const text = fields

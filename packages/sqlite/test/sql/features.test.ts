@@ -153,7 +153,8 @@ describe("a function of the machine", () => {
     commands: {
       Add: {
         apply: (sql) => {
-          sql.run`INSERT INTO words VALUES (reverse('ab'))`
+          const { text } = sql.get<{ text: string }>`SELECT reverse('ab') AS text`!
+          sql.run`INSERT INTO words VALUES (${text})`
         }
       }
     }

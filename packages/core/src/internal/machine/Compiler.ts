@@ -8,7 +8,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import { fromReason, QuotaExceeded, VersionNotActive } from "../../RaftError.ts"
-import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { HandlerMeta } from "../model/ApplyMeta.ts"
 import * as MachineId from "../model/MachineId.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
@@ -203,11 +203,12 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
         ...(previous?.signatures() ?? Array.from({ length: version }, () => null)),
         toSignature(definition, version)
       ]),
-    kind: onDisk === undefined ? "Memory" : "Disk",
+    kind: onDisk?.evaluation === undefined ? "Memory" : "Disk",
     hasSchema: structure === undefined,
     hasMemoryQuota: hasMemoryQuota(definition),
     onDisk,
     migrations: onDisk?.migrations,
+    evaluation: onDisk?.evaluation,
     usedBytes: onDisk?.usedBytes,
     scrub: onDisk?.scrub,
     validate: structure?.validate,
@@ -219,7 +220,7 @@ const hasMemoryQuota = ({ state }: AnyDefinition): boolean =>
   isSchema(state) || (state.onDisk === undefined && state.hasOwnQuota !== true)
 
 /** Returns the `meta` for a command while the alarm is raised, or throws. Only a state on disk can tell whether it has grown. */
-const admitOverQuota = (definition: AnyDefinition, command: string, meta: ApplyMeta): ApplyMeta => {
+const admitOverQuota = (definition: AnyDefinition, command: string, meta: HandlerMeta): HandlerMeta => {
   if (definition.commands[command]!.freesSpace === true) return { ...meta, overQuota: "Allow" }
   if (hasMemoryQuota(definition)) throw new QuotaExceeded({ resource: "memory" })
   return meta

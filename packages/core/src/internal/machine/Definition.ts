@@ -8,7 +8,7 @@ import type * as Stream from "effect/Stream"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import type { OnDisk } from "../../OnDisk.ts"
 import type { RaftError } from "../../RaftError.ts"
-import type { CommandMeta } from "../model/ApplyMeta.ts"
+import type { CommandMeta, EvaluationMeta } from "../model/ApplyMeta.ts"
 import type { Restoration, SnapshotOrigin } from "../model/Handler.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
 
@@ -272,12 +272,18 @@ export type Commands<
   E,
   Out,
   Names extends string,
-  Item extends { readonly _tag: string }
+  Item extends { readonly _tag: string },
+  Kind extends "Memory" | "Disk" = "Memory"
 > = Record<Names, unknown> &
   Payloads<P> &
   Successes<A> &
   Errors<E> &
-  Appliers<State, P, A, Out, NoInfer<CommandMeta<Items<Names, P> | Item>>>
+  Appliers<State, P, A, Out, NoInfer<MetaByKind<Items<Names, P> | Item>[Kind]>>
+
+interface MetaByKind<Item extends { readonly _tag: string }> {
+  readonly Memory: CommandMeta<Item>
+  readonly Disk: EvaluationMeta<Item>
+}
 
 /**
  * The same for its `jobs`.

@@ -34,6 +34,9 @@ export const withChecks = (
   backend: StateBackend,
   { isImmutable, machineName, onChecked, onViolation }: Options
 ): Pick<StateBackend, "execute" | "upgrade"> => {
+  // An evaluated handler runs only on the leader, so it need not be deterministic.
+  if (backend.stateName !== undefined) return { execute: backend.execute, upgrade: backend.upgrade }
+
   const runDeterministic = <A>(handler: string, handle: () => A): A => {
     const sources: Array<Nondeterminism.Source> = []
     const before = backend.applied.current

@@ -6,7 +6,7 @@ import * as Schema from "effect/Schema"
 import type { Caller } from "../../Caller.ts"
 import type { CertificateRole } from "../../CertificateRole.ts"
 import type { AccessDenied } from "../../RaftError.ts"
-import type { ApplyMeta } from "../model/ApplyMeta.ts"
+import type { HandlerMeta } from "../model/ApplyMeta.ts"
 import type { Tagged, CommandResult, Exit, Subscription } from "../model/Handler.ts"
 import type { AnyStruct, MethodCodecs, Cursor, PlainSchema, Structure } from "./Definition.ts"
 import type { BinaryCodec } from "../../BinaryCodec.ts"
@@ -38,7 +38,7 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   readonly runHandler: (
     state: unknown,
     command: Tagged,
-    meta: ApplyMeta
+    meta: HandlerMeta
   ) => { readonly state: unknown; readonly result: CommandResult }
   /** Runs a query, and encodes the answer for a client that has asked with `askedTag`. */
   readonly runQuery: (state: unknown, query: Tagged, askedTag: string) => Uint8Array
@@ -89,6 +89,8 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   /** Opens the files in which a node with a directory keeps the state. The simulator replaces them, for either `kind`. */
   readonly onDisk: OnDisk<unknown> | undefined
   readonly migrations: Migrations<unknown> | undefined
+  /** Present if the `kind` is "Disk". */
+  readonly evaluation: OnDisk<unknown>["evaluation"]
   readonly usedBytes: OnDisk<unknown>["usedBytes"] | undefined
   readonly scrub: OnDisk<unknown>["scrub"] | undefined
   /** Throws if this process cannot run the machine. A node calls it before it starts. */
@@ -162,7 +164,7 @@ interface AnyCommand extends AnySchemas {
   readonly apply: (
     state: unknown,
     payload: object,
-    meta: ApplyMeta
+    meta: HandlerMeta
   ) => { readonly state?: unknown; readonly success?: unknown; readonly error?: unknown }
 }
 

@@ -2,9 +2,11 @@
  * What differs between a state in memory and a state on disk: how an entry changes it, and how it is saved. A `Replica` does
  * everything else. The implementations are `replica/MemoryBackend.ts` and `replica/DiskBackend.ts`.
  */
+import type { MutableRef } from "effect/MutableRef"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { CommandResult, Restoration, SnapshotOrigin, Tagged } from "../model/Handler.ts"
+import type { StateName } from "../model/Snapshot.ts"
 import type * as StateDigest from "../model/StateDigest.ts"
 
 /** All functions are synchronous. A `CommandDefect` fails one command, and any other exception stops the node. */
@@ -13,9 +15,13 @@ export interface StateBackend {
   readonly applied: AppliedState
   /** Called before every entry of the log, also of other machines. `isPresent`: the machine was created, and not removed. */
   readonly beforeEntry?: (from: LogClock, to: LogClock, isPresent: boolean) => void
+  /** Present if commands are evaluated. It changes with all that a handler can see. */
+  readonly stateName?: MutableRef<StateName>
+  /** Whether the command of an entry was not evaluated on this state, and so must not be executed. */
+  readonly isStale?: (bytes: Uint8Array, clock: LogClock) => boolean
   /** Decodes the command of an entry. `proposed` is what this node has decoded when it checked the proposal. */
   readonly decode: (bytes: Uint8Array, proposed?: Tagged) => Tagged
-  /** Changes the state by one command. */
+  /** Changes the state by one command: runs its handler, or replays what that has done on the leader. */
   readonly execute: (command: Tagged, meta: ApplyMeta) => CommandResult
   /**
    * Migrates the state to a later version, by the `Upgrade` entry with this `payload`. Returns the reason if that has failed

@@ -83,6 +83,21 @@ export interface CommandMeta<
   readonly cancel: (key: string) => void
 }
 
+/**
+ * The third argument of `apply` for a state on disk, as in a `SqlMachine`. The leader runs that handler before the command is in
+ * the log, so there is no index or term yet, and the times are those of the evaluation.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export type EvaluationMeta<Item extends { readonly _tag: string } = { readonly _tag: string }> = Omit<
+  CommandMeta<Item>,
+  "index" | "term" | "machineVersion"
+>
+
+/** What the handlers of both kinds of state get. */
+export type HandlerMeta = LeaseTime & Pick<ApplyMeta, "overQuota">
+
 /** How long after the start of a term no lease expires, so that clients can find the new leader and renew. */
 const leaseGraceMillis = 2_000
 

@@ -39,7 +39,15 @@ export interface CommandResult extends Exit {
   readonly tag: string
   /** The version whose handler returned it, and whose Schemas encode it. */
   readonly version: number
+  /** The reply of an evaluated command, as the leader has encoded it. Then `value` only describes an error. */
+  readonly encoded?: Uint8Array
 }
+
+/** The result of an entry that was evaluated on another state. It has had no effect, and no caller sees it. */
+export const stale = { _tag: "Stale" } as const
+
+/** The first four bytes of an evaluated command, "~ev~". No method has this hash. */
+export const evaluatedMarker = 0x7e76657e
 
 /**
  * Opens a {@link Subscription}. `onReady` says that `next` may return an item again. It returns immediately and may be

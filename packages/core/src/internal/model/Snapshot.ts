@@ -14,6 +14,16 @@ import { Term } from "./Term.ts"
  */
 export const SnapshotId = Schema.String.check(Schema.isPattern(/^[A-Za-z0-9._-]{1,100}$/))
 
+/**
+ * Names the contents of a state on disk, so that an entry can say what it was evaluated on. After a command it is the term of
+ * the leader that has evaluated it, and a count of that leader. No name is used for two states.
+ */
+const StateName = Schema.Tuple([Schema.Natural, Schema.Natural])
+export type StateName = typeof StateName.Type
+
+/** The name after an entry that changes the state without an evaluation: a migration or an alarm. No leader has term 0. */
+export const nameStateAt = (index: number): StateName => [0, index]
+
 /** One state machine in a snapshot. Its bytes are the sessions, the schedule, and then the state. */
 export const Section = Schema.Struct({
   name: Schema.String,
@@ -24,6 +34,8 @@ export const Section = Schema.Struct({
   isFull: Schema.optionalKey(Schema.Boolean),
   /** The hash of that version's Schemas, so that a backup is not read with other ones. Absent for an imported state. */
   signatureHash: Schema.optionalKey(Schema.Natural),
+  /** Only for a state on disk. */
+  stateName: Schema.optionalKey(StateName),
   sessionBytes: Schema.Natural,
   scheduleBytes: Schema.Natural
 })

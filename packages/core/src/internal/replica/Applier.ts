@@ -20,7 +20,7 @@ import * as RaftLog from "../consensus/RaftLog.ts"
 import { until } from "../model/Condition.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { CommandResult } from "../model/Handler.ts"
+import { type CommandResult, stale } from "../model/Handler.ts"
 import * as TimeSlice from "../model/TimeSlice.ts"
 import type { SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
@@ -100,7 +100,7 @@ export class Applier {
   readonly restoredIndex = (): LogIndex.LogIndex => this.restored
 
   /**
-   * Whether the state machine applied the command of the entry at `index`. `false` for a failed command, a retry, a
+   * Whether the state machine applied the command of the entry at `index`. `false` for a failed command, a stale one, a retry, a
    * session that had expired, and an item that was no longer in the schedule. For a session entry, `index` must be after `restoredIndex`.
    */
   readonly tookEffect = (index: LogIndex.LogIndex): boolean => !this.notApplied.has(index)
@@ -300,6 +300,7 @@ const findFailure = ({ index, kind }: LogEntry.LogEntry, reply: unknown): Comman
 }
 
 const hasAppliedCommand = ({ kind }: LogEntry.LogEntry, reply: unknown): boolean => {
+  if (reply === stale) return false
   if (kind === "Session") return SessionRecord.hasAppliedCommand(reply as SessionRecord.SessionAnswer)
   if (reply instanceof CommandFailed) return reply.isApplied
   return kind !== "Schedule" || reply !== undefined

@@ -12,9 +12,10 @@ import * as RaftLog from "../consensus/RaftLog.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import type { MachineId } from "../model/MachineId.ts"
+import * as EvaluatedCommand from "../evaluation/EvaluatedCommand.ts"
+import type { Machine } from "../machine/Machine.ts"
+import type { Tagged } from "../model/Handler.ts"
 import type { SessionId } from "../model/SessionId.ts"
-import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { Applier } from "./Applier.ts"
 
@@ -36,11 +37,11 @@ interface AppliedLog extends Pick<Applier, "appliedIndex" | "restoredIndex" | "t
 const pullSize = 512
 
 /** The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was compacted. */
-export const from = <Command>(
+export const from = (
   node: AppliedLog,
-  machine: { readonly id: MachineId; readonly command: { readonly decode: (bytes: Uint8Array) => Command } },
+  machine: Machine,
   first: LogIndex.LogIndex
-): Stream.Stream<Committed<Command>, RaftError> =>
+): Stream.Stream<Committed<Tagged>, RaftError> =>
   Stream.unfold(
     LogIndex.max(first, LogIndex.plus(LogIndex.zero, 1)),
     Effect.fnUntraced(function* (next: LogIndex.LogIndex) {
@@ -51,15 +52,14 @@ export const from = <Command>(
         return yield* fromReason(new Compacted({ requested: next, firstHeld }))
       }
       const last = LogIndex.min(node.appliedIndex(), LogIndex.plus(next, pullSize - 1))
-      const commands: Array<Committed<Command>> = []
+      const commands: Array<Committed<Tagged>> = []
       for (const block of RaftLog.blocksBetween(log, next, last)) {
         for (const entry of LogEntry.entries(block)) {
-          const command =
-            entry.machine === machine.id ? toCommitted(entry, machine.command.decode) : undefined
+          const command = entry.machine === machine.id ? toCommitted(entry, machine) : undefined
           if (command === undefined) continue
           const restored = node.restoredIndex()
-          // A snapshot contains the final state of the sessions and the schedule, but not which earlier entries were repetitions.
-          if (entry.kind !== "Command" && entry.index <= restored) {
+          // A snapshot contains the final state of the sessions and the schedule, but not which earlier entries were repetitions or stale.
+          if ((entry.kind !== "Command" || machine.kind === "Disk") && entry.index <= restored) {
             if (commands.length > 0) return [commands, entry.index] as const
             return yield* fromReason(
               new Compacted({ requested: entry.index, firstHeld: LogIndex.plus(restored, 1) })
@@ -73,30 +73,30 @@ export const from = <Command>(
   ).pipe(Stream.flattenIterable)
 
 /** The command of an applied entry; `undefined` if the log no longer has the entry, or it is larger than `maxBytes`. */
-export const at = <Command>(
+export const at = (
   node: Pick<AppliedLog, "state">,
-  decodeCommand: (payload: Uint8Array) => Command,
+  machine: Machine,
   index: number,
   maxBytes: number
-): Command | undefined => {
+): Tagged | undefined => {
   const { log } = node.state()
   const entry = index > log.base.index ? RaftLog.entryAt(log, LogIndex.LogIndex.make(index)) : undefined
-  return entry && entry.payload.byteLength <= maxBytes
-    ? toCommitted(entry, decodeCommand)?.command
-    : undefined
+  return entry && entry.payload.byteLength <= maxBytes ? toCommitted(entry, machine)?.command : undefined
 }
 
 /** The command of an entry, copied out of the log's memory; `undefined` if the entry has none. */
-const toCommitted = <Command>(
-  { index, kind, payload, term, timestampMillis }: LogEntry.LogEntry,
-  decodeCommand: (payload: Uint8Array) => Command
-): Committed<Command> | undefined => {
-  const bytes =
-    kind === "Command" ? payload : kind === "Schedule" ? ScheduleEntry.decode(payload).command : undefined
-  if (bytes !== undefined)
-    return { index, term, timestampMillis, command: decodeCommand(new Uint8Array(bytes)) }
-  const record = kind === "Session" ? SessionRecord.decode(payload) : undefined
-  if (record?._tag !== "Command") return undefined
-  const session = { ...record.session, sequence: record.sequence }
-  return { index, term, timestampMillis, command: decodeCommand(new Uint8Array(record.command)), session }
+const toCommitted = (entry: LogEntry.LogEntry, machine: Machine): Committed<Tagged> | undefined => {
+  const { index, kind, payload, term, timestampMillis } = entry
+  const bytes = EvaluatedCommand.findCommand(entry)
+  const command = bytes && decodeCommand(machine, bytes)
+  if (command === undefined) return undefined
+  if (kind !== "Session") return { index, term, timestampMillis, command }
+  const { sequence, session } = SessionRecord.decode(payload) as SessionRecord.Command
+  return { index, term, timestampMillis, command, session: { ...session, sequence } }
+}
+
+const decodeCommand = (machine: Machine, bytes: Uint8Array): Tagged | undefined => {
+  if (machine.kind === "Memory") return machine.command.decode(new Uint8Array(bytes))
+  const evaluated = EvaluatedCommand.decode(bytes)
+  return evaluated && EvaluatedCommand.toNameAndCaller(evaluated)
 }

@@ -1,5 +1,5 @@
 /**
- * A state on disk, such as a SQL database. Its commands run like those of a `Structure` in memory. But scripts from the log
+ * A state on disk, such as a SQL database. The leader evaluates its commands, and all nodes replay them. Scripts from the log
  * migrate it in place, it is scrubbed, and its files take the place of its snapshots.
  */
 import { constVoid } from "effect/Function"
@@ -8,10 +8,12 @@ import type { StateBackend } from "../machine/StateBackend.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { CommandDefect } from "../model/Handler.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import * as Replay from "../evaluation/Replay.ts"
+import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
 
 /** Without {@link inFiles}, as in a node without a directory, the state's `Structure` takes and restores the snapshots. */
-export const make = (machine: Machine): StateBackend => {
+export const make = (machine: Machine, schedule: ScheduleTable): StateBackend => {
   const { migrations, scrub } = machine
   const structure = MemoryBackend.make(machine)
   const { applied } = structure
@@ -36,6 +38,7 @@ export const make = (machine: Machine): StateBackend => {
 
   return {
     ...structure,
+    ...Replay.make(machine.evaluation!, applied, schedule),
     beforeEntry: (from, to, isPresent) => {
       if (isPresent && scrubStep(from) !== scrubStep(to)) scrub?.(applied.current.state)
     },

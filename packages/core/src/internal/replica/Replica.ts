@@ -7,6 +7,7 @@
  */
 import type * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
+import * as MutableRef from "effect/MutableRef"
 import { CommandFailed, messageOf, MachineNotActive } from "../../RaftError.ts"
 import type { Applied } from "../calls/Proposals.ts"
 import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
@@ -20,11 +21,12 @@ import {
   type CommandResult,
   MissingReply,
   type Restoration,
+  stale,
   type Subscribe,
   type Tagged
 } from "../model/Handler.ts"
 import * as Signature from "../model/Signature.ts"
-import type { Section } from "../model/Snapshot.ts"
+import { nameStateAt, type Section, type StateName } from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
@@ -62,6 +64,9 @@ export const describeFailure = ({ machine, version }: Replica, failure: UpgradeF
 export interface Replica {
   readonly machine: Machine
   readonly schedule: ScheduleTable
+  readonly sessions: Pick<SessionTable, "isSettled">
+  /** Only a state on disk has one. */
+  readonly stateName: () => StateName | undefined
   /** "Absent" until the first entry of this machine is applied. */
   readonly lifecycle: () => "Absent" | "Present" | "Removed"
   /** The error for a read after the machine was removed. */
@@ -84,7 +89,7 @@ export interface Replica {
   readonly advance: (from: LogClock, to: LogClock) => void
   /**
    * Applies an entry of this machine. Returns the state machine's reply or `CommandFailed` for a command, a `SessionAnswer` for
-   * a session's entry, `true` if it has removed an item of the schedule, and otherwise `undefined`.
+   * a session's entry, `true` if it has removed an item of the schedule, `stale`, and otherwise `undefined`.
    * `decoded` is the entry's command, if the newest version has decoded it.
    */
   readonly applyEntry: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => unknown
@@ -111,8 +116,12 @@ export interface Replica {
 type Files = { readonly state: unknown }
 
 /** A machine's initial state, or the one in its open `files`. */
-export const makeBackend = (machine: Machine, files?: Files): StateBackend => {
-  const backend = machine.kind === "Disk" ? DiskBackend.make(machine) : MemoryBackend.make(machine)
+export const makeBackend = (
+  machine: Machine,
+  files?: Files,
+  schedule = new ScheduleTable()
+): StateBackend => {
+  const backend = machine.kind === "Disk" ? DiskBackend.make(machine, schedule) : MemoryBackend.make(machine)
   const intercepted = machine.interceptors.reduce(applyInterceptor, backend)
   return files === undefined ? intercepted : DiskBackend.inFiles(intercepted, files.state)
 }
@@ -123,10 +132,10 @@ const applyInterceptor = (backend: StateBackend, interceptor: Interceptor): Stat
 })
 
 export const make = (machine: Machine, files?: Files): Replica => {
-  let backend = makeBackend(machine, files)
+  const schedule = new ScheduleTable()
+  let backend = makeBackend(machine, files, schedule)
   let liveQueries = LiveQueries.make(machine, backend.applied)
   const sessions = new SessionTable()
-  const schedule = new ScheduleTable()
   const planner = new Planner(machine, schedule)
   let version = machine.firstVersion
   let upgradeIndex: LogIndex | undefined
@@ -137,6 +146,10 @@ export const make = (machine: Machine, files?: Files): Replica => {
   const setFull = (isRaised: boolean): void => {
     isFull = isRaised
     if (isRaised) firstAlarm.openUnsafe()
+  }
+
+  const renameState = (name: StateName): void => {
+    if (backend.stateName !== undefined) MutableRef.set(backend.stateName, name)
   }
 
   const toMeta = ({
@@ -200,11 +213,16 @@ export const make = (machine: Machine, files?: Files): Replica => {
   }
 
   /** Applies the entry of a session. Its command runs only if the session table has not seen it before. */
-  const applyOnce = (payload: Uint8Array, meta: ApplyMeta, decoded: Tagged | undefined): SessionAnswer => {
+  const applyOnce = (
+    payload: Uint8Array,
+    meta: ApplyMeta,
+    decoded: Tagged | undefined
+  ): SessionAnswer | typeof stale => {
     const record = SessionRecord.decode(payload)
     const verdict = sessions.admit(record, meta)
     if (verdict !== undefined) return verdict
     const admitted = record as SessionRecord.Command
+    if (backend.isStale?.(admitted.command, meta)) return stale
     const result = applyCommand(admitted.command, meta, decoded)
     const reply = result instanceof CommandFailed ? result : encodeReply(machine, meta.index, result)
     return sessions.recordReply(admitted, meta, reply)
@@ -213,15 +231,17 @@ export const make = (machine: Machine, files?: Files): Replica => {
   /** The item may be gone: it was fired, cancelled or replaced since the leader has proposed this entry. */
   const applyScheduled = (
     payload: Uint8Array,
-    meta: ApplyMeta
-  ): CommandResult | CommandFailed | true | undefined => {
+    meta: ApplyMeta,
+    decoded: Tagged | undefined
+  ): CommandResult | CommandFailed | typeof stale | true | undefined => {
     const { command, id } = ScheduleEntry.decode(payload)
     const item = schedule.get(id)
     // The leader only estimates the timestamp of its entry. If that is too early, it proposes another one.
     if (item === undefined || (command !== undefined && meta.timestampMillis < item.dueMillis))
       return undefined
+    if (command !== undefined && backend.isStale?.(command, meta)) return stale
     schedule.remove(item)
-    return command === undefined ? true : applyCommand(command, meta, undefined, "Allow")
+    return command === undefined ? true : applyCommand(command, meta, decoded, "Allow")
   }
 
   const removedMessage = `the state machine ${machine.name} was removed`
@@ -231,6 +251,8 @@ export const make = (machine: Machine, files?: Files): Replica => {
     schedule,
     upgradeFailure: undefined,
     onCommand: undefined,
+    sessions,
+    stateName: () => backend.stateName?.current,
     lifecycle: () => lifecycle,
     checkRemoved: () =>
       lifecycle === "Removed"
@@ -257,14 +279,16 @@ export const make = (machine: Machine, files?: Files): Replica => {
       lifecycle = "Present"
       switch (kind) {
         case "Command":
-          return applyCommand(payload, toMeta(clock), decoded)
+          return backend.isStale?.(payload, clock) ? stale : applyCommand(payload, toMeta(clock), decoded)
         case "Session":
           return applyOnce(payload, toMeta(clock), decoded)
         case "Schedule":
-          return applyScheduled(payload, toMeta(clock))
+          return applyScheduled(payload, toMeta(clock), decoded)
         case "Upgrade":
+          renameState(nameStateAt(index))
           return upgrade(clock, UpgradeEntry.fromPayload(payload), payload)
         case "Alarm":
+          renameState(nameStateAt(index))
           setFull(payload[0] === 1)
           return undefined
         case "Check":
@@ -320,6 +344,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           version,
           ...(upgradeIndex !== undefined && { upgradeIndex }),
           ...(isFull && { isFull }),
+          ...(backend.stateName && { stateName: backend.stateName.current }),
           signatureHash: Signature.hash(machine.signatures()[version]!),
           sessionBytes: tables[0].byteLength,
           scheduleBytes: tables[1].byteLength
@@ -360,6 +385,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           restoration.finish()
           version = to
           setFull(section.isFull === true)
+          renameState(section.stateName ?? nameStateAt(0))
           upgradeIndex = section.upgradeIndex
           lifecycle = "Present"
         }
@@ -375,6 +401,7 @@ export const encodeReply = (
   index: LogIndex,
   result: CommandResult
 ): Uint8Array | CommandFailed => {
+  if (result.encoded !== undefined) return result.encoded
   try {
     const author = result.version === machine.version ? machine : Versions.at(machine, result.version)
     return author.encodeReply(result)

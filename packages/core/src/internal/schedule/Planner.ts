@@ -36,20 +36,26 @@ export const nextItemNumber = (counts: Map<number, number>, name: string): numbe
 export const toItemId = (meta: Pick<ApplyMeta, "index" | "timestampMillis">, itemNumber: number): string =>
   [meta.timestampMillis, meta.index, itemNumber].map((part) => part.toString(36)).join("-")
 
+/** The id of an evaluated item, once the entry of its command is known. */
+export const moveItemId = (id: string, entry: Pick<ApplyMeta, "index" | "timestampMillis">): string =>
+  toItemId(entry, Number.parseInt(id.slice(id.lastIndexOf("-") + 1), 36))
+
+export type PlannedTable = Pick<ScheduleTable, "add" | "bytes" | "cancel" | "withKey">
+
 export class Planner {
   private readonly machine: Machine
-  private readonly table: ScheduleTable
+  private readonly table: PlannedTable
   /** The command whose handler runs. */
   private meta: ApplyMeta | undefined
   /** Its new items, and the keys that it has cancelled, in the order of the calls. */
-  private steps: Array<Item | string> = []
+  steps: Array<Item | string> = []
   /** The size of the item that each of its keys has after these steps. */
   private readonly bytesByKey = new Map<string, number>()
   private addedBytes = 0
   /** See {@link nextItemNumber}. */
   private counts: Map<number, number> | undefined
 
-  constructor(machine: Machine, table: ScheduleTable) {
+  constructor(machine: Machine, table: PlannedTable) {
     this.machine = machine
     this.table = table
   }
@@ -68,7 +74,7 @@ export class Planner {
     this.addedBytes = 0
     if (!hasSucceeded) return
     for (const step of steps) {
-      if (typeof step === "string") table.remove(table.withKey(step))
+      if (typeof step === "string") table.cancel(step)
       else table.add(step)
     }
   }

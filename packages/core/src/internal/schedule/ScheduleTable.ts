@@ -58,7 +58,7 @@ export const makeItem = (fields: ItemFields, payload: Uint8Array): Item => {
 export const payloadOf = ({ record }: Item): Uint8Array =>
   record.subarray(headBytes + record[13]! + record[14]! + 256 * record[15]!)
 
-const decodeItems = (section: Uint8Array): Iterable<Item> => {
+export const decodeItems = (section: Uint8Array): Iterable<Item> => {
   const view = new DataView(section.buffer, section.byteOffset, section.byteLength)
   const items = new Map<string, Item>()
   for (let at = 0; at < section.byteLength;) {
@@ -118,6 +118,10 @@ export class ScheduleTable {
     this.byId.set(item.id, item)
     this.bytes += item.record.byteLength
     for (const listener of this.listeners) listener(item)
+  }
+
+  cancel(key: string): void {
+    this.remove(this.byKey.get(key))
   }
 
   remove(item: Item | undefined): void {

@@ -106,6 +106,15 @@ export class SessionTable {
     return record._tag === "Command" ? findVerdict(session, record, at, this.bytes) : { _tag: "Done" }
   }
 
+  /** Whether a command can never run, whatever else is applied before it: a duplicate, or one whose session or term is over. */
+  isSettled(record: SessionRecord.SessionRecord & SessionRecord.Command, at: ApplyMeta): boolean {
+    const { index, term } = record.session
+    const session = this.sessions.get(index)
+    if (session?.id.term !== term || record.owner !== session.owner || hasExpired(session, at)) return true
+    const verdict = findVerdict(session, record, at, this.bytes)
+    return verdict !== undefined && verdict._tag !== "Full"
+  }
+
   /** Keeps the encoded reply of the command that was just admitted, for a retry. */
   recordReply(
     { sequence, session: id }: SessionRecord.Command,

@@ -26,6 +26,8 @@ export type Row = Readonly<Record<string, string | number | bigint | Uint8Array 
  * @since 0.1.0
  */
 export interface ReadSql {
+  /** Only a type, by which `Node.committed` knows that the log has no payloads. */
+  readonly "~evaluated"?: true
   /** The rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the SQL text. */
   readonly all: <A = Row>(text: TemplateStringsArray, ...values: ReadonlyArray<Value>) => Array<A>
   /** The first row. */

@@ -10,7 +10,8 @@ import {
   encodeReply,
   type RaftTrace,
   ScheduleEntry,
-  SessionRecord
+  SessionRecord,
+  stale
 } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Difference from "./Difference.ts"
@@ -58,8 +59,8 @@ export const makeTracer = (
     { index, kind }: LogEntry,
     reply: unknown
   ): Uint8Array | undefined => {
-    // A state on disk has skipped the entry in a replay, or the entry has only changed the schedule.
-    if (reply === undefined || reply === true) return undefined
+    // A state on disk has skipped the entry in a replay, or the entry is stale or has only changed the schedule.
+    if (reply === undefined || reply === true || reply === stale) return undefined
     if (reply instanceof CommandFailed) return failed
     if (kind === "Command" || kind === "Schedule") {
       const bytes = encodeReply(machine, index, reply as CommandResult)

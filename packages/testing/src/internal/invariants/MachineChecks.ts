@@ -94,7 +94,8 @@ const makeForMachine = (
     { readonly backend: StateBackend; readonly command: Tagged; readonly index: number }
   >()
 
-  const after = (command: Tagged, index: number) => `after ${Difference.show(command)} at index ${index}`
+  const after = (command: Tagged, index: number) =>
+    `after ${internals.machine.kind === "Disk" ? command._tag : Difference.show(command)} at index ${index}`
 
   const diverged = (nodeId: string, where: string, what: string) =>
     violate(

@@ -9,7 +9,7 @@
 import * as Bytes from "effect/Bytes"
 import type { RaftErrorReason } from "@effect-raft/core/RaftError"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
-import { LogIndex, type RaftTrace } from "@effect-raft/core/unstable"
+import { EvaluatedCommand, LogIndex, type RaftTrace, type Tagged } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { Outcome } from "../linearizability/History.ts"
 import { type Answer, type Call, isRead } from "./Workload.ts"
@@ -49,6 +49,18 @@ const fateOf = (outcome: Outcome<Answer>): Attempt["outcome"] => {
 
 /** The entry that any node applied at an index. */
 export type AppliedAt = (index: LogIndex.LogIndex) => LogEntry | undefined
+
+/** The log has only the name of an evaluated command, so that stands for it in the attempts and in the entries. */
+export const encodeName = ({ _tag }: Tagged): Uint8Array => new TextEncoder().encode(_tag)
+
+export const withNames =
+  (applied: AppliedAt): AppliedAt =>
+  (index) => {
+    const entry = applied(index)
+    return entry?.kind === "Command"
+      ? { ...entry, payload: encodeName(EvaluatedCommand.decode(entry.payload)!) }
+      : entry
+  }
 
 /** Describes the first error, or returns `undefined`. With `hasOtherClients`, the log also has commands that are not in `attempts`. */
 export const check = (

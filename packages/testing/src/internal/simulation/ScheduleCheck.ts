@@ -6,11 +6,15 @@
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
-import type { CommandMeta } from "@effect-raft/core/StateMachine"
+import type { ApplyMeta, CommandMeta } from "@effect-raft/core/StateMachine"
 import {
   type Machine,
-  MissingReply,
+  type EvaluatedCommand,
+  moveItemId,
   nextItemNumber,
+  payloadOfItem,
+  stale,
+  MissingReply,
   type RaftTrace,
   ScheduleEntry,
   toItemId,
@@ -51,7 +55,10 @@ export class ScheduleCheck {
     intercept(machine, ({ execute }) => ({
       execute: (command, meta) => {
         if (meta.index <= this.last.index) return execute(command, meta)
-        const steps: Array<Item | string> = []
+        const steps =
+          machine.kind === "Disk"
+            ? readSteps(machine, command as EvaluatedCommand.EvaluatedCommand, meta)
+            : []
         try {
           const result = execute(command, record(machine, meta as CommandMeta, steps))
           if (!result.isError) this.steps = steps
@@ -65,6 +72,8 @@ export class ScheduleCheck {
 
   readonly makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer => ({
     onApplied: (entry, reply) => {
+      // A stale entry leaves its item in the schedule.
+      if (reply === stale) return
       if (entry.index > this.last.index) this.apply(entry)
       if (entry.kind !== "Schedule" || this.expected.get(entry.index) === (reply !== undefined)) return
       const what = `the scheduled item ${ScheduleEntry.decode(entry.payload).id} at index ${entry.index}`
@@ -115,6 +124,23 @@ export class ScheduleCheck {
     if (item.key !== undefined) this.byKey.delete(item.key)
   }
 }
+
+/** The handler of an evaluated command has made its calls on the leader, and its entry lists them. */
+const readSteps = (
+  machine: Machine,
+  { steps }: EvaluatedCommand.EvaluatedCommand,
+  meta: ApplyMeta
+): Array<Item | string> =>
+  steps.map((step) =>
+    typeof step === "string"
+      ? `${machine.id}/${step}`
+      : {
+          ...step,
+          id: moveItemId(step.id, meta),
+          name: machine.nameItem(step.isJob, payloadOfItem(step)),
+          key: step.key === undefined ? undefined : `${machine.id}/${step.key}`
+        }
+  )
 
 /** Each call goes to the node first, which throws if it is invalid. */
 const record = (

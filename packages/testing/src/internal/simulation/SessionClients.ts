@@ -12,7 +12,8 @@ import {
   Session,
   type SessionId,
   type SessionLimits,
-  SessionRecord
+  SessionRecord,
+  stale
 } from "@effect-raft/core/unstable"
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -54,6 +55,11 @@ export class SessionModel {
     } else this.sessions = this.sessions.filter((session) => !this.isOverdue(session, timestampMillis))
     this.lastMillis = timestampMillis
     return kind === "Session" ? this.applyRecord(SessionRecord.decode(entry.payload), entry) : undefined
+  }
+
+  /** The command that was just admitted has not run, because it was evaluated on another state. */
+  forget({ sequence, session }: SessionRecord.Command): void {
+    this.sessions.find(({ id }) => id.index === session.index)?.applied.delete(sequence)
   }
 
   /** Records the size of the machine's reply at `index`. */
@@ -238,6 +244,7 @@ export const make = (
   const replies = new Map<LogIndex, Uint8Array>()
   /** The last applied sequence number of each session, by the index that opened the session. */
   const lastApplied = new Map<LogIndex, number>()
+  const staleIndexes = new Set<LogIndex>()
   let modelIndex = 0
 
   const count = (answer: SessionRecord.SessionAnswer): void => {
@@ -274,6 +281,17 @@ export const make = (
     if (wrong !== undefined) onWrong(wrong)
   }
 
+  /** A session's verdict comes first, so only a command that it would run can be stale. */
+  const firstStale = (entry: LogEntry): void => {
+    modelIndex = entry.index
+    staleIndexes.add(entry.index)
+    const expected = model.apply(entry)
+    if (expected === undefined) return
+    if (expected._tag === "Applied" && !expected.isRepeated)
+      model.forget(SessionRecord.decode(entry.payload) as SessionRecord.Command)
+    else onWrong(`the entry at index ${entry.index} is stale, expected ${JSON.stringify(expected)}`)
+  }
+
   const compare = (
     nodeId: NodeId,
     index: LogIndex,
@@ -291,6 +309,12 @@ export const make = (
   return {
     makeTracer: (nodeId) => ({
       onApplied: (entry, reply) => {
+        if (reply === stale && entry.machine === machineId) {
+          if (entry.index === modelIndex + 1) firstStale(entry)
+          if (!staleIndexes.has(entry.index))
+            onWrong(`the entry at index ${entry.index} is stale only on ${nodeId}`)
+          return
+        }
         const answer =
           entry.kind === "Session" && entry.machine === machineId
             ? (reply as SessionRecord.SessionAnswer)
@@ -302,7 +326,8 @@ export const make = (
     }),
     unwrap: (entry) => {
       if (entry === undefined) return undefined
-      if (entry.machine !== machineId) return { ...entry, kind: "NoOp", payload: nothing }
+      if (entry.machine !== machineId || staleIndexes.has(entry.index))
+        return { ...entry, kind: "NoOp", payload: nothing }
       if (entry.kind !== "Session") return entry
       const answer = known.get(entry.index)?.answer
       const record = SessionRecord.decode(entry.payload)

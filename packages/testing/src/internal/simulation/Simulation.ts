@@ -324,10 +324,12 @@ const simulate = (
       workload
     } of loads) {
       const history = yield* recorder.operations
-      const attempts = Oracle.attemptsOf(history, (command: Tagged) => machine.command.encode(command))
+      const isEvaluated = machine.kind === "Disk"
+      const attempts = Oracle.attemptsOf(history, isEvaluated ? Oracle.encodeName : machine.command.encode)
       const { unwrap } = sessions.get(machine.name)!
+      const applied: Oracle.AppliedAt = (index) => unwrap(cluster.appliedAt(index))
       yield* failIf(
-        Oracle.check(attempts, (index) => unwrap(cluster.appliedAt(index)), hasOtherClients),
+        Oracle.check(attempts, isEvaluated ? Oracle.withNames(applied) : applied, hasOtherClients),
         "Oracle"
       )
       yield* failIf(workload.check?.(history), "History")

@@ -1,0 +1,237 @@
+/**
+ * Evaluates a batch of commands on the leader: runs their handlers one after the other, makes an entry of what each has done,
+ * and undoes it all. This is synchronous, so nothing else sees the state in between.
+ */
+import * as Formatter from "effect/Formatter"
+import * as Predicate from "effect/Predicate"
+import { fromReason, messageOf, QuotaExceeded } from "../../RaftError.ts"
+import type { CheckedEntry } from "../calls/Proposals.ts"
+import type { Machine } from "../machine/Machine.ts"
+import * as Versions from "../machine/Versions.ts"
+import type { AppliedState } from "../model/AppliedState.ts"
+import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
+import { CommandDefect, type CommandResult, type Tagged } from "../model/Handler.ts"
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { StateName } from "../model/Snapshot.ts"
+import * as StateDigest from "../model/StateDigest.ts"
+import * as TimeSlice from "../model/TimeSlice.ts"
+import { Planner } from "../schedule/Planner.ts"
+import * as ScheduleEntry from "../schedule/ScheduleEntry.ts"
+import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
+import * as SessionRecord from "../sessions/SessionRecord.ts"
+import type { SessionTable } from "../sessions/SessionTable.ts"
+import { encode, type EvaluatedCommand, findCommand, noBytes, stepBytes } from "./EvaluatedCommand.ts"
+import * as Limits from "./Limits.ts"
+import { PlannedSchedule } from "./PlannedSchedule.ts"
+
+/** What an evaluation reads of a replica. */
+export interface EvaluatedReplica {
+  readonly machine: Machine
+  readonly schedule: ScheduleTable
+  readonly sessions: Pick<SessionTable, "isSettled">
+  readonly view: () => AppliedState
+  readonly isFull: () => boolean
+  readonly stateName: () => StateName | undefined
+}
+
+export interface Options {
+  readonly replica: EvaluatedReplica
+  readonly config: ResolvedConfig
+  readonly nowMillis: () => number
+  readonly randomNumber: () => number
+  /** Warns about a slow handler. */
+  readonly checkDuration: (name: string, beganMillis: number, endMillis: number) => void
+}
+
+/** A batch ends at this size of its entries, or when its time slice is over. */
+const maxBatchBytes = 1024 * 1024
+const maxDetailLength = 4_000
+
+interface Batch {
+  readonly clock: ApplyMeta
+  readonly schedule: PlannedSchedule
+  readonly planner: Planner
+  /** The commands of sessions that it has evaluated, by {@link toSessionKey}. */
+  readonly seen: Set<string>
+  /** The name of the state after its commands so far. */
+  stateName: StateName
+}
+
+/** What a handler has done. */
+type Effects = Omit<EvaluatedCommand, "after" | "before" | "timestampMillis">
+
+const noEffects: Effects = {
+  _tag: "",
+  outcome: "Success",
+  errorTag: "",
+  detail: "",
+  reply: noBytes,
+  writes: noBytes,
+  steps: []
+}
+
+/** Returns a function that makes the entries for the first proposals, at least for one. It throws only a fault of this node. */
+export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }: Options) => {
+  const { machine } = replica
+  const evaluation = machine.evaluation!
+  const maxBytes = Limits.maxPartBytes(config)
+  const maxMillis = Limits.maxMillis(config)
+  const overruns = new Limits.Overruns()
+  let changes = 0
+
+  /** A term has one leader, so the name is new. A restored backup may have any term, so the count continues after its own. */
+  const nameNextState = ({ clock, stateName }: Batch): StateName => {
+    changes = Math.max(changes, stateName[1]) + 1
+    return [clock.term, changes]
+  }
+
+  /**
+   * Predicts whether the session or the schedule will let the command run. If one that does not run were evaluated, all after it
+   * in the batch would be stale. The log decides, so a wrong prediction only costs another evaluation.
+   */
+  const admit = ({ kind, payload }: CheckedEntry, { clock, schedule, seen }: Batch): boolean => {
+    if (kind === "Schedule") {
+      const item = schedule.get(ScheduleEntry.decode(payload).id)
+      if (item === undefined || clock.timestampMillis < item.dueMillis) return false
+      schedule.remove(item)
+    } else if (kind === "Session") {
+      const record = SessionRecord.decode(payload) as SessionRecord.Command
+      const key = toSessionKey(record)
+      if (seen.has(key) || replica.sessions.isSettled(record, clock)) return false
+      seen.add(key)
+    }
+    return true
+  }
+
+  /** No caller gets the reply of a scheduled command, so the nodes log its error. */
+  const toEffects = ({ kind }: CheckedEntry, result: CommandResult, steps: Effects["steps"]): Effects => {
+    const { isError, tag, value } = result
+    const reply = kind === "Schedule" ? noBytes : encodeReply(machine, result)
+    const bytes = steps.reduce((sum, step) => sum + stepBytes(step), reply.byteLength)
+    if (bytes > maxBytes)
+      throw new Error(
+        `the reply of ${tag} and what it schedules take ${bytes} bytes; at most ${maxBytes} are allowed. Read large results with a query`
+      )
+    if (!isError) return { ...noEffects, _tag: tag, reply, steps }
+    const detail = kind === "Schedule" ? Formatter.format(value).slice(0, maxDetailLength) : ""
+    return { ...noEffects, _tag: tag, outcome: "Error", errorTag: nameError(value), detail, reply }
+  }
+
+  const runHandler = (
+    proposal: CheckedEntry,
+    bytes: Uint8Array,
+    batch: Batch,
+    isOverdue: () => boolean
+  ): Effects => {
+    const { clock, planner } = batch
+    const { state, version } = replica.view().current
+    const meta = toMeta(proposal, batch, replica.isFull())
+    const { overQuota, timestampMillis } = meta
+    let tag = "(undecodable)"
+    let effects!: Effects
+    planner.begin(clock)
+    try {
+      const context = { timestampMillis, seed: randomNumber(), overQuota, maxBytes, isOverdue }
+      const writes = evaluation.capture(state, context, () => {
+        const command =
+          (version === machine.version ? takeDecoded(proposal) : undefined) ??
+          Versions.decodeCommand(machine, version, bytes)
+        tag = command._tag
+        if (overruns.size > 0 && overruns.has(identify(proposal)))
+          throw new Error(
+            `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
+          )
+        const { result } = Versions.at(machine, version).runHandler(state, command, meta)
+        effects = toEffects(proposal, result, result.isError ? [] : planner.steps.slice())
+        return !result.isError
+      })
+      planner.end(effects.outcome === "Success")
+      return writes === undefined ? effects : { ...effects, writes }
+    } catch (cause) {
+      planner.end(false)
+      if (cause instanceof QuotaExceeded)
+        return toEffects(proposal, { tag, version, isError: true, value: fromReason(cause) }, [])
+      if (!(cause instanceof CommandDefect)) throw cause
+      const detail = messageOf(cause).slice(0, maxDetailLength)
+      return { ...noEffects, _tag: tag, outcome: "Defect", detail, cause }
+    }
+  }
+
+  const evaluate = (proposal: CheckedEntry, bytes: Uint8Array, batch: Batch): EvaluatedCommand => {
+    const beganMillis = nowMillis()
+    const isOverdue = () => nowMillis() - beganMillis > maxMillis
+    const effects = runHandler(proposal, bytes, batch, isOverdue)
+    const endMillis = nowMillis()
+    checkDuration("a command", beganMillis, endMillis)
+    if (effects.outcome === "Defect" && endMillis - beganMillis > maxMillis)
+      overruns.add(identify(proposal), endMillis)
+    const before = batch.stateName
+    if (effects.writes.byteLength > 0 || effects.steps.length > 0) batch.stateName = nameNextState(batch)
+    return { before, after: batch.stateName, timestampMillis: batch.clock.timestampMillis, ...effects }
+  }
+
+  return (proposals: ReadonlyArray<CheckedEntry>, clock: LogClock): ReadonlyArray<CheckedEntry> => {
+    const { state, version } = replica.view().current
+    const schedule = new PlannedSchedule(replica.schedule)
+    const batch: Batch = {
+      clock: { ...clock, machineVersion: version },
+      schedule,
+      planner: new Planner(machine, schedule),
+      seen: new Set(),
+      stateName: replica.stateName()!
+    }
+    const entries: Array<CheckedEntry> = []
+    if (overruns.size > 0) overruns.forgetOld(nowMillis())
+    evaluation.evaluate(state, () => {
+      const isOver = TimeSlice.begin(nowMillis)
+      let batchBytes = 0
+      for (const proposal of proposals) {
+        const bytes = findCommand(proposal)!
+        const command = admit(proposal, batch) ? evaluate(proposal, bytes, batch) : undefined
+        const payload = encode(proposal.payload, bytes, command)
+        entries.push({ kind: proposal.kind, machine: machine.id, payload, decoded: { command } })
+        batchBytes += payload.byteLength
+        if (batchBytes >= maxBatchBytes || isOver()) return
+      }
+    })
+    return entries
+  }
+}
+
+const toMeta = ({ kind }: CheckedEntry, { clock, planner }: Batch, isFull: boolean): EvaluationMeta => {
+  const { termStartMillis, timestampMillis, uptimeMillis } = clock
+  const meta = {
+    timestampMillis,
+    termStartMillis,
+    uptimeMillis,
+    schedule: planner.schedule,
+    cancel: planner.cancel
+  }
+  return isFull ? { ...meta, overQuota: kind === "Schedule" ? "Allow" : "Refuse" } : meta
+}
+
+/** A handler may modify its payload, so a second evaluation decodes it again. */
+const takeDecoded = ({ decoded }: CheckedEntry): Tagged | undefined => {
+  const command = decoded?.command
+  if (decoded !== undefined) decoded.command = undefined
+  return command
+}
+
+const encodeReply = (machine: Machine, result: CommandResult): Uint8Array => {
+  try {
+    return Versions.at(machine, result.version).encodeReply(result)
+  } catch (cause) {
+    throw new Error(`the reply of ${result.tag} does not match the schema: ${messageOf(cause)}`, { cause })
+  }
+}
+
+const nameError = (error: unknown): string =>
+  Predicate.hasProperty(error, "_tag") ? String(error._tag).slice(0, 100) : "Error"
+
+const toSessionKey = ({ sequence, session }: SessionRecord.Command): string => `${session.index}/${sequence}`
+
+/** What all attempts of a call have in common. */
+const identify = ({ kind, payload }: CheckedEntry): string =>
+  kind === "Session"
+    ? toSessionKey(SessionRecord.decode(payload) as SessionRecord.Command)
+    : `${payload.byteLength} bytes ${StateDigest.ofBytes(payload)}`

@@ -1,0 +1,44 @@
+/** The limits of an evaluated command. Only the leader checks them, so they need not be deterministic. */
+import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+
+const mebibyte = 1024 * 1024
+
+/**
+ * The limit on a command's writes, and also on its reply together with what it schedules. A handler can store the largest
+ * payload, and the entry stays below the 64 MiB that every transport can send.
+ */
+export const maxPartBytes = ({ maxCommandBytes }: ResolvedConfig): number =>
+  Math.min(31 * mebibyte, Math.max(4 * mebibyte, 2 * maxCommandBytes))
+
+/** The leader sends no heartbeat while a handler runs. */
+export const maxMillis = ({ electionTimeoutMillis }: ResolvedConfig): number => electionTimeoutMillis / 2
+
+const maxOverruns = 256
+const rememberMillis = 60_000
+
+/**
+ * The calls that have overrun their time on this node. A statement cannot be interrupted, so a slow one may cost the leadership
+ * before its failure is committed. The retries of that call would then depose one leader after the other, without end.
+ */
+export class Overruns {
+  private readonly untilMillis = new Map<string, number>()
+
+  get size(): number {
+    return this.untilMillis.size
+  }
+
+  has(call: string): boolean {
+    return this.untilMillis.has(call)
+  }
+
+  add(call: string, nowMillis: number): void {
+    this.untilMillis.set(call, nowMillis + rememberMillis)
+  }
+
+  forgetOld(nowMillis: number): void {
+    for (const [call, untilMillis] of this.untilMillis) {
+      if (untilMillis > nowMillis && this.size <= maxOverruns) return
+      this.untilMillis.delete(call)
+    }
+  }
+}

@@ -1,0 +1,45 @@
+/** The schedule as it will be after the commands of a batch that were evaluated so far. The replicated table does not change. */
+import type { PlannedTable } from "../schedule/Planner.ts"
+import type { Item, ScheduleTable } from "../schedule/ScheduleTable.ts"
+
+export class PlannedSchedule implements PlannedTable {
+  private readonly table: ScheduleTable
+  private readonly addedByKey = new Map<string, Item>()
+  private readonly removed = new Set<Item>()
+  bytes: number
+
+  constructor(table: ScheduleTable) {
+    this.table = table
+    this.bytes = table.bytes
+  }
+
+  get(id: string): Item | undefined {
+    return this.unlessRemoved(this.table.get(id))
+  }
+
+  withKey(key: string): Item | undefined {
+    return this.unlessRemoved(this.addedByKey.get(key) ?? this.table.withKey(key))
+  }
+
+  add(item: Item): void {
+    if (item.key !== undefined) {
+      this.cancel(item.key)
+      this.addedByKey.set(item.key, item)
+    }
+    this.bytes += item.record.byteLength
+  }
+
+  cancel(key: string): void {
+    const item = this.withKey(key)
+    if (item !== undefined) this.remove(item)
+  }
+
+  remove(item: Item): void {
+    this.removed.add(item)
+    this.bytes -= item.record.byteLength
+  }
+
+  private unlessRemoved(item: Item | undefined): Item | undefined {
+    return item !== undefined && this.removed.has(item) ? undefined : item
+  }
+}

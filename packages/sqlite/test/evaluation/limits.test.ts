@@ -1,0 +1,98 @@
+/** A command that exceeds a limit fails alone, and the evaluator's own work is bounded. */
+import { ErrorText } from "@effect-raft/core/unstable"
+import { expect, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import type { Sql } from "../../src/SqlMachine.ts"
+import { onAll, start } from "./Notes.ts"
+
+const recurse = (sql: Sql): number => sql.all`SELECT 1`.length + recurse(sql)
+
+const runaways: ReadonlyArray<readonly [string, string, (sql: Sql) => unknown]> = [
+  ["overflows the stack", "call stack", recurse],
+  [
+    "loops over statements without end",
+    "statements",
+    (sql) => {
+      while (true) sql.execute("SELECT 1")
+    }
+  ],
+  [
+    "writes 100 MB",
+    "has written more than",
+    (sql) => {
+      for (let count = 0; count < 100; count++) sql.run`INSERT INTO files VALUES (${new Uint8Array(1e6)})`
+    }
+  ],
+  ["returns 5 MB", "Read large results with a query", () => "x".repeat(5e6)],
+  ["returns a reply of another type", "does not match the schema", () => 1]
+]
+
+for (const [what, detail, runaway] of runaways)
+  it.effect(`a handler that ${what} fails alone, and no node stops`, () =>
+    Effect.gen(function* () {
+      const { add, cluster, proposeAll, texts } = yield* start({ runaway })
+      const [, failure] = yield* proposeAll(add("a"), add("runaway"), add("b"))
+      expect(failure).toMatchObject({ _tag: "CommandFailed", isApplied: false })
+      expect(failure).toHaveProperty("detail", expect.stringContaining(detail))
+      expect(yield* texts).toEqual(onAll("a,b"))
+      expect(cluster.nodeIds.filter((id) => cluster.local(id).running.stopped())).toEqual([])
+    })
+  )
+
+it.effect("the failure that the leader logs and returns has the stack of the handler", () =>
+  Effect.gen(function* () {
+    const buggyHelper = () => {
+      throw new Error("a bug")
+    }
+    const { add, proposeAll } = yield* start({ a: buggyHelper })
+    const [failure] = yield* proposeAll(add("a"))
+    expect(ErrorText.format(failure as Error)).toMatch(/at the command Add of test\/Notes.*buggyHelper/s)
+  })
+)
+
+it.effect("a command that has overrun its time is not run again for a minute", () =>
+  Effect.gen(function* () {
+    const { add, block, cluster, proposeAll, runs } = yield* start(
+      { slow: (): void => block(260) },
+      { size: 1 }
+    )
+    expect(String(yield* proposeAll(add("slow")))).toContain("too much time")
+    expect(String(yield* proposeAll(add("slow")))).toContain("an earlier attempt")
+    yield* proposeAll(add("a"))
+    yield* cluster.advance("61 seconds")
+    yield* proposeAll(add("slow"))
+    expect(runs).toEqual(["slow", "a", "slow"])
+  })
+)
+
+it.effect("a batch ends with its time slice", () =>
+  Effect.gen(function* () {
+    const applied: Array<number> = []
+    const work = (): void => {
+      applied.push(node.appliedIndex())
+      block(3)
+    }
+    const { add, block, node, proposeAll } = yield* start({ a: work, b: work, c: work })
+    yield* proposeAll(add("a"), add("b"), add("c"))
+    expect(applied.map((index) => index - applied[0]!)).toEqual([0, 0, 2])
+  })
+)
+
+for (const config of [{ maxQueuedRequests: 1 }, { maxUncommittedBytes: 1000 }])
+  it.effect(`a call beyond ${Object.keys(config)[0]} is refused without an evaluation`, () =>
+    Effect.gen(function* () {
+      const { add, proposeAll, runs } = yield* start({}, { config })
+      const [, refused] = yield* proposeAll(add("a".repeat(1000)), add("b"))
+      expect(refused).toMatchObject({ _tag: "Overloaded", bound: Object.keys(config)[0] })
+      expect(runs).not.toContain("b")
+    })
+  )
+
+it.effect("a call that has waited for the request timeout fails without effect", () =>
+  Effect.gen(function* () {
+    const config = { requestTimeoutMillis: 100 }
+    const { add, block, proposeAll, runs } = yield* start({ a: (): void => block(150) }, { config })
+    const [, late] = yield* proposeAll(add("a"), add("b"))
+    expect([late, runs]).toMatchObject([{ _tag: "Overloaded", bound: "requestTimeout" }, ["a"]])
+  })
+)
