@@ -20,7 +20,7 @@ export const capture = (
   const context = { timestampMillis, seed: index, maxBytes: 2 ** 24, isOverdue: () => false, ...options }
   let outcome: Outcome = {}
   const writes = evaluation.capture(database, context, () => {
-    outcome = database.command({ ...entry, ...(overQuota && { overQuota }) }, handle, handler)
+    outcome = database.command(overQuota ? { overQuota } : {}, handle, handler)
     return outcome.error === undefined
   })
   return { outcome, writes }

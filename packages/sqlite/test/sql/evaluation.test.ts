@@ -5,7 +5,7 @@ import * as Result from "effect/Result"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import type { Sql } from "../../src/SqlMachine.ts"
-import { apply, capture, entry, evaluate, execute, type Options } from "./Commands.ts"
+import { apply, capture, evaluate, execute, type Options } from "./Commands.ts"
 
 const schema = `CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE); CREATE VIRTUAL TABLE f USING fts5(a);
   CREATE TABLE numbers AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100) SELECT i FROM n`
@@ -63,7 +63,7 @@ it("a failure after the handler, as of the reply's encoding, undoes the command"
   const database = inMemory([schema])
   const context = { timestampMillis: 0, seed: 0, maxBytes: 1000, isOverdue: () => false }
   const run = () => {
-    database.command(entry, insert(1))
+    database.command({}, insert(1))
     throw new Error("invalid reply")
   }
   evaluation.evaluate(database, () => {

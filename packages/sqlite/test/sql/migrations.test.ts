@@ -9,9 +9,10 @@ import { DatabaseSync } from "node:sqlite"
 import { vi } from "vitest"
 import { Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import { command } from "./Commands.ts"
 
 const execute = (database: Database, text: string) =>
-  database.command({ index: 1, timestampMillis: 0 }, (sql) => ({ success: sql.execute(text) }))
+  command(database, {}, (sql) => ({ success: sql.execute(text) }))
 
 describe.each(["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])("with ON DELETE %s", (action) => {
   const withRows = () =>

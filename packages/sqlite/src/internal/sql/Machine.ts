@@ -19,7 +19,7 @@ type Authorize = (sql: ReadSql, caller: Caller, call?: object) => AccessDenied |
 interface Command {
   readonly success?: Schema.Top
   readonly error?: Schema.Top
-  readonly apply: (sql: Sql, payload: object, meta: StateMachine.ApplyMeta) => unknown
+  readonly apply: (sql: Sql, payload: object, meta: StateMachine.EvaluationMeta) => unknown
 }
 
 interface Query {
@@ -132,7 +132,7 @@ export const make = (name: string, definition: Definition): object => {
       return {
         ...command,
         error: withOwnErrors(command.error),
-        apply: (state: Database, payload: object, meta: StateMachine.ApplyMeta) => {
+        apply: (state: Database, payload: object, meta: StateMachine.EvaluationMeta) => {
           const handle = (sql: Sql): Outcome => toOutcome(tag, command, command.apply(sql, payload, meta))
           const { error, success } = state.command(meta, handle, handler)
           return { state, success, error }
