@@ -1,5 +1,5 @@
 /** Only the leader runs a handler, and what that did takes effect once, on the state that it has seen. */
-import { CommittedCommands, LogIndex, RaftLog, Term } from "@effect-raft/core/unstable"
+import { CommittedCommands, EvaluatedCommand, LogIndex, RaftLog, Term } from "@effect-raft/core/unstable"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -157,5 +157,28 @@ it.effect("no client or peer can propose an evaluated command", () =>
     expect(node.check({ kind: "Command", machine: machine.id, payload })).toMatchObject({
       _tag: "InvalidCommand"
     })
+  })
+)
+
+it.effect("a submitted command returns the position at which it has taken effect", () =>
+  Effect.gen(function* () {
+    const { add, cluster, machine, node } = yield* start()
+    const alarm = node.propose({ kind: "Alarm", machine: machine.id, payload: Uint8Array.of(0) })
+    const [first, { index }] = yield* cluster.drive(
+      Effect.all([alarm, node.propose(add("a"), undefined, "Appended")], { concurrency: 2 })
+    )
+    expect([index - first.index, node.tookEffect(index)]).toEqual([2, true])
+  })
+)
+
+it.effect("an entry whose time is before that of its evaluation is stale", () =>
+  Effect.gen(function* () {
+    const { add, cluster, node } = yield* start()
+    const { index } = yield* cluster.drive(node.propose(add("a")))
+    const { payload } = RaftLog.entryAt(node.state().log, index)
+    const { before, timestampMillis } = EvaluatedCommand.decode(payload)!
+    const isStaleAt = (millis: number) =>
+      EvaluatedCommand.isStale(payload, before, { ...node.replicas.clock, timestampMillis: millis })
+    expect([timestampMillis - 1, timestampMillis].map(isStaleAt)).toEqual([true, false])
   })
 )

@@ -65,6 +65,23 @@ it.effect("a command that has overrun its time is not run again for a minute", (
   })
 )
 
+it.effect("a timer survives one pause of the process, and fails if it overruns twice", () =>
+  Effect.gen(function* () {
+    const pauses = [260]
+    const { add, block, proposeAll, runs, texts } = yield* start(
+      {
+        a: (_, meta) =>
+          ["paused", "slow"].forEach((text, after) => meta.schedule("Add", { text }, { after })),
+        paused: (): void => block(pauses.pop() ?? 0),
+        slow: (): void => block(260)
+      },
+      { size: 1 }
+    )
+    yield* proposeAll(add("a"))
+    expect([yield* texts, runs.join()]).toEqual([["a,paused"], "a,paused,paused,slow,slow"])
+  })
+)
+
 it.effect("a batch ends with its time slice", () =>
   Effect.gen(function* () {
     const applied: Array<number> = []

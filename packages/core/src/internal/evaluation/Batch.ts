@@ -117,6 +117,10 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     return { ...noEffects, _tag: tag, outcome: "Error", errorTag: nameError(value), detail, reply }
   }
 
+  /** A scheduled command gets a second attempt: the process may only have been paused, and no caller would repeat it. */
+  const mayTryAgain = (proposal: CheckedEntry): boolean =>
+    overruns.count(identify(proposal)) < (proposal.kind === "Schedule" ? 2 : 1)
+
   const runHandler = (
     proposal: CheckedEntry,
     bytes: Uint8Array,
@@ -137,7 +141,7 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
           (version === machine.version ? takeDecoded(proposal) : undefined) ??
           Versions.decodeCommand(machine, version, bytes)
         tag = command._tag
-        if (overruns.size > 0 && overruns.has(identify(proposal)))
+        if (overruns.size > 0 && !mayTryAgain(proposal))
           throw new Error(
             `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
           )
@@ -157,14 +161,21 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     }
   }
 
-  const evaluate = (proposal: CheckedEntry, bytes: Uint8Array, batch: Batch): EvaluatedCommand => {
+  /** Returns `undefined` for a command that a later batch should evaluate again. */
+  const evaluate = (
+    proposal: CheckedEntry,
+    bytes: Uint8Array,
+    batch: Batch
+  ): EvaluatedCommand | undefined => {
     const beganMillis = nowMillis()
     const isOverdue = () => nowMillis() - beganMillis > maxMillis
     const effects = runHandler(proposal, bytes, batch, isOverdue)
     const endMillis = nowMillis()
     checkDuration("a command", beganMillis, endMillis)
-    if (effects.outcome === "Defect" && endMillis - beganMillis > maxMillis)
+    if (effects.outcome === "Defect" && endMillis - beganMillis > maxMillis) {
       overruns.add(identify(proposal), endMillis)
+      if (mayTryAgain(proposal)) return undefined
+    }
     const before = batch.stateName
     if (effects.writes.byteLength > 0 || effects.steps.length > 0) batch.stateName = nameNextState(batch)
     return { before, after: batch.stateName, timestampMillis: batch.clock.timestampMillis, ...effects }

@@ -21,24 +21,24 @@ const rememberMillis = 60_000
  * before its failure is committed. The retries of that call would then depose one leader after the other, without end.
  */
 export class Overruns {
-  private readonly untilMillis = new Map<string, number>()
+  private readonly calls = new Map<string, { readonly count: number; readonly untilMillis: number }>()
 
   get size(): number {
-    return this.untilMillis.size
+    return this.calls.size
   }
 
-  has(call: string): boolean {
-    return this.untilMillis.has(call)
+  count(call: string): number {
+    return this.calls.get(call)?.count ?? 0
   }
 
   add(call: string, nowMillis: number): void {
-    this.untilMillis.set(call, nowMillis + rememberMillis)
+    this.calls.set(call, { count: this.count(call) + 1, untilMillis: nowMillis + rememberMillis })
   }
 
   forgetOld(nowMillis: number): void {
-    for (const [call, untilMillis] of this.untilMillis) {
+    for (const [call, { untilMillis }] of this.calls) {
       if (untilMillis > nowMillis && this.size <= maxOverruns) return
-      this.untilMillis.delete(call)
+      this.calls.delete(call)
     }
   }
 }
