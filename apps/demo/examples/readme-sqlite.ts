@@ -2,7 +2,7 @@ import { Console, Effect, Schema } from "effect"
 import { SqlMachine } from "@effect-raft/sqlite"
 
 export class Users extends SqlMachine.Service<Users>()("app/Users", {
-  schema: "CREATE TABLE users (email TEXT PRIMARY KEY) STRICT",
+  migrations: ["CREATE TABLE users (email TEXT PRIMARY KEY) STRICT"],
   commands: {
     Register: {
       payload: { email: Schema.String },

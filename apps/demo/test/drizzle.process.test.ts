@@ -24,7 +24,7 @@ scenario("an imported database is migrated, and Drizzle's joins and relational q
     db.exec("INSERT INTO users VALUES (1, 'ann'); INSERT INTO posts VALUES (77, 1, 'hello')")
     db.close()
     const n1 = `127.0.0.1:${peerPort}`
-    yield* run(["import", "--sqlite", file, "--machine", Blog.key, `${file}.backup`])
+    yield* run(["import", "--sqlite", file, "--machine", Blog.key, "--migrations", "1", `${file}.backup`])
     yield* run([
       "restore",
       `${file}.backup`,
@@ -37,7 +37,9 @@ scenario("an imported database is migrated, and Drizzle's joins and relational q
     ])
 
     yield* Effect.gen(function* () {
-      yield* until(Effect.map((yield* RaftNode).status, ({ machines }) => machines[0]!.version === 1))
+      yield* until(
+        Effect.map((yield* RaftNode).status, ({ machines }) => machines[0]!.migrations!.applied === 2)
+      )
       const blog = yield* Blog
       yield* blog.Register({ name: "bob", greeting: "hi" })
       expect(yield* Effect.flip(blog.Register({ name: "ann", greeting: "again" }))).toMatchObject({

@@ -132,23 +132,23 @@ const underTraffic = Effect.fnUntraced(function* (kind: Kind) {
   return { ...cluster, awaitDeposits, awaitFee: until(() => gains.includes(9)), finish, roll }
 })
 
-for (const kind of ["Schema", "SQLite"] as const) {
-  Command.scenario(
-    `${kind}: an edited handler stops a rolling restart, with clean stops and with kill -9`,
-    () =>
-      Effect.gen(function* () {
-        const { awaitDeposits, finish, outputOf, roll, start } = yield* underTraffic(kind)
-        for (const signal of ["SIGTERM", "SIGKILL"] as const) {
-          expect(yield* roll("edited", signal)).toEqual([1])
-          expectRefusal(outputOf(1))
-          yield* awaitDeposits
-          expect(yield* start(1, "original")).toBe("ready")
-        }
-        expect(yield* finish).toEqual([10])
-      })
-  )
+Command.scenario(
+  "an edited handler in memory stops a rolling restart, with clean stops and with kill -9",
+  () =>
+    Effect.gen(function* () {
+      const { awaitDeposits, finish, outputOf, roll, start } = yield* underTraffic("Schema")
+      for (const signal of ["SIGTERM", "SIGKILL"] as const) {
+        expect(yield* roll("edited", signal)).toEqual([1])
+        expectRefusal(outputOf(1))
+        yield* awaitDeposits
+        expect(yield* start(1, "original")).toBe("ready")
+      }
+      expect(yield* finish).toEqual([10])
+    })
+)
 
-  Command.scenario(`${kind}: a refactoring and a version roll out, and then all nodes start at once`, () =>
+for (const kind of ["Schema", "SQLite"] as const) {
+  Command.scenario(`${kind}: a refactoring and a fix roll out, and then all nodes start at once`, () =>
     Effect.gen(function* () {
       const { awaitFee, finish, roll, startAll, stop } = yield* underTraffic(kind)
       expect(yield* roll("refactored", "SIGKILL")).toEqual(ready)

@@ -120,7 +120,7 @@ describe("inspect", () => {
   it.live("reports a flipped bit in the position record of a database", () =>
     Effect.gen(function* () {
       const directory = yield* storeDirectory
-      const open = onDisk("CREATE TABLE notes (id INTEGER PRIMARY KEY)").open(directory)
+      const open = onDisk().open(directory)
       yield* Effect.scoped(Effect.map(open, (files) => files.commit(Buffer.from("a timer"))))
       expect((yield* inspect(directory)).code).toBe(0)
 

@@ -5,7 +5,6 @@ import { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { assert, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
@@ -14,8 +13,10 @@ import { scenario, temporaryDirectory } from "./Command.ts"
 import { run } from "./InProcess.ts"
 import * as Serving from "./Serving.ts"
 
+const schema = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)"
+
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
-  schema: "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)",
+  migrations: [schema],
   commands: {
     Add: {
       payload: { text: Schema.String },
@@ -91,18 +92,28 @@ scenario("an existing database is imported, and its first start names what the m
     for (const usage of [
       [],
       ["--sqlite", file],
+      ["--sqlite", file, "--machine", "a"],
       ["--sqlite", file, "--machine", "a", "--from-etcd", "http://a"]
     ])
       expect((yield* run(["import", ...usage, backup])).code).toBe(2)
-    const missing = yield* run(["import", "--sqlite", `${file}2`, "--machine", Notes.key, backup])
+    const missing = yield* run([
+      "import",
+      "--sqlite",
+      `${file}2`,
+      "--machine",
+      Notes.key,
+      "--migrations",
+      "1",
+      backup
+    ])
     expect([missing.code, missing.errorLines]).toEqual([1, [expect.stringContaining("no such file")]])
-    yield* expectDone("import", "--sqlite", file, "--machine", Notes.key, backup)
+    yield* expectDone("import", "--sqlite", file, "--machine", Notes.key, "--migrations", "1", backup)
     expect(NodeFs.readdirSync(directory).toSorted()).toEqual(["app.backup", "app.db"])
     const member = ["--node-id", "n1", "--member", `n1=${addressOf(place!)}`]
     yield* expectDone("restore", backup, "--directory", place!.directory, ...member)
 
     const Other = SqlMachine.Service<Notes>()(Notes.key, {
-      schema: "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT); CREATE TABLE tags (name)",
+      migrations: ["CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT); CREATE TABLE tags (name)"],
       commands: { Add: { apply: () => {} } }
     })
     const refused = Effect.flip(Effect.provide(Effect.void, nodeAt(place!, Other as never)))
@@ -119,27 +130,32 @@ scenario("an existing database is imported, and its first start names what the m
   })
 )
 
-scenario("status tells an operator why a migration has failed", () =>
+scenario("status tells an operator why a migration has failed, until the operator asks for a retry", () =>
   Effect.gen(function* () {
     const [place] = yield* Serving.places(1)
     const add = Notes.use(({ Add }) => Add({ text: "same" }))
     yield* Effect.provide(Effect.andThen(add, add), nodeAt(place!))
-    const migration = "CREATE UNIQUE INDEX by_text ON notes (text)"
-    const Next = SqlMachine.Service<Notes>()(Notes.key, { previous: Notes, migration })
+    const unique = { name: "unique", sql: "CREATE UNIQUE INDEX by_text ON notes (text)" }
+    const Next = SqlMachine.Service<Notes>()(Notes.key, { migrations: [schema, unique] })
+    const stopped = RaftNode.use(({ failure }) => Effect.flip(failure))
+    expect((yield* Effect.provide(stopped, nodeAt(place!, Next as never))).reason._tag).toBe(
+      "MigrationFailed"
+    )
     yield* Effect.gen(function* () {
-      yield* Effect.repeat((yield* RaftNode).status, {
-        until: ({ machines }) => machines[0]!.failedUpgrade !== undefined,
-        schedule: Schedule.spaced(10)
-      })
+      yield* add
       expect((yield* run(["status", "-e", place!.url])).outputLines.join()).toMatch(
-        /upgrade to version 1 has failed.*UNIQUE constraint failed: notes.text/
+        /migrations applied: 1.*migration 2 \(unique\) has failed.*UNIQUE constraint failed: notes.text/
       )
       // Everyone may ask for this, and an error may contain data.
       const open: unknown = yield* Effect.promise(() =>
         fetch(`${place!.url}/status`).then((answer) => answer.json())
       )
-      expect(open).toMatchObject({ machines: [{ failedUpgrade: { version: 1, error: null } }] })
-    }).pipe(Effect.provide(nodeAt(place!, Next as never)))
+      expect(open).toMatchObject({ machines: [{ migrations: { applied: 1, failed: [{ error: null }] } }] })
+      const retry = (name: string) => run(["machine", "retry-migration", name, "-e", place!.url, "--json"])
+      expect((yield* retry("unknown")).code).toBe(2)
+      expect((yield* retry(Notes.key)).outputLines).toEqual(['{"hadFailed":true}'])
+      expect((yield* retry(Notes.key)).outputLines).toEqual(['{"hadFailed":false}'])
+    }).pipe(Effect.provide(nodeAt(place!)))
   })
 )
 

@@ -74,8 +74,9 @@ Command.scenario(
       yield* files.Add()
       yield* expectServing
 
-      for (const at of places.keys()) yield* Effect.all([stop(at), start(at, 1), ready(at)])
-      for (const node of nodes) yield* node.waitForOutput(/stays at version 0/)
+      yield* Effect.all([stop(0), start(0, 1)])
+      yield* nodes[0]!.waitForOutput(/migration 2 has failed, and changed nothing/)
+      yield* Effect.all([stop(0), start(0), ready(0)])
       expect(yield* operate("status")).toMatch(
         /UNIQUE constraint failed: files\.text|Unique constraint violated/
       )

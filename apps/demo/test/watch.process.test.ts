@@ -18,19 +18,26 @@ const machines = {
         queries: { Total: { success: Schema.Int, read: ({ total }) => total } }
       }) {}`,
     field: ", owner: Schema.String",
-    afterEditedHandler: { total: 9, resets: 3 }
+    laterEdits: [
+      { from: "Deposit", to: "PayIn", total: 10, resets: 2 },
+      { from: "+ 10", to: "+ 9", total: 9, resets: 3 }
+    ]
   },
   SQLite: {
     source: `
       import { SqlMachine } from "@effect-raft/sqlite"
       class Bank extends SqlMachine.Service<Bank>()("Bank", {
-        schema: "CREATE TABLE deposits (amount INTEGER /* field */)",
+        migrations: ["CREATE TABLE deposits (amount INTEGER /* field */)" /* next */],
         commands: { Deposit: { apply: (sql) => void sql.run\`INSERT INTO deposits (amount) VALUES (0 + 10)\` } },
         queries: { Total: { success: Schema.Int, read: (sql) => sql.get\`SELECT sum(amount) AS total FROM deposits\`.total } }
       }) {}`,
     field: ", owner TEXT",
-    // Nothing is replayed, so the earlier deposit stays as it was.
-    afterEditedHandler: { total: 19, resets: 2 }
+    // Only the edit of an applied migration costs the data.
+    laterEdits: [
+      { from: "Deposit", to: "PayIn", total: 20, resets: 1 },
+      { from: "+ 10", to: "+ 9", total: 29, resets: 1 },
+      { from: "/* next */", to: ', "INSERT INTO deposits (amount) VALUES (100)"', total: 138, resets: 1 }
+    ]
   }
 }
 
@@ -47,7 +54,7 @@ const main = (http: string) => `
   const node = Layer.provideMerge(Dashboard.layer, NodeRaft.layerDev(Bank, { http: "${http}" }))
   NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(deposit, node)))`
 
-for (const [kind, { afterEditedHandler, field, source: machine }] of Object.entries(machines))
+for (const [kind, { field, laterEdits, source: machine }] of Object.entries(machines))
   Command.scenario(
     `${kind}: a new field, a renamed command and an edited handler each give a running node`,
     () =>
@@ -89,8 +96,7 @@ for (const [kind, { afterEditedHandler, field, source: machine }] of Object.entr
 
         expect(yield* edit("const bank", "const  bank")).toEqual({ total: 20, resets: 0 })
         expect(yield* edit("/* field */", field)).toEqual({ total: 10, resets: 1 })
-        expect(yield* edit("Deposit", "PayIn")).toEqual({ total: 10, resets: 2 })
-        expect(yield* edit("+ 10", "+ 9")).toEqual(afterEditedHandler)
+        for (const { from, to, ...expected } of laterEdits) expect(yield* edit(from, to)).toEqual(expected)
         expect(watcher.stdout()).not.toContain("ERROR")
       })
   )

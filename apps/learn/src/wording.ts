@@ -48,6 +48,8 @@ const inWords = (flight: Flight): string => {
       return "Your term is over."
     case "TimeoutNow":
       return "Start an election now."
+    case "RequestMigration":
+      return "Please apply my migration"
     case "RequestCheck":
     case "StateDigest":
       return "Is your state like mine?"

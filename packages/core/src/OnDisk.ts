@@ -24,8 +24,8 @@ import type { StorageError } from "./internal/ports/RaftStorage.ts"
  */
 export interface OnDisk<State> {
   /**
-   * Opens the state until the Scope closes, which discards what is not committed. Without files it is the initial state
-   * of the first version. The node has locked `directory`; the names in it that begin with `state` belong to the state machine.
+   * Opens the state until the Scope closes, which discards what is not committed. Without files it is the initial state,
+   * before any migration. The node has locked `directory`; the names in it that begin with `state` belong to the state machine.
    */
   readonly open: (directory: string) => Effect.Effect<Files<State>, StorageError, Scope.Scope>
   /**
@@ -33,13 +33,8 @@ export interface OnDisk<State> {
    * it when they connect, and log a warning if it differs.
    */
   readonly engine?: string | undefined
-  /** Takes the place of a version's `migrate`. Also used by a node that keeps the state in memory. */
+  /** A state on disk has these instead of versions. Also used by a node that keeps the state in memory. */
   readonly migrations?: Migrations<State> | undefined
-  /**
-   * Names each difference between the schema of a state and that of this `version`. The node does not start if there is
-   * one. It asks when a signature cannot tell: for an imported state, and when the earlier versions were deleted.
-   */
-  compareSchema?(state: State, version: number): ReadonlyArray<string>
   /**
    * The bytes that the data takes, which may differ between nodes. Must be fast. With it the state has a quota (see
    * `RaftConfig.diskQuotaBytes`), and its handlers must follow `meta.overQuota`.
@@ -103,20 +98,37 @@ export interface CaptureContext {
 }
 
 /**
- * Migrations as text. The leader puts them into the log entry that switches the version, so every binary replays that entry
- * alike, also one with a corrected script or without the version. So they may fail, as a command may.
+ * One change of a state's schema or data. It is identified by its position in the list and its text, of at most 512 KiB.
+ *
+ * @category models
+ * @since 0.1.0
+ */
+export interface Migration {
+  /** For messages and the status; at most 100 characters. */
+  readonly name?: string | undefined
+  readonly sql: string
+}
+
+/**
+ * The migrations of a state. A node that lists one that the cluster lacks has it put into the log, so every node runs it at the
+ * same entry, also one whose binary is older.
  *
  * @category models
  * @since 0.1.0
  */
 export interface Migrations<State> {
-  /** At index N, the script that makes version N of the one before. Those up to the first version are not used. */
-  readonly scripts: ReadonlyArray<string>
+  /** At most 2,000. A release may only append to it. */
+  readonly list: ReadonlyArray<Migration>
   /**
-   * Runs the scripts of the versions after `meta.machineVersion` on the state, all or none. Throws `CommandDefect` if they
-   * fail on every node, and then the group keeps its version. Any other exception stops this node.
+   * Names each difference between the schema of an imported state and the one that the first `count` migrations make. The node
+   * does not start if there is one.
    */
-  run(state: State, scripts: ReadonlyArray<string>, meta: ApplyMeta): void
+  compareSchema(state: State, count: number): ReadonlyArray<string>
+  /**
+   * Runs a migration, completely or not at all. Throws `CommandDefect` if it fails on every node alike, which is recorded. Any
+   * other exception stops this node; throw a `StorageError` if the disk is full.
+   */
+  run(state: State, sql: string, entry: Pick<ApplyMeta, "index" | "timestampMillis">): void
 }
 
 /**

@@ -553,15 +553,65 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
   detail: Schema.String,
   /** The version with which this binary begins, if `version` is older. */
   firstVersion: Schema.optionalKey(Schema.Natural),
-  /** The state on disk was compared with the machine's schema, and `detail` has every difference. */
-  isInFiles: Schema.optionalKey(Schema.Boolean)
+  /** For an imported database: the number of migrations with whose schema it was compared. `detail` has every difference. */
+  importedMigrations: Schema.optionalKey(Schema.Natural)
 }) {
   override get message() {
-    if (this.isInFiles === true)
-      return `The database does not have the schema of version ${this.version} of ${this.machine}: ${this.detail}. The data is intact. Write the machine's schema as the database has it, and make changes in a new version`
+    if (this.importedMigrations !== undefined)
+      return `The imported database does not have the schema that ${this.machine} has after migration ${this.importedMigrations}: ${this.detail}. The data is intact. Write those migrations as the database has them, or import it with another number`
     if (this.firstVersion !== undefined)
       return `The data needs version ${this.version} of ${this.machine}, but this binary begins with version ${this.firstVersion}. The data is intact. Start a binary that still has the earlier versions, until effect-raft status says that they are not needed`
     return `The Schemas of version ${this.version} of ${this.machine} differ from those of the stored data: ${this.detail}. The data is intact. Undo the change, and make it in a new version that names this one as previous`
+  }
+}
+
+/**
+ * The node still waits for the migrations of its release. The call had no effect.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class MigrationPending extends Schema.TaggedError<MigrationPending>()("MigrationPending", {
+  machine: Schema.String
+}) {
+  override get message() {
+    return `This node waits for the migrations of ${this.machine}. Use another node, or try again later`
+  }
+}
+
+/**
+ * The node stopped because one of its migrations has failed. That has changed nothing.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class MigrationFailed extends Schema.TaggedError<MigrationFailed>()("MigrationFailed", {
+  machine: Schema.String,
+  /** Its position and name, such as "migration 3 (0002_prices)". */
+  migration: Schema.String,
+  detail: Schema.String
+}) {
+  override get message() {
+    return (
+      `${this.machine}: ${this.migration} has failed, and changed nothing: ${this.detail}. Correct it, or start the previous release. ` +
+      `If the data was the cause, correct that, run "effect-raft machine retry-migration ${this.machine}", and start this release again`
+    )
+  }
+}
+
+/**
+ * The node did not start, because one of its migrations is not the applied one.
+ *
+ * @category errors
+ * @since 0.1.0
+ */
+export class MigrationChanged extends Schema.TaggedError<MigrationChanged>()("MigrationChanged", {
+  machine: Schema.String,
+  /** Its position and name, such as "migration 3 (0002_prices)". */
+  migration: Schema.String
+}) {
+  override get message() {
+    return `${this.machine}: ${this.migration} of this release differs from the one that the cluster has applied. The data is intact. Restore the text and order of the applied migrations, and append the change as a new one`
   }
 }
 
@@ -572,7 +622,7 @@ const majorityAdvice =
   "remove it from the cluster and add it again with an empty directory"
 
 /**
- * The node stopped because its state differs from that of a majority.
+ * The node stopped because its state differs from that of a majority, or at its start, its database from that of a voter.
  *
  * @category errors
  * @since 0.1.0
@@ -581,12 +631,21 @@ export class StateDiverged extends Schema.TaggedError<StateDiverged>()("StateDiv
   machine: Schema.String,
   /** The states after this entry were compared. */
   index: LogIndex,
-  /** The members that share another state: a majority. */
+  /** The members with another state. */
   others: Schema.Array(NodeId),
+  /** Present for a database, whose state does not depend on this node's handlers. `isOutvoted`: `others` are a majority that agrees. */
+  database: Schema.optional(Schema.Struct({ isOutvoted: Schema.Boolean })),
   /** The versions of V8, if the other state was computed on another one. */
   v8: Schema.optional(V8Version.Difference)
 }) {
   override get message() {
+    if (this.database !== undefined)
+      return (
+        `At index ${this.index} the database of ${this.machine} on this node differs from that on ${this.others.join(", ")}: ${V8Version.databaseCause}. ` +
+        (this.database.isOutvoted
+          ? "They are a majority, so leave them running. Start this node with their version of Node.js. If it had that already, or stops again, remove it from the cluster and add it again with an empty directory"
+          : "No majority has confirmed a state, so leave the running nodes as they are, and keep all directories. Start all nodes that are down, with the version of Node.js of the running ones")
+      )
     return `At index ${this.index} the state of ${this.machine} on this node differs from that on ${this.others.join(", ")}, a majority: ${V8Version.describeCause(this.v8)}. ${majorityAdvice}`
   }
 }
@@ -698,7 +757,10 @@ export const RaftErrorReason = Schema.Union([
   QueryStalled,
   QuotaExceeded,
   ReleaseMismatch,
-  InvalidReply
+  InvalidReply,
+  MigrationPending,
+  MigrationFailed,
+  MigrationChanged
 ])
 export type RaftErrorReason = typeof RaftErrorReason.Type
 

@@ -19,6 +19,8 @@ import type {
   IncompatibleSchema,
   MachineFailure,
   BinaryTooOld,
+  MigrationChanged,
+  MigrationFailed,
   HistoryChanged,
   RaftError
 } from "./RaftError.ts"
@@ -94,7 +96,8 @@ export interface Options {
   /**
    * The last resort after `HistoryChanged`: the node accepts the state that its handlers make of the log, although earlier
    * replies were based on another. It holds for one start, and is ignored until the node has started without it. A node
-   * that differs from a majority still stops, so stop all nodes first, and start all with it. Default: false.
+   * that differs from a majority still stops, so stop all nodes first, and start all with it. It does not
+   * apply to a SQL machine. Default: false.
    */
   readonly acceptHistory?: boolean | undefined
 }
@@ -113,6 +116,8 @@ export type StartError =
   | BinaryTooOld
   | IncompatibleSchema
   | HistoryChanged
+  | MigrationChanged
+  | MigrationFailed
 
 /**
  * Stands for `Counter.Node` in the requirements of an effect, as `RaftNode.Of<Counter>`.
@@ -226,6 +231,12 @@ export class RaftNode extends Context.Service<
      * `NotLeader` on other nodes, and with `InvalidArgument` for the last machine.
      */
     readonly removeMachine: (name: string) => Effect.Effect<void, RaftError>
+
+    /**
+     * Lets the failed migration of a SQL machine run again, unedited, when a node with it next starts. Returns whether one had
+     * failed. Fails with `NotLeader` on other nodes, and with `InvalidArgument` for a machine without migrations.
+     */
+    readonly retryMigration: (machine: string) => Effect.Effect<boolean, RaftError>
 
     /**
      * Takes a backup of all state machines at one index of the log, with all writes that were acknowledged before the call; see the module `Backup`. `bytes` can be run

@@ -7,6 +7,7 @@
  *
  * @since 0.1.0
  */
+export { describeMigration } from "./internal/machine/MigrationList.ts"
 export { type Channel, invalidCommand } from "./internal/calls/Channel.ts"
 export type { Action } from "./internal/consensus/Action.ts"
 export * as Configurations from "./internal/consensus/Configurations.ts"

@@ -76,6 +76,7 @@ const healthProblems: Readonly<Record<string, string>> = {
   DiskStalled: "has a stalled disk",
   Lagging: "lags behind",
   Diverged: "has a state that no majority shares",
+  Migrating: "waits for its migrations",
   Checking: "is checking its state"
 }
 

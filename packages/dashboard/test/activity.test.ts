@@ -33,10 +33,12 @@ class Users extends StateMachine.Service<Users>()("test/Users", {
 }) {}
 
 class Rows extends SqlMachine.Service<Rows>()("test/Rows", {
-  schema: `
+  migrations: [
+    `
     CREATE TABLE empty (id INTEGER PRIMARY KEY AUTOINCREMENT);
     CREATE TABLE keyed (id INTEGER PRIMARY KEY) WITHOUT ROWID;
-    CREATE TABLE sparse (id INTEGER PRIMARY KEY)`,
+    CREATE TABLE sparse (id INTEGER PRIMARY KEY)`
+  ],
   commands: {
     Fill: {
       apply: (sql) => {

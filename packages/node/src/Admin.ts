@@ -80,6 +80,8 @@ export interface Admin {
   readonly machines: Effect.Effect<ReadonlyArray<MachineStatus>, AdminError>
   /** Deletes a state machine for good (see `RaftNode.removeMachine`). `Invalid` for one that is unknown, waiting or the last. */
   readonly removeMachine: (name: string) => Effect.Effect<void, AdminError>
+  /** Lets a failed migration run again (see `RaftNode.retryMigration`). Returns whether one had failed. */
+  readonly retryMigration: (machine: string) => Effect.Effect<boolean, AdminError>
   /** The scheduled commands and jobs, the earliest first. `limit` is 100 by default, and at most 10,000. */
   readonly scheduled: (options?: {
     readonly machine?: string | undefined
@@ -267,6 +269,12 @@ export const make: (options: Options) => Effect.Effect<Admin, Endpoint.Endpoints
           atLeader((operator) => Effect.map(operator.transferLeadership({ payload }), ({ leader }) => leader))
         ),
       machines: readAtLeader((operator) => Effect.map(operator.machines({}), ({ machines }) => machines)),
+      retryMigration: (name) =>
+        retry(
+          atLeader((operator) =>
+            Effect.map(operator.retryMigration({ payload: { name } }), ({ hadFailed }) => hadFailed)
+          )
+        ),
       removeMachine: (name) =>
         retry(atLeader((operator) => Effect.asVoid(operator.removeMachine({ payload: { name } })))),
       scheduled: (query = {}) =>

@@ -124,7 +124,8 @@ const devOptionNames = ["directory", "http", "clients", "config"] as const
  *
  * After an edit that {@link layer} would refuse, such as a changed Schema or handler, or a machine or version that is gone,
  * it moves its data aside, logs why, and starts empty. The last three copies stay in `directory`. A new version with
- * `previous` keeps the data. It waits up to 3 seconds for a previous process to release the directory and the ports.
+ * `previous` keeps the data, and so does every edit of a SQL machine but that of an applied migration.
+ * It waits up to 3 seconds for a previous process to release the directory and the ports.
  *
  * Fails with `InvalidOptions` if `directory` belongs to a real cluster or has other files, and otherwise like {@link layer}.
  *

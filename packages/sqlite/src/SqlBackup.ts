@@ -18,7 +18,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Copies from "./internal/files/Copies.ts"
 import * as Disk from "./internal/files/Disk.ts"
-import { codeOf, ioFailed, messageOf, toStorageError } from "./internal/files/FileErrors.ts"
+import { ioFailed, isFullDisk, messageOf, toStorageError } from "./internal/files/FileErrors.ts"
 import * as Import from "./internal/files/Import.ts"
 
 /**
@@ -105,9 +105,6 @@ export class ImportRejected extends Schema.TaggedError<ImportRejected>()("Import
   }
 }
 
-/** SQLITE_FULL. */
-const fullDiskCode = 13
-
 /**
  * Returns the bytes of a backup whose state is the database in the SQLite file `path`, as of its last commit. The file and its
  * WAL are only read. A node that is restored from the backup compares its schema with the machine's, and fails to start with
@@ -123,8 +120,8 @@ export const fromFile = Effect.fnUntraced(function* (
   options: {
     /** The name of the `SqlMachine`. */
     readonly machine: string
-    /** The version of the machine whose schema the database has. Default: 0. */
-    readonly version?: number | undefined
+    /** How many of the machine's migrations the database has had, at least 1. They are not run again. */
+    readonly migrations: number
     /** Holds a copy of the database until the Scope closes. */
     readonly directory: string
   }
@@ -133,8 +130,10 @@ export const fromFile = Effect.fnUntraced(function* (
   ImportRejected | StorageError,
   Scope.Scope
 > {
+  if (!Number.isInteger(options.migrations) || options.migrations < 1)
+    return yield* new ImportRejected({ path, detail: "migrations must be an integer of at least 1" })
   const header = yield* Effect.mapError(
-    makeHeader(options.machine, options.version ?? 0, yield* Clock.currentTimeMillis),
+    makeHeader(options.machine, options.migrations, yield* Clock.currentTimeMillis),
     ({ message }) => new ImportRejected({ path, detail: message })
   )
   if (!Disk.exists(path)) return yield* new ImportRejected({ path, detail: "there is no such file" })
@@ -143,7 +142,7 @@ export const fromFile = Effect.fnUntraced(function* (
   yield* Effect.try({
     try: () => Import.copy(path, part),
     catch: (cause) =>
-      codeOf(cause) === fullDiskCode
+      isFullDisk(cause)
         ? toStorageError("copy", part)(cause)
         : new ImportRejected({ path, detail: messageOf(cause) })
   })
@@ -157,7 +156,7 @@ export const fromFile = Effect.fnUntraced(function* (
 })
 
 /** As if a cluster of one had applied a single entry. A restore replaces the members and the index. */
-const makeHeader = (name: string, version: number, nowMillis: number) =>
+const makeHeader = (name: string, imported: number, nowMillis: number) =>
   Schema.decodeUnknownEffect(BackupHeader)({
     clusterName: "effect-raft",
     groupId: "default",
@@ -172,7 +171,13 @@ const makeHeader = (name: string, version: number, nowMillis: number) =>
       termStartMillis: nowMillis,
       membership: ofVoters({ import: "import" }),
       machines: [
-        { name, version, ...(version > 0 && { upgradeIndex: 1 }), sessionBytes: 0, scheduleBytes: 0 }
+        {
+          name,
+          version: 0,
+          migrations: { hashes: [], failures: [], imported },
+          sessionBytes: 0,
+          scheduleBytes: 0
+        }
       ]
     }
   })

@@ -39,18 +39,13 @@ export type ApplyResult<A, E> =
   | { readonly error: E | ConstraintViolated }
 
 /**
- * The class of any version of a machine.
+ * The class of any SQL machine.
  *
  * @category models
  * @since 0.1.0
  */
-export interface Version {
-  readonly "~types": {
-    readonly state: ReadSql
-    readonly command: unknown
-    readonly methods: unknown
-    readonly job: unknown
-  }
+export interface Any {
+  readonly "~types": { readonly state: ReadSql }
 }
 
 /**
@@ -65,16 +60,16 @@ export type Errors<Out, E> = {
 }
 
 /**
- * Defines a state machine by its SQL schema, commands and queries. Each of them becomes a typed method of the service.
+ * Defines a state machine by its migrations, commands and queries. Each of them becomes a typed method of the service.
  *
  * A command is a transaction. If its handler returns an `error`, violates a constraint or throws, it changes nothing, and
  * the caller gets that error, a {@link ConstraintViolated} or a `RaftError` with `CommandFailed`. One that would make a full
  * database grow fails with the reason `QuotaExceeded`. Damage, an I/O error or a full disk stops the node. A statement blocks the event loop until it ends; see {@link fullScans}.
  *
- * Once a cluster has data, change the schema, the commands or their handlers only in a new version. That names this class
- * as `previous`, may have a `migration`, and inherits the commands, jobs, queries and `authorize` that it does not define again.
+ * Once a cluster has data, only append to `migrations`. Earlier releases keep running on the new schema, so add first, and
+ * remove a release later.
  *
- * `layer` fails with `InvalidOptions` if the version of Node is unsuitable, or a script fails on an empty database.
+ * `layer` fails with `InvalidOptions` if the version of Node is unsuitable, or a migration fails on an empty database.
  *
  * @example
  * ```ts
@@ -82,7 +77,7 @@ export type Errors<Out, E> = {
  * import { SqlMachine } from "@effect-raft/sqlite"
  *
  * class Users extends SqlMachine.Service<Users>()("app/Users", {
- *   schema: "CREATE TABLE users (email TEXT PRIMARY KEY) STRICT",
+ *   migrations: ["CREATE TABLE users (email TEXT PRIMARY KEY) STRICT"],
  *   commands: {
  *     Register: {
  *       payload: { email: Schema.String },
@@ -121,87 +116,57 @@ export const Service =
         StateMachine.ErrorAt<QE, K>
       >
     } = {},
-    Previous extends Version | undefined = undefined,
-    Without extends StateMachine.Droppable<Previous> = never,
     CN extends string = never,
     JN extends string = never,
     JP = {}
   >(
     name: Name,
     definition: {
-      /** The class of the version before this one, unchanged. Takes the place of `schema`. */
-      readonly previous?: Previous
-      /** As in `StateMachine.Service`. */
-      readonly without?: ReadonlyArray<Without>
+      /**
+       * The SQL scripts that create and change the tables: at most 2,000, of 512 KiB each. Each is a transaction, at whose end
+       * foreign keys are checked.
+       *
+       * A node that starts with new ones has the cluster apply them, and until then is not ready, and its calls wait. It stops
+       * with `MigrationFailed` if one fails, and with `MigrationChanged` if the text of an applied one was edited.
+       */
+      readonly migrations: ReadonlyArray<string | { readonly name: string; readonly sql: string }>
       /** As in `StateMachine.Service`. If it throws, access is denied. */
       readonly authorize?: NoInfer<
         (
           sql: ReadSql,
           caller: Caller,
-          call?:
-            | StateMachine.Call<CP>
-            | StateMachine.Call<QP>
-            | StateMachine.Inherited<Previous, "command", CN | Without>
+          call?: StateMachine.Call<CP> | StateMachine.Call<QP>
         ) => AccessDenied | undefined
       >
       /** Replicated through the log. `apply` returns nothing, `{ success }` or `{ error }`. */
-      readonly commands?: StateMachine.Commands<
-        Sql,
-        CP,
-        CA,
-        CE,
-        CO,
-        CN,
-        | StateMachine.Items<JN, JP>
-        | StateMachine.Inherited<Previous, "command", CN | Without>
-        | StateMachine.Inherited<Previous, "job", JN | Without>,
-        "Disk"
-      >
+      readonly commands?: StateMachine.Commands<Sql, CP, CA, CE, CO, CN, StateMachine.Items<JN, JP>, "Disk">
       /** As in `StateMachine.Service`. */
       readonly jobs?: StateMachine.Jobs<JN, JP>
       /** Answered from the database of one node, without a log entry. `read` returns the answer, or `{ error }`. */
       readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO>
       /**
-       * How many rows of tables and recursions one query may visit before it fails with `QueryTooExpensive`. Default: that
-       * of `previous`, or 250,000. The guide lists what is not counted.
+       * How many rows of tables and recursions one query may visit before it fails with `QueryTooExpensive`. Default:
+       * 250,000. The guide lists what is not counted.
        */
       readonly maxQueryRows?: number
       /**
        * Deterministic functions for the statements of handlers, not for the schema or a migration. Names are in lower case.
-       * Later versions inherit them, and cannot replace one.
        */
       readonly functions?: Readonly<Record<string, (...values: Array<never>) => Value>>
-    } & NoInfer<
-      [Previous] extends [Version]
-        ? {
-            /**
-             * The SQL script that each node runs when the group switches to this version. Foreign keys are checked at its
-             * end. If it fails, nothing changes, and the node's status has `failedUpgrade`.
-             */
-            readonly migration?: string
-          }
-        : {
-            /** The SQL script that creates the tables. Only in the first version. Its time is 1970. */
-            readonly schema: string
-            /** As in `StateMachine.Service`. `schema` must create what the deleted schema and migrations did. */
-            readonly version?: number
-          }
-    >
+    }
   ): StateMachine.Class<
     Self,
     Name,
     ReadSql,
-    StateMachine.CommandUnion<CO, CP> | StateMachine.Inherited<Previous, "command", keyof CO | Without>,
-    StateMachine.CommandMethods<CO, CP, CA, Errors<CO, CE>> &
-      StateMachine.QueryMethods<QO, QP, QA, QE> &
-      StateMachine.Inherited<Previous, "methods", keyof CO | keyof QO | Without>,
-    StateMachine.Items<JN, JP> | StateMachine.Inherited<Previous, "job", JN | Without>
+    StateMachine.CommandUnion<CO, CP>,
+    StateMachine.CommandMethods<CO, CP, CA, Errors<CO, CE>> & StateMachine.QueryMethods<QO, QP, QA, QE>,
+    StateMachine.Items<JN, JP>
   > =>
     // The code below works with schemas and does not know their types.
     Machine.make(name, definition as unknown as Machine.Definition) as never
 
 /**
- * For tests: the statements of this version that have run in this process and read a whole table or index, however few
+ * For tests: the statements of this machine that have run in this process and read a whole table or index, however few
  * rows the test has. On a large table such a statement blocks the event loop, which causes elections. A scan that a
  * `LIMIT` ends early is reported too. Only the first 500 statements of each handler are examined.
  *
@@ -210,13 +175,13 @@ export const Service =
  * import { SqlMachine } from "@effect-raft/sqlite"
  * import { assert } from "@effect/vitest"
  *
- * const assertIndexed = (machine: SqlMachine.Version) => assert.deepEqual(SqlMachine.fullScans(machine), [])
+ * const assertIndexed = (machine: SqlMachine.Any) => assert.deepEqual(SqlMachine.fullScans(machine), [])
  * ```
  *
  * @category testing
  * @since 0.1.0
  */
-export const fullScans = (machine: Version): ReadonlyArray<FullScan> => Machine.fullScans(machine)
+export const fullScans = (machine: Any): ReadonlyArray<FullScan> => Machine.fullScans(machine)
 
 /**
  * The client for `drizzle` of `drizzle-orm/durable-sqlite`, which runs statements on the `sql` of a handler. End each with

@@ -9,10 +9,12 @@ const seat = { seat: Schema.Int }
 const order = { order: Schema.Int }
 
 export class Shop extends SqlMachine.Service<Shop>()("test/Shop", {
-  schema: `
+  migrations: [
+    `
     CREATE TABLE holds (seat INTEGER PRIMARY KEY, until INTEGER NOT NULL);
     CREATE TABLE orders (id INTEGER PRIMARY KEY, isPaid INTEGER NOT NULL DEFAULT 0);
-    CREATE TABLE wrongReleases (seat INTEGER)`,
+    CREATE TABLE wrongReleases (seat INTEGER)`
+  ],
   jobs: { Pay: { payload: order } },
   commands: {
     /** Holding a seat again replaces its timer. */

@@ -7,7 +7,6 @@ import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as SqlMachine from "../src/SqlMachine.ts"
 import * as FileCluster from "./FileCluster.ts"
 import { waitUntil } from "./FileCluster.ts"
 
@@ -27,50 +26,11 @@ const inMemory = () => {
   return { V0, V1, Alone: define(name, { ...first, version: 1, commands: add(10) }) }
 }
 
-const inSqlite = () => {
-  const define = SqlMachine.Service<"Total">()
-  const add = (by: number) => ({
-    Add: {
-      apply: (sql: SqlMachine.Sql) => {
-        sql.run`INSERT INTO terms (n) VALUES (${by})`
-      }
-    }
-  })
-  const read = (sql: SqlMachine.ReadSql) =>
-    sql.get<{ total: number }>`SELECT total(n) AS total FROM terms`!.total
-  const queries = { Total: { success, read } }
-  const V0 = define(name, { schema: "CREATE TABLE terms (n INT)", commands: add(1), queries })
-  const V1 = define(name, { previous: V0, migration: "ALTER TABLE terms ADD note TEXT", commands: add(10) })
-  const schema = "CREATE TABLE terms (n INT, note TEXT)"
-  return { V0, V1, Alone: define(name, { version: 1, schema, commands: add(10), queries }) }
-}
-
 const three = ["n1", "n2", "n3"]
 const refusal = "needs version 0 of test/Total, but this binary begins with version 1"
 
-it.live("a schema that replaces the deleted versions is compared with the database", () =>
-  Effect.gen(function* () {
-    const { Alone, V1 } = inSqlite()
-    const cluster = yield* FileCluster.make(["n1"])
-    const { status } = Context.get(yield* cluster.start("n1", V1), RaftNode.RaftNode)
-    yield* waitUntil(status, ({ machines }) => machines[0]!.oldestVersion === 1)
-    const Wrong = SqlMachine.Service()(name, {
-      version: 1,
-      schema: "CREATE TABLE terms (n INT, note INT)",
-      commands: { Add: { apply: () => {} } }
-    })
-    assert.include(
-      (yield* Effect.flip(cluster.start("n1", Wrong))).message,
-      'the column terms.note is "TEXT" in the database, but "INTEGER" in the machine'
-    )
-    yield* cluster.start("n1", Alone)
-  })
-)
-
-describe.concurrent.each([
-  ["a Schema", inMemory()],
-  ["SQLite", inSqlite() as unknown as ReturnType<typeof inMemory>]
-])("a binary without version 0 of a state in %s", (_, { Alone, V0, V1 }) => {
+describe.concurrent("a binary without version 0 of a state in memory", () => {
+  const { Alone, V0, V1 } = inMemory()
   type Services = Context.Context<"Total" | RaftNode.RaftNode>
   const nodeOf = (services: Services) => Context.get(services, RaftNode.RaftNode)
   const awaitLeader = (services: Services) =>

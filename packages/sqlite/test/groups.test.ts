@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 
 class Users extends SqlMachine.Service<Users>()("test/Users", {
-  schema: "CREATE TABLE users (name TEXT PRIMARY KEY) STRICT",
+  migrations: ["CREATE TABLE users (name TEXT PRIMARY KEY) STRICT"],
   commands: {
     Register: {
       payload: { name: Schema.String },

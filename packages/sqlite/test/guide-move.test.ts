@@ -22,7 +22,7 @@ class Stock extends StateMachine.Service<Stock>()("app/Stock", {
 class Frozen extends StateMachine.Service<Frozen>()("app/Stock", { previous: Stock, without: ["Set"] }) {}
 
 class SqlStock extends SqlMachine.Service<SqlStock>()("app/SqlStock", {
-  schema: "CREATE TABLE stock (item TEXT PRIMARY KEY, count INT NOT NULL) STRICT",
+  migrations: ["CREATE TABLE stock (item TEXT PRIMARY KEY, count INT NOT NULL) STRICT"],
   commands: {
     Import: {
       payload: { rows: Schema.Array(Schema.Tuple([Schema.String, Schema.Int])) },

@@ -17,7 +17,7 @@ const alone = { nodeId: "n1", members: { n1: "n1" } }
 const notesWith = (schema: string) => {
   const counts = { applied: 0 }
   class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
-    schema,
+    migrations: [schema],
     commands: {
       Add: {
         success: Schema.Int,
@@ -57,12 +57,12 @@ describe.concurrent("a node with a directory", () => {
     })
   )
 
-  it.live("a schema that was changed without a new version is refused", () =>
+  it.live("a migration that was edited is refused", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       yield* notesWith(schema).addDurably(directory)
       const error = yield* Effect.flip(notesWith(`${schema} STRICT`).addDurably(directory))
-      assert.match(error.message, /version 0 .* was the schema with .* make it in a new version/)
+      assert.match(error.message, /migration 1 of this release differs .* append the change/)
       assert.strictEqual(yield* notesWith(schema).addDurably(directory), 2)
     })
   )

@@ -212,7 +212,7 @@ describe.concurrent("the shop in real files", () => {
 })
 
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
-  schema: "CREATE TABLE notes (id INTEGER PRIMARY KEY)",
+  migrations: ["CREATE TABLE notes (id INTEGER PRIMARY KEY)", "INSERT INTO notes VALUES (99)"],
   commands: {
     Add: {
       success: Schema.Int,
@@ -223,66 +223,52 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
-class NotesFrom100 extends SqlMachine.Service<NotesFrom100>()("test/Notes", {
-  previous: Notes,
-  migration: "INSERT INTO notes VALUES (99)"
-}) {}
-
 describe.concurrent("a database in a running cluster", () => {
-  const awaitState = (expected: RaftNode.MachineStatus["state"], version?: number) =>
+  const awaitState = (expected: RaftNode.MachineStatus["state"]) =>
     RaftNode.RaftNode.use(({ status }) =>
-      waitUntil(
-        status,
-        ({ machines: [, notes] }) =>
-          notes!.state === expected && (version ?? notes!.version) === notes!.version
-      )
+      waitUntil(status, ({ machines: [, notes] }) => notes!.state === expected)
     )
 
-  it.live.each([
-    { version: 0, Added: Notes, firstId: 1 },
-    { version: 1, Added: NotesFrom100, firstId: 100 }
-  ])(
-    "is added at version $version and removed, and then the nodes start without it",
-    ({ Added, firstId, version }) =>
-      Effect.gen(function* () {
-        const cluster = yield* FileCluster.make(three)
-        const charge = (order: number) => Ledger.use(({ Charge }) => Charge({ order, key: `${order}` }))
-        const add = Added.use(({ Add }) => Add())
-        const [first] = yield* startAll(cluster, (id) => cluster.start(id, Ledger))
-        yield* Effect.provide(charge(1), first!.services)
+  it.live("is added and removed, and then the nodes start without it", () =>
+    Effect.gen(function* () {
+      const cluster = yield* FileCluster.make(three)
+      const charge = (order: number) => Ledger.use(({ Charge }) => Charge({ order, key: `${order}` }))
+      const add = Notes.use(({ Add }) => Add())
+      const [first] = yield* startAll(cluster, (id) => cluster.start(id, Ledger))
+      yield* Effect.provide(charge(1), first!.services)
 
-        const both = [Ledger, Added] as const
-        const added = yield* startAll(cluster, (id) => cluster.start(id, both))
-        for (const { services } of added) yield* Effect.provide(awaitState("Active", version), services)
-        assert.strictEqual(yield* Effect.provide(add, added[1]!.services), firstId)
-        const restarted = yield* cluster.start(added[1]!.id, both)
-        yield* Effect.provide(awaitState("Active", version), restarted)
-        assert.strictEqual(yield* Effect.provide(add, restarted), firstId + 1)
+      const both = [Ledger, Notes] as const
+      const added = yield* startAll(cluster, (id) => cluster.start(id, both))
+      for (const { services } of added) yield* Effect.provide(awaitState("Active"), services)
+      assert.strictEqual(yield* Effect.provide(add, added[1]!.services), 100)
+      const restarted = yield* cluster.start(added[1]!.id, both)
+      yield* Effect.provide(awaitState("Active"), restarted)
+      assert.strictEqual(yield* Effect.provide(add, restarted), 101)
 
-        yield* (yield* cluster.leader).removeMachine(Added.key)
-        for (const id of three)
-          yield* waitUntil(FileAdmin.inspect(cluster.directoryOf(id)), ({ snapshots }) =>
-            snapshots.some(({ meta }) => meta?.removed !== undefined)
-          )
-        yield* Effect.provide(awaitState("Removed"), yield* cluster.start(added[1]!.id, both))
+      yield* (yield* cluster.leader).removeMachine(Notes.key)
+      for (const id of three)
+        yield* waitUntil(FileAdmin.inspect(cluster.directoryOf(id)), ({ snapshots }) =>
+          snapshots.some(({ meta }) => meta?.removed !== undefined)
+        )
+      yield* Effect.provide(awaitState("Removed"), yield* cluster.start(added[1]!.id, both))
 
-        for (const id of three) yield* cluster.stop(id)
-        // The files may stay, or be deleted as the log message says.
-        const directory = cluster.directoryOf("n1")
-        for (const name of namesIn(directory))
-          if (name.startsWith("state")) NodeFs.rmSync(NodePath.join(directory, name))
-        for (const id of three)
-          assert.strictEqual((yield* FileAdmin.inspect(cluster.directoryOf(id))).verdict._tag, "Sound")
-        const without = yield* startAll(cluster, (id) => cluster.start(id, Ledger))
-        yield* Effect.provide(charge(2), without[0]!.services)
-        for (const { services } of without)
-          assert.lengthOf(
-            yield* Effect.provide(
-              Ledger.use(({ state }) => state()),
-              services
-            ),
-            2
-          )
-      })
+      for (const id of three) yield* cluster.stop(id)
+      // The files may stay, or be deleted as the log message says.
+      const directory = cluster.directoryOf("n1")
+      for (const name of namesIn(directory))
+        if (name.startsWith("state")) NodeFs.rmSync(NodePath.join(directory, name))
+      for (const id of three)
+        assert.strictEqual((yield* FileAdmin.inspect(cluster.directoryOf(id))).verdict._tag, "Sound")
+      const without = yield* startAll(cluster, (id) => cluster.start(id, Ledger))
+      yield* Effect.provide(charge(2), without[0]!.services)
+      for (const { services } of without)
+        assert.lengthOf(
+          yield* Effect.provide(
+            Ledger.use(({ state }) => state()),
+            services
+          ),
+          2
+        )
+    })
   )
 })

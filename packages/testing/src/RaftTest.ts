@@ -68,7 +68,7 @@ export interface Options<M extends Machines, A = never, E = never, R = never> {
   readonly trace?: boolean | undefined
   /** Conditions on the states: `[RaftTest.invariant(Bank, (accounts) => …)]`. */
   readonly invariants?: ReadonlyArray<Invariant> | undefined
-  /** Earlier versions of the machines, or only some of them, which the nodes run until {@link Cluster.deploy}. */
+  /** Earlier versions or releases of the machines, or only some of them, which the nodes run until {@link Cluster.deploy}. */
   readonly startWith?: Versions<M> | undefined
   /**
    * The application that runs inside each node, such as `Shop.layerJobs(…)`. It is built anew at each start, with that node's
@@ -114,7 +114,10 @@ export interface Cluster<M extends Machines, A = never, E = never> {
   readonly stop: (nodeId: string) => Effect.Effect<void>
   /** `stop`, and then `start`. */
   readonly restart: (nodeId: string) => Effect.Effect<void, StartError | E>
-  /** Restarts a node with other versions of the machines, or only some of them, as in a rolling upgrade or a rollback. */
+  /**
+   * Restarts a node with other versions or releases of the machines, or only some of them, as in a rolling upgrade or a rollback.
+   * It waits up to 10 seconds for the migrations of a SQL machine, and fails with `MigrationFailed` or `MigrationChanged`.
+   */
   readonly deploy: (nodeId: string, machines: Versions<M>) => Effect.Effect<void, StartError | E>
   /**
    * A power failure: writes that were not fsynced are lost, unless `fate` is "Kept". The timers of `app` stop. Its finalizers
@@ -259,6 +262,16 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
       to: known(to)
     })
 
+    const awaitMigrations = Effect.fnUntraced(function* (nodeId: string) {
+      const { migrationGate: gate, stopped } = cluster.local(nodeId).running
+      const hasEnded = () => gate.pending === undefined || gate.isAdding() || stopped() !== undefined
+      // A node that cannot reach a leader keeps waiting, while the test goes on.
+      yield* Effect.result(cluster.until("the migrations are applied", hasEnded))
+      const reason = stopped()
+      if (reason?._tag === "MigrationFailed" || reason?._tag === "MigrationChanged")
+        return yield* Effect.andThen(cluster.stop(nodeId), Effect.fail(reason))
+    })
+
     const made: Cluster<M, A, E> = {
       nodeIds,
       client: (machine) => cluster.of(machine).client,
@@ -278,7 +291,9 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
       deploy: (nodeId, versions) =>
         Effect.suspend(() => {
           deployed.set(known(nodeId), versions)
-          return Effect.andThen(cluster.restart(nodeId), awaitApps)
+          return cluster
+            .restart(nodeId)
+            .pipe(Effect.andThen(awaitMigrations(nodeId)), Effect.andThen(awaitApps))
         }),
       kill: (nodeId, fate) => cluster.kill(known(nodeId), fate),
       wipe: (nodeId) => cluster.wipe(known(nodeId)),

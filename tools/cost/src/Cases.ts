@@ -138,7 +138,7 @@ const order: Call<Shop["Service"]> = (client, sequence) =>
 // A user's machine in SQLite. Its WAL stays below the size for a checkpoint, which another thread would make.
 
 class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
-  schema: "CREATE TABLE pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID",
+  migrations: ["CREATE TABLE pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID"],
   commands: {
     Put: {
       payload: { key: Schema.String, value: Schema.String },

@@ -8,15 +8,11 @@ import * as schema from "./tables.ts"
 const { posts, users } = schema
 const orm = (sql: SqlMachine.ReadSql) => drizzle(SqlMachine.toDrizzleClient(sql), { schema })
 
-/** `drizzle-kit generate` has written these files. Each one is a version. */
+/** `drizzle-kit generate` has written these files. */
 const readScript = (name: string) => readFileSync(new URL(`migrations/${name}.sql`, import.meta.url), "utf8")
 
-/** What the existing database has. */
-class Imported extends SqlMachine.Service<Imported>()("app/Blog", { schema: readScript("0000_first") }) {}
-
 export class Blog extends SqlMachine.Service<Blog>()("app/Blog", {
-  previous: Imported,
-  migration: readScript("0001_unique_names"),
+  migrations: [readScript("0000_first"), readScript("0001_unique_names")],
   commands: {
     Register: {
       payload: { name: Schema.String, greeting: Schema.String },

@@ -4,8 +4,10 @@ import { SqlMachine } from "@effect-raft/sqlite"
 export class SoldOut extends Schema.TaggedError<SoldOut>()("SoldOut", { item: Schema.String }) {}
 
 export class Inventory extends SqlMachine.Service<Inventory>()("app/Inventory", {
-  schema: `CREATE TABLE stock (item TEXT PRIMARY KEY, count INT CONSTRAINT shelf CHECK (count <= 100)) STRICT;
-    CREATE TABLE orders (id INTEGER PRIMARY KEY, customer TEXT, item TEXT, placed TEXT) STRICT`,
+  migrations: [
+    `CREATE TABLE stock (item TEXT PRIMARY KEY, count INT CONSTRAINT shelf CHECK (count <= 100)) STRICT;
+    CREATE TABLE orders (id INTEGER PRIMARY KEY, customer TEXT, item TEXT, placed TEXT) STRICT`
+  ],
   commands: {
     Restock: {
       payload: { item: Schema.String, count: Schema.Int },

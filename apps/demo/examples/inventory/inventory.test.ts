@@ -4,8 +4,7 @@ import { SqlMachine } from "@effect-raft/sqlite"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import { Inventory } from "./Inventory.ts"
-import { InventoryV1 } from "./InventoryV1.ts"
-import { InventoryV2 } from "./InventoryV2.ts"
+import { Orders } from "./Orders.ts"
 
 it.effect("the last item is sold once, although the network is partitioned", () =>
   Effect.gen(function* () {
@@ -35,34 +34,11 @@ it.effect("a full shelf is a typed error", () =>
   }).pipe(Effect.provide(Inventory.layerMemory))
 )
 
-it.effect("a rolling upgrade adds the index that a query lacks", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(InventoryV1, { startWith: Inventory })
-    yield* cluster.client(InventoryV1).Restock({ item: "tea", count: 1 })
-    yield* cluster.client(InventoryV1).Buy({ customer: "ann", item: "tea" })
-    yield* cluster.client(InventoryV1).OrdersOf({ customer: "ann" })
-    assert.deepInclude(SqlMachine.fullScans(Inventory)[0], { handler: "OrdersOf", plan: "SCAN orders" })
-
-    for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, InventoryV1)
-    yield* cluster.advance("5 seconds")
-    assert.lengthOf(yield* cluster.client(InventoryV1).OrdersOf({ customer: "ann" }), 1)
-    assert.deepEqual(SqlMachine.fullScans(InventoryV1), [])
-    for (const nodeId of cluster.nodeIds)
-      assert.lengthOf(
-        cluster.stateOf(InventoryV1, nodeId).all`SELECT id FROM orders INDEXED BY orders_of_customer`,
-        1
-      )
-  })
-)
-
 it.effect("Kysely builds the statement of a command", () =>
   Effect.gen(function* () {
-    const shop = yield* InventoryV2
-    for (const item of ["tea", "jam", "tea"]) {
-      yield* shop.Restock({ item, count: 1 })
-      yield* shop.Buy({ customer: "ann", item })
-    }
+    const shop = yield* Orders
+    for (const item of ["tea", "jam", "tea"]) yield* shop.Place({ customer: "ann", item })
     assert.deepEqual(yield* shop.Forget({ customer: "ann", item: "tea" }), [1, 3])
     assert.deepEqual(yield* shop.Forget({ customer: "ann" }), [2])
-  }).pipe(Effect.provide(InventoryV2.layerMemory))
+  }).pipe(Effect.provide(Orders.layerMemory))
 )

@@ -22,7 +22,8 @@ export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
   const table = Table.formatUntrusted([
     ["MACHINE", "STATE", "VERSION", "SCHEDULED", "SCHEDULE BYTES", "OLDEST OVERDUE"],
     ...machines.map((machine) => {
-      const { name, schedule, state, version } = machine
+      const { migrations, name, schedule, state } = machine
+      const version = migrations === undefined ? machine.version : "-"
       const details = [...[version, schedule.count, schedule.bytes].map(String), formatOverdue(schedule)]
       return [name, formatState(machine), ...(state === "Active" ? details : [])]
     })
@@ -46,6 +47,7 @@ export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
   }
   return [
     table,
+    ...machines.flatMap(formatMigrations),
     ...machines.flatMap(formatQuota),
     ...machines.flatMap(formatPending),
     ...machines.flatMap(formatOldest),
@@ -58,6 +60,19 @@ const formatOverdue = ({ oldestOverdue: item, overdueMillis }: MachineStatus["sc
   if (item === null) return "-"
   const rounded = overdueMillis < 1000 ? overdueMillis : overdueMillis - (overdueMillis % 1000)
   return `${item.name} (${item.id}) for ${Duration.format(Duration.millis(rounded))}`
+}
+
+const formatMigrations = ({ migrations, name, state }: MachineStatus): ReadonlyArray<string> => {
+  if (migrations === undefined || state !== "Active") return []
+  const { applied, failed, lastName } = migrations
+  return [
+    `migrations applied: ${applied}${lastName === null ? "" : `, up to ${lastName}`}`,
+    ...failed.map(
+      (failure) =>
+        `migration ${applied + 1}${failure.name === null ? "" : ` (${failure.name})`} has failed, and changed nothing: ` +
+        (failure.error ?? "its error is not shown")
+    )
+  ].map((line) => Table.sanitize(`${name}: ${line}`))
 }
 
 const formatQuota = ({ isOverQuota, name, state }: MachineStatus): ReadonlyArray<string> =>
@@ -95,7 +110,11 @@ export const formatStored = (
 ): ReadonlyArray<string> => {
   const known = new Set([...machines, ...removed].map(({ name }) => name))
   return [
-    ...machines.map(({ name, version }) => `${name}, version ${version}`),
+    ...machines.map(({ migrations, name, version }) =>
+      migrations === undefined
+        ? `${name}, version ${version}`
+        : `${name}, migrations applied: ${Math.max(migrations.hashes.length, migrations.imported ?? 0)}`
+    ),
     ...names.filter((name) => !known.has(name)).map((name) => `${name}, in no snapshot yet`),
     ...removed.map(({ index, name }) => `${name}, removed at index ${index}`)
   ].map((line) => Table.sanitize(`machine: ${line}`))

@@ -36,16 +36,16 @@ const flags = {
     Flag.withDescription("With --sqlite: the name of the machine, such as app/Shop"),
     Flag.optional
   ),
-  version: Flags.intAtLeast("machine-version", 0).pipe(
+  migrations: Flags.intAtLeast("migrations", 1).pipe(
     Flag.withDescription(
-      "With --sqlite: the version of the machine whose schema the database has; 0 by default"
+      "With --sqlite: how many of the machine's migrations the database has had; they are not run again"
     ),
     Flag.optional
   ),
   tls: TlsFlags.flags("This client's"),
   user: UserFlag.flag,
   json: Flags.json(
-    'Print {"file":FILE,"revision":N,"keys":N,"bytes":N,"leases":N}, or with --sqlite {"file":FILE,"machine":NAME,"version":N,"bytes":N}'
+    'Print {"file":FILE,"revision":N,"keys":N,"bytes":N,"leases":N}, or with --sqlite {"file":FILE,"machine":NAME,"migrations":N,"bytes":N}'
   ),
   file: Argument.String("file").pipe(
     Argument.withDescription("The new backup; it must not exist. etcd.backup or sqlite.backup by default"),
@@ -102,12 +102,16 @@ const importEtcd = Effect.fnUntraced(function* (endpoint: string, { json, user, 
 const importSqlite = Effect.fnUntraced(function* (database: string, input: Input) {
   const file = Option.getOrElse(input.file, () => "sqlite.backup")
   const machine = Option.getOrElse(input.machine, () => "")
-  const version = Option.getOrElse(input.version, () => 0)
+  const migrations = Option.getOrUndefined(input.migrations)
   if (machine === "")
     return yield* misuse("--sqlite needs --machine NAME, the name that SqlMachine.Service gets")
+  if (migrations === undefined)
+    return yield* misuse(
+      "--sqlite needs --migrations N, the number of the machine's migrations that the database has had"
+    )
   yield* BackupFile.refuseOverwriting(file)
   const directory = (yield* Path.Path).dirname(file)
-  const backup = Stream.unwrap(SqlBackup.fromFile(database, { machine, version, directory })).pipe(
+  const backup = Stream.unwrap(SqlBackup.fromFile(database, { machine, migrations, directory })).pipe(
     Stream.mapError(({ message }) => fail(`${message}. Nothing was written`)),
     Stream.provide(Digest.layerWebCrypto)
   )
@@ -118,9 +122,9 @@ const importSqlite = Effect.fnUntraced(function* (database: string, input: Input
   const { contentsBytes: bytes } = yield* BackupFile.write(file, backup, totalBytes)
   yield* Console.log(
     input.json
-      ? JSON.stringify({ file, machine, version, bytes })
+      ? JSON.stringify({ file, machine, migrations, bytes })
       : [
-          `imported: ${database} as version ${version} of ${machine} into ${file}, ${bytes} bytes`,
+          `imported: ${database} as ${machine} after migration ${migrations} into ${file}, ${bytes} bytes`,
           "next: restore the file for each member, and start the application, which compares the schemas:",
           restoreHint(file)
         ].join("\n")
@@ -132,11 +136,13 @@ export const importCommand = Command.make(
   flags,
   Effect.fnUntraced(
     function* (input) {
-      const { endpoint, machine, sqlite, version } = input
+      const { endpoint, machine, migrations, sqlite } = input
       if (Option.isSome(sqlite) && Option.isNone(endpoint)) return yield* importSqlite(sqlite.value, input)
-      if (Option.isSome(endpoint) && [sqlite, machine, version].every(Option.isNone<unknown>))
+      if (Option.isSome(endpoint) && [sqlite, machine, migrations].every(Option.isNone<unknown>))
         return yield* importEtcd(endpoint.value, input)
-      return yield* misuse("Give either --from-etcd ENDPOINT, or --sqlite FILE with --machine NAME")
+      return yield* misuse(
+        "Give either --from-etcd ENDPOINT, or --sqlite FILE with --machine NAME and --migrations N"
+      )
     },
     Effect.scoped,
     Progress.show

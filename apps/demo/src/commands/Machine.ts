@@ -1,4 +1,4 @@
-/** `effect-raft machine`: removes a state machine from a running cluster. */
+/** `effect-raft machine`: removes a state machine from a running cluster, or lets its failed migration run again. */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Argument from "effect/cli/Argument"
@@ -74,10 +74,35 @@ const preview = Effect.fnUntraced(function* (nodes: Operator.Nodes, name: string
   )
 })
 
+const retryMigration = Command.make(
+  "retry-migration",
+  {
+    nodes: EndpointFlags.httpNodes,
+    name: Argument.String("name").pipe(
+      Argument.withDescription("The SQL machine, as in `effect-raft status`")
+    ),
+    json: Flags.json('Print {"hadFailed":BOOLEAN}')
+  },
+  Effect.fnUntraced(function* ({ json, name, nodes }) {
+    const hadFailed = yield* Operator.use(nodes, (admin) => admin.retryMigration(name))
+    const text = hadFailed
+      ? `cleared: the failed migration of ${name}\nnext: start a node with the release that has it`
+      : `unchanged: ${name} has no failed migration`
+    yield* Console.log(json ? JSON.stringify({ hadFailed }) : text)
+  })
+).pipe(
+  Command.withDescription(
+    "Let a failed migration run again, after you have corrected the data. It runs when a node with it next starts. An edited " +
+      "migration runs without this. Exit codes: 0 done, or none had failed; 2 wrong usage, no such SQL machine, or this client " +
+      "is not an operator; 3 no leader, and nothing has changed; 4 it may or may not have taken effect."
+  ),
+  Command.withShortDescription("Let a failed migration run again")
+)
+
 export const machine = Command.make("machine").pipe(
   Command.withDescription(
     "Change the state machines of a running cluster. `effect-raft status` shows them. To add one, deploy it to all nodes."
   ),
-  Command.withShortDescription("Remove a state machine"),
-  Command.withSubcommands([remove])
+  Command.withShortDescription("Remove a state machine, or retry a migration"),
+  Command.withSubcommands([remove, retryMigration])
 )

@@ -75,7 +75,7 @@ export const status = Command.make(
 ).pipe(
   Command.withDescription(
     "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
-      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking or Diverged (docs/guides/operating.md). " +
+      "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating or Diverged (docs/guides/operating.md). " +
       "RELEASE is the node's label, and a hash of the methods of its SQL machine. " +
       "Then each state machine with its version and schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
@@ -127,11 +127,12 @@ const askMember = (timeoutMillis: number) => (member: Admin.Member) =>
         Effect.map((answer): Answer => ({ ...answer, member }))
       )
 
-/** A status has no keys and no errors of scheduled items or upgrades. The leader tells them to operators; others keep what they have. */
+/** A status has no keys and no errors of scheduled items, upgrades or migrations. The leader tells them to operators; others keep what they have. */
 const addJobDetails = (timeoutMillis: number, user: UserFlag.Credentials | undefined) => (answer: Answer) => {
   const { endpoint, status } = answer
   const hasItem = status?.machines.some(
-    ({ failedUpgrade, schedule }) => (failedUpgrade ?? schedule.oldestOverdue ?? schedule.mostFailed) !== null
+    ({ failedUpgrade, migrations, schedule }) =>
+      (failedUpgrade ?? migrations?.failed[0] ?? schedule.oldestOverdue ?? schedule.mostFailed) !== null
   )
   if (endpoint === null || status?.role !== "Leader" || hasItem !== true) return Effect.succeed(answer)
   return Admin.make({ endpoints: [endpoint], timeout: timeoutMillis }).pipe(

@@ -1,4 +1,4 @@
-/** A bank in memory and one in SQLite, each in four binaries. A fee of 1 for each deposit is the fix to be rolled out. */
+/** A bank in memory and one in SQLite, in several binaries. A fee of 1 for each deposit is the fix to be rolled out. */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as Schema from "effect/Schema"
@@ -42,20 +42,12 @@ const update = (sql: SqlMachine.Sql, expression: string, amount: number) => {
 
 const inSqlite = (expression: string) => {
   class SqlBank extends SqlMachine.Service<SqlBank>()("test/Bank", {
-    schema: "CREATE TABLE account (balance INTEGER NOT NULL); INSERT INTO account VALUES (0)",
+    migrations: ["CREATE TABLE account (balance INTEGER NOT NULL); INSERT INTO account VALUES (0)"],
     commands: { Deposit: { ...deposit, apply: (sql, { amount }) => update(sql, expression, amount) } },
     queries: { Balance: { success: Schema.Int, read: readBalance } }
   }) {}
   return SqlBank
 }
-
-const SqlBankV0 = inSqlite("balance + ?")
-
-class SqlBank extends SqlMachine.Service<SqlBank>()("test/Bank", {
-  previous: SqlBankV0,
-  migration: "",
-  commands: { Deposit: { ...deposit, apply: (sql, { amount }) => update(sql, "balance + ? - 1", amount) } }
-}) {}
 
 export const banks = {
   Schema: {
@@ -65,10 +57,11 @@ export const banks = {
     versioned: Bank
   },
   SQLite: {
-    original: SqlBankV0,
+    original: inSqlite("balance + ?"),
     refactored: inSqlite("? + balance"),
     edited: inSqlite("balance + ? - 1"),
-    versioned: SqlBank
+    // A SQL machine has no versions: the edit is the fix.
+    versioned: inSqlite("balance + ? - 1")
   }
 }
 

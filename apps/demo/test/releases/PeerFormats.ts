@@ -104,12 +104,12 @@ const block = LogEntry.encodeBlock(
       payload: SessionRecord.encode({ _tag: "Close", session: { index: at(5), term } })
     },
     { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(1) },
-    { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(2, ["DROP TABLE t"]) },
     { kind: "Upgrade", machine, payload: UpgradeEntry.toPayload(UpgradeEntry.removed) },
     { kind: "Schedule", machine, payload: ScheduleEntry.encode({ id: "mxy3k2-15-0", command: bytes }) },
     { kind: "Schedule", machine, payload: ScheduleEntry.encode({ id: "mxy3k2-15-1" }) },
     { kind: "Check", payload: new Uint8Array() },
-    { kind: "Alarm", machine, payload: Uint8Array.of(1) }
+    { kind: "Alarm", machine, payload: Uint8Array.of(1) },
+    { kind: "Migration", machine, payload: new TextEncoder().encode('"Retry"') }
   ],
   { firstIndex: at(41), term, timestampMillis: 1_797_850_000_001 }
 )
@@ -153,6 +153,11 @@ const examples: Examples = {
   ForwardProposal: { term, requestId: 9, kind: "Command", machine, payload: bytes, traceParent },
   ForwardReply: { term, requestId: 9, outcome: { _tag: "Applied", reply: bytes, index: at(46), term } },
   RequestCheck: { term },
+  RequestMigration: {
+    term,
+    machine: 7,
+    migration: { position: 2, previousHash: 9, name: "price", sql: "ALTER TABLE seats ADD price" }
+  },
   StateDigest: {
     term,
     index: at(46),

@@ -3,8 +3,10 @@ import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as Schema from "effect/Schema"
 
 export class Numbers extends SqlMachine.Service<Numbers>()("test/Numbers", {
-  schema: `CREATE TABLE t (id INTEGER PRIMARY KEY, v INT);
-    WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 100000) INSERT INTO t SELECT i, i FROM n`,
+  migrations: [
+    `CREATE TABLE t (id INTEGER PRIMARY KEY, v INT);
+    WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 100000) INSERT INTO t SELECT i, i FROM n`
+  ],
   commands: {
     Add: {
       apply: (sql) => {

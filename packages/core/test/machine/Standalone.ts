@@ -2,7 +2,6 @@
 import * as LiveQueries from "../../src/internal/live/LiveQueries.ts"
 import * as Requests from "../../src/internal/live/Requests.ts"
 import type { Machine } from "../../src/internal/machine/Machine.ts"
-import * as UpgradeEntry from "../../src/internal/model/UpgradeEntry.ts"
 import { makeBackend } from "../../src/internal/replica/Replica.ts"
 import { metaAt } from "../cluster/Meta.ts"
 
@@ -16,7 +15,7 @@ export const standalone = (machine: Machine) => {
     restore,
     digest,
     view: () => applied,
-    upgrade: (to: number) => backend.upgrade(to, metaAt(applied.index), UpgradeEntry.toPayload(to)),
+    upgrade: (to: number) => backend.upgrade(to, metaAt(applied.index)),
     subscribe: (request: Uint8Array, onReady: () => void) =>
       Requests.subscribe(machine, applied, liveQueries, request, onReady)
   }

@@ -161,6 +161,7 @@ const describeMessage = (message: RaftMessage): string => {
         ? `(term ${message.term}) our logs match up to ${message.matchIndex}`
         : `(term ${message.term}) I want your snapshot from byte ${message.offset} on`
     case "RequestCheck":
+    case "RequestMigration":
       return `(term ${message.term}) I have started: let us compare our states`
     case "StateDigest":
       return `(term ${message.term}) my state at ${message.index} has the digests ${message.digests.map(({ digest }) => digest).join(", ")}`

@@ -179,6 +179,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     changeMembership: () => unsupported,
     scheduled: () => attempt(() => []),
     cancelScheduled: () => unsupported,
+    retryMigration: () => unsupported,
     removeMachine: () => unsupported,
     // Of no machine: `kv-backup.test.ts` tests the contents, on a real node.
     backup: attempt(() => {

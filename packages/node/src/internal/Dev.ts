@@ -72,11 +72,21 @@ const build = Effect.fnUntraced(function* (layer: Layer.Layer<RaftNode.RaftNode,
   )
 })
 
-/** A node meets some edits only when it replays its log. `RaftNode.failure` reports all other failures, as in production. */
+/** A node meets some edits only when it replays its log or migrates. `RaftNode.failure` reports all other failures, as in production. */
 const awaitReplay = (node: RaftNode.RaftNode["Service"]) =>
   node.catchUp.pipe(
+    Effect.andThen(node.status),
+    Effect.repeat({
+      while: ({ health }) => health.state === "Migrating",
+      schedule: Schedule.spaced("10 millis")
+    }),
     Effect.catch(({ reason }) =>
-      reason._tag === "BinaryTooOld" || reason._tag === "MachineFailure" ? Effect.fail(reason) : Effect.void
+      reason._tag === "BinaryTooOld" ||
+      reason._tag === "MachineFailure" ||
+      reason._tag === "MigrationChanged" ||
+      reason._tag === "MigrationFailed"
+        ? Effect.fail(reason)
+        : Effect.void
     )
   )
 
@@ -93,6 +103,8 @@ const describeEdit = (error: RaftNode.StartError): string | undefined => {
       if (error.v8 !== undefined)
         return `V8 has changed from ${error.v8.other} to ${error.v8.own}, and the log now gives ${error.machine} another state`
       return `a handler of ${error.machine} was edited, or is not deterministic: the log now gives another state`
+    case "MigrationChanged":
+      return `${error.migration} of ${error.machine} was edited after it was applied`
     case "BinaryTooOld":
       return `the data has version ${error.version} of ${error.machine}, but the code only version ${error.supported}`
     case "MachineFailure":

@@ -2,7 +2,14 @@
  * What `NodeRaft.launch` does while the node runs, and when it stops.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { BinaryTooOld, HistoryChanged, IncompatibleSchema, RaftError } from "@effect-raft/core/RaftError"
+import {
+  BinaryTooOld,
+  HistoryChanged,
+  IncompatibleSchema,
+  MigrationChanged,
+  MigrationFailed,
+  RaftError
+} from "@effect-raft/core/RaftError"
 import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { TransportError } from "@effect-raft/core/RaftTransport"
@@ -49,7 +56,12 @@ export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
       error instanceof IncompatibleSchema ||
       error instanceof BinaryTooOld ||
       error instanceof HistoryChanged ||
-      (error instanceof RaftError && error.reason._tag === "HistoryChanged")
+      error instanceof MigrationChanged ||
+      error instanceof MigrationFailed ||
+      (error instanceof RaftError &&
+        ["HistoryChanged", "StateDiverged", "MigrationChanged", "MigrationFailed", "StorageFailure"].includes(
+          error.reason._tag
+        ))
     )
       error.stack = `${error.name}: ${error.message}`
   })

@@ -17,7 +17,7 @@ export const start = Effect.fnUntraced(function* (
   /** The texts of all calls of the handler, on any node. */
   const runs: Array<string> = []
   class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
-    schema: "CREATE TABLE notes (text TEXT UNIQUE); CREATE TABLE files (bytes BLOB)",
+    migrations: ["CREATE TABLE notes (text TEXT UNIQUE); CREATE TABLE files (bytes BLOB)"],
     commands: {
       Add: {
         payload: { text: Schema.String },

@@ -1,4 +1,5 @@
 /** Only the leader runs a handler, and what that did takes effect once, on the state that it has seen. */
+import * as MigrationHistory from "@effect-raft/core/internal/replica/MigrationHistory"
 import { CommittedCommands, EvaluatedCommand, LogIndex, RaftLog, Term } from "@effect-raft/core/unstable"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -47,6 +48,16 @@ it.effect("commands that an alarm overtakes are evaluated again in their order, 
       { _tag: "Add", "~caller": { id: "ann" } }
     ])
     expect(committed.at(-1)!.index).toBe(node.appliedIndex())
+  })
+)
+
+it.effect("a command that a migration overtakes is evaluated again", () =>
+  Effect.gen(function* () {
+    const { add, machine, proposeAll, runs, texts } = yield* start()
+    const list = [...machine.migrations!.list, { sql: "INSERT INTO notes VALUES ('migrated')" }]
+    const { migration } = MigrationHistory.hashList(list).at(-1)!
+    yield* proposeAll(MigrationHistory.toEntry(machine, migration), add("a"))
+    expect([yield* texts, runs]).toEqual([onAll("migrated,a"), ["a", "a"]])
   })
 )
 

@@ -5,9 +5,10 @@ import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Structure from "../../src/internal/sql/Structure.ts"
 import { command } from "../sql/Commands.ts"
-import { addRow, commitRow, countRows, schema, temporaryDirectory } from "./support.ts"
+import { addRow, commitRow, countRows, schema, temporaryDirectory, withSchema } from "./support.ts"
 
-const structure = Structure.make([schema])
+const empty = Structure.make([])
+const structure = { ...empty, onDisk: withSchema(empty.onDisk!) }
 
 describe("the files of a database meet OnDiskContract", () => {
   const cases = OnDiskContract.cases({
@@ -26,7 +27,7 @@ describe("the files of a database meet OnDiskContract", () => {
 it.effect("a snapshot of a database on disk has the uncommitted changes, and does not commit them", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
-    const open = structure.onDisk!.open(directory)
+    const open = structure.onDisk.open(directory)
     const chunks = yield* Effect.gen(function* () {
       const files = yield* open
       yield* commitRow(files)

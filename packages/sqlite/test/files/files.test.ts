@@ -12,10 +12,19 @@ import * as SqlAdmin from "../../src/SqlAdmin.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { onDisk } from "../../src/internal/files/Files.ts"
 import { command } from "../sql/Commands.ts"
-import { bytesOf, commitRow, countRows, filesOf, namesIn, schema, temporaryDirectory } from "./support.ts"
+import {
+  bytesOf,
+  commitRow,
+  countRows,
+  filesOf,
+  namesIn,
+  schema,
+  temporaryDirectory,
+  withSchema
+} from "./support.ts"
 
 const limits = { checkpointFrames: 16, maxFramesDuringCopy: 64 }
-const { open } = onDisk(schema, limits)
+const { open } = withSchema(onDisk(limits))
 
 const withRows = Effect.fnUntraced(function* (count: number) {
   const directory = yield* temporaryDirectory
@@ -215,10 +224,10 @@ describe("the files", () => {
     })
   )
 
-  it.effect("get the current schema as long as nothing was committed", () =>
+  it.effect("stay empty as long as nothing was committed", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      yield* Effect.scoped(onDisk("CREATE TABLE draft (a)").open(directory))
+      yield* Effect.scoped(withSchema(onDisk(), "CREATE TABLE draft (a)").open(directory))
       assert.strictEqual(countRows(yield* open(directory)), 0)
     })
   )

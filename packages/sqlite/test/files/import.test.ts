@@ -17,7 +17,9 @@ import { namesIn, temporaryDirectory } from "./support.ts"
 const importFile = Effect.fnUntraced(
   function* (path: string) {
     const directory = NodePath.dirname(path)
-    const backup = yield* Backup.open(yield* SqlBackup.fromFile(path, { machine: "test/Shop", directory }))
+    const backup = yield* Backup.open(
+      yield* SqlBackup.fromFile(path, { machine: "test/Shop", migrations: 1, directory })
+    )
     return inMemory([], CopyFormat.unwrap(yield* Stream.runCollect(Backup.stateBytes(backup, "test/Shop"))))
   },
   Effect.scoped,

@@ -17,7 +17,7 @@ import { namesIn, temporaryDirectory } from "./support.ts"
 
 const schema = `CREATE TABLE orders (id INTEGER PRIMARY KEY AUTOINCREMENT, up REFERENCES orders DEFERRABLE INITIALLY DEFERRED);
   CREATE VIRTUAL TABLE words USING fts5(text)`
-const structure = Structure.make([schema])
+const structure = Structure.make([{ sql: schema }])
 const onDisk = structure.onDisk!
 const rows = 2_500
 
@@ -42,7 +42,7 @@ const makeUsedDatabase = () => {
 }
 
 it("a node that starts on a used database finds no difference from its schema", () => {
-  expect(onDisk.compareSchema!(makeUsedDatabase(), 0)).toEqual([])
+  expect(onDisk.migrations!.compareSchema(makeUsedDatabase(), 1)).toEqual([])
 })
 
 it("the dashboard counts only the rows of the machine's tables", () => {
@@ -73,7 +73,9 @@ it.effect("the import of a node's file has its rows and no internal table", () =
     const directory = yield* temporaryDirectory
     const path = NodePath.join(directory, "state.db")
     NodeFs.writeFileSync(path, makeUsedDatabase().db.serialize())
-    const backup = yield* Backup.open(yield* SqlBackup.fromFile(path, { machine: "test/Shop", directory }))
+    const backup = yield* Backup.open(
+      yield* SqlBackup.fromFile(path, { machine: "test/Shop", migrations: 1, directory })
+    )
     const chunks = yield* Stream.runCollect(Backup.stateBytes(backup, "test/Shop"))
     const imported = inMemory([], CopyFormat.unwrap(chunks))
     expect(listInternal(imported.db)).toEqual([])

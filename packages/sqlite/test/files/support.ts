@@ -1,4 +1,4 @@
-import type { Copy, Files } from "@effect-raft/core/OnDisk"
+import type { Copy, Files, OnDisk } from "@effect-raft/core/OnDisk"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as NodeFs from "node:fs"
@@ -7,6 +7,15 @@ import * as NodePath from "node:path"
 import type { Database } from "../../src/internal/sql/Database.ts"
 
 export const schema = "CREATE TABLE rows (id INTEGER PRIMARY KEY, value BLOB)"
+
+/** Runs the first migration on new files, as a node would. */
+export const withSchema = (onDisk: OnDisk<Database>, script = schema): OnDisk<Database> => ({
+  ...onDisk,
+  open: (directory) =>
+    Effect.tap(onDisk.open(directory), ({ recovered, state }) =>
+      Effect.sync(() => state.migrate(recovered === undefined ? [script] : []))
+    )
+})
 
 export const temporaryDirectory = Effect.acquireRelease(
   Effect.sync(() => NodeFs.mkdtempSync(NodePath.join(NodeOs.tmpdir(), "effect-raft-sqlite-"))),

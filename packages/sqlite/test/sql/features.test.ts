@@ -148,8 +148,8 @@ describe("a function of the machine", () => {
   const define = SqlMachine.Service<"Words">()
   const reverse = (text: string) => Array.from(text).toReversed().join("")
   const Words = define("Words", {
-    schema: "CREATE TABLE words (text)",
-    functions: { reverse },
+    migrations: ["CREATE TABLE words (text)"],
+    functions: { reverse, twice: (number: number) => 2 * number },
     commands: {
       Add: {
         apply: (sql) => {
@@ -157,27 +157,23 @@ describe("a function of the machine", () => {
           sql.run`INSERT INTO words VALUES (${text})`
         }
       }
+    },
+    queries: {
+      Read: {
+        success: Schema.String,
+        read: (sql) => sql.get<{ a: string }>`SELECT text || reverse(text) || twice(2) AS a FROM words`!.a
+      }
     }
   })
 
-  it.effect("works in commands and queries, also of later versions", () => {
-    const Later = define("Words", {
-      previous: Words,
-      functions: { twice: (number: number) => 2 * number },
-      queries: {
-        Read: {
-          success: Schema.String,
-          read: (sql) => sql.get<{ a: string }>`SELECT text || reverse(text) || twice(2) AS a FROM words`!.a
-        }
-      }
-    })
-    return Effect.gen(function* () {
-      const words = yield* Later
+  it.effect("works in commands and queries", () =>
+    Effect.gen(function* () {
+      const words = yield* Words
       yield* words.Add()
       expect(yield* words.Read()).toBe("baab4")
-      expect(SqlMachine.fullScans(Later)).toHaveLength(1)
-    }).pipe(Effect.provide(Later.layerMemory))
-  })
+      expect(SqlMachine.fullScans(Words)).toHaveLength(1)
+    }).pipe(Effect.provide(Words.layerMemory))
+  )
 
   it("is unknown to other handlers and to migrations, whether or not the connection has run it", () => {
     const used = inMemory(["CREATE TABLE words (text)"])
@@ -193,7 +189,7 @@ describe("a function of the machine", () => {
         "ALTER TABLE words ADD b AS (reverse(text))",
         "ALTER TABLE words ADD b CHECK (reverse(b))"
       ])
-        expect(() => database.migrate([script], entry, 1)).toThrow(/version 1: .*reverse/)
+        expect(() => database.migrate([script], entry)).toThrow("reverse")
       database.migrate([
         "CREATE VIEW v AS SELECT reverse(text) FROM words; ALTER TABLE words RENAME TO texts"
       ])
@@ -201,10 +197,9 @@ describe("a function of the machine", () => {
     }
   })
 
-  it.effect("cannot replace one of SQLite or of an earlier version", () =>
+  it.effect("cannot replace one of SQLite", () =>
     Effect.gen(function* () {
-      expect(() => define("Words", { previous: Words, functions: { reverse } })).toThrow("use another name")
-      const { layerMemory } = define("Words", { previous: Words, functions: { lower: reverse } })
+      const { layerMemory } = define("Words", { migrations: [], functions: { lower: reverse } })
       const cause = yield* Effect.flip(Effect.sandbox(Layer.build(layerMemory)))
       expect(String(cause)).toContain('invalid function "lower"')
     }).pipe(Effect.provideService(References.MinimumLogLevel, "None"))

@@ -7,7 +7,7 @@ import { HttpApi, HttpApiTest } from "effect/http-api"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
 class Files extends SqlMachine.Service<Files>()("test/Files", {
-  schema: "CREATE TABLE files (name TEXT PRIMARY KEY, bytes BLOB)",
+  migrations: ["CREATE TABLE files (name TEXT PRIMARY KEY, bytes BLOB)"],
   commands: {
     Add: {
       payload: { name: Schema.String },

@@ -7,7 +7,7 @@ import * as SqlMachine from "../../src/SqlMachine.ts"
 
 const define = (command: object, query: object = {}) =>
   SqlMachine.Service()("test/Json", {
-    schema: "CREATE TABLE t (a)",
+    migrations: ["CREATE TABLE t (a)"],
     commands: { Do: { ...command, apply: () => {} } },
     queries: { Get: { success: Schema.Int, ...query, read: () => 1 } }
   }).internals.machine

@@ -64,45 +64,44 @@ const reads = [
 
 let runs = 0
 
-class League extends SqlMachine.Service<League>()("League", {
-  schema,
-  authorize: (sql, { id }) =>
-    sql.get`SELECT 1 FROM banned WHERE name = ${id}` &&
-    new AccessDenied({ kind: "PermissionDenied", detail: "banned" }),
-  commands: {
-    Write: {
-      payload: { text: Schema.String, fails: Schema.Boolean },
-      error: Schema.String,
-      apply: (sql, { fails, text }) => {
-        sql.execute(text)
-        return fails ? { error: "undone" } : undefined
-      }
-    }
-  },
-  queries: {
-    Read: {
-      payload: { texts: Schema.Array(Schema.String) },
-      success: Schema.String,
-      read: (sql, { texts }) => {
-        runs += 1
-        for (const text of texts) {
-          const rows = sql.execute(text)
-          if (rows.length > 0) return JSON.stringify(rows)
+const define = (...later: ReadonlyArray<string>) =>
+  SqlMachine.Service<"League">()("League", {
+    migrations: [schema, ...later],
+    authorize: (sql, { id }) =>
+      sql.get`SELECT 1 FROM banned WHERE name = ${id}` &&
+      new AccessDenied({ kind: "PermissionDenied", detail: "banned" }),
+    commands: {
+      Write: {
+        payload: { text: Schema.String, fails: Schema.Boolean },
+        error: Schema.String,
+        apply: (sql, { fails, text }) => {
+          sql.execute(text)
+          return fails ? { error: "undone" } : undefined
         }
-        return ""
+      }
+    },
+    queries: {
+      Read: {
+        payload: { texts: Schema.Array(Schema.String) },
+        success: Schema.String,
+        read: (sql, { texts }) => {
+          runs += 1
+          for (const text of texts) {
+            const rows = sql.execute(text)
+            if (rows.length > 0) return JSON.stringify(rows)
+          }
+          return ""
+        }
       }
     }
-  }
-}) {}
+  })
 
-class Migrated extends SqlMachine.Service<Migrated>()("League", {
-  previous: League,
-  migration: `
+const League = define()
+const Migrated = define(`
     INSERT INTO teams VALUES (7);
     DROP VIEW starred;
     CREATE VIEW starred AS SELECT name FROM audit;
-    CREATE TRIGGER star INSTEAD OF INSERT ON starred BEGIN REPLACE INTO stars VALUES (new.name + 1); END`
-}) {}
+    CREATE TRIGGER star INSTEAD OF INSERT ON starred BEGIN REPLACE INTO stars VALUES (new.name + 1); END`)
 
 /** A machine in memory in the same log. */
 class Counter extends StateMachine.Service<Counter>()("Counter", {
@@ -126,9 +125,9 @@ it.effect.each(seeds)(
         startWith: [League, Counter],
         config: { snapshotEveryEntries: 8, snapshotTrailingEntries: 0 }
       })
-      // This node is upgraded first, and then keeps its subscribers.
+      // This node keeps its release and its subscribers.
       const nodeId = "n1"
-      yield* cluster.deploy(nodeId, [Migrated, Counter])
+      yield* cluster.at(Migrated, nodeId).Read({ texts: [] })
       const [league, counter] = [cluster.at(Migrated, nodeId), cluster.at(Counter, nodeId)]
 
       const join = Effect.fnUntraced(function* (texts: ReadonlyArray<string> | undefined) {

@@ -17,58 +17,45 @@ import * as SqlMachine from "../../src/SqlMachine.ts"
 class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
 const User = Schema.Struct({ id: Schema.Int, name: Schema.String })
 
-class Users extends SqlMachine.Service<Users>()("Users", {
-  schema: "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT UNIQUE, city TEXT) STRICT",
-  commands: {
-    Add: {
-      payload: { name: Schema.String },
-      success: Schema.Int,
-      error: Banned,
-      apply: (sql, { name }) => {
-        const { id } = sql.get<{ id: number }>`INSERT INTO users (name) VALUES (${name}) RETURNING id`!
-        if (name === "crash") throw new Error("a bug")
-        return name === "mallory" ? { error: new Banned() } : { success: id }
+const schema = "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT UNIQUE, city TEXT) STRICT"
+const All = {
+  success: Schema.Array(User),
+  read: (sql: SqlMachine.ReadSql) => sql.all<typeof User.Type>`SELECT id, name FROM users ORDER BY id`
+}
+
+const define = (...later: ReadonlyArray<string>) =>
+  SqlMachine.Service<"Users">()("Users", {
+    migrations: [schema, ...later],
+    commands: {
+      Add: {
+        payload: { name: Schema.String },
+        success: Schema.Int,
+        error: Banned,
+        apply: (sql, { name }) => {
+          const { id } = sql.get<{ id: number }>`INSERT INTO users (name) VALUES (${name}) RETURNING id`!
+          if (name === "crash") throw new Error("a bug")
+          return name === "mallory" ? { error: new Banned() } : { success: id }
+        }
+      },
+      Remove: {
+        payload: { name: Schema.String },
+        apply: (sql, { name }) => {
+          sql.run`DELETE FROM users WHERE name = ${name}`
+        }
       }
     },
-    Remove: {
-      payload: { name: Schema.String },
-      apply: (sql, { name }) => {
-        sql.run`DELETE FROM users WHERE name = ${name}`
+    queries: {
+      All,
+      In: {
+        payload: { city: Schema.String },
+        success: Schema.Int,
+        read: (sql, { city }) => sql.all`SELECT id FROM users WHERE city = ${city}`.length
       }
     }
-  },
-  queries: {
-    All: {
-      success: Schema.Array(User),
-      read: (sql) => sql.all<typeof User.Type>`SELECT id, name FROM users ORDER BY id`
-    },
-    In: {
-      payload: { city: Schema.String },
-      success: Schema.Int,
-      read: (sql, { city }) => sql.all`SELECT id FROM users WHERE city = ${city}`.length
-    }
-  }
-}) {}
+  })
 
-class Indexed extends SqlMachine.Service<Indexed>()("Users", {
-  previous: Users,
-  migration: "CREATE INDEX by_city ON users (city)"
-}) {}
-
-class Dated extends SqlMachine.Service<Dated>()("Users", {
-  previous: Indexed,
-  migration: "ALTER TABLE users ADD since REAL; UPDATE users SET since = unixepoch('subsec')",
-  commands: {
-    Remove: {
-      payload: { id: Schema.Int },
-      success: Schema.Int,
-      apply: (sql, { id }) => ({ success: sql.run`DELETE FROM users WHERE id = ${id}` })
-    }
-  },
-  queries: {
-    Dated: { success: Schema.Int, read: (sql) => sql.all`SELECT id FROM users WHERE since > 0`.length }
-  }
-}) {}
+const Users = define()
+const Indexed = define("CREATE INDEX by_city ON users (city)")
 
 it.effect("an error, a violated constraint and an exception reach the caller, and change nothing", () =>
   Effect.gen(function* () {
@@ -97,30 +84,6 @@ it.effect("changes of a query emits each new answer", () =>
   }).pipe(Effect.provide(Users.layerMemory))
 )
 
-it.effect("a rolling upgrade migrates each node at the same entry, and keeps the other methods", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Dated, { startWith: Users })
-    for (const nodeId of cluster.nodeIds) {
-      yield* cluster.client(Dated).Add({ name: nodeId })
-      expect((yield* Effect.flip(cluster.client(Dated).Dated())).message).toContain(
-        "the group runs version 0"
-      )
-      yield* cluster.deploy(nodeId, Dated)
-      yield* cluster.advance("2 seconds")
-      // The readiness probe reads, so a rollout would stall if this needed the new version.
-      const names = yield* cluster.machineNode(Dated, nodeId).read((sql) => sql.all`SELECT name FROM users`)
-      expect(names).toContainEqual({ name: nodeId })
-    }
-    yield* cluster.advance("5 seconds")
-    expect(yield* cluster.client(Dated).Remove({ id: 1 })).toBe(1)
-    expect(yield* cluster.client(Dated).Dated()).toBe(2)
-    yield* cluster.restart("n1")
-    yield* cluster.advance("1 second")
-    const rows = cluster.nodeIds.map((id) => cluster.stateOf(Dated, id).all`SELECT * FROM users`)
-    expect(rows).toEqual([rows[0], rows[0], rows[0]])
-  })
-)
-
 it.effect("replicas agree under random faults, with snapshots", () =>
   RaftTest.simulate(
     Indexed,
@@ -135,11 +98,11 @@ it.effect("replicas agree under random faults, with snapshots", () =>
   )
 )
 
-it.effect("a test sees the statements that scan a table, until a version adds an index", () =>
+it.effect("a test sees the statements that scan a table, until a migration adds an index", () =>
   Effect.gen(function* () {
-    const scansOf = (machine: SqlMachine.Version) =>
+    const scansOf = (machine: SqlMachine.Any) =>
       SqlMachine.fullScans(machine).filter(({ handler }) => handler !== "All")
-    const use = (users: Users["Service"]) =>
+    const use = (users: typeof Users.Service) =>
       Effect.all([users.Add({ name: "ann" }), users.Remove({ name: "ann" }), users.In({ city: "Oslo" })])
     yield* Effect.provide(Users.use(use), Users.layerMemory)
     yield* Effect.provide(Indexed.use(use), Indexed.layerMemory)
@@ -154,7 +117,7 @@ it.effect("authorize reads the database, and denies access if it fails", () =>
   Effect.gen(function* () {
     const denied = new AccessDenied({ kind: "PermissionDenied", detail: "not an admin" })
     class Guarded extends SqlMachine.Service<Guarded>()("Guarded", {
-      schema: "CREATE TABLE admins (name TEXT PRIMARY KEY); INSERT INTO admins VALUES ('root')",
+      migrations: ["CREATE TABLE admins (name TEXT PRIMARY KEY); INSERT INTO admins VALUES ('root')"],
       authorize: (sql, { id: name }) =>
         sql.get`SELECT 1 FROM admins WHERE name = ${name ?? Number.NaN}` ? undefined : denied,
       commands: {
@@ -182,8 +145,8 @@ it.effect("an asynchronous handler fails its command, which changes nothing", ()
       return sql.run`INSERT INTO users (name) VALUES ('late')`
     }
     class Late extends SqlMachine.Service<Late>()("Users", {
-      previous: Users,
-      migration: "",
+      migrations: [schema],
+      queries: { All },
       commands: { Late: { apply: late as never } }
     }) {}
     const result = Late.use((users) => Effect.all([Effect.flip(users.Late()), users.All()]))
@@ -204,8 +167,8 @@ it.effect.each<readonly [message: string, result: () => unknown]>([
       return result() as { readonly success: number }
     }
     class Slips extends SqlMachine.Service<Slips>()("Users", {
-      previous: Users,
-      migration: "",
+      migrations: [schema],
+      queries: { All },
       commands: { Slip: { success: Schema.Int, apply } }
     }) {}
     const calls = Slips.use((users) => Effect.all([Effect.flip(users.Slip()), users.All()]))
@@ -217,17 +180,14 @@ it.effect.each<readonly [message: string, result: () => unknown]>([
 
 it.effect("a node with an invalid migration does not start", () =>
   Effect.gen(function* () {
-    class Broken extends SqlMachine.Service<Broken>()("Users", {
-      previous: Users,
-      migration: "CREATE INDEX i ON user (city)"
-    }) {}
+    const Broken = define("CREATE INDEX i ON user (city)")
     // It fails before it asks for a transport or a storage.
     const node = Broken.layer({ nodeId: "n1", members: { n1: "memory:n1" } }) as unknown as Layer.Layer<
-      Broken,
+      "Users",
       Error
     >
     expect((yield* Effect.flip(Layer.build(node))).message).toBe(
-      "Users: the migration to version 1: no such table: main.user (in: CREATE INDEX i ON user (city))"
+      "Users: migration 2: no such table: main.user (in: CREATE INDEX i ON user (city))"
     )
   })
 )
@@ -235,8 +195,7 @@ it.effect("a node with an invalid migration does not start", () =>
 it.live("a slow query is named in a warning", () => {
   let spentNanos = 0n
   class Slow extends SqlMachine.Service<Slow>()("Users", {
-    previous: Users,
-    migration: "",
+    migrations: [schema],
     queries: { Report: { read: () => void (spentNanos += 100_000_000n) } }
   }) {}
   const warnings: Array<string> = []
@@ -248,8 +207,6 @@ it.live("a slow query is named in a warning", () => {
   }).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([logger])]))
   return Effect.gen(function* () {
     const slow = yield* Slow
-    const { status } = yield* Slow.Node
-    yield* Effect.repeat(Effect.delay(status, 10), { until: ({ version }) => version === 1 })
     yield* slow.Report()
     yield* Effect.yieldNow
     expect(warnings.join()).toContain("Users: Report blocked the event loop")

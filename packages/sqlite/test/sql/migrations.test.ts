@@ -1,14 +1,12 @@
 /** What a migration does to foreign keys, and what happens when it fails. */
 import { CommandDefect } from "@effect-raft/core/StateMachine"
-import { RaftTest } from "@effect-raft/testing"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as Schema from "effect/Schema"
 import { DatabaseSync } from "node:sqlite"
 import { vi } from "vitest"
-import { Database, inMemory } from "../../src/internal/sql/Database.ts"
-import * as SqlMachine from "../../src/SqlMachine.ts"
+import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
+import * as Notes from "../Notes.ts"
 import { command } from "./Commands.ts"
 
 const execute = (database: Database, text: string) =>
@@ -91,23 +89,9 @@ it("the guards are made again after a migration that has failed", () => {
   })
 })
 
-const define = SqlMachine.Service<"Notes">()
-const Notes = define("Notes", {
-  schema: "CREATE TABLE notes (text TEXT)",
-  commands: {
-    Add: {
-      success: Schema.Int,
-      apply: (sql) => ({ success: sql.run`INSERT INTO notes (text) VALUES ('same')` })
-    }
-  },
-  queries: { Count: { success: Schema.Int, read: (sql) => sql.all`SELECT 1 FROM notes`.length } }
-})
-
 it.effect("a start with many migrations makes the guards once", () =>
   Effect.gen(function* () {
-    let Latest = Notes
-    for (let at = 0; at < 5; at++)
-      Latest = define("Notes", { previous: Latest, migration: `ALTER TABLE notes ADD c${at}` }) as never
+    const Latest = Notes.define(...[1, 2, 3, 4, 5].map((at) => `ALTER TABLE notes ADD c${at}`))
     const exec = vi.spyOn(DatabaseSync.prototype, "exec")
     yield* Effect.provide(
       Latest.use(({ Add }) => Effect.andThen(Add(), Add())),
@@ -116,72 +100,5 @@ it.effect("a start with many migrations makes the guards once", () =>
     const guards = exec.mock.calls.filter(([text]) => text.startsWith("CREATE TEMP TRIGGER"))
     exec.mockRestore()
     expect(guards).toHaveLength(2)
-  })
-)
-
-it.effect("a migration that is too large for an entry is not proposed", () =>
-  Effect.gen(function* () {
-    const Large = define("Notes", { previous: Notes, migration: `SELECT '${"x".repeat(2000)}'` })
-    const cluster = yield* RaftTest.make(Large, { size: 1, config: { maxCommandBytes: 1024 } })
-    yield* cluster.awaitLeader()
-    yield* cluster.advance("3 seconds")
-    const [status] = (yield* cluster.node("n1").status).machines
-    expect([status!.version, status!.failedUpgrade?.error]).toEqual([
-      0,
-      expect.stringContaining("maxCommandBytes")
-    ])
-  })
-)
-
-const withIndex = (kind: string) =>
-  define("Notes", { previous: Notes, migration: `CREATE ${kind} by_text ON notes (text)` })
-const [Failing, Corrected] = [withIndex("UNIQUE INDEX"), withIndex("INDEX")]
-
-const startWithDuplicates = Effect.gen(function* () {
-  const cluster = yield* RaftTest.make(Corrected, { startWith: Notes })
-  yield* cluster.client(Notes).Add()
-  yield* cluster.client(Notes).Add()
-  const deploy = Effect.fnUntraced(function* (
-    machine: typeof Notes,
-    nodeIds: ReadonlyArray<string> = cluster.nodeIds
-  ) {
-    for (const nodeId of nodeIds) yield* cluster.deploy(nodeId, machine)
-    yield* cluster.advance("10 seconds")
-    const all = yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.node(nodeId).status)
-    return all.map(({ machines }) => machines[0]!)
-  })
-  return { cluster, deploy }
-})
-
-it.effect("a migration that fails is proposed once, and once more after a restart", () =>
-  Effect.gen(function* () {
-    const { deploy } = yield* startWithDuplicates
-    const migrate = vi.spyOn(Database.prototype, "migrate")
-    yield* Effect.addFinalizer(() => Effect.sync(() => migrate.mockRestore()))
-    const countEntries = () => new Set(migrate.mock.calls.flatMap(([, entry]) => entry?.index ?? [])).size
-    for (const machine of yield* deploy(Failing))
-      expect(machine).toMatchObject({ version: 0, failedUpgrade: { version: 1 } })
-    expect(countEntries()).toBe(1)
-    yield* deploy(Failing, ["n1"])
-    yield* deploy(Failing, ["n2"])
-    yield* deploy(Failing, ["n3"])
-    expect(countEntries()).toBeOneOf([2, 3, 4])
-  })
-)
-
-it.effect("the previous binary replays a failed migration, and a corrected one waits for all members", () =>
-  Effect.gen(function* () {
-    const { cluster, deploy } = yield* startWithDuplicates
-    yield* deploy(Failing)
-    for (const machine of yield* deploy(Notes)) expect(machine).not.toHaveProperty("failedUpgrade")
-    yield* cluster.client(Notes).Add()
-
-    yield* deploy(Failing)
-    yield* deploy(Corrected, ["n1", "n2"])
-    yield* cluster.restart("n3")
-    yield* cluster.client(Notes).Add()
-    expect(yield* deploy(Corrected, [])).toMatchObject([{ version: 0 }, { version: 0 }, { version: 0 }])
-    expect(yield* deploy(Corrected, ["n3"])).toMatchObject([{ version: 1 }, { version: 1 }, { version: 1 }])
-    expect(yield* cluster.client(Notes).Count()).toBe(4)
   })
 )

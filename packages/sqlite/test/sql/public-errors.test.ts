@@ -8,8 +8,9 @@ import { HttpApi, HttpApiTest } from "effect/http-api"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
-  schema:
-    "CREATE TABLE notes (text UNIQUE CHECK (text <> 'secret')); CREATE VIRTUAL TABLE words USING fts5(text)",
+  migrations: [
+    "CREATE TABLE notes (text UNIQUE CHECK (text <> 'secret')); CREATE VIRTUAL TABLE words USING fts5(text)"
+  ],
   authorize: (sql) => {
     sql.get`SELECT 1 FROM secret_admins`
     return undefined

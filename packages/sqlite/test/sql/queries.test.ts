@@ -64,7 +64,7 @@ describe("with a budget of 100 rows", () => {
 
 const define = SqlMachine.Service<"Numbers">()
 const Numbers = define("Numbers", {
-  schema,
+  migrations: [schema],
   maxQueryRows: 100,
   authorize: (sql) => {
     sql.all`SELECT * FROM t`
@@ -90,13 +90,6 @@ it.effect("local and remote callers and subscribers get the error, and authorize
     expect(yield* asAnn(cluster.at(Numbers, "n1").Ask({ text: "SELECT 1" }))).toBe(1)
   })
 )
-
-it.effect("a later version changes the budget of inherited queries", () => {
-  const Generous = define("Numbers", { previous: Numbers, maxQueryRows: 300 })
-  return Effect.gen(function* () {
-    expect(yield* (yield* Generous).Ask(count)).toBe(300)
-  }).pipe(Effect.provide(Generous.layerMemory))
-})
 
 it.effect("a query has the time of its node's Clock, unless it is followed", () =>
   Effect.gen(function* () {

@@ -52,7 +52,7 @@ it("over the quota, a DELETE that has failed makes no room", () => {
 })
 
 class Files extends SqlMachine.Service<Files>()("test/Files", {
-  schema: "CREATE TABLE files (bytes BLOB)",
+  migrations: ["CREATE TABLE files (bytes BLOB)"],
   commands: {
     Add: {
       apply: (sql) => {

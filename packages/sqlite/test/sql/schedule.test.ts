@@ -7,7 +7,7 @@ import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
 class Rows extends SqlMachine.Service<Rows>()("test/Rows", {
-  schema: "CREATE TABLE rows (id INTEGER PRIMARY KEY)",
+  migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
   jobs: { Mail: { payload: { id: Schema.Int } } },
   commands: {
     /** Schedules before the insert, and after it with this delay. */

@@ -51,9 +51,9 @@ class InMemory extends StateMachine.Service<InMemory>()("bench/Counts", {
 }) {}
 
 class InSqlite extends SqlMachine.Service<InSqlite>()("bench/Counts", {
-  schema: Array.from({ length: tables }, (_, n) => `CREATE TABLE t${n} (id INTEGER PRIMARY KEY, n);`).join(
-    ""
-  ),
+  migrations: [
+    Array.from({ length: tables }, (_, n) => `CREATE TABLE t${n} (id INTEGER PRIMARY KEY, n);`).join("")
+  ],
   commands: {
     Add: {
       payload,

@@ -6,10 +6,12 @@ const put = { key: Schema.String, value: Schema.String }
 
 /** `entries` has no unique constraint, so a command that is applied twice leaves two rows. */
 export class Ledger extends SqlMachine.Service<Ledger>()("bench/Ledger", {
-  schema: `CREATE TABLE entries (id INTEGER PRIMARY KEY, name TEXT NOT NULL, account INTEGER NOT NULL, note TEXT NOT NULL);
+  migrations: [
+    `CREATE TABLE entries (id INTEGER PRIMARY KEY, name TEXT NOT NULL, account INTEGER NOT NULL, note TEXT NOT NULL);
      CREATE INDEX by_account ON entries (account);
      CREATE TABLE accounts (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL, token INTEGER NOT NULL);
-     CREATE TABLE pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID`,
+     CREATE TABLE pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID`
+  ],
   commands: {
     Record: {
       payload: { name: Schema.String, account: Schema.Int, notes: Schema.Array(Schema.String) },

@@ -22,9 +22,11 @@ interface Order {
 }
 
 export class Shop extends SqlMachine.Service<Shop>()("tickets/Shop", {
-  schema: `
+  migrations: [
+    `
     CREATE TABLE seats (seat TEXT PRIMARY KEY, user TEXT NOT NULL, status TEXT NOT NULL) STRICT;
-    CREATE TABLE orders (id INTEGER PRIMARY KEY, seat TEXT NOT NULL UNIQUE, user TEXT NOT NULL) STRICT`,
+    CREATE TABLE orders (id INTEGER PRIMARY KEY, seat TEXT NOT NULL UNIQUE, user TEXT NOT NULL) STRICT`
+  ],
   jobs: { Pay: { payload: order }, Mail: { payload: order } },
   commands: {
     Hold: {

@@ -164,6 +164,9 @@ const reasonForSender = (reason: RaftErrorReason): RaftErrorReason => {
     case "BinaryTooOld":
     case "StateDiverged":
     case "HistoryChanged":
+    case "MigrationPending":
+    case "MigrationFailed":
+    case "MigrationChanged":
     case "DuplicateNode":
       return new NotLeader({ leader: null })
     case "MachineFailure":

@@ -71,6 +71,8 @@ export interface Options {
   readonly setDiverged: (isDiverged: boolean) => void
   /** Asks the leader for a `Check` entry. The request may be lost. */
   readonly requestCheck: () => void
+  /** The name of the machine whose state is on disk. Handlers cannot make its copies differ. */
+  readonly database?: string | undefined
   readonly compareV8: (peers: ReadonlyArray<NodeId>) => V8Version.Difference | undefined
 }
 
@@ -154,16 +156,18 @@ export const make = Effect.fnUntraced(function* (options: Options): Effect.fn.Re
     const unlogged = differing.filter((peer) => (logged.get(peer) ?? 0) < index)
     for (const peer of unlogged) logged.set(peer, index)
     yield* Metric.update(RaftMetrics.stateDifferences, unlogged.length)
+    const isDatabase = machine === options.database
     if (outvotedBy !== undefined)
       return yield* new StateDiverged({
         machine,
         index,
         others: outvotedBy,
-        v8: options.compareV8(outvotedBy)
+        ...(isDatabase ? { database: { isOutvoted: true } } : { v8: options.compareV8(outvotedBy) })
       })
+    const cause = isDatabase ? V8Version.databaseCause : V8Version.describeCause(options.compareV8(unlogged))
     if (unlogged.length > 0)
       yield* Effect.logError(
-        `At index ${index} the state of ${machine} on ${unlogged.join(", ")} differs from that on ${self}: ${V8Version.describeCause(options.compareV8(unlogged))}. ` +
+        `At index ${index} the state of ${machine} on ${unlogged.join(", ")} differs from that on ${self}: ${cause}. ` +
           "Do not stop or roll back a running node, which can end the quorum. A node that differs from a majority stops by itself, and says what to do"
       )
   })

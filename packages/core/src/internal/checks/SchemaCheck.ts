@@ -6,7 +6,7 @@
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import { InvalidOptions } from "../../RaftConfig.ts"
-import { IncompatibleSchema } from "../../RaftError.ts"
+import { IncompatibleSchema, type MigrationChanged } from "../../RaftError.ts"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as MachineId from "../model/MachineId.ts"
@@ -17,6 +17,7 @@ import { isUsed, type RecoveredState, type SnapshotStore } from "../ports/RaftSt
 import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import { toDeletedVersionError } from "../machine/Versions.ts"
+import * as MigrationHistory from "../replica/MigrationHistory.ts"
 import { Replicas } from "../replica/Replicas.ts"
 import type { Machine } from "../machine/Machine.ts"
 
@@ -37,31 +38,39 @@ export const checkNames = (
 }
 
 /**
- * Returns an error if the stored data needs a version that was deleted, or whose Schemas have changed. `disk` is
- * `undefined` if all states are in memory.
+ * Returns an error if the stored data needs a version that was deleted, or whose Schemas have changed, or has had other
+ * migrations. `disk` is `undefined` if all states are in memory.
  */
 export const check = (
   recovered: RecoveredState,
   machines: ReadonlyArray<Machine>,
   disk: Pick<DiskState, "position"> | undefined
-): IncompatibleSchema | undefined => {
+): IncompatibleSchema | MigrationChanged | undefined => {
   const stored = storedVersions(recovered)
   for (const machine of machines) {
-    const files = machine.onDisk && disk
-    const committed = files?.position?.meta.machines?.[0]?.version
     const version = stored.get(machine.id)
-    const oldest = Math.min(committed ?? Infinity, findOldestVersion(recovered, machine) ?? Infinity)
+    const oldest = findOldestVersion(recovered, machine) ?? Infinity
     if (oldest < machine.firstVersion) return toDeletedVersionError(machine, oldest)
+    if (version === undefined) continue
     const found =
-      version === undefined ? undefined : checkSchemas(recovered, machine, Math.max(version, committed ?? 0))
+      checkSchemas(recovered, machine, version) ??
+      checkMigrations(disk?.position?.meta ?? recovered.snapshot, machine)
     if (found !== undefined) return found
   }
   return undefined
 }
 
+/** Migrations that are only in the log are compared when they are applied (see Migrator). */
+const checkMigrations = (saved: SnapshotMeta | undefined, { migrations, name }: Machine) => {
+  const history = saved?.machines?.find((each) => each.name === name)?.migrations
+  return (
+    history && MigrationHistory.findChanged(name, history, MigrationHistory.hashList(migrations?.list ?? []))
+  )
+}
+
 /**
- * Compares a state on disk with the schema of its version, where no signature vouches for it: it was imported, or a schema that
- * was written by hand has replaced the earlier versions. A restored backup is installed first.
+ * Compares an imported state with the schema of the migrations that it is said to have had, until their hashes are recorded.
+ * A restored backup is installed first.
  */
 export const checkFiles = Effect.fnUntraced(function* (
   snapshots: SnapshotStore,
@@ -69,16 +78,12 @@ export const checkFiles = Effect.fnUntraced(function* (
   machines: ReadonlyArray<Machine>,
   disk: DiskState
 ) {
-  const {
-    firstVersion,
-    name,
-    onDisk,
-    version: supported
-  } = machines.find((each) => each.name === disk.machine)!
+  const { migrations, name } = machines.find((each) => each.name === disk.machine)!
+  if (migrations === undefined) return
   const isInDoubt = (section: Section | undefined): section is Section =>
     section?.name === name &&
-    section.version <= supported &&
-    (section.signatureHash === undefined || firstVersion > 0)
+    section.migrations?.imported !== undefined &&
+    section.migrations.hashes.length < section.migrations.imported
   if (disk.position === undefined && snapshot !== undefined && isInDoubt(snapshot.machines?.at(-1)))
     yield* SnapshotRestorer.make(new Replicas(machines, disk), snapshots, disk).restore(
       snapshot.lastIndex,
@@ -87,13 +92,22 @@ export const checkFiles = Effect.fnUntraced(function* (
   const meta = disk.position?.meta
   const section = meta?.machines?.[0]
   if (!isInDoubt(section)) return
+  const count = section.migrations!.imported!
   const differences = yield* Effect.try({
-    try: () => onDisk!.compareSchema?.(disk.files.state, section.version) ?? [],
+    try: () =>
+      count > migrations.list.length
+        ? [`the machine has only ${migrations.list.length}`]
+        : migrations.compareSchema(disk.files.state, count),
     catch: (cause) => SnapshotRestorer.failure(meta!.lastIndex, cause)
   })
   if (differences.length === 0) return
   const detail = differences.join("; ")
-  return yield* new IncompatibleSchema({ machine: name, version: section.version, detail, isInFiles: true })
+  return yield* new IncompatibleSchema({
+    machine: name,
+    version: section.version,
+    detail,
+    importedMigrations: count
+  })
 })
 
 /** The version with which a replay of this machine begins; `undefined` if there is nothing to replay. */
@@ -110,10 +124,7 @@ const findOldestVersion = ({ blocks, snapshot }: RecoveredState, { firstVersion,
   return undefined
 }
 
-/**
- * The highest version of each machine that the data has. Entries before the snapshot are not applied again. An upgrade with
- * scripts may have failed, so its version counts only when a snapshot or the files have it.
- */
+/** The highest version of each machine that the data has. Entries before the snapshot are not applied again. */
 const storedVersions = (recovered: RecoveredState) => {
   const { blocks, identity, snapshot } = recovered
   const versions = new Map<MachineId.MachineId, number>()
@@ -123,8 +134,7 @@ const storedVersions = (recovered: RecoveredState) => {
   for (const block of blocks)
     for (const { index, kind, machine, payload } of LogEntry.entries(block)) {
       if (machine === 0 || index <= (snapshot?.lastIndex ?? 0)) continue
-      const isSwitch = kind === "Upgrade" && !UpgradeEntry.hasScripts(payload)
-      const version = isSwitch ? UpgradeEntry.fromPayload(payload) : 0
+      const version = kind === "Upgrade" ? UpgradeEntry.fromPayload(payload) : 0
       versions.set(machine, Math.max(version, versions.get(machine) ?? 0))
     }
   for (const { name } of snapshot?.removed ?? []) versions.delete(MachineId.fromName(name))
@@ -162,10 +172,7 @@ const checkSchemas = (
     .entries()) {
     const old = stored?.[version]
     if (!old || !signature) continue
-    // When the earlier versions are deleted or come back, `migration` and `initial` take each other's place.
-    const isSwapped = "initial" in old !== "initial" in signature
-    const ignored = isSwapped ? { migration: "", initial: "" } : {}
-    const found = Signature.difference({ ...old, ...ignored }, { ...signature, ...ignored })
+    const found = Signature.difference(old, signature)
     if (found === undefined) continue
     const { after, before, path } = found
     const detail =

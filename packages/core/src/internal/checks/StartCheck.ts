@@ -7,6 +7,8 @@
  * 2. When it has caught up, or has tried to for a request timeout, it asks the leader for a `Check` entry, and its
  *    digests there must be those of its peers.
  *
+ * A database takes only step 2, against damage and another version of SQLite.
+ *
  * Until then it is not ready and saves no state, so the previous binary finds the directory as it has left it.
  */
 import type * as Cause from "effect/Cause"
@@ -19,7 +21,7 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import type * as Latch from "effect/Latch"
-import { HistoryChanged, type RaftErrorReason } from "../../RaftError.ts"
+import { HistoryChanged, type RaftErrorReason, StateDiverged } from "../../RaftError.ts"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import { until } from "../model/Condition.ts"
 import type { EntryId } from "../model/LogEntry.ts"
@@ -42,13 +44,13 @@ export interface StartCheck {
   readonly onApplied: (entry: EntryId) => void
   /** Succeeds when the replay has reached the recorded digests (step 1). */
   readonly replayed: Effect.Effect<void>
-  readonly run: (peers: Peers) => Effect.Effect<void, HistoryChanged>
+  readonly run: (peers: Peers) => Effect.Effect<void, HistoryChanged | StateDiverged>
 }
 
 export interface Peers
   extends
     Pick<ConsistencyCheck.ConsistencyCheck, "isComputing" | "rounds">,
-    Pick<ConsistencyCheck.Options, "compareV8" | "requestCheck"> {
+    Pick<ConsistencyCheck.Options, "compareV8" | "database" | "requestCheck"> {
   /** A linearizable read: succeeds if this node applies everything that is committed within the request timeout. */
   readonly catchUp: Effect.Effect<void, RaftErrorReason>
   readonly restoredIndex: () => number
@@ -157,9 +159,12 @@ export const make = (node: StartingNode, replicas: Replicas): StartCheck => {
     }
     const verdict = findVerdict()
     const isOutvoted = verdict?.outvotedBy !== undefined
-    if (verdict === undefined || verdict.isSame || (recovered.history === "Accept" && !isOutvoted)) return
+    if (verdict === undefined || verdict.isSame) return
     const machine = verdict.machine!
     const others = verdict.outvotedBy ?? verdict.differing
+    if (machine === peers.database)
+      return yield* new StateDiverged({ machine, index: verdict.index, others, database: { isOutvoted } })
+    if (recovered.history === "Accept" && !isOutvoted) return
     const sameIndex = Math.max(savedIndex(machine), peers.restoredIndex())
     return yield* new HistoryChanged({
       machine,

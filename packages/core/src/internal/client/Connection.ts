@@ -54,6 +54,9 @@ export const nodeFaultOf = (reason: RaftErrorReason): "NoEffect" | "UnknownEffec
     case "BinaryTooOld":
     case "StateDiverged":
     case "HistoryChanged":
+    case "MigrationPending":
+    case "MigrationFailed":
+    case "MigrationChanged":
     case "DuplicateNode":
       return "NoEffect"
     case "OutcomeUnknown":

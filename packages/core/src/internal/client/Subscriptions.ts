@@ -198,7 +198,11 @@ const connect = Effect.fnUntraced(function* (
 })
 
 const stateAfter = ({ _tag }: RaftErrorReason) =>
-  _tag === "NoLeader" ? "Leaderless" : _tag === "Lagging" || _tag === "ReleaseMismatch" ? "Declined" : "Down"
+  _tag === "NoLeader"
+    ? "Leaderless"
+    : _tag === "Lagging" || _tag === "ReleaseMismatch" || _tag === "MigrationPending"
+      ? "Declined"
+      : "Down"
 
 /** Whether the request itself failed. Otherwise another node may serve it. */
 const isRefusal = ({ _tag }: RaftErrorReason): boolean =>

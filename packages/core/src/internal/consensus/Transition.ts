@@ -200,6 +200,7 @@ const onMessage = (state: NodeState, from: NodeId, message: RaftMessage, context
     case "ForwardProposal":
     case "ForwardReply":
     case "RequestCheck":
+    case "RequestMigration":
     case "StateDigest":
       // The term check has handled StaleTerm. Wiring handles the others, which never get here.
       return state

@@ -7,7 +7,6 @@ import * as Predicate from "effect/Predicate"
 import { fromReason, messageOf, QuotaExceeded } from "../../RaftError.ts"
 import type { CheckedEntry } from "../calls/Proposals.ts"
 import type { Machine } from "../machine/Machine.ts"
-import * as Versions from "../machine/Versions.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
 import { CommandDefect, type CommandResult, type Tagged } from "../model/Handler.ts"
@@ -137,15 +136,13 @@ export const make = ({ checkDuration, config, nowMillis, randomNumber, replica }
     try {
       const context = { timestampMillis, seed: randomNumber(), overQuota, maxBytes, isOverdue }
       const writes = evaluation.capture(state, context, () => {
-        const command =
-          (version === machine.version ? takeDecoded(proposal) : undefined) ??
-          Versions.decodeCommand(machine, version, bytes)
+        const command = takeDecoded(proposal) ?? machine.replicated.command.decode(bytes)
         tag = command._tag
         if (overruns.size > 0 && !mayTryAgain(proposal))
           throw new Error(
             `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
           )
-        const { result } = Versions.at(machine, version).runHandler(state, command, meta)
+        const { result } = machine.runHandler(state, command, meta)
         effects = toEffects(proposal, result, result.isError ? [] : planner.steps.slice())
         return !result.isError
       })
@@ -230,7 +227,7 @@ const takeDecoded = ({ decoded }: CheckedEntry): Tagged | undefined => {
 
 const encodeReply = (machine: Machine, result: CommandResult): Uint8Array => {
   try {
-    return Versions.at(machine, result.version).encodeReply(result)
+    return machine.encodeReply(result)
   } catch (cause) {
     throw new Error(`the reply of ${result.tag} does not match the schema: ${messageOf(cause)}`, { cause })
   }

@@ -45,7 +45,7 @@ const inMicrotasks = (): Scheduler.Scheduler => {
   })
 }
 
-/** Returns when all machines run their newest version. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
+/** Returns when all machines run their newest version, or have their migrations. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
 export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machine>) {
   const violations: Array<string> = []
   const onViolation = (message: string) => void violations.push(message)
@@ -90,6 +90,7 @@ export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machin
       if (replica.upgradeFailure !== undefined)
         return yield* Effect.die(new Error(replica.upgradeFailure.error))
     }
+  yield* running.migrationGate.wait
   yield* report
   /** A call that the failure of the node has ended would only say that its outcome is unknown. */
   const reportFailure = Effect.suspend(() => {

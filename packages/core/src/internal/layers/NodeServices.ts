@@ -32,6 +32,7 @@ import * as Scheduler from "../schedule/Scheduler.ts"
 import * as Reads from "../calls/Reads.ts"
 import type { Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
+import * as MigrationHistory from "../replica/MigrationHistory.ts"
 import * as ReplicaStatus from "../replica/ReplicaStatus.ts"
 import { readAs } from "./AuthorizedChannel.ts"
 
@@ -119,8 +120,10 @@ export const toRaftNode = (
     authorize: Effect.fnUntraced(function* (given, givenOptions) {
       const { caller, options } = yield* validate("authorize", { caller: given, options: givenOptions })
       if (!CallerHeader.isChecked(caller)) return
+      // A database that is being added has no tables yet, neither to protect nor for its hook to read.
+      const absent = node.migrationGate.isAdding() ? node.migrationGate.pending!.machine : undefined
       for (const { lifecycle, machine } of all)
-        if (machine.hasAuthorize && lifecycle() !== "Removed")
+        if (machine.hasAuthorize && machine !== absent && lifecycle() !== "Removed")
           yield* readAs(machine, channels.get(machine.name)!.local(), caller)(constVoid, options)
     }),
     authenticateWith: (authenticate) => listener.authenticateWith?.(authenticate),
@@ -173,6 +176,16 @@ export const toRaftNode = (
       const payload = UpgradeEntry.toPayload(UpgradeEntry.removed)
       yield* Effect.mapError(node.propose({ kind: "Upgrade", machine: id, payload }), fromReason)
     }, Semaphore.withPermit(removals)),
+    retryMigration: Effect.fnUntraced(function* (given) {
+      const valid = yield* validate("retryMigration", { machine: given })
+      const { machine, migrations } = yield* findReplica("retryMigration", valid.machine)
+      if (machine.migrations === undefined)
+        return yield* invalid("retryMigration", `${machine.name} has no migrations; expected a SQL machine`)
+      yield* confirmLeadership
+      if (migrations().failures.length === 0) return false
+      yield* Effect.mapError(node.propose(MigrationHistory.toEntry(machine, "Retry")), fromReason)
+      return true
+    }),
     backup: Effect.gen(function* () {
       yield* confirmRead
       // A state on disk waits for the log and the applier, which a stopped node no longer runs.

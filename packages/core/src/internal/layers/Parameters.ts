@@ -52,6 +52,7 @@ export const parameters = {
     })
   }),
   cancelScheduled: Schema.Struct({ id: Schema.String.check(Schema.isMaxLength(100)) }),
+  retryMigration: Schema.Struct({ machine: Schema.String }),
   removeMachine: Schema.Struct({ name: Schema.String }),
 
   // The methods of a state machine

@@ -110,8 +110,7 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
       let bytes!: Uint8Array
       const run = () => void (bytes = computation.compute(at))
       // Before the switch to this version, a query may read a migrated copy instead of the state.
-      if (trackReads !== undefined && (at.version === machine.version || machine.onDisk !== undefined))
-        isWritten = trackReads(at.state, run)
+      if (trackReads !== undefined && at.version === machine.version) isWritten = trackReads(at.state, run)
       else run()
       return { index, bytes: before !== undefined && Bytes.Equivalence(before, bytes) ? before : bytes }
     })

@@ -201,7 +201,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     signatures: () =>
       (signatures ??= [
         ...(previous?.signatures() ?? Array.from({ length: version }, () => null)),
-        toSignature(definition, version)
+        onDisk === undefined ? toSignature(definition) : diskSignature
       ]),
     kind: onDisk?.evaluation === undefined ? "Memory" : "Disk",
     hasSchema: structure === undefined,
@@ -226,11 +226,11 @@ const admitOverQuota = (definition: AnyDefinition, command: string, meta: Handle
   return meta
 }
 
+/** Each release of a state on disk may have other Schemas. It only must not be taken for a state in memory. */
+const diskSignature: Signature.Signature = { state: "a state on disk" }
+
 /** Queries and streams are not replicated, so they may change within a version. */
-const toSignature = (
-  { commands, jobs = {}, previous, state }: AnyDefinition,
-  version: number
-): Signature.Signature =>
+const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.Signature =>
   [
     ...Object.entries(commands).map(([tag, schemas]) =>
       Variants.toCommandSignature(`commands.${tag}`, schemas)
@@ -238,10 +238,5 @@ const toSignature = (
     ...Object.entries(jobs).map(([tag, schemas]) => Variants.toSignature(`jobs.${tag}`, schemas))
   ].reduce(
     (signature, method) => Object.assign(signature, method),
-    isSchema(state)
-      ? SchemaSignature.of({ state })
-      : {
-          [state.onDisk === undefined || version === 0 ? "state" : previous ? "migration" : "initial"]:
-            state.signature ?? "Structure"
-        }
+    isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
   )

@@ -46,14 +46,14 @@ export interface Structure<State> {
    */
   readonly trackReads?: (state: State, read: () => void) => () => boolean
   /**
-   * Keeps the state in files, in a node whose storage has a directory. Needs a `digest`. All versions must have it, and
-   * its `migrations` change the state in place; until then, a query that only the new version has fails with `VersionNotActive`.
+   * Keeps the state in files, in a node whose storage has a directory. Needs a `digest`. The machine then has
+   * `migrations` instead of versions.
    */
   readonly onDisk?: OnDisk<State>
   /** The handlers count the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply. Default: `false`. */
   readonly hasOwnQuota?: boolean
   /**
-   * What must not change within a version, besides the Schemas of the commands: for example the hash of a SQL schema. A
+   * What must not change within a version, besides the Schemas of the commands: for example the format of its snapshots. A
    * node whose data was written with another one fails to start with `IncompatibleSchema`.
    */
   readonly signature?: string
@@ -171,8 +171,7 @@ interface Migration<From, To> {
   /**
    * Converts the previous version's state when the group switches to this version, and until then for reads that only
    * this version has. Must be deterministic, and must not modify its argument; the result may share parts with it. The
-   * open cursors of a Structure continue only if it shares what they use. Optional without a new `state`. A state on
-   * disk has the `migrations` of its `onDisk` instead.
+   * open cursors of a Structure continue only if it shares what they use. Optional without a new `state`.
    */
   readonly migrate: (previous: From) => To
 }

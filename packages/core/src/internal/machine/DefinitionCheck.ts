@@ -4,6 +4,7 @@ import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as Codecs from "./Codecs.ts"
 import { type AnyDefinition, type AnySchemas, isSchema } from "./Machine.ts"
+import { checkMigrations } from "./MigrationList.ts"
 import { describe } from "./Results.ts"
 import * as Variants from "./Variants.ts"
 
@@ -97,10 +98,11 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     )
   checkState(name, definition)
   const isOnDisk = !isSchema(state) && state.onDisk !== undefined
-  if (previous && isOnDisk !== (previous.internals.machine.onDisk !== undefined))
+  if (previous?.internals.machine.kind === "Disk" || (isOnDisk && (previous ?? version) !== undefined))
     throw new Error(
-      `${name}: either all versions keep their state on disk, or none; copy the data to a new machine`
+      `${name}: a state on disk has migrations instead of versions. To move a state to or from disk, copy it to a new machine`
     )
+  if (isOnDisk) checkMigrations(name, state.onDisk.migrations?.list ?? [])
   if (isOnDisk && state.digest === undefined)
     throw new Error(
       `${name}: a Structure with onDisk needs a digest, because its snapshot may not fit in memory`

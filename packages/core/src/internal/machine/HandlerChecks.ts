@@ -93,12 +93,11 @@ export const withChecks = (
 
   return {
     execute,
-    upgrade: (to, clock, payload) => {
+    upgrade: (to, clock) => {
       const migration = `the migration to version ${to}`
       const checkUnchanged = isImmutable ? watchForMutation(migration) : undefined
-      const failure = runDeterministic(migration, () => backend.upgrade(to, clock, payload))
+      runDeterministic(migration, () => backend.upgrade(to, clock))
       checkUnchanged?.()
-      return failure
     }
   }
 }

@@ -1,7 +1,7 @@
 /** A version of a state machine inherits from the previous one what it does not replace. */
 import { identity } from "effect/Function"
 import * as Record from "effect/Record"
-import { type AnyDefinition, type WrittenDefinition, isSchema } from "./Machine.ts"
+import type { AnyDefinition, WrittenDefinition } from "./Machine.ts"
 
 /** The names of all functions that take the state as an argument. */
 const listHandlers = ({ authorize, commands, queries, streams }: WrittenDefinition): ReadonlyArray<string> =>
@@ -25,11 +25,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
       `${name}: without is ${JSON.stringify(without)}, but must list names of the previous version: ${known.join(", ")}`
     )
 
-  const isOnDisk = !isSchema(before.state) && before.state.onDisk !== undefined
-  if (isOnDisk && own.migrate !== undefined)
-    throw new Error(`${name}: a state on disk has no migrate; give its onDisk the migrations`)
-  // A state on disk is the same object in all versions, so the handlers still fit it.
-  if (own.state !== undefined && !isOnDisk) {
+  if (own.state !== undefined) {
     const lost = handlers.filter((each) => !listHandlers(own).includes(each) && !without.includes(each))
     if (own.migrate === undefined) throw new Error(`${name}: a version with a new state needs migrate`)
     if (lost.length > 0)

@@ -6,6 +6,7 @@ import type { MutableRef } from "effect/MutableRef"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { CommandResult, Restoration, SnapshotOrigin, Tagged } from "../model/Handler.ts"
+import type { ProposedMigration } from "../model/RaftMessage.ts"
 import type { StateName } from "../model/Snapshot.ts"
 import type * as StateDigest from "../model/StateDigest.ts"
 
@@ -23,11 +24,10 @@ export interface StateBackend {
   readonly decode: (bytes: Uint8Array, proposed?: Tagged) => Tagged
   /** Changes the state by one command: runs its handler, or replays what that has done on the leader. */
   readonly execute: (command: Tagged, meta: ApplyMeta) => CommandResult
-  /**
-   * Migrates the state to a later version, by the `Upgrade` entry with this `payload`. Returns the reason if that has failed
-   * on all nodes alike, without a change. Throws `BinaryTooOld` if this binary lacks the version.
-   */
-  readonly upgrade: (to: number, clock: LogClock, payload: Uint8Array) => string | undefined
+  /** Converts a state in memory to a later version. Throws `BinaryTooOld` if this binary lacks the version. */
+  readonly upgrade: (to: number, clock: LogClock) => void
+  /** Runs a migration of a state on disk. Returns the reason if that has failed on all nodes alike, without a change. */
+  readonly migrate?: (migration: ProposedMigration, clock: LogClock) => string | undefined
   /** Returns the state in chunks, which are consumed at most once. Cheap to call; later commands do not change them. */
   readonly snapshot: () => Iterable<Uint8Array>
   /** Begins to decode a `snapshot`. The current state stays in use until the new one is complete, which may never happen. */

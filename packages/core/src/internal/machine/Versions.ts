@@ -58,9 +58,9 @@ export const isImmutable = ({ hasSchema, previous }: Machine): boolean =>
 /** The results of a version's `migrate`, because many reads see the same state. */
 const migratedStates = memoize((_: AnyDefinition) => new WeakMap<StateAt<unknown>, unknown>())
 
-/** A state of any version, migrated to that of `machine`. Only an `Upgrade` entry migrates a state on disk. */
+/** A state of any version, migrated to that of `machine`. */
 export const stateOf = (machine: Machine, given: StateAt<unknown>): unknown => {
-  if (machine.kind === "Disk" || at(machine, given.version) === machine) return given.state
+  if (at(machine, given.version) === machine) return given.state
   const { migrate } = machine.definition
   const migrated = migratedStates(machine.definition)
   if (!migrated.has(given)) migrated.set(given, migrate!(stateOf(machine.previous!, given)))
@@ -199,8 +199,6 @@ export const answer = (machine: Machine, given: StateAt<unknown>, asked: Tagged)
   const since = machine.variants.query.get(asked._tag)?.since ?? Infinity
   // Only a query that the active version lacks needs the migration, which may be expensive.
   if (since <= active.version) return answer(active, given, active.query.decode(machine.query.encode(asked)))
-  if (machine.kind === "Disk")
-    throw new VersionNotActive({ needed: machine.version, current: active.version })
   const query = toCurrent(machine, "query", asked)
   return machine.runQuery(stateOf(machine, given), query, asked._tag)
 }

@@ -10,7 +10,7 @@
  * | offset | bytes | what |
  * | --- | --- | --- |
  * | 0 | 4 | length of the payload in bytes |
- * | 4 | 1 | kind: 0 no-op, 1 command, 2 configuration, 3 session, 4 upgrade, 5 schedule, 6 check, 7 alarm |
+ * | 4 | 1 | kind: 0 no-op, 1 command, 2 configuration, 3 session, 4 upgrade, 5 schedule, 6 check, 7 alarm, 8 migration |
  * | 5 | 3 | the id of its state machine; 0 for a no-op, a configuration or a check |
  * | 8 | 8 | term (float64) |
  * | 16 | 8 | timestamp by the leader, in milliseconds since the epoch (float64) |
@@ -26,7 +26,8 @@ import type { Term } from "./Term.ts"
  * The purpose of an entry: nothing (the first entry of a term), a command of the state machine, a membership, a
  * client's session (see `sessions/SessionRecord`), another version of the state machine (see
  * `replica/MachineUpgrade`), an item of its schedule that ends (see `schedule/ScheduleEntry`), the place at which the
- * members compare their states (see `checks/StartCheck`), or the alarm of a quota (see `replica/Quotas`).
+ * members compare their states (see `checks/StartCheck`), the alarm of a quota (see `replica/Quotas`), or a migration of a
+ * state on disk (see `replica/MigrationHistory`).
  */
 export const EntryKind = Schema.Literals([
   "NoOp",
@@ -36,7 +37,8 @@ export const EntryKind = Schema.Literals([
   "Upgrade",
   "Schedule",
   "Check",
-  "Alarm"
+  "Alarm",
+  "Migration"
 ])
 export type EntryKind = typeof EntryKind.Type
 
@@ -106,7 +108,8 @@ const kindCodes = {
   Upgrade: 4,
   Schedule: 5,
   Check: 6,
-  Alarm: 7
+  Alarm: 7,
+  Migration: 8
 } as const
 const kindsByCode: ReadonlyArray<EntryKind> = EntryKind.literals
 

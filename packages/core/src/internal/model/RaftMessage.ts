@@ -5,7 +5,7 @@
  *
  * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term makes the
  * receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that protects a leader (unless
- * it belongs to a leadership transfer), and in the messages that do not concern the rules (`ForwardProposal`, `ForwardReply`, `RequestCheck`, `StateDigest`). A reply only counts if
+ * it belongs to a leadership transfer), and in the messages that do not concern the rules (`ForwardProposal`, `ForwardReply`, `RequestCheck`, `RequestMigration`, `StateDigest`). A reply only counts if
  * the receiver is still in the same term (rule 5 of the Raft Locking Advice, see docs/from-go-to-effect.md). Here the
  * exceptions are `ForwardReply`, and a granted `PreVoteReply`, for which `requestedTerm` is compared.
  * Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and
@@ -238,6 +238,25 @@ export type ForwardReply = typeof ForwardReply.Type
 export const RequestCheck = Schema.TaggedStruct("RequestCheck", { term: Term })
 export type RequestCheck = typeof RequestCheck.Type
 
+/** A migration with its place in a list (see `MigrationHistory`). */
+export const ProposedMigration = Schema.Struct({
+  /** 1 for the first. */
+  position: Schema.Natural,
+  /** The hash of its predecessors. */
+  previousHash: Schema.Natural,
+  name: Schema.optionalKey(Schema.String),
+  sql: Schema.String
+})
+export type ProposedMigration = typeof ProposedMigration.Type
+
+/** A node asks the leader to propose a migration that the cluster lacks (see `Migrator`). */
+export const RequestMigration = Schema.TaggedStruct("RequestMigration", {
+  term: Term,
+  machine: MachineId,
+  migration: ProposedMigration
+})
+export type RequestMigration = typeof RequestMigration.Type
+
 /**
  * The digests of the sender's state after the entry at `index`. Members compare their digests (see
  * `ConsistencyCheck`); the consensus rules ignore it.
@@ -275,6 +294,7 @@ export const RaftMessage = Schema.Union([
   ForwardProposal,
   ForwardReply,
   RequestCheck,
+  RequestMigration,
   StateDigest
 ])
 export type RaftMessage = typeof RaftMessage.Type

@@ -25,9 +25,17 @@ export const Health = Schema.Struct({
    * `NoLeader`: the lag is above the limit, because there is no contact with a leader. `Lagging`: it is above the limit
    * in spite of contact. `DiskStalled`: a write waits for fsync for longer than the limit. `Checking`: the node has
    * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
-   * voter, and no majority has confirmed it.
+   * voter, and no majority has confirmed it. `Migrating`: it waits for the migrations of its release.
    */
-  state: Schema.Literals(["Healthy", "NoLeader", "Lagging", "DiskStalled", "Checking", "Diverged"]),
+  state: Schema.Literals([
+    "Healthy",
+    "NoLeader",
+    "Lagging",
+    "DiskStalled",
+    "Checking",
+    "Diverged",
+    "Migrating"
+  ]),
   /**
    * The age of the applied state: this node has applied everything that a leader had reported as committed so long ago.
    * `null` if it has not been up to date since it started.
@@ -65,6 +73,8 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
         "no majority shares its state. Stop no node, and start those that are down. " +
         "If all are running, restore a backup of the node with the right state as a new cluster"
       )
+    case "Migrating":
+      return "it waits for the migrations of its release"
     case "Checking":
       return "it has not yet compared its state with that of its peers"
   }
@@ -128,16 +138,27 @@ export const MachineStatus = Schema.Struct({
   version: Schema.Natural,
   /** The oldest version that this node's data needs. Earlier ones can be deleted from the code when no member needs them. */
   oldestVersion: Schema.Natural,
-  /**
-   * Present while the group stays at `version` because an upgrade has failed. The leader knows it; another node only if it
-   * has applied the entry since it started.
-   */
+  /** Present for a SQL machine. It has no versions, so `version` stays 0. */
+  migrations: Schema.optionalKey(
+    Schema.Struct({
+      /** How many are applied, and the name of the last one if it has one. */
+      applied: Schema.Natural,
+      lastName: Schema.NullOr(Schema.String),
+      /** How many this node's release has. An older release has fewer than `applied`. */
+      listed: Schema.Natural,
+      /** The last eight that have failed at the next position, oldest first. They run again after `retryMigration`. */
+      failed: Schema.Array(
+        Schema.Struct({ name: Schema.NullOr(Schema.String), error: Schema.NullOr(Schema.String) })
+      )
+    })
+  ),
+  /** Present on the leader while the group stays at `version` because an upgrade has failed. */
   failedUpgrade: Schema.optionalKey(
     Schema.Struct({ version: Schema.Natural, error: Schema.NullOr(Schema.String) })
   ),
   /**
    * Present while this node supports a version that the group cannot run yet. The members in `waitingFor` have not
-   * announced it to this node: they are down, or have an older binary, a lower `maxMachineVersion` or other migrations.
+   * announced it to this node: they are down, or have an older binary or a lower `maxMachineVersion`.
    */
   pendingUpgrade: Schema.optionalKey(
     Schema.Struct({ version: Schema.Natural, waitingFor: Schema.Array(NodeId) })

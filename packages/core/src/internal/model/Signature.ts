@@ -7,8 +7,7 @@ import * as Schema from "effect/Schema"
 import * as StateDigest from "./StateDigest.ts"
 
 /**
- * The type of each part by its path, such as `{ "state": "Struct", "state.total": "Number isInt" }`. After version 0, a state on
- * disk has its `migration` instead of `state`, or its `initial` contents if the earlier versions were deleted.
+ * The type of each part by its path, such as `{ "state": "Struct", "state.total": "Number isInt" }`.
  */
 export const Signature = Schema.Record(Schema.String, Schema.String)
 export type Signature = typeof Signature.Type
@@ -21,11 +20,8 @@ export const difference = (before: Signature, after: Signature) => {
   return path === undefined ? undefined : { path, before: before[path], after: after[path] }
 }
 
-/**
- * For snapshots and handshakes. It does not matter to them how a state on disk reaches its version: a snapshot contains the
- * state, and the log contains the migrations.
- */
-export const hash = memoize(({ initial: _initial, migration: _migration, ...schemas }: Signature): number => {
-  const lines = Object.entries(schemas).map(([path, type]) => `${path}: ${type}`)
+/** For snapshots and handshakes. */
+export const hash = memoize((signature: Signature): number => {
+  const lines = Object.entries(signature).map(([path, type]) => `${path}: ${type}`)
   return StateDigest.ofBytes(new TextEncoder().encode(lines.toSorted().join("\n"))) >>> 0
 })

@@ -24,12 +24,27 @@ export type StateName = typeof StateName.Type
 /** The name after an entry that changes the state without an evaluation: a migration or an alarm. No leader has term 0. */
 export const nameStateAt = (index: number): StateName => [0, index]
 
+/** The migrations that a state on disk has had (see `replica/MigrationHistory`). */
+const MigrationHistory = Schema.Struct({
+  /** The hash of each applied migration, in their order. */
+  hashes: Schema.Array(Schema.Natural),
+  lastName: Schema.optionalKey(Schema.NullOr(Schema.String)),
+  /** The migrations that have failed at the next position. */
+  failures: Schema.Array(
+    Schema.Struct({ hash: Schema.Natural, name: Schema.NullOr(Schema.String), error: Schema.String })
+  ),
+  /** An imported state has had this many migrations elsewhere. Their entries only record their hashes. */
+  imported: Schema.optionalKey(Schema.Natural)
+})
+export type MigrationHistory = typeof MigrationHistory.Type
+
 /** One state machine in a snapshot. Its bytes are the sessions, the schedule, and then the state. */
 export const Section = Schema.Struct({
   name: Schema.String,
   version: Schema.Natural,
   /** The index of the entry with which that version began. Absent for version 0. */
   upgradeIndex: Schema.optionalKey(LogIndex),
+  migrations: Schema.optionalKey(MigrationHistory),
   /** Whether the alarm of its quota is raised. Absent if not. */
   isFull: Schema.optionalKey(Schema.Boolean),
   /** The hash of that version's Schemas, so that a backup is not read with other ones. Absent for an imported state. */

@@ -1,23 +1,17 @@
 /**
  * The payload of an `Upgrade` entry: the new version of its state machine as a little-endian float64. The first entry of a
  * machine creates it, so an upgrade to the current version does only that. The version -1 removes the machine.
- *
- * For a machine with `migrations`, a JSON array in UTF-8 may follow: the scripts of the last versions up to the new one.
  */
-import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
 
 export const removed = -1
 
 const versionBytes = 8
-const Scripts = Schema.fromJsonString(Schema.Array(Schema.String))
 
-export const toPayload = (version: number, scripts: ReadonlyArray<string> = []): Uint8Array => {
+export const toPayload = (version: number): Uint8Array => {
   const bytes = new Uint8Array(versionBytes)
   new DataView(bytes.buffer).setFloat64(0, version, true)
-  return scripts.length === 0
-    ? bytes
-    : Bytes.concat([bytes, new TextEncoder().encode(JSON.stringify(scripts))])
+  return bytes
 }
 
 /** An `Upgrade` entry without a valid version. */
@@ -33,14 +27,7 @@ class MalformedUpgrade extends Schema.TaggedError<MalformedUpgrade>()("Malformed
 export const fromPayload = (payload: Uint8Array): number => {
   const bytes = payload.byteLength
   const version =
-    bytes >= versionBytes ? new DataView(payload.buffer, payload.byteOffset).getFloat64(0, true) : NaN
+    bytes === versionBytes ? new DataView(payload.buffer, payload.byteOffset).getFloat64(0, true) : NaN
   if (!Number.isSafeInteger(version) || version < removed) throw new MalformedUpgrade({ bytes })
   return version
 }
-
-export const hasScripts = (payload: Uint8Array): boolean => payload.byteLength > versionBytes
-
-export const decodeScripts = (payload: Uint8Array): ReadonlyArray<string> =>
-  hasScripts(payload)
-    ? Schema.decodeSync(Scripts)(new TextDecoder().decode(payload.subarray(versionBytes)))
-    : []

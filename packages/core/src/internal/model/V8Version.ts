@@ -34,6 +34,9 @@ export const findDifference = (
     : { own, other: other.slice(0, 100) }
 }
 
+/** Why two databases differ. No handler runs when their entries are applied, so neither a handler nor V8 can be the cause. */
+export const databaseCause = "one of them is damaged, or the nodes have different versions of SQLite"
+
 /** Why two states differ, as the end of a sentence. */
 export const describeCause = (v8: Difference | undefined): string =>
   v8 === undefined

@@ -92,7 +92,10 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       if (supervisor.stopped() !== undefined || !handshakes.acceptsMessagesFrom(from)) return
       const event: Received = { _tag: "Received", from, message }
       const isForRules =
-        !isForwardingMessage(message) && message._tag !== "StateDigest" && message._tag !== "RequestCheck"
+        !isForwardingMessage(message) &&
+        message._tag !== "StateDigest" &&
+        message._tag !== "RequestCheck" &&
+        message._tag !== "RequestMigration"
       if (!(isForRules ? mailbox.offerMessage(event) : Queue.offerUnsafe(inbox, event))) dropped.onQueueFull()
     },
     onPeerLost: (peer) => {

@@ -15,6 +15,7 @@ import { type Membership, allMembers } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
+import type { RecordedDigests } from "../model/StateDigest.ts"
 import {
   isUsed,
   type StoreOwner,
@@ -72,6 +73,12 @@ const isSameIdentity = Schema.toEquivalence(Schema.UndefinedOr(ClusterIdentity.S
 const hasEntry = ({ recovered }: LogStore, { index, term }: LogEntry.EntryId): boolean => {
   const block = recovered.blocks.find((each) => each.firstIndex <= index && index <= LogEntry.lastIndex(each))
   return block !== undefined && LogEntry.termAt(block, index) === term
+}
+
+/** Recorded digests guard against edited handlers, and no handler runs when the entries of a database are replayed. */
+const withoutDatabase = (recorded: RecordedDigests, machines: ReadonlyArray<Machine>): RecordedDigests => {
+  const database = machines.find(({ kind }) => kind === "Disk")?.name
+  return { ...recorded, digests: recorded.digests.filter(({ machine }) => machine !== database) }
 }
 
 /** What the node does about the history in its log (see StartCheck). A bootstrap member without data has none. */
@@ -149,7 +156,8 @@ export const recover = Effect.fnUntraced(function* (options: Options) {
   if (incompatible !== undefined) return yield* incompatible
   // An entry is applied when a quorum has it, so a power failure can take it from this log.
   const recorded = store.recovered.identity?.digests
-  const digests = recorded !== undefined && hasEntry(store, recorded) ? recorded : undefined
+  const digests =
+    recorded !== undefined && hasEntry(store, recorded) ? withoutDatabase(recorded, machines) : undefined
   const history = yield* decideHistory(store, options)
   const expected = history === "Accept" ? undefined : digests
   const snapshot = yield* ForcedRecovery.complete(store, machines, disk, expected)

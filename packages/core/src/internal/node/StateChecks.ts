@@ -56,6 +56,7 @@ export const make = Effect.fnUntraced(function* (parts: {
       others.map((peer) => peers.endpoint.attributesOf(peer)[V8Version.attribute])
     )
 
+  const database = applier.replicas.all.find(({ machine }) => machine.kind === "Disk")?.machine.name
   const consistencyCheck = yield* ConsistencyCheck.make({
     self,
     intervalMillis: node.config.consistencyCheckIntervalMillis,
@@ -71,6 +72,7 @@ export const make = Effect.fnUntraced(function* (parts: {
     onConfirmed: record,
     setDiverged: (isDiverged) => void (node.health.isDiverged = isDiverged),
     requestCheck,
+    database,
     compareV8
   })
   yield* fork("consistencyCheck", consistencyCheck.run)
@@ -96,6 +98,7 @@ export const make = Effect.fnUntraced(function* (parts: {
         ...consistencyCheck,
         catchUp,
         compareV8,
+        database,
         requestCheck,
         restoredIndex: applier.restoredIndex
       })

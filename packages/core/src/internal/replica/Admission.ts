@@ -18,11 +18,6 @@ export interface Admission {
   readonly commonVersion: (machine: Machine) => number
   /** The members that lack the machine, have not connected, or support only deleted versions. */
   readonly lacking: (machine: Machine) => ReadonlyArray<NodeId>
-  /**
-   * Whether all members have the same migration scripts. They differ while a corrected migration is rolled out, and a
-   * member that has run the old script could not start with the corrected one.
-   */
-  readonly hasSameScripts: (machine: Machine) => boolean
   /** The members that keep the group from the highest version that this node supports, if there are any. */
   readonly pendingUpgrade: (replica: Replica) => MachineStatus["pendingUpgrade"]
 }
@@ -35,8 +30,6 @@ export const make = (options: {
   const { attributesOf, bootstrapMachines, state } = options
   const versionOf = (peer: NodeId, machine: Machine) =>
     SupportedVersion.fromAttributes(attributesOf(peer), machine)
-  const hasOtherScripts = (peer: NodeId, machine: Machine) =>
-    SupportedVersion.hasOtherScripts(attributesOf(peer), machine, state().config)
   const isWaiting = ({ lifecycle, machine }: Replica) =>
     lifecycle() === "Absent" && (machine.firstVersion > 0 || !bootstrapMachines.includes(machine.name))
   return {
@@ -48,14 +41,11 @@ export const make = (options: {
       ),
     lacking: (machine) =>
       NodeState.peersOf(state()).filter((peer) => versionOf(peer, machine) < machine.firstVersion),
-    hasSameScripts: (machine) => !NodeState.peersOf(state()).some((peer) => hasOtherScripts(peer, machine)),
     pendingUpgrade: (replica) => {
       const { lifecycle, machine } = replica
       const version = SupportedVersion.highest(machine, state().config)
       if (lifecycle() === "Removed" || (!isWaiting(replica) && replica.version() >= version)) return undefined
-      const waitingFor = NodeState.peersOf(state()).filter(
-        (peer) => versionOf(peer, machine) < version || hasOtherScripts(peer, machine)
-      )
+      const waitingFor = NodeState.peersOf(state()).filter((peer) => versionOf(peer, machine) < version)
       return waitingFor.length === 0 ? undefined : { version, waitingFor }
     }
   }

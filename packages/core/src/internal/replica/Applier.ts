@@ -28,7 +28,6 @@ import type { DiskState } from "../snapshots/DiskState.ts"
 import * as SnapshotRestorer from "../snapshots/SnapshotRestorer.ts"
 import type { PendingReads } from "../calls/Reads.ts"
 import type { RaftTracer } from "../trace/RaftTrace.ts"
-import * as Replica from "./Replica.ts"
 import type { Replicas } from "./Replicas.ts"
 import type { SlowSteps } from "./SlowSteps.ts"
 
@@ -242,30 +241,17 @@ export const run = Effect.fnUntraced(function* (
     }
     while (applier.appliedIndex() < message.commitIndex) {
       const { upgrades } = replicas
-      const first = applier.appliedIndex() + 1
       const failures = yield* Effect.try({
         try: () => applier.applyBatch(message, observers),
         catch: (cause) => SnapshotRestorer.failure(LogIndex.plus(applier.appliedIndex(), 1), cause)
       }).pipe(change)
       observers.snapshots.onApplied()
-      if (replicas.upgrades !== upgrades) {
-        yield* logFailedUpgrades(replicas, first)
-        yield* logChanges()
-      }
+      if (replicas.upgrades !== upgrades) yield* logChanges()
       yield* publishAppliedIndex()
       if (failures.length > 0) yield* logFailedCommands(failures)
       // The runtime yields after a number of steps, however long they take.
       if (applier.appliedIndex() < message.commitIndex) yield* Effect.yieldNow
     }
-  }
-})
-
-/** Logs the upgrades that have failed in the entries from index `first` on. */
-const logFailedUpgrades = Effect.fnUntraced(function* (replicas: Replicas, first: number) {
-  for (const replica of replicas.all) {
-    const failure = replica.upgradeFailure
-    if (failure?.entry !== undefined && failure.entry.index >= first && failure.version > replica.version())
-      yield* Effect.logError(`${Replica.describeFailure(replica, failure)} (index ${failure.entry.index})`)
   }
 })
 

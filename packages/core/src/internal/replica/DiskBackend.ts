@@ -4,10 +4,11 @@
  */
 import { constVoid } from "effect/Function"
 import type { Machine } from "../machine/Machine.ts"
+import { describeMigration } from "../machine/MigrationList.ts"
 import type { StateBackend } from "../machine/StateBackend.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
-import { CommandDefect } from "../model/Handler.ts"
-import * as UpgradeEntry from "../model/UpgradeEntry.ts"
+import { CommandDefect, lastHandler } from "../model/Handler.ts"
+import { IoFailed, StorageError } from "../ports/RaftStorage.ts"
 import * as Replay from "../evaluation/Replay.ts"
 import type { ScheduleTable } from "../schedule/ScheduleTable.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
@@ -18,22 +19,19 @@ export const make = (machine: Machine, schedule: ScheduleTable): StateBackend =>
   const structure = MemoryBackend.make(machine)
   const { applied } = structure
 
-  /**
-   * An entry that creates the machine lacks the scripts of the versions that its leader's binary has deleted, so this
-   * binary's own come first.
-   */
-  const runScripts: StateBackend["upgrade"] = (to, clock, payload) => {
-    const { state, version } = applied.current
-    const carried = UpgradeEntry.decodeScripts(payload).slice(version - to)
-    if (migrations === undefined || to - carried.length > machine.version) return undefined
-    const scripts = [...migrations.scripts.slice(version + 1, to + 1 - carried.length), ...carried]
+  const migrate: NonNullable<StateBackend["migrate"]> = (migration, clock) => {
+    const { state } = applied.current
+    const name = describeMigration(migration)
+    lastHandler.machine = machine.name
+    lastHandler.name = name
     try {
-      migrations.run(state, scripts, { ...clock, machineVersion: version })
-      return undefined
+      migrations!.run(state, migration.sql, clock)
     } catch (cause) {
       if (cause instanceof CommandDefect) return cause.message
-      throw cause
+      throw explainFault(`${name} of ${machine.name}`, cause)
     }
+    applied.change(state, clock.index)
+    return undefined
   }
 
   return {
@@ -42,9 +40,19 @@ export const make = (machine: Machine, schedule: ScheduleTable): StateBackend =>
     beforeEntry: (from, to, isPresent) => {
       if (isPresent && scrubStep(from) !== scrubStep(to)) scrub?.(applied.current.state)
     },
-    // A binary without the version runs the scripts too: only if they succeed is it too old.
-    upgrade: (to, clock, payload) => runScripts(to, clock, payload) ?? structure.upgrade(to, clock, payload)
+    migrate
   }
+}
+
+/** Another node may have enough space, so a full disk cannot count as the outcome of a migration. */
+const explainFault = (migration: string, cause: unknown): unknown => {
+  if (!(cause instanceof StorageError) || cause.reason._tag !== "IoFailed") return cause
+  const detail =
+    `${cause.reason.detail}. The migration is committed and cannot be skipped: every node runs it, whichever release it has. ` +
+    "Give each node enough space for it, and keep its text; a later migration can undo it. Or restore a backup from before it as a new cluster"
+  return new StorageError({
+    reason: new IoFailed({ operation: migration, location: cause.reason.location, detail })
+  })
 }
 
 /** The interval decides the contents of the state, so it is the same in every release and configuration. */

@@ -6,17 +6,15 @@
  * from there on. An upgrade to a version that is not newer has no effect, except that it creates the machine. A machine
  * with which the cluster was created at version 0 needs no such entry.
  *
- * The scripts of a state on disk are in the entry, and may fail there. A `migrate` function cannot be, so the leader
- * rehearses it (see docs/decisions/machine-version.md).
+ * A `migrate` function must not fail in the log, so the leader rehearses it (see docs/decisions/machine-version.md).
  */
-import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Result from "effect/Result"
 import { messageOf } from "../../RaftError.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import * as SupportedVersion from "../machine/SupportedVersion.ts"
-import { hasScripts, toPayload } from "../model/UpgradeEntry.ts"
+import { toPayload } from "../model/UpgradeEntry.ts"
 import * as Replica from "./Replica.ts"
 import type { ProposingNode } from "../calls/Proposals.ts"
 import type { ReadingNode } from "../calls/Reads.ts"
@@ -38,12 +36,6 @@ export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Re
   const { lifecycle, machine, version } = replica
   const supported = SupportedVersion.highest(machine, node.config)
   const current = () => (node.admission.isWaiting(replica) ? -1 : version())
-  const startIndex = node.state().log.lastIndex
-  /** Each attempt blocks all nodes, so scripts that have failed are proposed again only after a restart. */
-  const hasFailed = (payload: Uint8Array) => {
-    const entry = replica.upgradeFailure?.entry
-    return entry !== undefined && entry.index > startIndex && Bytes.Equivalence(entry.payload, payload)
-  }
   // Peers get an election timeout to connect before the log names them.
   const quietUntilMillis = node.nowMillis() + node.config.electionTimeoutMillis
   let loggedWait: string | undefined
@@ -54,22 +46,19 @@ export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Re
     // With a timeout, because a peer may restart with a newer binary, which changes nothing in the status.
     const changed = node.nextStatus(node.nowMillis() + node.config.electionTimeoutMillis)
     const common = node.admission.commonVersion(machine)
-    const makePayload = () => toPayload(common, machine.migrations?.scripts.slice(version() + 1, common + 1))
     const isReady = () =>
       node.state().role._tag === "Leader" &&
       lifecycle() !== "Removed" &&
       common > current() &&
-      common >= machine.firstVersion &&
-      node.admission.hasSameScripts(machine) &&
-      !hasFailed(makePayload())
+      common >= machine.firstVersion
     // The rehearsal needs the state with all entries of earlier terms.
     if (
       isReady() &&
       Result.isSuccess(yield* Effect.result(node.confirmRead({ mayUseLease: false }))) &&
       isReady()
     ) {
-      const payload = makePayload()
-      const checked = yield* Effect.result(checkUpgrade(node, replica, common, payload))
+      const payload = toPayload(common)
+      const checked = yield* Effect.result(checkUpgrade(node, replica, common))
       if (Result.isFailure(checked)) {
         replica.upgradeFailure = { version: common, error: checked.failure }
         yield* Effect.logError(Replica.describeFailure(replica, replica.upgradeFailure))
@@ -95,21 +84,13 @@ const describeWait = ({ admission }: UpgradingNode, replica: Replica.Replica): s
 
 /** Fails with the reason why the upgrade must not be proposed. */
 const checkUpgrade = Effect.fnUntraced(function* (
-  { config: { maxCommandBytes }, replicas }: UpgradingNode,
+  { replicas }: UpgradingNode,
   replica: Replica.Replica,
-  to: number,
-  payload: Uint8Array
+  to: number
 ) {
-  if (hasScripts(payload) && payload.byteLength > maxCommandBytes)
-    return yield* Effect.fail(
-      `its migrations have ${payload.byteLength} bytes, but maxCommandBytes is ${maxCommandBytes}; raise that, or load data with commands`
-    )
+  // Only the simulator keeps a state with versions in files.
   const isInFiles = replica === replicas.onDisk && replica.lifecycle() !== "Absent"
-  yield* (
-    replica.machine.migrations !== undefined || isInFiles
-      ? Effect.void
-      : rehearse(replica, replicas.clock, to)
-  ).pipe(
+  yield* (isInFiles ? Effect.void : rehearse(replica, replicas.clock, to)).pipe(
     Effect.andThen(Effect.try(() => replica.checkSchedule(to))),
     Effect.mapError(({ cause }) => messageOf(cause))
   )

@@ -55,7 +55,6 @@ export const make = (machine: Machine): StateBackend => {
       const state = Versions.stateOf(next, applied.current)
       active = next
       applied.upgrade(state, to)
-      return undefined
     },
     snapshot: () => structureOf(active.definition).snapshot(applied.state),
     restore: (origin) => {

@@ -26,7 +26,12 @@ import {
   type Tagged
 } from "../model/Handler.ts"
 import * as Signature from "../model/Signature.ts"
-import { nameStateAt, type Section, type StateName } from "../model/Snapshot.ts"
+import {
+  type MigrationHistory as History,
+  nameStateAt,
+  type Section,
+  type StateName
+} from "../model/Snapshot.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
@@ -43,19 +48,17 @@ import type { StateBackend } from "../machine/StateBackend.ts"
 import * as Requests from "../live/Requests.ts"
 import * as DiskBackend from "./DiskBackend.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
+import * as MigrationHistory from "./MigrationHistory.ts"
 
 /** The group has not switched to `version`, and the state is unchanged. */
 export interface UpgradeFailure {
   readonly version: number
   readonly error: string
-  /** The entry whose scripts have failed; absent if the leader has not proposed one. */
-  readonly entry?: { readonly index: LogIndex; readonly payload: Uint8Array }
 }
 
 export const describeFailure = ({ machine, version }: Replica, failure: UpgradeFailure): string =>
   `The group stays at version ${version()} of ${machine.name}, because the upgrade to version ${failure.version} has failed: ` +
-  `${ErrorText.escape(failure.error)}. Nothing was changed. Deploy a binary with a corrected version, or the previous one` +
-  (failure.entry === undefined ? "" : ". Or correct the data, and restart the nodes")
+  `${ErrorText.escape(failure.error)}. Nothing was changed. Deploy a binary with a corrected version, or the previous one`
 
 /**
  * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
@@ -75,6 +78,8 @@ export interface Replica {
   readonly version: () => number
   /** The index of the entry with which that version began; `undefined` for version 0. */
   readonly upgradeIndex: () => LogIndex | undefined
+  /** The migrations that a state on disk has had. Replaced at each change. */
+  readonly migrations: () => History
   /** The last upgrade that has failed on this node since it started. It is no part of the replicated state. */
   upgradeFailure: UpgradeFailure | undefined
   /** Set by the dashboard. Called after each command, whose `tag` is unknown if it could not be decoded. Must not throw. */
@@ -139,6 +144,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
   const planner = new Planner(machine, schedule)
   let version = machine.firstVersion
   let upgradeIndex: LogIndex | undefined
+  let migrations = MigrationHistory.empty
   let isFull = false
   let lifecycle: ReturnType<Replica["lifecycle"]> = "Absent"
   const firstAlarm = Latch.makeUnsafe()
@@ -170,19 +176,15 @@ export const make = (machine: Machine, files?: Files): Replica => {
   })
 
   /** The version switches here, at the same entry on every node. */
-  const upgrade = (clock: LogClock, to: number, payload = UpgradeEntry.toPayload(to)): void => {
+  const upgrade = (clock: LogClock, to: number): void => {
     if (to <= version) {
       // A machine whose earlier versions were deleted is created at its first one.
       if (to > 0) upgradeIndex ??= clock.index
       return
     }
-    const error = backend.upgrade(to, clock, payload)
-    if (error === undefined) {
-      version = to
-      upgradeIndex = clock.index
-    } else {
-      replica.upgradeFailure = { version: to, error, entry: { index: clock.index, payload: payload.slice() } }
-    }
+    backend.upgrade(to, clock)
+    version = to
+    upgradeIndex = clock.index
   }
 
   /** Executes a command, and changes the schedule as its handler has asked if it succeeds. */
@@ -260,6 +262,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
         : undefined,
     version: () => version,
     upgradeIndex: () => upgradeIndex,
+    migrations: () => migrations,
     isFull: () => isFull,
     firstAlarm: firstAlarm.await,
     advance: (from, to) => {
@@ -285,8 +288,13 @@ export const make = (machine: Machine, files?: Files): Replica => {
         case "Schedule":
           return applyScheduled(payload, toMeta(clock), decoded)
         case "Upgrade":
+          return upgrade(clock, UpgradeEntry.fromPayload(payload))
+        case "Migration":
           renameState(nameStateAt(index))
-          return upgrade(clock, UpgradeEntry.fromPayload(payload), payload)
+          migrations = MigrationHistory.applyEntry(migrations, payload, (next) =>
+            backend.migrate!(next, clock)
+          )
+          return undefined
         case "Alarm":
           renameState(nameStateAt(index))
           setFull(payload[0] === 1)
@@ -343,6 +351,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           name: machine.name,
           version,
           ...(upgradeIndex !== undefined && { upgradeIndex }),
+          ...(migrations !== MigrationHistory.empty && { migrations }),
           ...(isFull && { isFull }),
           ...(backend.stateName && { stateName: backend.stateName.current }),
           signatureHash: Signature.hash(machine.signatures()[version]!),
@@ -387,6 +396,7 @@ export const make = (machine: Machine, files?: Files): Replica => {
           setFull(section.isFull === true)
           renameState(section.stateName ?? nameStateAt(0))
           upgradeIndex = section.upgradeIndex
+          migrations = section.migrations ?? MigrationHistory.empty
           lifecycle = "Present"
         }
       }

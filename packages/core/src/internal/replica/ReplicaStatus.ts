@@ -4,6 +4,7 @@ import type { MachineStatus, ScheduledItem } from "../model/RaftStatus.ts"
 import type { Scheduler, SchedulingNode } from "../schedule/Scheduler.ts"
 import * as ScheduleReport from "../schedule/ScheduleReport.ts"
 import type { Admission } from "./Admission.ts"
+import * as MigrationHistory from "./MigrationHistory.ts"
 import type { Replica } from "./Replica.ts"
 
 interface ReportingNode extends Pick<SchedulingNode, "nowMillis" | "state" | "wallMillis"> {
@@ -28,6 +29,9 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
     state: isRemoved ? "Removed" : node.admission.isWaiting(replica) ? "Waiting" : "Active",
     version,
     oldestVersion: inSnapshot?.version ?? machine.firstVersion,
+    ...(machine.migrations && {
+      migrations: MigrationHistory.toStatus(replica.migrations(), machine.migrations.list.length)
+    }),
     ...(hasFailed && { failedUpgrade: { version: failure.version, error: failure.error } }),
     ...(pendingUpgrade && { pendingUpgrade }),
     ...(replica.isFull() && { isOverQuota: true }),

@@ -59,7 +59,7 @@ export const make = (options: {
 export const timed = (machine: Machine, timeAny: Timer): Machine => {
   const time: Timer = (name, step) => timeAny(`${machine.name}: ${name}`, step)
   return intercept(machine, ({ digest, restore, snapshot, upgrade }) => ({
-    upgrade: (to, clock, payload) => time(`the upgrade to version ${to}`, () => upgrade(to, clock, payload)),
+    upgrade: (to, clock) => time(`the upgrade to version ${to}`, () => upgrade(to, clock)),
     snapshot: () => timedChunks(time("a snapshot step", snapshot), time),
     restore: (origin) => timedRestoration(restore(origin), time),
     digest: () => {

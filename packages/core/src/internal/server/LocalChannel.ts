@@ -16,7 +16,7 @@ import type { Subscribe } from "../model/Handler.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { encodeApplied, type Replica } from "../replica/Replica.ts"
 import { creditOf } from "../ports/RaftClientTransport.ts"
-import { fromReason, type RaftError } from "../../RaftError.ts"
+import { fromReason, type RaftError, type RaftErrorReason } from "../../RaftError.ts"
 import type { NodeChannel } from "../sessions/Session.ts"
 import * as SessionRecord from "../sessions/SessionRecord.ts"
 import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
@@ -53,7 +53,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     releasesDiffer: node.releases.differ,
     outdated: node.untilOutdated
   }
-  return {
+  const channel: LocalChannel = {
     propose: (command) => Effect.map(proposeCommand(node, machine, command), ({ reply }) => reply),
     proposeRecord: (record) =>
       Effect.mapBoth(
@@ -81,10 +81,33 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     local: () => local,
     attributes: () => ({ "raft.group": owner.groupId, "raft.node": owner.nodeId })
   }
+  return replica === node.migrationGate.pending
+    ? afterMigrations(channel, Effect.mapError(node.migrationGate.wait, fromReason))
+    : channel
 }
 
-const propose = (node: RunningNode, machine: Machine, kind: ProposalKind, payload: Uint8Array) =>
+/** Lets streams wait for the migrations of this binary. Reads wait in `readState`, and commands in `propose`. */
+const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftError>): LocalChannel => {
+  const local: LocalState = {
+    ...channel.local(),
+    follow: (query, caller) => Stream.unwrap(Effect.as(wait, channel.local().follow(query, caller)))
+  }
+  return {
+    ...channel,
+    subscribe: (options) => Stream.unwrap(Effect.as(wait, channel.subscribe(options))),
+    local: () => local
+  }
+}
+
+const propose = (
+  node: RunningNode,
+  machine: Machine,
+  kind: ProposalKind,
+  payload: Uint8Array
+): Effect.Effect<Proposals.Applied, RaftErrorReason> =>
   Effect.suspend(() => {
+    const { pending, wait } = node.migrationGate
+    if (pending?.machine.id === machine.id) return Effect.andThen(wait, propose(node, machine, kind, payload))
     const checked = node.check({ kind, machine: machine.id, payload })
     return "_tag" in checked ? Effect.fail(checked) : Proposals.propose(node, checked)
   })

@@ -45,6 +45,8 @@ export class HealthMonitor {
   fsyncMillis = 0
   /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
   isDiverged = false
+  /** The state lacks migrations of this binary. The migrator sets it. */
+  isMigrating = false
 
   constructor(node: Sources) {
     const { commitIndex, config, durability, startMillis } = node.state()
@@ -92,7 +94,8 @@ export class HealthMonitor {
     const nowMillis = this.node.nowMillis()
     const lagMillis = this.lagMillis()
     const unflushedMillis = nowMillis - (this.unflushed.sinceMillis() ?? nowMillis)
-    const upToDate = this.isDiverged ? "Diverged" : this.node.isChecked() ? "Healthy" : "Checking"
+    const checked = this.isMigrating ? "Migrating" : "Healthy"
+    const upToDate = this.isDiverged ? "Diverged" : this.node.isChecked() ? checked : "Checking"
     const state = this.node.state()
     const wallMillis = this.node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis

@@ -68,7 +68,8 @@ const rare = schemaCodec(
     Message.TimeoutNow,
     Message.InstallSnapshotReply,
     Message.RequestCheck,
-    Message.StateDigest
+    Message.StateDigest,
+    Message.RequestMigration
   ])
 )
 

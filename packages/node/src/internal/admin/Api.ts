@@ -172,6 +172,12 @@ const removeMachine = HttpApiEndpoint.post("removeMachine", "/machines/remove", 
   error: operationErrors
 }).annotate(OpenApi.Summary, "Delete a state machine with its state and schedule. It cannot be undone")
 
+const retryMigration = HttpApiEndpoint.post("retryMigration", "/machines/retry-migration", {
+  payload: Schema.Struct({ name: Schema.String }),
+  success: Schema.Struct({ hadFailed: Schema.Boolean }),
+  error: operationErrors
+}).annotate(OpenApi.Summary, "Let the failed migration of a SQL machine run again when a node with it starts")
+
 const scheduled = HttpApiEndpoint.get("scheduled", "/schedule", {
   query: {
     machine: Schema.optional(Schema.String.annotate({ description: "Only the items of this state machine" })),
@@ -229,8 +235,8 @@ const follow = HttpApiEndpoint.post("follow", "/call/changes", {
 
 /**
  * `GET /status`, `/health`, `/livez`, `/readyz`, `/metrics` and `/backup`. The others need the role `operator`, and only the
- * leader accepts them: `GET /machines` and `/schedule`; `POST /membership`, `/leadership`, `/machines/remove` and
- * `/schedule/cancel`. Any node accepts an operator's `POST /call` and `/call/changes`.
+ * leader accepts them: `GET /machines` and `/schedule`; `POST /membership`, `/leadership`, `/machines/remove`,
+ * `/machines/retry-migration` and `/schedule/cancel`. Any node accepts an operator's `POST /call` and `/call/changes`.
  *
  * @category api
  * @since 0.1.0
@@ -243,6 +249,7 @@ export const api = HttpApi.make("effect-raft-admin").add(
       transferLeadership,
       machines,
       removeMachine,
+      retryMigration,
       scheduled,
       cancelScheduled,
       call,

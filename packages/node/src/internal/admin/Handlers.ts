@@ -146,6 +146,11 @@ const layerOperator = ({ node, url }: Options) => {
           onSuccess: () => ({ removed: name }),
           onFailure: toFailure
         }),
+      retryMigration: ({ payload: { name } }) =>
+        Effect.mapBoth(node.retryMigration(name), {
+          onSuccess: (hadFailed) => ({ hadFailed }),
+          onFailure: toFailure
+        }),
       scheduled: ({ query }) => readAsLeader(Effect.map(node.scheduled(query), (items) => ({ items }))),
       cancelScheduled: ({ payload: { id } }) =>
         Effect.mapBoth(node.cancelScheduled(id), {

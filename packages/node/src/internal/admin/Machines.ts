@@ -5,7 +5,7 @@ const redactItem = (item: ScheduledItem | null) => item && { ...item, key: null,
 
 /**
  * The status of a state machine without the keys and last errors of its scheduled items and the error of a failed
- * upgrade, which may contain the application's data.
+ * upgrade or migration, which may contain the application's data.
  *
  * @category functions
  * @since 0.1.0
@@ -13,6 +13,12 @@ const redactItem = (item: ScheduledItem | null) => item && { ...item, key: null,
 export const redactMachine = ({ schedule, ...machine }: MachineStatus): MachineStatus => ({
   ...machine,
   ...(machine.failedUpgrade && { failedUpgrade: { ...machine.failedUpgrade, error: null } }),
+  ...(machine.migrations && {
+    migrations: {
+      ...machine.migrations,
+      failed: machine.migrations.failed.map(({ name }) => ({ name, error: null }))
+    }
+  }),
   schedule: {
     ...schedule,
     oldestOverdue: redactItem(schedule.oldestOverdue),

@@ -48,6 +48,9 @@ export const toStorageError =
 /** Whether SQLite could not read this node's copy, so that another node may well answer. */
 export const isUnreadable = (cause: unknown): boolean => [10, ...damageCodes].includes(codeOf(cause))
 
+/** SQLITE_FULL. */
+export const isFullDisk = (cause: unknown): boolean => codeOf(cause) === 13
+
 /** A synchronous call of SQLite. */
 export const attempt = <A>(
   operation: string,

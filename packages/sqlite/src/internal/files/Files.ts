@@ -21,12 +21,8 @@ import { attempt, damaged, isUnreadable, toStorageError } from "./FileErrors.ts"
 import * as Generation from "./Generation.ts"
 import * as Position from "./Position.ts"
 
-/** `schema` creates the first version. */
-export const onDisk = (
-  schema: string,
-  limits: Generation.WalLimits = Generation.defaultLimits
-): OnDisk<Database> => ({
-  open: (directory) => open(directory, schema, limits),
+export const onDisk = (limits: Generation.WalLimits = Generation.defaultLimits): OnDisk<Database> => ({
+  open: (directory) => open(directory, limits),
   // A remote client also defines the machine, and may have no `process`.
   engine: typeof process === "undefined" ? undefined : `SQLite ${process.versions["sqlite"]}`
 })
@@ -55,7 +51,7 @@ const removeLeftovers = Effect.fnUntraced(function* (directory: string) {
   return highest
 })
 
-const open = Effect.fnUntraced(function* (directory: string, schema: string, limits: Generation.WalLimits) {
+const open = Effect.fnUntraced(function* (directory: string, limits: Generation.WalLimits) {
   yield* attempt("open", directory, Sqlite.load)
   const generations = yield* Scope.fork(yield* Effect.scope)
   const openGeneration = Effect.fnUntraced(function* (number: number) {
@@ -85,9 +81,9 @@ const open = Effect.fnUntraced(function* (directory: string, schema: string, lim
 
   const recovered = yield* Position.load(current.db, current.path, highest)
   if (recovered === undefined) {
-    // Committed only with the first position: until then the node may be started with another schema.
-    yield* attempt("creating the first schema", current.path, () => {
-      database.migrate([schema])
+    // Committed only with the first position.
+    yield* attempt("create", current.path, () => {
+      database.begin()
       current.db.exec(Position.create)
     })
   }

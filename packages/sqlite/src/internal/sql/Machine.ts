@@ -1,5 +1,6 @@
 /** Turns the definition of a `SqlMachine` into that of a `StateMachine`. */
 import type { Caller } from "@effect-raft/core/Caller"
+import type { Migration } from "@effect-raft/core/OnDisk"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Effect from "effect/Effect"
@@ -28,11 +29,7 @@ interface Query {
 
 /** A definition without its types. */
 export interface Definition {
-  readonly schema?: string
-  readonly version?: number
-  readonly previous?: object
-  readonly migration?: string
-  readonly without?: ReadonlyArray<string>
+  readonly migrations: unknown
   readonly authorize?: Authorize | undefined
   readonly commands?: Readonly<Record<string, Command>>
   readonly jobs?: Readonly<Record<string, object>>
@@ -41,80 +38,33 @@ export interface Definition {
   readonly maxQueryRows?: number
 }
 
-interface Version {
-  /** The first schema, and then the migration to each later version. */
-  readonly scripts: ReadonlyArray<string>
-  /** The statements that each handler has run in this process. An inherited handler has one set for all versions. */
-  readonly statements: Map<string, Set<string>>
-  /** With the inherited ones. */
-  readonly functions: Functions.Own
-  readonly queries: Readonly<Record<string, Query>>
-  readonly maxQueryRows: number
-}
+const definitionKeys = ["migrations", "authorize", "commands", "jobs", "queries", "functions", "maxQueryRows"]
 
-const definitionKeys = [
-  "schema",
-  "version",
-  "previous",
-  "migration",
-  "without",
-  "authorize",
-  "commands",
-  "jobs",
-  "queries",
-  "functions",
-  "maxQueryRows"
-]
-
-const versionKey = "~effect-raft/sqlite/Version"
-
-const versionOf = (machine: object): Version => {
-  if (versionKey in machine) return machine[versionKey] as Version
-  throw new Error(
-    "expected a class that SqlMachine.Service has made. A StateMachine cannot become a SqlMachine in a new version; copy its data to a new machine"
-  )
-}
+const scansKey = "~effect-raft/sqlite/fullScans"
 
 export const fullScans = (machine: object): ReadonlyArray<Scans.FullScan> => {
-  const { functions, scripts, statements } = versionOf(machine)
-  const handlers = new Map<string, string>()
-  for (const [handler, texts] of statements)
-    for (const text of texts) if (!handlers.has(text)) handlers.set(text, handler)
-  return Scans.find(scripts, handlers, functions)
+  if (scansKey in machine) return (machine[scansKey] as () => ReadonlyArray<Scans.FullScan>)()
+  throw new Error("expected a class that SqlMachine.Service has made")
 }
 
 export const make = (name: string, definition: Definition): object => {
-  const { authorize, commands = {}, jobs, migration, previous, queries = {}, schema, without } = definition
+  const { authorize, commands = {}, jobs, maxQueryRows = defaultMaxRows, queries = {} } = definition
   const unknown = Object.keys(definition).find((key) => !definitionKeys.includes(key))
   if (unknown !== undefined)
     throw new Error(
       `${name} has an unknown field "${unknown}"; expected one of: ${definitionKeys.join(", ")}`
     )
-  const script = previous === undefined ? schema : (migration ?? "")
-  if (typeof script !== "string" || (previous === undefined ? migration : schema) !== undefined)
-    throw new Error(
-      `${name}: give the first version a schema, and each later one previous and perhaps a migration`
-    )
-  const before = previous && versionOf(previous)
-  const { maxQueryRows = before?.maxQueryRows ?? defaultMaxRows } = definition
   if (typeof maxQueryRows !== "number" || !(maxQueryRows >= 1))
     throw new Error(`${name}: maxQueryRows must be a number of at least 1, or Infinity`)
-  const version: Version = {
-    scripts: before ? [...before.scripts, script] : [script, ...emptyMigrations(definition.version)],
-    statements: new Map(before?.statements),
-    functions: addFunctions(name, before?.functions, definition.functions),
-    queries: {
-      ...Record.filter(before?.queries ?? {}, (_, tag) => !without?.includes(tag) && !(tag in commands)),
-      ...queries
-    },
-    maxQueryRows
-  }
-  for (const handler of without ?? []) version.statements.delete(handler)
-  const makeHandler = (tag: string, texts = new Set<string>()): Handler => {
-    version.statements.set(tag, texts)
+  const migrations = toMigrations(name, definition.migrations)
+  const functions = toFunctions(name, definition.functions)
+  /** The statements that each handler has run in this process. */
+  const statements = new Map<string, Set<string>>()
+  const makeHandler = (tag: string): Handler => {
+    const texts = new Set<string>()
+    statements.set(tag, texts)
     return {
-      functions: version.functions,
-      maxRows: maxQueryRows,
+      functions,
       onPrepared: (text) => {
         if (texts.size < maxStatements) texts.add(text)
       }
@@ -122,10 +72,8 @@ export const make = (name: string, definition: Definition): object => {
   }
 
   const machine = StateMachine.Service()(name, {
-    state: Structure.make(version.scripts, before?.scripts.length ?? 0, version.functions),
-    version: definition.version,
-    ...(previous === undefined ? { initial: () => inMemory([script]) } : { previous }),
-    without,
+    state: Structure.make(migrations, functions),
+    initial: () => inMemory([]),
     ...(authorize && { authorize: failingClosed(authorize, makeHandler("authorize")) }),
     commands: Record.map(commands, (command, tag) => {
       const handler = makeHandler(tag)
@@ -140,9 +88,8 @@ export const make = (name: string, definition: Definition): object => {
       }
     }),
     jobs,
-    // Inherited queries are defined again if their budget changes.
-    queries: Record.map(definition.maxQueryRows === undefined ? queries : version.queries, (query, tag) => {
-      const handler = makeHandler(tag, tag in queries ? undefined : before?.statements.get(tag))
+    queries: Record.map(queries, (query, tag) => {
+      const handler = makeHandler(tag)
       return {
         ...query,
         read: (state: Database, payload: object) =>
@@ -151,26 +98,36 @@ export const make = (name: string, definition: Definition): object => {
     })
   } as never)
 
-  return Object.assign(machine, { [versionKey]: version })
-}
-
-/** A connection keeps a function through all versions, so a name can have only one meaning. */
-const addFunctions = (
-  machine: string,
-  inherited: Functions.Own = new Map(),
-  added: Definition["functions"] = {}
-) => {
-  for (const [name, body] of Object.entries(added)) {
-    if (typeof body !== "function") throw new Error(`${machine}: functions.${name} must be a function`)
-    if (inherited.has(name))
-      throw new Error(`${machine}: an earlier version defines the function ${name}; use another name`)
+  const findScans = () => {
+    const handlers = new Map<string, string>()
+    for (const [handler, texts] of statements)
+      for (const text of texts) if (!handlers.has(text)) handlers.set(text, handler)
+    return Scans.find(
+      migrations.map(({ sql }) => sql),
+      handlers,
+      functions
+    )
   }
-  return new Map([...inherited, ...Object.entries(added)])
+  return Object.assign(machine, { [scansKey]: findScans })
 }
 
-/** The schema stands for all versions up to the first one. The core reports an invalid number. */
-const emptyMigrations = (firstVersion = 0): ReadonlyArray<string> =>
-  Array.from({ length: Math.min(firstVersion, 2 ** 16) }, () => "")
+const isNamedMigration = Schema.is(Schema.Struct({ name: Schema.String, sql: Schema.String }))
+
+const toMigrations = (machine: string, given: unknown): ReadonlyArray<Migration> => {
+  if (!Array.isArray(given))
+    throw new Error(`${machine}: migrations must be a list of SQL scripts, such as ["CREATE TABLE …"]`)
+  return Array.from(given, (each: unknown, at) => {
+    if (typeof each === "string") return { sql: each }
+    if (isNamedMigration(each)) return each
+    throw new Error(`${machine}: migration ${at + 1} must be a string of SQL, or { name, sql }`)
+  })
+}
+
+const toFunctions = (machine: string, given: Definition["functions"] = {}): Functions.Own => {
+  for (const [name, body] of Object.entries(given))
+    if (typeof body !== "function") throw new Error(`${machine}: functions.${name} must be a function`)
+  return new Map(Object.entries(given))
+}
 
 /** What is not a Schema is left for the core to report. */
 const withOwnErrors = (error: Schema.Top | undefined) =>

@@ -1,5 +1,5 @@
 /**
- * Runs the scripts of a schema and its migrations as SQLite's manual does ("Making Other Kinds Of Table Schema Changes"):
+ * Runs migrations as SQLite's manual does ("Making Other Kinds Of Table Schema Changes"):
  * with foreign keys off, and `foreign_key_check` at the end.
  *
  * `PRAGMA foreign_keys` has no effect in a transaction, and ours can be committed only with a position in the log. So
@@ -24,18 +24,15 @@ export interface Connection {
   readonly afterScript: () => void
 }
 
-/** The first script makes `version`. Throws `CommandDefect` unless the cause is a fault of this node; the caller rolls back. */
-export const run = (connection: Connection, scripts: ReadonlyArray<string>, version: number): void => {
+/** Throws `CommandDefect` unless the cause is a fault of this node; the caller rolls back. */
+export const run = (connection: Connection, scripts: ReadonlyArray<string>): void => {
   const { db } = connection
   const countReserved = () => Catalog.definitionsOf(db).filter(({ name }) => Catalog.isReserved(name)).length
   const reserved = countReserved()
   const keywords = new Set<string>()
-  let failing = version
   db.exec("PRAGMA defer_foreign_keys = ON")
   try {
-    for (const [at, script] of scripts.entries()) {
-      if (script === "") continue
-      failing = version + at
+    for (const script of scripts) {
       runScript(connection, script, keywords)
       connection.afterScript()
     }
@@ -50,8 +47,7 @@ export const run = (connection: Connection, scripts: ReadonlyArray<string>, vers
     checkRowids(db)
   } catch (cause) {
     if (Values.isFault(cause)) throw cause
-    const what = failing === 0 ? "the schema" : `the migration to version ${failing}`
-    throw new CommandDefect(new Error(`${what}: ${messageOf(cause)}`, { cause }))
+    throw new CommandDefect(cause)
   } finally {
     db.exec("PRAGMA defer_foreign_keys = OFF")
   }

@@ -1,6 +1,9 @@
 /** A database as the state of a `StateMachine`. */
-import * as StateMachine from "@effect-raft/core/StateMachine"
+import type { Migration, Migrations } from "@effect-raft/core/OnDisk"
+import type * as StateMachine from "@effect-raft/core/StateMachine"
+import { describeMigration } from "@effect-raft/core/unstable"
 import * as CopyFormat from "../files/CopyFormat.ts"
+import { isFullDisk, messageOf, toStorageError } from "../files/FileErrors.ts"
 import * as Files from "../files/Files.ts"
 import * as Catalog from "./Catalog.ts"
 import { type Database, inMemory } from "./Database.ts"
@@ -9,36 +12,19 @@ import { evaluation } from "./Evaluation.ts"
 import * as Functions from "./Functions.ts"
 import * as SchemaComparison from "./SchemaComparison.ts"
 
-/** `scripts` has the first schema, and then the migration to each later version. `own` is the position of this version's. */
 export const make = (
-  scripts: ReadonlyArray<string>,
-  own = scripts.length - 1,
+  migrations: ReadonlyArray<Migration>,
   functions: Functions.Own = new Map()
 ): StateMachine.Structure<Database> => ({
   onDisk: {
-    ...Files.onDisk(scripts[0]!),
-    compareSchema: (database, version) => {
-      const expected = inMemory(scripts.slice(0, version + 1)).db
-      const differences = SchemaComparison.compare(database.db, expected)
-      expected.close()
-      return differences
-    },
+    ...Files.onDisk(),
     usedBytes: (database) => database.usedBytes(),
     countRows,
     evaluation,
     scrub: (database) => database.maintain((db) => Digest.scrub(db, () => database.begin())),
-    migrations: {
-      scripts,
-      run: (database, given, meta) => database.migrate(given, meta, meta.machineVersion + 1)
-    }
+    migrations: makeMigrations(migrations)
   },
-  signature: `${own === 0 ? "the schema" : "the migration"} with the hash ${StateMachine.digestOf(new TextEncoder().encode(scripts[own]))}`,
-  // On an empty database, so that most mistakes in a script are found before it is in the log.
-  validate: () => {
-    const { db } = inMemory(scripts)
-    Functions.checkNames(db, functions)
-    db.close()
-  },
+  validate: () => validate(migrations, functions),
   snapshot: (database) => CopyFormat.wrap(imageOf(database)),
   restore: () => {
     const chunks: Array<Uint8Array> = []
@@ -53,6 +39,37 @@ export const make = (
     return () => digest
   }
 })
+
+const makeMigrations = (list: ReadonlyArray<Migration>): Migrations<Database> => ({
+  list,
+  compareSchema: (database, count) => {
+    const expected = inMemory(list.slice(0, count).map(({ sql }) => sql)).db
+    const differences = SchemaComparison.compare(database.db, expected)
+    expected.close()
+    return differences
+  },
+  run: (database, sql, entry) => {
+    try {
+      database.migrate([sql], entry)
+    } catch (cause) {
+      throw isFullDisk(cause) ? toStorageError("migrate", database.db.location() ?? "memory")(cause) : cause
+    }
+  }
+})
+
+/** Runs the migrations on an empty database, so that most mistakes are found before they are in the log. */
+const validate = (migrations: ReadonlyArray<Migration>, functions: Functions.Own): void => {
+  const database = inMemory([])
+  for (const [at, { name, sql }] of migrations.entries()) {
+    try {
+      database.migrate([sql])
+    } catch (cause) {
+      throw new Error(`${describeMigration({ name, position: at + 1 })}: ${messageOf(cause)}`, { cause })
+    }
+  }
+  Functions.checkNames(database.db, functions)
+  database.db.close()
+}
 
 /** SQLite stores no count, and `count(*)` reads the whole table at once. So it is counted in slices, and not beyond a limit. */
 const [sliceRows, maxRows] = [2_000, 1_000_000]

@@ -26,6 +26,7 @@ const Plain = Schema.Union([
   RaftMessage.ForwardProposal,
   RaftMessage.ForwardReply,
   RaftMessage.RequestCheck,
+  RaftMessage.RequestMigration,
   RaftMessage.StateDigest
 ])
 

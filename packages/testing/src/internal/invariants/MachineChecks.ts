@@ -172,6 +172,10 @@ const makeForMachine = (
     }
   }
 
+  const lastMigration = internals.machine.migrations?.list.length ?? 0
+  /** The invariants are written for the schema of the newest release, which a database has after this entry. */
+  let migratedIndex = lastMigration === 0 ? 0 : Infinity
+
   return {
     withChecks: (backend: StateBackend, nodeId: string): Partial<StateBackend> => {
       const onViolation = (message: string) => violate(new MachineViolation("Handler", nodeId, message))
@@ -188,10 +192,7 @@ const makeForMachine = (
           latest.set(nodeId, { backend, command, index: meta.index })
           try {
             const reply = checked.execute(command, meta)
-            // A state on disk cannot be migrated just to look at it.
-            const hasNewestForm =
-              internals.machine.onDisk === undefined || meta.machineVersion === internals.machine.version
-            for (const invariant of hasNewestForm ? invariants : [])
+            for (const invariant of meta.index > migratedIndex ? invariants : [])
               checkInvariant(
                 invariant,
                 nodeId,
@@ -206,6 +207,12 @@ const makeForMachine = (
               )
             throw cause
           }
+        },
+        migrate: (migration, clock) => {
+          latest.delete(nodeId)
+          const failure = backend.migrate!(migration, clock)
+          if (failure === undefined && migration.position === lastMigration) migratedIndex = clock.index
+          return failure
         },
         restore: (origin) => {
           const restoration = backend.restore(origin)

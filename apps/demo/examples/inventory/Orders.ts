@@ -1,10 +1,9 @@
 import { Schema } from "effect"
 import { SqlMachine } from "@effect-raft/sqlite"
 import * as K from "kysely"
-import { InventoryV1 } from "./InventoryV1.ts"
 
 /** Without a driver, Kysely only builds statements. */
-const db = new K.Kysely<{ orders: { id: number; customer: string; item: string } }>({
+const db = new K.Kysely<{ orders: { id: K.Generated<number>; customer: string; item: string } }>({
   dialect: {
     createAdapter: () => new K.SqliteAdapter(),
     createDriver: () => new K.DummyDriver(),
@@ -18,10 +17,15 @@ const execute = <Row>(sql: SqlMachine.ReadSql, statement: K.Compilable<Row>) => 
   return sql.execute<Row>(text, parameters)
 }
 
-export class InventoryV2 extends SqlMachine.Service<InventoryV2>()("app/Inventory", {
-  previous: InventoryV1,
-  migration: "",
+export class Orders extends SqlMachine.Service<Orders>()("app/Orders", {
+  migrations: ["CREATE TABLE orders (id INTEGER PRIMARY KEY, customer TEXT, item TEXT) STRICT"],
   commands: {
+    Place: {
+      payload: { customer: Schema.String, item: Schema.String },
+      apply: (sql, order) => {
+        execute(sql, db.insertInto("orders").values(order))
+      }
+    },
     Forget: {
       payload: { customer: Schema.String, item: Schema.optional(Schema.String) },
       success: Schema.Array(Schema.Int),
