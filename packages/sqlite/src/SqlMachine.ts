@@ -19,6 +19,7 @@ import type { Caller } from "@effect-raft/core/Caller"
 import type { AccessDenied } from "@effect-raft/core/RaftError"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import type * as Schema from "effect/Schema"
+import * as MigrationFolder from "./internal/files/MigrationFolder.ts"
 import * as Drizzle from "./internal/sql/Drizzle.ts"
 import * as Machine from "./internal/sql/Machine.ts"
 import type { FullScan } from "./internal/sql/Scans.ts"
@@ -191,3 +192,17 @@ export const fullScans = (machine: Any): ReadonlyArray<FullScan> => Machine.full
  * @since 0.1.0
  */
 export const toDrizzleClient = (sql: ReadSql): object => Drizzle.makeClient(sql)
+
+/**
+ * Reads a machine's `migrations` from a folder as drizzle-kit writes it: `NAME.sql` in the order of `meta/_journal.json`, or
+ * without a journal, `NAME/migration.sql` and `NAME.sql` in the order of their names. A string is a path.
+ *
+ * With `new URL("migrations", import.meta.url)`, a bundle needs a copy of the folder beside its files. In a browser, where
+ * only clients run, the list is empty. Throws if the folder is missing or empty, or disagrees with its journal.
+ *
+ * @category constructors
+ * @since 0.1.0
+ */
+export const readMigrations = (
+  folder: URL | string
+): ReadonlyArray<{ readonly name: string; readonly sql: string }> => MigrationFolder.read(folder)
