@@ -88,6 +88,7 @@ const loaders = {
   watch: async () => (await import("./commands/Watch.ts")).watch,
   lock: async () => (await import("./commands/Lock.ts")).lock,
   call: async () => (await import("./commands/Call.ts")).call,
+  sql: async () => (await import("./commands/Sql.ts")).sql,
   workflows: async () => (await import("./commands/Workflows.ts")).workflows,
   status: async () => (await import("./commands/Status.ts")).status,
   member: async () => (await import("./commands/Members.ts")).member,

@@ -79,6 +79,9 @@ scenario("every command of the bundle works without the sources", () =>
     const removal = yield* run(["machine", "remove", "app/Other", "--force", ...client], "", { program })
     expect([removal.code, removal.stderr]).toEqual([2, expect.stringContaining("no state machine app/Other")])
     tried.add("machine")
+    const sql = yield* run(["sql", "SELECT 1", ...client], "", { program })
+    expect([sql.code, sql.stderr]).toEqual([2, expect.stringContaining("no SQL machine")])
+    tried.add("sql")
     yield* expectDone(["transfer", ...client], /^n\d is the leader\n$/)
     yield* expectDone(["backup", backup, ...client], /^as of: index \d+/m)
     const etcd = ["--from-etcd", `https://127.0.0.1:${places[0]!.etcdPort}`, ...tlsOf("client")]

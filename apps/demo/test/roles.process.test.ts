@@ -176,6 +176,7 @@ describe("a client", () => {
         expect(reason).toMatchObject({ _tag: "Forbidden", needed: "operator" })
       }
       expect(yield* at("writer", ["call", "Revision"])).toEqual(refused("writer", "operator"))
+      expect(yield* at("writer", ["sql", "SELECT 1"])).toEqual(refused("writer", "operator"))
       expect(yield* at("operator", ["call", "Revision"])).toEqual([0, ""])
       expect(yield* at("writer", transfer)).toEqual(refused("writer", "operator"))
       expect((yield* at("operator", transfer))[0]).toBe(0)

@@ -11,6 +11,7 @@ import type * as Stream from "effect/Stream"
 import type { Caller } from "../../Caller.ts"
 import {
   AccessDenied,
+  Forbidden,
   fromReason,
   InvalidCommand,
   InvalidQuery,
@@ -89,6 +90,7 @@ export const invalidCommand = (cause: unknown): RaftError =>
 export const invalidQuery = (cause: unknown): RaftError =>
   fromReason(
     cause instanceof AccessDenied ||
+      cause instanceof Forbidden ||
       cause instanceof QueryTooExpensive ||
       cause instanceof ReleaseMismatch ||
       cause instanceof VersionNotActive

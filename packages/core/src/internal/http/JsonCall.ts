@@ -2,9 +2,11 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as Caller from "../../Caller.ts"
 import { fromReason, InvalidArgument, RaftError } from "../../RaftError.ts"
 import { payloadOf } from "../machine/Codecs.ts"
-import type { AnySchemas, Machine } from "../machine/Machine.ts"
+import { type AnySchemas, isBuiltIn, type Machine, withoutBuiltIns } from "../machine/Machine.ts"
+import * as ErrorText from "../model/ErrorText.ts"
 import * as Payloads from "./Payloads.ts"
 
 export { toStatus } from "./ApiError.ts"
@@ -27,7 +29,7 @@ export interface Answer {
 }
 
 const invalid = (method: string, detail: string) =>
-  fromReason(new InvalidArgument({ method: method.slice(0, 200), detail }))
+  fromReason(new InvalidArgument({ method: isBuiltIn(method) ? "sql" : method.slice(0, 200), detail }))
 
 /** A state machine with the methods of its service. */
 interface MachineService {
@@ -47,8 +49,14 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
   const [found, ...others] = machines.filter(
     (each) => (machine ?? nameOf(each)) === nameOf(each) && Object.hasOwn(schemasOf(each), name)
   )
+  if (found === undefined && isBuiltIn(name)) {
+    const named = machine === undefined ? "" : ` named ${machine.slice(0, 200)}`
+    return yield* invalid(name, `there is no SQL machine${named} among ${machines.map(nameOf).join(", ")}`)
+  }
   if (found === undefined) {
-    const known = machines.map((each) => `${nameOf(each)} has ${Object.keys(schemasOf(each)).join(", ")}`)
+    const known = machines.map(
+      (each) => `${nameOf(each)} has ${Object.keys(withoutBuiltIns(schemasOf(each))).join(", ")}`
+    )
     const where = machine === undefined ? "" : ` in ${machine.slice(0, 200)}`
     return yield* invalid(name, `there is no such command or query${where}. ${known.join("; ")}`)
   }
@@ -60,6 +68,11 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
   const payload = yield* Effect.mapError(decode(request.payload ?? {}), ({ message }) =>
     invalid(name, message)
   )
+  if (isBuiltIn(name) && Object.hasOwn(found.machine.definition.commands, name)) {
+    // The statement may contain secrets, so only the Raft log has it.
+    const caller = (yield* Caller.Current)?.id ?? "an anonymous operator"
+    yield* Effect.logInfo(`${nameOf(found)}: ${ErrorText.escape(caller)} has requested sql --write`)
+  }
   const toAnswer = (isError: boolean, value: unknown): Answer => {
     const schema = isError ? schemas.error : schemas.success
     return { isError, value: schema === undefined ? null : toJson(schema, value) }

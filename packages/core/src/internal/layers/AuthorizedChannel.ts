@@ -21,7 +21,7 @@ import { checkAccess, checkProposal } from "../machine/Authorization.ts"
  * that channel with its session, which is the node's own and so needs no permission.
  */
 export const withAuthorization = (machine: Machine, node: LocalChannel, session: Channel): Channel => {
-  const { command: codec, hasGuard, hasAuthorize } = machine
+  const { command: codec, hasGuard, needsCaller } = machine
   if (!hasGuard) return session
 
   const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
@@ -30,7 +30,7 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
       tryEager(() => checkProposal(machine, applied, caller, () => codec.decode(command)), invalidCommand)
     const send = () =>
       Effect.flatMapEager(
-        tryEager(() => (hasAuthorize ? CallerHeader.insert(caller, command) : command), invalidCommand),
+        tryEager(() => (needsCaller ? CallerHeader.insert(caller, command) : command), invalidCommand),
         (bytes) => session.propose(bytes, options)
       )
     // A denial is confirmed by a linearizable read, because this node may be behind.
@@ -45,7 +45,7 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
     withCaller((caller) =>
       caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
     )
-  if (!hasAuthorize) return { ...session, propose }
+  if (!needsCaller) return { ...session, propose }
 
   return {
     ...session,

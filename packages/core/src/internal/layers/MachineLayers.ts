@@ -71,8 +71,14 @@ export const toContext = Effect.fnUntraced(function* (
   for (const each of classes) {
     const { machine, makeMethods } = each.internals
     const channel = channels.get(machine.name)!
-    const methods = makeMethods(wrap(yield* connect(machine, channel, options)))
-    services.push({ machine, methods, node: running, replica: running.replicas.get(machine.id)! })
+    const connected = wrap(yield* connect(machine, channel, options))
+    const methods = makeMethods(connected)
+    services.push({
+      machine,
+      methods: { ...methods, ...Methods.makeBuiltIns(machine, connected) },
+      node: running,
+      replica: running.replicas.get(machine.id)!
+    })
     context = context.pipe(
       Context.add(each, methods),
       Context.add(each.Node, NodeServices.toMachineNode(machine, node))

@@ -17,18 +17,27 @@ import * as RemoteState from "../live/RemoteState.ts"
 import type { CommandOptions, QueryOptions, StreamOptions } from "../machine/Definition.ts"
 import { isSuccess } from "../machine/Codecs.ts"
 import { validate } from "./Parameters.ts"
-import { type Machine, stateQuery } from "../machine/Machine.ts"
+import { isBuiltIn, type Machine, stateQuery, withoutBuiltIns } from "../machine/Machine.ts"
 import * as RemoteStreams from "../live/RemoteStreams.ts"
 import * as Versions from "../machine/Versions.ts"
 
 export const make = (machine: Machine, channel: Channel): Record<string, unknown> => {
   const { commands, queries = {}, streams = {} } = machine.definition
   const methods: Record<string | symbol, unknown> = { state: makeState(machine, channel) }
-  for (const tag of Object.keys(commands)) methods[tag] = makeCommand(machine, channel, tag)
-  for (const tag of Object.keys(queries)) methods[tag] = makeQuery(machine, channel, tag)
+  for (const tag of Object.keys(withoutBuiltIns(commands))) methods[tag] = makeCommand(machine, channel, tag)
+  for (const tag of Object.keys(withoutBuiltIns(queries))) methods[tag] = makeQuery(machine, channel, tag)
   for (const tag of Object.keys(streams)) methods[tag] = makeStream(machine, channel, tag)
   if (machine.release !== undefined)
     methods[releasesDifferKey] = () => channel.local?.().releasesDiffer() === true
+  return methods
+}
+
+/** Only the admin API gets these, so that an application which calls its methods by name cannot expose them. */
+export const makeBuiltIns = (machine: Machine, channel: Channel): Record<string, unknown> => {
+  const { commands, queries = {} } = machine.definition
+  const methods: Record<string, unknown> = {}
+  for (const tag of Object.keys(commands).filter(isBuiltIn)) methods[tag] = makeCommand(machine, channel, tag)
+  for (const tag of Object.keys(queries).filter(isBuiltIn)) methods[tag] = makeQuery(machine, channel, tag)
   return methods
 }
 

@@ -16,7 +16,7 @@ import type { AppliedState, StateAt } from "../model/AppliedState.ts"
 import type { Subscription } from "../model/Handler.ts"
 import * as Authorization from "../machine/Authorization.ts"
 import type { Structure } from "../machine/Definition.ts"
-import type { Machine } from "../machine/Machine.ts"
+import { isBuiltIn, type Machine } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 import type { Caller } from "../../Caller.ts"
 import type { RaftErrorReason } from "../../RaftError.ts"
@@ -122,6 +122,8 @@ export const make = (machine: Machine, applied: AppliedState): LiveQueries => {
 
   const follow: LiveQueries["follow"] = (query, caller, onReady) => {
     const asked = machine.query.decode(query)
+    // The request for a subscription does not carry the role of its caller.
+    if (isBuiltIn(asked._tag)) throw new Error(`${asked._tag} cannot be a live query; ask it once`)
     const key = Hex.encode(query)
     const permission =
       caller &&

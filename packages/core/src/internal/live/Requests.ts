@@ -10,7 +10,7 @@ import { type Machine, stateQuery } from "../machine/Machine.ts"
 import * as Versions from "../machine/Versions.ts"
 import type { Caller } from "../../Caller.ts"
 
-/** Returns the encoded answer. Throws if the query is invalid, and `AccessDenied` if the caller may not ask it. */
+/** Returns the encoded answer. Throws if the query is invalid, and `AccessDenied` or `Forbidden` if the caller may not ask it. */
 export const ask = (
   machine: Machine,
   applied: AppliedState,
@@ -18,6 +18,8 @@ export const ask = (
   caller?: Caller
 ): Uint8Array => {
   const asked = machine.query.decode(query)
+  const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, asked)
+  if (forbidden !== undefined) throw forbidden
   const denial = caller && Authorization.checkAccess(machine, applied.current, caller, () => asked)
   if (denial !== undefined) throw denial
   return asked._tag === stateQuery

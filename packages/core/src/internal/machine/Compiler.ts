@@ -19,9 +19,11 @@ import {
   type AnyDefinition,
   type AnySchemas,
   type WrittenDefinition,
+  isBuiltIn,
   isSchema,
   type Machine,
-  stateQuery
+  stateQuery,
+  withoutBuiltIns
 } from "./Machine.ts"
 import { checkDefinition, formatIssue } from "./DefinitionCheck.ts"
 import * as Inheritance from "./Inheritance.ts"
@@ -74,7 +76,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   )
 
   const validators = new Map(
-    Object.entries<AnySchemas>({ ...commands, ...jobs }).map(([tag, schemas]) => {
+    Object.entries<AnySchemas>({ ...withoutBuiltIns(commands), ...jobs }).map(([tag, schemas]) => {
       // Compiled at first use, because most commands are never scheduled.
       const schema = Schema.suspend(() => Schema.toType(Codecs.payloadOf(schemas)))
       const checkLimits = Codecs.makeLimitCheck(schemas)
@@ -97,7 +99,8 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     if (Codecs.isNewer(command)) throw new VersionNotActive({ needed: command.since, current: version })
     const { _tag: tag, "~caller": caller, ...payload } = command
     // As in `Authorization.checkAccess`, the hook sees the call only if the caller may not do everything.
-    const denial = caller && authorize?.(state, caller) && authorize(state, caller, command)
+    const notOperator = caller && authorize?.(state, caller)
+    const denial = notOperator && (isBuiltIn(tag) ? notOperator : authorize!(state, caller, command))
     if (denial !== undefined)
       return { state, result: { tag, version, isError: true, value: fromReason(denial) } }
     const { apply, checkOutcome } = handlers.get(tag)!
@@ -173,14 +176,16 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
 
   const structure = isSchema(definition.state) ? undefined : definition.state
   const onDisk = structure?.onDisk
+  const needsCaller = authorize !== undefined || Object.keys(commands).some(isBuiltIn)
   const hasRoles = Object.values(commands).some(({ role }) => role !== undefined)
   let signatures: ReadonlyArray<Signature.Signature | null> | undefined
   return {
     name,
     id: MachineId.fromName(name),
     definition,
-    hasGuard: authorize !== undefined || hasRoles || previous?.hasGuard === true,
+    hasGuard: needsCaller || hasRoles || previous?.hasGuard === true,
     hasAuthorize: authorize !== undefined,
+    needsCaller,
     runHandler,
     runQuery,
     openStream,

@@ -29,8 +29,9 @@ export interface Machine extends Readonly<Record<MethodKind, BinaryCodec<Tagged>
   readonly definition: AnyDefinition
   /** Whether some callers may be refused: a version has `authorize`, or a command that needs a `role`. */
   readonly hasGuard: boolean
-  /** With `authorize`, a client's commands and requests for streams begin with a `CallerHeader`. */
   readonly hasAuthorize: boolean
+  /** With `authorize` or built-in methods, a client's commands and requests for streams begin with a `CallerHeader`. */
+  readonly needsCaller: boolean
 
   // --- handlers ---
 
@@ -117,6 +118,15 @@ export const intercept = (machine: Machine, interceptor: Interceptor): Machine =
 
 /** The query for the whole state, which every machine with a Schema has. */
 export const stateQuery = "~State"
+
+/**
+ * Whether a command or query is one that every SQL machine has for `effect-raft sql`. Only operators may call it. It is no
+ * method of the machine's service, and cannot be scheduled, subscribed to, or served by `MachineApi`.
+ */
+export const isBuiltIn = (tag: string): boolean => tag.startsWith("~Sql")
+
+export const withoutBuiltIns = <A>(methods: Readonly<Record<string, A>> = {}): Record<string, A> =>
+  Object.fromEntries(Object.entries(methods).filter(([tag]) => !isBuiltIn(tag)))
 
 // --- its definition, without the types that `Definition` gives it -------------------------------------
 

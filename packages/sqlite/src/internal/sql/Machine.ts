@@ -7,6 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
+import * as BuiltIns from "./BuiltIns.ts"
 import { type Database, inMemory, type Outcome } from "./Database.ts"
 import type * as Functions from "./Functions.ts"
 import { defaultMaxRows } from "./RowBudget.ts"
@@ -48,7 +49,9 @@ export const fullScans = (machine: object): ReadonlyArray<Scans.FullScan> => {
 }
 
 export const make = (name: string, definition: Definition): object => {
-  const { authorize, commands = {}, jobs, maxQueryRows = defaultMaxRows, queries = {} } = definition
+  const { authorize, jobs, maxQueryRows = defaultMaxRows } = definition
+  const commands: Record<string, Command> = { ...definition.commands, ...BuiltIns.commands }
+  const queries: Record<string, Query> = { ...definition.queries, ...BuiltIns.queries }
   const unknown = Object.keys(definition).find((key) => !definitionKeys.includes(key))
   if (unknown !== undefined)
     throw new Error(

@@ -1,0 +1,130 @@
+/** `effect-raft sql`: runs an operator's statement on a SQL machine, by calling its built-in methods through the admin API. */
+import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import * as Stdio from "effect/Stdio"
+import * as Stream from "effect/Stream"
+import * as Argument from "effect/cli/Argument"
+import * as Command from "effect/cli/Command"
+import * as Flag from "effect/cli/Flag"
+import * as StandardOutput from "../StandardOutput.ts"
+import * as EndpointFlags from "../client/EndpointFlags.ts"
+import { fail, fileErrorText, misuse } from "../client/ExitCode.ts"
+import * as Operator from "../client/Operator.ts"
+import * as Table from "../client/Table.ts"
+
+/** The limit of the admin API for a request. */
+const maxStatementBytes = 64 * 1024
+/** Each row of a table is padded to the widest one, so one large value would multiply. */
+const maxCellLength = 200
+
+const Rows = Schema.Struct({
+  columns: Schema.Array(Schema.String),
+  rows: Schema.Array(Schema.Array(Schema.Union([Schema.Null, Schema.String, Schema.Finite])))
+})
+
+const readStdin = Effect.gen(function* () {
+  const { stdin, stdinIsTerminal } = yield* Stdio.Stdio
+  if (yield* stdinIsTerminal) return ""
+  return yield* stdin.pipe(
+    Stream.mapError((error) => misuse(`Standard input cannot be read: ${fileErrorText(error)}`)),
+    Stream.limitBytes(maxStatementBytes, () =>
+      Stream.fail(misuse(`The statement has more than ${maxStatementBytes} bytes; split it`))
+    ),
+    Stream.decodeText,
+    Stream.mkString
+  )
+})
+
+/** Rows come from an application's users, and must not forge lines or control the terminal. JSON stays valid. */
+const escape = (text: string): string =>
+  text.replaceAll(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, (found) =>
+    found === "\n" ? "\\n" : `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`
+  )
+
+const formatCell = (value: string | number | null): string => {
+  const text = String(value ?? "NULL")
+  return escape(text.length > maxCellLength ? `${text.slice(0, maxCellLength)}…` : text)
+}
+
+const printJson = (value: unknown) => StandardOutput.printLine(escape(JSON.stringify(value)))
+
+const printRows = ({ columns, rows }: typeof Rows.Type, asJson: boolean) => {
+  if (!asJson)
+    return StandardOutput.printLine(Table.format([columns, ...rows].map((row) => row.map(formatCell))))
+  const duplicate = columns.find((name, at) => columns.indexOf(name) !== at)
+  return duplicate === undefined
+    ? printJson(rows.map((row) => Object.fromEntries(columns.map((name, at) => [name, row[at]]))))
+    : Effect.fail(misuse(`Two columns are named ${escape(duplicate)}; for --json, rename one with AS`))
+}
+
+/** Keeps the lines and tabs of each statement. */
+const printSchema = (statements: ReadonlyArray<string>) =>
+  StandardOutput.printLine(statements.map((text) => `${text.replaceAll(/[^\n\t]+/g, escape)};`).join("\n"))
+
+const makeSwitch = (name: string, description: string) =>
+  Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
+
+export const sql = Command.make(
+  "sql",
+  {
+    nodes: EndpointFlags.httpNodes,
+    argument: Argument.String("statement").pipe(
+      Argument.withDescription("One SQL statement; by default it is read from standard input"),
+      Argument.withDefault("-")
+    ),
+    machine: Flag.String("machine").pipe(
+      Flag.withMetavar("NAME"),
+      Flag.withDescription("The SQL machine, as in `effect-raft status`. Needed if there are several"),
+      Flag.optional,
+      Flag.map(Option.getOrUndefined<string>)
+    ),
+    write: makeSwitch("write", "Allow the statement to change rows, and print how many it has changed"),
+    schema: makeSwitch("schema", "Print the current schema instead of running a statement"),
+    json: makeSwitch("json", `Print JSON. A table shows only ${maxCellLength} characters of a value`)
+  },
+  Effect.fnUntraced(function* ({ argument, json, machine, nodes, schema, write }) {
+    const call = Effect.fnUntraced(function* <A>(
+      name: string,
+      payload: Schema.JsonObject,
+      success: Schema.Codec<A>
+    ) {
+      const { isError, value } = yield* Operator.use(
+        nodes,
+        (admin) => admin.call({ name, machine, payload }),
+        'effect-raft sql "SELECT …"'
+      )
+      if (!isError && Schema.is(success)(value)) return value
+      const text = escape(typeof value === "string" ? value : JSON.stringify(value))
+      return yield* fail(
+        isError ? `The statement failed: ${text}` : `Unexpected answer: ${text.slice(0, 200)}`
+      )
+    })
+
+    if (schema) {
+      if (write || argument !== "-") return yield* misuse("--schema takes no statement and no --write")
+      const statements = yield* call("~SqlSchema", {}, Schema.Array(Schema.String))
+      return yield* json ? printJson(statements) : printSchema(statements)
+    }
+    const statement = argument === "-" ? yield* readStdin : argument
+    if (statement.trim() === "")
+      return yield* misuse("Give a statement as the argument or on standard input, or --schema")
+    if (!write) return yield* printRows(yield* call("~SqlRead", { statement }, Rows), json)
+    const changedRows = yield* call("~SqlWrite", { statement }, Schema.Int)
+    return yield* json
+      ? printJson({ changedRows })
+      : StandardOutput.printLine(`${changedRows} ${changedRows === 1 ? "row" : "rows"} changed`)
+  })
+).pipe(
+  Command.withDescription(
+    "Run one statement on a SQL machine, under the rules and limits of its handlers. It only reads unless --write is given; " +
+      "only a migration changes the schema. The client must be an operator. Blobs and integers beyond 2^53 are printed as text. " +
+      "Exit codes: 0 done; 1 the statement has failed; 2 wrong usage, too many rows to read, or this client may not do it; " +
+      "3 no leader, and nothing has changed; 4 the statement may or may not have been applied."
+  ),
+  Command.withShortDescription("Read or correct the rows of a SQL machine"),
+  Command.withExamples([
+    { command: 'effect-raft sql "SELECT * FROM orders LIMIT 10"', description: "Read" },
+    { command: 'effect-raft sql --write "DELETE FROM orders WHERE id = 7"', description: "Remove a bad row" }
+  ])
+)

@@ -1,0 +1,67 @@
+/**
+ * The methods behind `effect-raft sql`. They are ordinary handlers, so all rules and limits of those apply. The core
+ * recognizes them by the prefix of their names, and admits only operators.
+ */
+import { messageOf, QueryTooExpensive } from "@effect-raft/core/RaftError"
+import * as Hex from "effect/encoding/Hex"
+import * as Schema from "effect/Schema"
+import * as Catalog from "./Catalog.ts"
+import type { Database } from "./Database.ts"
+import type { ReadSql, Sql } from "./Sql.ts"
+
+const payload = { statement: Schema.String }
+
+const statementOf = (given: object): string => (given as { readonly statement: string }).statement
+
+const Cell = Schema.Union([Schema.Null, Schema.String, Schema.Finite])
+const isCell = Schema.is(Cell)
+
+/** What JSON cannot hold exactly becomes text: a blob, an infinity, or an integer beyond 2^53. */
+const toCell = (value: unknown): typeof Cell.Type => {
+  if (value instanceof Uint8Array) return `x'${Hex.encode(value)}'`
+  return isCell(value) ? value : (value as bigint | number).toString()
+}
+
+/** A wrong statement is the operator's mistake, not a defect. The database remembers a fault of the node by itself. */
+const reportingMistakes = <A>(run: () => A): A | { readonly error: string } => {
+  try {
+    return run()
+  } catch (cause) {
+    if (cause instanceof QueryTooExpensive) throw cause
+    return {
+      error: messageOf(cause).replace(/^only a command can write.*/, "it writes, which needs --write")
+    }
+  }
+}
+
+export const commands = {
+  "~SqlWrite": {
+    role: "operator",
+    payload,
+    success: Schema.Int,
+    error: Schema.String,
+    apply: (sql: Sql, given: object) => {
+      const parts = [statementOf(given)]
+      return reportingMistakes(() => ({ success: sql.run(Object.assign(parts, { raw: parts })) }))
+    }
+  }
+}
+
+export const queries = {
+  "~SqlRead": {
+    payload,
+    success: Schema.Struct({ columns: Schema.Array(Schema.String), rows: Schema.Array(Schema.Array(Cell)) }),
+    error: Schema.String,
+    read: (sql: ReadSql, given: object) =>
+      reportingMistakes(() => {
+        const { columns, rows } = sql.executeArrays(statementOf(given))
+        return { columns, rows: rows.map((row) => row.map(toCell)) }
+      })
+  },
+  "~SqlSchema": {
+    success: Schema.Array(Schema.String),
+    // Handlers may not read the catalog, so this uses the node's own access.
+    read: (database: ReadSql) =>
+      (database as ReadSql & Pick<Database, "maintain">).maintain(Catalog.listObjects).map(({ sql }) => sql)
+  }
+}
