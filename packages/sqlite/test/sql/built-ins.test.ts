@@ -55,7 +55,8 @@ clusterTestOf(Open)("a native client needs the role operator, and the log names 
         .clientService.accept({
           machineName: Open.key,
           role,
-          caller: { id: "carol", role },
+          // As after a login that names only the user.
+          caller: { id: "carol" },
           answer: (answer) => answers.push(describeAnswer(answer))
         })
         .take(requests)
