@@ -1,4 +1,5 @@
 /** The example with Drizzle, from an existing database through a migration that drizzle-kit has generated. */
+import { spawnSync } from "node:child_process"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
@@ -8,6 +9,7 @@ import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { expect } from "@effect/vitest"
 import { drizzle } from "drizzle-orm/durable-sqlite"
 import * as Effect from "effect/Effect"
+import { build } from "rolldown"
 import { Blog } from "../examples/drizzle/Blog.ts"
 import { scenario, temporaryDirectory, until } from "./Command.ts"
 import { run } from "./InProcess.ts"
@@ -59,5 +61,18 @@ scenario("an imported database is migrated, and Drizzle's joins and relational q
         expect(() => orm.transaction(() => 1)).toThrow("a transaction already")
       })
     }).pipe(Effect.provide(NodeRaft.layer(Blog, { nodeId: "n1", members: { n1 }, directory })))
+  })
+)
+
+scenario("a bundle says where it expects its migrations, and finds them there", () =>
+  Effect.gen(function* () {
+    const example = NodePath.join(import.meta.dirname, "../examples/drizzle")
+    const dir = yield* temporaryDirectory
+    const output = { dir, entryFileNames: "main.mjs", chunkFileNames: "[name].mjs" }
+    yield* Effect.promise(() => build({ input: `${example}/Blog.ts`, platform: "node", output }))
+    const load = () => spawnSync(process.execPath, [`${dir}/main.mjs`], { encoding: "utf8" })
+    expect(load().stderr).toContain(`${dir}/migrations: there is no such folder`)
+    NodeFs.cpSync(`${example}/migrations`, `${dir}/migrations`, { recursive: true })
+    expect(load()).toMatchObject({ status: 0, stderr: "" })
   })
 )

@@ -1,4 +1,3 @@
-import { readFileSync } from "node:fs"
 import { desc, eq } from "drizzle-orm"
 import { drizzle } from "drizzle-orm/durable-sqlite"
 import { Schema } from "effect"
@@ -8,11 +7,9 @@ import * as schema from "./tables.ts"
 const { posts, users } = schema
 const orm = (sql: SqlMachine.ReadSql) => drizzle(SqlMachine.toDrizzleClient(sql), { schema })
 
-/** `drizzle-kit generate` has written these files. */
-const readScript = (name: string) => readFileSync(new URL(`migrations/${name}.sql`, import.meta.url), "utf8")
-
 export class Blog extends SqlMachine.Service<Blog>()("app/Blog", {
-  migrations: [readScript("0000_first"), readScript("0001_unique_names")],
+  // `drizzle-kit generate` has written these files.
+  migrations: SqlMachine.readMigrations(new URL("migrations", import.meta.url)),
   commands: {
     Register: {
       payload: { name: Schema.String, greeting: Schema.String },
