@@ -33,7 +33,7 @@ export interface OnDisk<State> {
    * it when they connect, and log a warning if it differs.
    */
   readonly engine?: string | undefined
-  /** A state on disk has these instead of versions. Also used by a node that keeps the state in memory. */
+  /** A state on disk has these instead of versions. Needs `evaluation`. Also used by a node that keeps the state in memory. */
   readonly migrations?: Migrations<State> | undefined
   /**
    * The bytes that the data takes, which may differ between nodes. Must be fast. With it the state has a quota (see

@@ -140,7 +140,13 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
       return fake.failWith === undefined ? Effect.succeed(f(instance.view())) : Effect.fail(fake.failWith)
     })
   const follow = () => Stream.die(new Error("a fake node has no live queries"))
-  const local = { read, follow, view: instance.view, outdated: Deferred.await(failure) }
+  const local = {
+    read,
+    follow,
+    view: instance.view,
+    outdated: Deferred.await(failure),
+    releasesDiffer: () => false
+  }
   const config = ResolvedConfig.make({})
   const proposeRecord = () => Effect.die(new Error("a fake node has no sessions"))
   const query: LocalChannel["query"] = (bytes, options, caller) =>

@@ -206,7 +206,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     signatures: () =>
       (signatures ??= [
         ...(previous?.signatures() ?? Array.from({ length: version }, () => null)),
-        onDisk === undefined ? toSignature(definition) : diskSignature
+        onDisk?.evaluation === undefined ? toSignature(definition) : diskSignature
       ]),
     kind: onDisk?.evaluation === undefined ? "Memory" : "Disk",
     hasSchema: structure === undefined,

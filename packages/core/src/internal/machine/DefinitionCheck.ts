@@ -98,11 +98,15 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     )
   checkState(name, definition)
   const isOnDisk = !isSchema(state) && state.onDisk !== undefined
-  if (previous?.internals.machine.kind === "Disk" || (isOnDisk && (previous ?? version) !== undefined))
+  if (previous?.internals.machine.onDisk !== undefined || (isOnDisk && (previous ?? version) !== undefined))
     throw new Error(
       `${name}: a state on disk has migrations instead of versions. To move a state to or from disk, copy it to a new machine`
     )
-  if (isOnDisk) checkMigrations(name, state.onDisk.migrations?.list ?? [])
+  if (isOnDisk && state.onDisk.migrations !== undefined) {
+    if (state.onDisk.evaluation === undefined)
+      throw new Error(`${name}: migrations need an evaluation, because several releases run at once`)
+    checkMigrations(name, state.onDisk.migrations.list)
+  }
   if (isOnDisk && state.digest === undefined)
     throw new Error(
       `${name}: a Structure with onDisk needs a digest, because its snapshot may not fit in memory`
