@@ -144,7 +144,7 @@ scenario("status tells an operator why a migration has failed, until the operato
     yield* Effect.gen(function* () {
       yield* add
       expect((yield* run(["status", "-e", place!.url])).outputLines.join()).toMatch(
-        /migrations applied: 1.*migration 2 \(unique\) has failed.*UNIQUE constraint failed: notes.text/
+        /migrations applied: 1\n.*migration 2 \(unique\) has failed.*UNIQUE constraint failed: notes.text/
       )
       // Everyone may ask for this, and an error may contain data.
       const open: unknown = yield* Effect.promise(() =>
@@ -159,7 +159,7 @@ scenario("status tells an operator why a migration has failed, until the operato
   })
 )
 
-scenario("a node whose database cannot grow stops, and has every command after a restart", () =>
+scenario("a node whose database cannot grow stops, and has every acknowledged command after a restart", () =>
   Effect.gen(function* () {
     const running = Effect.provide(nodeAt((yield* Serving.places(1))[0]!))
     const large = "x".repeat(50_000)
@@ -174,6 +174,6 @@ scenario("a node whose database cannot grow stops, and has every command after a
       expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({ outcome: "unknown" })
       expect((yield* Effect.flip((yield* RaftNode).failure)).message).toContain("disk is full")
     }).pipe(running)
-    expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["acknowledged", large])
+    expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["acknowledged"])
   })
 )

@@ -56,6 +56,7 @@ export const run = Effect.fnUntraced(function* (
   const findNext = () => list[migrations().hashes.length]
   const findChanged = () => MigrationHistory.findChanged(machine.name, migrations(), list)
   const isDecided = () => lifecycle() === "Removed" || findNext() === undefined || findChanged() !== undefined
+  const startIndex = node.state().commitIndex
   let logged: MigrationHistory.Listed | undefined
 
   const request = Effect.fnUntraced(function* (next: MigrationHistory.Listed) {
@@ -87,6 +88,8 @@ export const run = Effect.fnUntraced(function* (
   })
 
   const requestAll = Effect.gen(function* () {
+    // The only voter passes its check before it has replayed its log.
+    yield* until(node.applied, (applied) => applied >= startIndex)
     // A machine that is being added waits for all members. If this node were not ready, the rollout would not reach them.
     if (running.migrationGate.isAdding()) node.health.isMigrating = false
     yield* until(node.applied, () => !running.admission.isWaiting(replica))
