@@ -23,6 +23,10 @@ const published: typeof fetch = (input) => {
     clusterId: null,
     groupId: "default",
     machines: [],
+    releases: [
+      { nodeId: "n1", hash: "0000aaaa", label: null },
+      { nodeId: "n2", hash: "0000bbbb", label: "v2" }
+    ],
     health: {
       state: "Healthy",
       lagMillis: 0,
@@ -37,6 +41,19 @@ const published: typeof fetch = (input) => {
   }
   return Promise.resolve(Response.json({ nodeId, role, ...indexes, ...cluster }))
 }
+
+it.live("status shows the release of each node", () =>
+  Effect.gen(function* () {
+    const { outputLines } = yield* Effect.provideService(
+      InProcess.run(["status", "-e", "http://one.example,http://two.example"]),
+      FetchHttpClient.Fetch,
+      published
+    )
+    expect(outputLines.join("\n")).toMatch(
+      /HEALTH +RELEASE\n.* n1 .*Healthy +0000aaaa\n.* n2 .*Healthy +v2 0000bbbb/
+    )
+  })
+)
 
 it.live.each(["member list", "transfer"])(
   "behind published ports, `%s` reaches the leader, also if the endpoint of another node is first",
