@@ -9,12 +9,11 @@ import type * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as MutableRef from "effect/MutableRef"
 import { CommandFailed, messageOf, MachineNotActive } from "../../RaftError.ts"
-import type { Applied } from "../calls/Proposals.ts"
 import type { ApplyMeta, CommandMeta, LogClock } from "../model/ApplyMeta.ts"
 import * as ErrorText from "../model/ErrorText.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import * as LocalCause from "../model/LocalCause.ts"
-import type { LogEntry, ProposalKind } from "../model/LogEntry.ts"
+import type { LogEntry } from "../model/LogEntry.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
 import {
   CommandDefect,
@@ -48,6 +47,7 @@ import type { StateBackend } from "../machine/StateBackend.ts"
 import * as Requests from "../live/Requests.ts"
 import * as DiskBackend from "./DiskBackend.ts"
 import * as MemoryBackend from "./MemoryBackend.ts"
+import { encodeReply } from "./Replies.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
 
 /** The group has not switched to `version`, and the state is unchanged. */
@@ -404,35 +404,6 @@ export const make = (machine: Machine, files?: Files): Replica => {
   }
   return replica
 }
-
-/** Encodes a reply. If it does not match its schema, only the call fails, not the node. */
-export const encodeReply = (
-  machine: Machine,
-  index: LogIndex,
-  result: CommandResult
-): Uint8Array | CommandFailed => {
-  if (result.encoded !== undefined) return result.encoded
-  try {
-    const author = result.version === machine.version ? machine : Versions.at(machine, result.version)
-    return author.encodeReply(result)
-  } catch (cause) {
-    return new CommandFailed({
-      index,
-      isApplied: true,
-      detail: `it does not match the schema: ${messageOf(cause)}`
-    })
-  }
-}
-
-/** Encodes the reply to a proposal for another process. */
-export const encodeApplied = (
-  machine: Machine,
-  kind: ProposalKind,
-  { index, reply }: Applied
-): Uint8Array | CommandFailed =>
-  kind === "Session"
-    ? SessionRecord.answerCodec.encode(reply as SessionAnswer)
-    : encodeReply(machine, index, reply as CommandResult)
 
 const prepend = <A>(first: ReadonlyArray<A>, others: Iterable<A>): Iterable<A> => ({
   *[Symbol.iterator]() {
