@@ -65,8 +65,7 @@ Command.scenario(
       expect(yield* Effect.flip(Effect.forever(files.Add()))).toMatchObject({
         reason: { _tag: "QuotaExceeded" }
       })
-      for (const node of nodes)
-        yield* node.waitForOutput(/test\/Files uses .* of its quota of 2 MiB.* is full/)
+      for (const node of nodes) yield* node.waitForOutput(/test\/Files has reached its quota/)
       const { text } = yield* Http.request("GET", `${places[0]!.url}/metrics`)
       expect(text).toMatch(/^raft_quota_bytes{.*machine="test\/Files".*} 2097152$/m)
       yield* files.Keep({ count: 4 })
